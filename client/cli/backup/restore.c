@@ -78,6 +78,25 @@ static int carry_out(const struct args *args, struct restore_plan *plan, struct 
     return code;
 }
 
+/* The keys that the user has named. Each item owns its key. */
+struct named_keys {
+    struct kho_item *items;
+    size_t count;
+};
+
+static int add_key(const struct args *args, const char *text, void *arg)
+{
+    struct named_keys *named = arg;
+    struct input key;
+    int code = input_key(args, text, &key);
+    if (code != EXIT_OK)
+        return code;
+    *ARRAY_PUSH(named->items, named->count) =
+        (struct kho_item){.key = ops_copy(key.bytes, key.len), .key_len = key.len};
+    input_fini(&key);
+    return EXIT_OK;
+}
+
 static int plan_and_restore(const struct args *args, const struct restore_options *options,
                             const struct kho_item *wanted, size_t wanted_count)
 {
@@ -113,11 +132,13 @@ static bool options_suit(const struct args *args)
                   {"as", 2, SIZE_MAX, "needs the name of a collection"},
                   {"take-over", 2, 2, "needs the name of a collection, and no keys"},
                   {"distrust-erasures-after", 2, 2, "needs the name of a collection, and no keys"},
+                  {"keys-from", 3, SIZE_MAX, "needs the name of a collection"},
                   {"group", 3, SIZE_MAX, "needs the name of a collection, and a key"},
                   {"accept-empty", 1, 1, "is for a whole cluster, so name no collection"}};
+    size_t words = args->word_count + args_flag(args, "keys-from"); /* the file counts as a key */
     for (size_t i = 0; i < KHO_COUNT_OF(scopes); i++)
         if (args_flag(args, scopes[i].name) &&
-            (args->word_count < scopes[i].words_min || args->word_count > scopes[i].words_max))
+            (words < scopes[i].words_min || words > scopes[i].words_max))
             return args_fail(args, "--%s %s", scopes[i].name, scopes[i].purpose);
     if (args_flag(args, "distrust-erasures-after") && args_flag(args, "as"))
         return args_fail(
@@ -144,16 +165,16 @@ static bool at_option(const struct args *args, uint64_t *ret_ms)
 static int restore_command(const struct args *args)
 {
     const char *collection = args->words[1];
-    struct restore_options options = {.dir = args->words[0],
-                                      .collection = collection,
-                                      .name = args_flag(args, "as") ? args_text(args, "as")
-                                                                    : collection,
-                                      .without_rules = args_flag(args, "no-rules"),
-                                      .allow_empty = args_flag(args, "accept-empty"),
-                                      .take_over = args_flag(args, "take-over"),
-                                      .keys_only = args->word_count > 2,
-                                      .proceed = proceed_until_signal,
-                                      .observer = &terminal_observer};
+    struct restore_options options = {
+        .dir = args->words[0],
+        .collection = collection,
+        .name = args_flag(args, "as") ? args_text(args, "as") : collection,
+        .without_rules = args_flag(args, "no-rules"),
+        .allow_empty = args_flag(args, "accept-empty"),
+        .take_over = args_flag(args, "take-over"),
+        .keys_only = args->word_count > 2 || args_flag(args, "keys-from"),
+        .proceed = proceed_until_signal,
+        .observer = &terminal_observer};
     struct ops_error error;
     uint64_t number = 0;
     if (!options_suit(args) || !at_option(args, &options.at_ms) ||
@@ -170,22 +191,16 @@ static int restore_command(const struct args *args)
         role_check(args, "certs", ROLES_ADMIN, &error) != 0 ||
         key_options_load(args, &options.keyring, &error) != 0)
         return report_failure(&error);
-    struct kho_item *wanted = NULL;
-    size_t count = 0;
-    int code = EXIT_OK;
-    for (size_t i = 2; i < args->word_count; i++) {
-        struct input key;
-        if ((code = input_key(args, args->words[i], &key)) != EXIT_OK)
-            break;
-        *ARRAY_PUSH(wanted, count) =
-            (struct kho_item){.key = ops_copy(key.bytes, key.len), .key_len = key.len};
-        input_fini(&key);
-    }
+    struct named_keys named = {.count = 0};
+    int code = input_keys(args, 2, add_key, &named);
+    if (code == EXIT_OK && options.keys_only && named.count == 0)
+        code = report_error(OPS_EUSAGE, "--keys-from: %s has no keys, so nothing was restored",
+                            args_text(args, "keys-from"));
     if (code == EXIT_OK)
-        code = plan_and_restore(args, &options, wanted, count);
-    for (size_t i = 0; i < count; i++)
-        free((void *)wanted[i].key);
-    free(wanted);
+        code = plan_and_restore(args, &options, named.items, named.count);
+    for (size_t i = 0; i < named.count; i++)
+        free((void *)named.items[i].key);
+    free(named.items);
     return code;
 }
 
@@ -199,6 +214,7 @@ static const struct option_spec restore_options[] = {
     {"take-over", NULL,
      "If a collection has the name, move it to the trash once the restored one is complete. The "
      "name keeps its grants and settings."},
+    {"keys-from", "FILE", "Read KEYs from FILE, one per line; '-' is standard input."},
     {"group", NULL, "Restore the whole group of each KEY."},
     {"escaped", NULL, "In a KEY, %XX stands for one byte."},
     {"literal", NULL, "Take a KEY that looks like a UUID as text."},

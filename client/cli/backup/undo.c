@@ -21,8 +21,8 @@ static const struct {
     [UNDO_ERASED] = {"erased", "left without a record, because the earlier value was erased"},
     [UNDO_EXPIRED] = {"expired", "left without a record, because the earlier value has expired"},
     [UNDO_SAME] = {"same", "already in the earlier state"},
-    [UNDO_LATER] = {"later",
-                    "written again since; that write stays (if an undo made it, undo that one)"},
+    [UNDO_LATER] = {"later", "written again since; that write stays, and may have kept wrong data "
+                             "(if an undo made it, undo that one)"},
     [UNDO_UNSAVED] = {"unsaved", "left alone, because no point has the earlier state; see 'kho "
                                  "audit who'"},
     [UNDO_GAP] = {"gap", "left alone, because the archive may lack a write; see --accept-gaps"},
@@ -34,8 +34,8 @@ struct output {
     struct undo_result result;
 };
 
-/* Prints every key that needs attention, and examples of the others. An erased key is no example.
- */
+/* Prints a key, unless it was erased. Of the keys that have their earlier state, the text has only
+ * examples. */
 static void key_cb(void *arg, const char *collection, const void *key, size_t key_len,
                    enum undo_outcome outcome)
 {
@@ -44,7 +44,9 @@ static void key_cb(void *arg, const char *collection, const void *key, size_t ke
     output->total++;
     output->counts[outcome]++;
     output->unresolved += outcome >= UNDO_UNSAVED;
-    if (outcome == UNDO_ERASED || (outcome < UNDO_UNSAVED && output->counts[outcome] > EXAMPLES))
+    bool restored = outcome <= UNDO_DELETED || outcome == UNDO_SAME;
+    if (outcome == UNDO_ERASED ||
+        (output->text != NULL && restored && output->counts[outcome] > EXAMPLES))
         return;
     key_escape(key, key_len, &text);
     if (output->text != NULL)
@@ -199,7 +201,7 @@ static const struct option_spec undo_options[] = {
     {"memory", "SIZE",
      "The memory for the keys that have changed since the start (default: 512M, for two million). "
      "More keys take several passes."},
-    {"plan", NULL, "Show counts and examples, and change nothing."},
+    {"plan", NULL, "Show the outcomes, and change nothing."},
     YES_OPTION,
     KEY_OPTIONS("Decrypt and encrypt the backup with"),
     {NULL, NULL, NULL},
@@ -217,8 +219,10 @@ const struct command command_undo = {
         "it is interrupted, run it again.\n\n"
         "Without --archive, the earlier state is the last one that was saved before the period. "
         "With it, a key is left alone if its earlier state was never saved, or if the archive may "
-        "lack one of its writes. All such keys are listed, and the exit code is 8. With --json, "
-        "each listed key is a line, and the last line has the counts.\n\n"
+        "lack one of its writes. All such keys are listed, and the exit code is 8. The keys with a "
+        "later write are listed too, because their writers may have copied wrong data. With "
+        "--json, every key is a line, and the last line has the counts. Erased keys are only "
+        "counted. 'kho restore --escaped' accepts the keys as they are printed.\n\n"
         "Without --archive, the time of a write is that of its version, which can be 10 s late "
         "after a node's "
         "restart. This command undoes mistakes; a hostile writer can disguise its writes.",

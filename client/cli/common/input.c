@@ -108,6 +108,41 @@ int input_key(const struct args *args, const char *argument, struct input *ret_i
     return EXIT_USAGE;
 }
 
+static int read_key_file(const struct args *args, const char *path, input_key_fn visit, void *arg)
+{
+    FILE *in = strcmp(path, "-") == 0 ? stdin : fopen(path, "re");
+    if (in == NULL)
+        return report_error(-errno, "cannot open %s: %s", path, strerror(errno));
+    char *line = NULL;
+    size_t capacity = 0;
+    int code = EXIT_OK;
+    for (ssize_t len; code == EXIT_OK && (len = getline(&line, &capacity, in)) > 0;) {
+        len -= line[len - 1] == '\n';
+        len -= len > 0 && line[len - 1] == '\r';
+        line[len] = '\0';
+        if (strlen(line) != (size_t)len)
+            code = report_error(
+                OPS_EUSAGE, "%s contains a zero byte; write it as %%00, and add --escaped", path);
+        else if (len > 0)
+            code = visit(args, line, arg);
+    }
+    if (code == EXIT_OK && ferror(in))
+        code = report_error(-errno, "cannot read %s: %s", path, strerror(errno));
+    free(line);
+    if (in != stdin)
+        fclose(in);
+    return code;
+}
+
+int input_keys(const struct args *args, size_t first, input_key_fn visit, void *arg)
+{
+    const char *path = args_text(args, "keys-from");
+    int code = path != NULL ? read_key_file(args, path, visit, arg) : EXIT_OK;
+    for (size_t i = first; i < args->word_count && code == EXIT_OK; i++)
+        code = visit(args, args->words[i], arg);
+    return code;
+}
+
 void input_fini(struct input *input)
 {
     free(input->owned);

@@ -31,6 +31,12 @@ int input_check_size(const struct input *value);
 int input_key(const struct args *args, const char *argument, struct input *ret_input);
 void input_fini(struct input *input);
 
+/* Receives a key as the user has written it. `text` is borrowed. Returns like input_keys(). */
+typedef int (*input_key_fn)(const struct args *args, const char *text, void *arg);
+/* Passes each line of the file in --keys-from that is not empty to `visit`, and then the arguments
+ * from the index `first` on. Returns 0, or an exit code after printing an error. */
+int input_keys(const struct args *args, size_t first, input_key_fn visit, void *arg);
+
 enum {
     INPUT_TIME_AGE = 1, /* allow an age such as "2h", which moves if the command is repeated */
     INPUT_TIME_LAST = 2 /* a day, a minute or a second means its last millisecond */

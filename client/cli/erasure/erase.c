@@ -1,5 +1,4 @@
 /* erase.c: `kho erase`, which reads all keys before ops/erasure deletes anything. */
-#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -13,8 +12,9 @@
 #include "client/ops/erasure/erase.h"
 
 /* Adds one key to the erasure. A UUID is added as text; erase_keys() also adds its 16 bytes. */
-static int add_key(const struct args *args, struct erase *erase, const char *text)
+static int add_key(const struct args *args, const char *text, void *arg)
 {
+    struct erase *erase = arg;
     struct input key;
     int code = input_key(args, text, &key);
     if (code != EXIT_OK)
@@ -27,39 +27,9 @@ static int add_key(const struct args *args, struct erase *erase, const char *tex
     return EXIT_OK;
 }
 
-static int add_key_file(const struct args *args, struct erase *erase, const char *path)
-{
-    FILE *in = strcmp(path, "-") == 0 ? stdin : fopen(path, "re");
-    if (in == NULL)
-        return report_error(-errno, "cannot open %s: %s", path, strerror(errno));
-    char *line = NULL;
-    size_t capacity = 0;
-    int code = EXIT_OK;
-    for (ssize_t len; code == EXIT_OK && (len = getline(&line, &capacity, in)) > 0;) {
-        len -= line[len - 1] == '\n';
-        len -= len > 0 && line[len - 1] == '\r';
-        line[len] = '\0';
-        if (strlen(line) != (size_t)len)
-            code = report_error(
-                OPS_EUSAGE, "%s contains a zero byte; write it as %%00, and add --escaped", path);
-        else if (len > 0)
-            code = add_key(args, erase, line);
-    }
-    if (code == EXIT_OK && ferror(in))
-        code = report_error(-errno, "cannot read %s: %s", path, strerror(errno));
-    free(line);
-    if (in != stdin)
-        fclose(in);
-    return code;
-}
-
 static int add_keys(const struct args *args, struct erase *erase)
 {
-    int code = args_flag(args, "keys-from")
-                   ? add_key_file(args, erase, args_text(args, "keys-from"))
-                   : EXIT_OK;
-    for (size_t i = 1; i < args->word_count && code == EXIT_OK; i++)
-        code = add_key(args, erase, args->words[i]);
+    int code = input_keys(args, 1, add_key, erase);
     if (code == EXIT_OK && erase->count == 0)
         return report_error(OPS_EUSAGE, "there is nothing to erase; give keys as arguments, or in "
                                         "a file with --keys-from");

@@ -25,20 +25,42 @@ static struct restore_item *item_of(const struct restore_keys *keys)
 
 /* --- Reading the backup ----------------------------------------------------------------------- */
 
-/* Returns the length of the part of a key that is compared: its group, or all of it. */
-static size_t compared_len(const struct restore_keys *keys, const void *key, size_t key_len)
+/* The part of a key that decides whether it is wanted: its group, or all of it. */
+struct selector {
+    const void *bytes;
+    size_t len;
+    bool listed; /* the plan has a key that it selects */
+};
+
+static struct selector selector_of(const struct restore_keys *keys, const void *key, size_t key_len)
 {
     int separator = keys->groups ? item_of(keys)->settings.separator : -1;
     const char *end = separator >= 0 ? memchr(key, separator, key_len) : NULL;
-    return end != NULL ? (size_t)(end - (const char *)key) : key_len;
+    return (struct selector){.bytes = key,
+                             .len = end != NULL ? (size_t)(end - (const char *)key) : key_len};
 }
 
-static bool selects(const struct restore_keys *keys, const struct kho_item *wanted,
-                    const struct kho_result *record)
+static int selector_compare(const void *left, const void *right)
 {
-    size_t len = compared_len(keys, wanted->key, wanted->key_len);
-    return len == compared_len(keys, record->key, record->key_len) &&
-           memcmp(wanted->key, record->key, len) == 0;
+    const struct selector *a = left, *b = right;
+    return a->len != b->len ? (int)a->len - (int)b->len : memcmp(a->bytes, b->bytes, a->len);
+}
+
+static void selectors_init(struct restore_keys *keys)
+{
+    KHO_ASSERT(keys->wanted_count > 0);
+    keys->selectors = abort_if_null(calloc(keys->wanted_count, sizeof *keys->selectors));
+    for (size_t i = 0; i < keys->wanted_count; i++)
+        keys->selectors[i] = selector_of(keys, keys->wanted[i].key, keys->wanted[i].key_len);
+    qsort(keys->selectors, keys->wanted_count, sizeof *keys->selectors, selector_compare);
+}
+
+/* Returns the selector of a key, or NULL if the key is not wanted. */
+static struct selector *selector_find(const struct restore_keys *keys, const void *key,
+                                      size_t key_len)
+{
+    const struct selector own = selector_of(keys, key, key_len);
+    return bsearch(&own, keys->selectors, keys->wanted_count, sizeof own, selector_compare);
 }
 
 /* Returns false for the records of an object other than its head. */
@@ -47,24 +69,31 @@ static bool is_planned(const struct restore_keys *keys, const struct kho_result 
     return !item_of(keys)->settings.objects || object_key_is_head(record->key, record->key_len);
 }
 
-/* Returns the index of the record's key, or keys->count. */
-static size_t index_of(const struct restore_keys *keys, const struct kho_result *record)
+/* Returns the element of keys->keys for a wanted key, or NULL. */
+static struct restored_key *key_find(struct restore_keys *keys, const void *key, size_t key_len)
 {
-    size_t at = 0;
-    while (at < keys->count &&
-           (keys->keys[at].saved.key_len != record->key_len ||
-            memcmp(keys->keys[at].saved.key, record->key, record->key_len) != 0))
-        at++;
-    return at;
+    uint64_t index = key_set_insert(&keys->indexes, key, key_len)->number;
+    return index < keys->count ? &keys->keys[index] : NULL;
+}
+
+/* Appends an element with a copy of the key, and returns it. */
+static struct restored_key *key_add(struct restore_keys *keys, const void *key, size_t key_len,
+                                    enum key_action action)
+{
+    key_set_insert(&keys->indexes, key, key_len)->number = keys->count;
+    struct restored_key *added = ARRAY_PUSH(keys->keys, keys->count);
+    added->action = action;
+    added->saved = (struct kho_result){.key = ops_copy(key, key_len), .key_len = key_len};
+    return added;
 }
 
 /* Keeps a copy of the record, unless its key has one with a higher version. */
 static void remember(struct restore_keys *keys, const struct kho_result *record)
 {
-    size_t at = index_of(keys, record);
-    if (at == keys->count)
-        (void)ARRAY_PUSH(keys->keys, keys->count);
-    struct kho_result *saved = &keys->keys[at].saved;
+    struct restored_key *key = key_find(keys, record->key, record->key_len);
+    if (key == NULL)
+        key = key_add(keys, record->key, record->key_len, KEY_ADD);
+    struct kho_result *saved = &key->saved;
     if (record->version.counter != saved->version.counter
             ? record->version.counter < saved->version.counter
             : record->version.writer < saved->version.writer)
@@ -79,11 +108,9 @@ static void remember(struct restore_keys *keys, const struct kho_result *record)
 static bool block_cb(void *arg, const struct point_block *block)
 {
     struct restore_keys *keys = arg;
-    for (size_t i = 0; i < block->count; i++)
-        for (size_t w = 0; w < keys->wanted_count; w++)
-            if (selects(keys, &keys->wanted[w], &block->records[i]) &&
-                is_planned(keys, &block->records[i]))
-                remember(keys, &block->records[i]);
+    for (const struct kho_result *one = block->records; one < block->records + block->count; one++)
+        if (selector_find(keys, one->key, one->key_len) != NULL && is_planned(keys, one))
+            remember(keys, one);
     return true;
 }
 
@@ -94,7 +121,10 @@ static void list_absent(struct restore_keys *keys)
     for (size_t i = 0; i < keys->count; i++) {
         const struct restored_key key = keys->keys[i];
         keys->keys[i] = (struct restored_key){0};
+        key_set_insert(&keys->indexes, key.saved.key, key.saved.key_len)->number =
+            key.saved.deleted ? UINT64_MAX : kept;
         if (!key.saved.deleted) {
+            selector_find(keys, key.saved.key, key.saved.key_len)->listed = true;
             keys->keys[kept++] = key;
             continue;
         }
@@ -104,14 +134,10 @@ static void list_absent(struct restore_keys *keys)
     keys->count = kept;
     for (const struct kho_item *wanted = keys->wanted; wanted < keys->wanted + keys->wanted_count;
          wanted++) {
-        size_t at = 0;
-        while (at < keys->count && !selects(keys, wanted, &keys->keys[at].saved))
-            at++;
-        if (at == keys->count)
-            *ARRAY_PUSH(keys->keys, keys->count) =
-                (struct restored_key){.action = KEY_ABSENT,
-                                      .saved = {.key = ops_copy(wanted->key, wanted->key_len),
-                                                .key_len = wanted->key_len}};
+        struct selector *selector = selector_find(keys, wanted->key, wanted->key_len);
+        if (!selector->listed)
+            key_add(keys, wanted->key, wanted->key_len, KEY_ABSENT);
+        selector->listed = true;
     }
 }
 
@@ -199,10 +225,9 @@ static int list_kept(struct restore_keys *keys, const struct kho_item *group,
         rc = remote_call(&keys->plan->remote, request, &page);
         for (size_t i = 0; rc == 0 && i < page.count; i++) {
             const struct kho_result *live = &page.records[i];
-            if (live->status == 0 && is_planned(keys, live) && index_of(keys, live) == keys->count)
-                *ARRAY_PUSH(keys->keys, keys->count) = (struct restored_key){
-                    .action = KEY_KEPT,
-                    .saved = {.key = ops_copy(live->key, live->key_len), .key_len = live->key_len}};
+            if (live->status == 0 && is_planned(keys, live) &&
+                key_find(keys, live->key, live->key_len) == NULL)
+                key_add(keys, live->key, live->key_len, KEY_KEPT);
         }
         done = page.done != 0;
         request.cursor = page.next;
@@ -214,6 +239,7 @@ static int list_kept(struct restore_keys *keys, const struct kho_item *group,
 int restore_keys_plan(struct restore_keys *keys, struct ops_error *error)
 {
     const struct restore_item *item = item_of(keys);
+    selectors_init(keys);
     int rc = catalog_read_chain(&item->chain, block_cb, keys, keys->plan->options->observer, error);
     object_store_init(&keys->store, keys->plan->remote.queue, &item->settings);
     keys->store.collection = item->name;
@@ -264,10 +290,11 @@ static bool upload_cb(void *arg, const struct point_block *block)
          one++) {
         const struct object_key_fields chunk =
             object_key_parse(one->key, one->key_len, item_of(keys)->saved.separator);
-        size_t at = index_of(
-            keys, &(struct kho_result){.key = chunk.name.bytes, .key_len = chunk.name.len});
-        struct restored_key *key = &keys->keys[at];
-        if (at == keys->count || kho_id_is_zero(&key->upload) || key->upload_status != 0 ||
+        if (chunk.kind == OBJECT_KEY_FOREIGN ||
+            selector_find(keys, chunk.name.bytes, chunk.name.len) == NULL)
+            continue;
+        struct restored_key *key = key_find(keys, chunk.name.bytes, chunk.name.len);
+        if (key == NULL || kho_id_is_zero(&key->upload) || key->upload_status != 0 ||
             !object_head_names(&key->head, &chunk))
             continue;
         KHO_ASSERT(!key->committed);
@@ -397,4 +424,6 @@ void restore_keys_fini(struct restore_keys *keys)
         free((void *)keys->keys[i].saved.value);
     }
     free(keys->keys);
+    free(keys->selectors);
+    key_set_fini(&keys->indexes);
 }

@@ -7,6 +7,7 @@
 #include "client/object/head.h"
 #include "client/object/store.h"
 #include "client/ops/backup/restore_plan.h"
+#include "client/ops/transfer/key_set.h"
 
 enum key_action {
     KEY_ADD,       /* the collection has no record of this key */
@@ -44,8 +45,12 @@ struct restore_keys {
 
     struct restored_key *keys;
     size_t count;
-    struct object_store store;            /* private */
-    const struct restored_key *uploading; /* private */
+
+    /* Private. */
+    struct selector *selectors; /* one per wanted key, sorted */
+    struct key_set indexes;     /* has the index of each element of `keys` */
+    struct object_store store;
+    const struct restored_key *uploading;
 };
 
 /* Reads the chain and the live records, and sets the action of each key. It changes nothing.

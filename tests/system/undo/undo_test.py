@@ -3,6 +3,7 @@
 import glob
 import os
 import re
+import shlex
 import shutil
 import signal
 import time
@@ -10,7 +11,8 @@ import time
 import pytest
 
 import raw_objects
-from harness import moment, path, wait_for
+from guide import blocks
+from harness import moment, path, run, wait_for
 from office import KEY_FILE, Office, outwait, store
 from passing_time import DAY, Clock
 
@@ -71,6 +73,28 @@ def test_the_writes_of_another_service_stay_and_the_undo_can_be_undone(office):
         text = office.kho(*words, "--yes", expect=PARTIAL).text
         assert office.people() == repaired, "the first command works again"
         office.end()
+
+
+def test_every_key_with_a_later_write_is_listed_and_the_runbook_restores_them(office):
+    later = [b"1/a", b"--yes", b"100% sure ", b"two\nlines\0", "Huế".encode(), bytes(range(16)),
+             b"00010203-0405-0607-0809-0a0b0c0d0e0f", b" 1/a"]
+    keys = later + [b"%d/b" % number for number in range(5)]
+    office.begin(dict.fromkeys(keys, "good"))
+    office.tax.put_batch("people", dict.fromkeys(keys, "bad"))
+    office.civil.put_batch("people", dict.fromkeys(later, "still bad"))
+    office.end()
+    assert sorted(office.undo("--plan").values()) == ["later"] * 8 + ["reverted"] * 5
+    with open(path("undo.txt"), "wb") as file:
+        file.write(office.kho(*office.words(), "--yes").out)
+
+    extract, restore = blocks("runbook.md", "Check the keys with later writes")
+    run("sh", "-c", extract)
+    words = [{"/srv/backup": "backups", "14:05": office.since}.get(word, word) for word in shlex.split(restore)[1:]]
+    office.kho(*words, "--take-over", "--yes", expect=USAGE)
+    assert "restored 8 records" in office.kho(*words, "1/a", "--yes").text
+    assert [office.civil.get("people", key) for key in keys] == [b"good"] * 13
+    os.truncate(path("keys.txt"), 0)
+    assert "has no keys" in office.kho(*words, "--yes", expect=USAGE).text
 
 
 def test_a_period_needs_no_archive_and_spans_chains_and_names(office):
