@@ -26,7 +26,9 @@ static const struct {
     [UNDO_UNSAVED] = {"unsaved", "left alone, because no point has the earlier state; see 'kho "
                                  "audit who'"},
     [UNDO_GAP] = {"gap", "left alone, because the archive may lack a write; see --accept-gaps"},
-    [UNDO_SUPPRESSED] = {"suppressed", "an erasure covers the value; repeat that erasure"}};
+    [UNDO_SUPPRESSED] = {"suppressed", "an erasure covers the value; repeat that erasure"},
+    [UNDO_UNDATED] = {"undated", "left alone, but may stem from the period through an expiry or a "
+                                 "version that ran ahead; a current --archive can tell"}};
 
 struct output {
     FILE *text; /* NULL for JSON */
@@ -61,12 +63,13 @@ static json_t *summary_json(const struct undo_options *options, const struct out
     json_t *counts = json_object();
     for (int i = UNDO_REVERTED; i < UNDO_OUTCOMES; i++)
         json_object_set_new(counts, outcomes[i].name, json_integer((json_int_t)output->counts[i]));
-    return json_pack(
-        "{s:I, s:I, s:o, s:b, s:b, s:b, s:I, s:I, s:I}", "since_ms", (json_int_t)options->since_ms,
-        "until_ms", (json_int_t)options->until_ms, "counts", counts, "deletions_lost",
-        output->result.deletions_lost, "writes_missed", output->result.writes_missed, "unsettled",
-        output->result.unsettled, "undated", (json_int_t)output->result.undated, "first_write_ms",
-        (json_int_t)output->result.first_ms, "last_write_ms", (json_int_t)output->result.last_ms);
+    return json_pack("{s:I, s:I, s:o, s:b, s:b, s:b, s:I, s:I, s:I}", "since_ms",
+                     (json_int_t)options->since_ms, "until_ms", (json_int_t)options->until_ms,
+                     "counts", counts, "deletions_lost", output->result.deletions_lost,
+                     "writes_missed", output->result.writes_missed, "unsettled",
+                     output->result.unsettled, "undated", (json_int_t)output->counts[UNDO_UNDATED],
+                     "first_write_ms", (json_int_t)output->result.first_ms, "last_write_ms",
+                     (json_int_t)output->result.last_ms);
 }
 
 /* Prints the options that select the undo's own writes. Only an archive can select by writer. */
@@ -224,8 +227,9 @@ const struct command command_undo = {
         "--json, every key is a line, and the last line has the counts. Erased keys are only "
         "counted. 'kho restore --escaped' accepts the keys as they are printed.\n\n"
         "Without --archive, the time of a write is that of its version, which can be 10 s late "
-        "after a node's "
-        "restart. This command undoes mistakes; a hostile writer can disguise its writes.",
+        "after a node's restart, and more after a clock fault. The keys that were changed that "
+        "soon after the period are listed as undated, and the exit code is 8. This command undoes "
+        "mistakes; a hostile writer can disguise its writes.",
     .examples = "kho undo /srv/backup people --since 14:05 --service tax --archive /srv/audit\n"
                 "kho undo /srv/backup people --since 14:05 --until 14:20 --plan",
     .options = undo_options,

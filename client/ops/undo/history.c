@@ -9,6 +9,8 @@
  * have states that a restore or a failover has discarded. */
 #include "client/ops/undo/history.h"
 
+#include <internal/base/clock.h>
+
 #include "client/ops/audit/archive/sort.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
@@ -372,14 +374,41 @@ static void derived_attribute(const struct history *history, struct changed_key 
                           : WRITER_OTHER;
 }
 
-/* Returns true if the newest version follows the period, but may be ahead or be that of an expiry.
- */
+/* Returns how far a version of the period may be ahead. A single restart can leave no trace.
+ * Several restarts or a clock fault (R15) put the cursors of the points around the period ahead. */
+static uint64_t lead_find(const struct history *history)
+{
+    uint64_t until_ms = history->options->until_ms, lead_ms = 0;
+    for (size_t i = 0; i < history->inventory->catalog.count; i++) {
+        const struct point *point = own_point(history, i),
+                           *previous = i > 0 ? own_point(history, i - 1) : NULL;
+        if (point == NULL || point->ended_ms < history->base.point.ended_ms ||
+            (previous != NULL && covered_ms(previous) > until_ms))
+            continue;
+        uint64_t cursor_ms = kho_feed_cursor_time_ms(&point->to);
+        if (cursor_ms > point->ended_ms) /* the lead may have shrunk since the period ended */
+            lead_ms = kho_max(lead_ms, cursor_ms - kho_min(point->ended_ms, until_ms));
+    }
+    return lead_ms + RESTART_LEAD_MS;
+}
+
+/* Returns true if the newest version follows the period and is not logged, but may be ahead or be
+ * that of a selected value's expiry (R17.7). */
 static bool is_undated(const struct history *history, const struct changed_key *key)
 {
-    uint64_t time_ms = object_version_ms(key->newest.version),
-             end_ms = history->options->versions_until_ms;
-    return time_ms > end_ms && (time_ms - end_ms <= RESTART_LEAD_MS ||
-                                (history->settings.expiry && !key->newest.has_value));
+    const struct undo_options *options = history->options;
+    struct period written = history->writes.period;
+    uint64_t time_ms = object_version_ms(key->newest.version);
+    bool audited = options->archive != NULL;
+    if (key->writer != WRITER_UNKNOWN || time_ms <= options->until_ms)
+        return false;
+    if (history->settings.expiry && !key->newest.has_value && (key->affected || !audited))
+        return true;
+    /* A version that is still ahead may be of any age. */
+    if (time_ms <= wall_clock_ms() + CLOCK_LAG_MAX_MS)
+        written.from_ms = kho_max(written.from_ms + history->lead_ms, time_ms) - history->lead_ms;
+    return written.from_ms <= written.until_ms &&
+           !(audited && writes_are_complete(&history->writes, written));
 }
 
 /* Returns true if the archive has every applied write from `from_ms` to the key's selected one. A
@@ -409,7 +438,7 @@ static void writers_find(struct history *history)
             object_version_ms(key->logged.version) < writes->period.from_ms)
             key->logged = (struct key_state){0};
         derived_attribute(history, key);
-        history->result->undated += key->writer == WRITER_UNKNOWN && is_undated(history, key);
+        key->undated = is_undated(history, key);
         if (key->writer != WRITER_SELECTED && !in_period(history, key->newest.version))
             key->writer = WRITER_OTHER;
         else if (!audited)
@@ -542,6 +571,7 @@ int history_init(struct history *history, const char *name, struct ops_error *er
     history->part_width = HASHES;
     history->bucket_count = options->memory_max / BYTES_PER_BUCKET + 1;
     rc = base_find(history, error);
+    history->lead_ms = lead_find(history);
     history->writes =
         (struct writes){.dir = options->archive,
                         .client = history->remote->connection->client,

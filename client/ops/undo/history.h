@@ -11,6 +11,8 @@
 #include "client/ops/copy/remote.h"
 #include "client/ops/undo/undo.h"
 
+enum { CLOCK_LAG_MAX_MS = 1000 }; /* how far this machine's clock may be behind the nodes */
+
 /* Zero stands for a key that has never had a record. */
 struct key_state {
     struct kho_version version;
@@ -36,6 +38,7 @@ struct changed_key {
     bool by_undo;       /* an undo has written `newest` */
     uint64_t logged_ms; /* when a replica accepted `newest`, if that is selected */
     bool affected;      /* it has, or may have, a selected write */
+    bool undated;       /* `newest` is not selected, but may stem from the period */
     bool in_gap;        /* `newest` is selected, but the archive may lack a write since `saved` */
     uint64_t rewritten_ms; /* the ballot of the last logged rewrite below `newest`, or 0 */
     uint64_t unchanged_ms; /* up to this time, the points show no state after `saved` */
@@ -65,7 +68,8 @@ struct history {
     struct changed_key *keys;  /* a list of the current part's keys */
 
     /* Private. */
-    char actor[KHO_ACTOR_MAX + 1];  /* names the writer and the start in the audit log */
+    char actor[KHO_ACTOR_MAX + 1]; /* names the writer and the start in the audit log */
+    uint64_t lead_ms; /* how far the versions of the period may be ahead of the clocks */
     uint64_t part_from, part_width; /* a range of 32-bit hashes */
     struct changed_key **buckets;
     size_t bucket_count, bytes;

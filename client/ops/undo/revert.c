@@ -140,8 +140,11 @@ static enum undo_outcome judge(const struct revert *revert, const struct changed
     bool same = has_saved_value(key, live);
     if (goal != UNDO_REVERTED && !present.has_value)
         return goal == UNDO_DELETED ? UNDO_SAME : goal;
-    if (!is_due(revert, key, live->version))
-        return !same ? UNDO_LATER : goal == UNDO_ERASED ? UNDO_SUPPRESSED : UNDO_SAME;
+    if (!is_due(revert, key, live->version)) {
+        if (same)
+            return goal == UNDO_ERASED ? UNDO_SUPPRESSED : UNDO_SAME;
+        return key->undated ? UNDO_UNDATED : UNDO_LATER;
+    }
     if (is_erased(revert, key, present)) /* its deletion could not be undone */
         return UNDO_SUPPRESSED;
     return goal == UNDO_REVERTED && same && live->expires_s == key->saved.expires_s ? UNDO_SAME
@@ -369,7 +372,8 @@ static int record_cb(const struct kho_result *record, void *arg)
     if (record->deleted || (fields.kind != OBJECT_KEY_HEAD && fields.kind != OBJECT_KEY_CHUNK))
         return 0;
     struct changed_key *key = history_find(history, fields.name.bytes, fields.name.len);
-    if (key == NULL || !key->affected || key->queued || key->outcome != UNDO_PENDING ||
+    if (key == NULL || !(key->affected || key->undated) || key->queued ||
+        key->outcome != UNDO_PENDING ||
         history_compare(history, record->version, key->saved.version) != 0)
         return 0;
     if (fields.kind == OBJECT_KEY_CHUNK) {
@@ -392,7 +396,7 @@ static int keys_revert(struct revert *revert)
     bool needs_values = false;
     int rc = describe(revert, ledger_refresh(revert));
     for (struct changed_key *key = history->keys; rc == 0 && key != NULL; key = key->next) {
-        if (!key->affected)
+        if (!key->affected && !key->undated)
             continue;
         if (!history->options->plan && !history->options->proceed())
             rc = describe(revert, KHO_ECANCELED);

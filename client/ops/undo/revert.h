@@ -4,8 +4,9 @@
 
 #include "client/ops/undo/history.h"
 
-/* Sets the outcome of each affected key, and writes unless the undo is a plan. It adds the
- * cluster's entries to `ledger`. Returns like undo_run(). After a failure, some keys are pending.
+/* Sets the outcome of each affected or undated key, and writes unless the undo is a plan. It adds
+ * the cluster's entries to `ledger`. Returns like undo_run(). After a failure, some keys are
+ * pending.
  */
 int revert_part(struct history *history, struct ledger *ledger, struct ops_error *error);
 

@@ -10,7 +10,7 @@
 #include "client/ops/repair/repair_run.h"
 #include "client/ops/undo/revert.h"
 
-enum { CLOCK_LAG_MAX_MS = 1000, SETTLE_MS = 100 };
+enum { SETTLE_MS = 100 };
 
 /* A slow clock would end the period early, and take expired values for current ones. */
 static int clock_check(struct connection *connection, struct ops_error *error)
@@ -97,10 +97,11 @@ static int collection_undo(struct history *history, struct ops_error *error)
     while (rc == 0 && (rc = history_next_part(history, error)) > 0) {
         rc = revert_part(history, &ledger, error);
         for (const struct changed_key *key = history->keys; key != NULL; key = key->next) {
-            KHO_ASSERT(key->affected || key->outcome == UNDO_PENDING);
-            history->result->found |= key->outcome != UNDO_PENDING;
-            if (key->outcome != UNDO_PENDING)
-                options->report(options->arg, settings->name, key->bytes, key->len, key->outcome);
+            KHO_ASSERT(key->affected || key->undated || key->outcome == UNDO_PENDING);
+            if (key->outcome == UNDO_PENDING || (!key->affected && key->outcome != UNDO_UNDATED))
+                continue;
+            history->result->found |= key->affected;
+            options->report(options->arg, settings->name, key->bytes, key->len, key->outcome);
         }
     }
     if (rc != 0 && !options->plan)
@@ -146,11 +147,6 @@ int undo_run(const struct target *target, const struct undo_options *options,
         ops_warn(options->observer,
                  "warning: some writes have kept a version from before the period "
                  "(KHO_IF_NEWER), so they stay; restore those keys with 'kho restore --point'");
-    if (result->undated > 0)
-        ops_warn(options->observer,
-                 "warning: %llu of the changes after --until may stem from the period, through an "
-                 "expiry or a node's restart; only a current --archive can tell",
-                 (unsigned long long)result->undated);
     free(histories);
     remote_fini(&remote);
     inventory_fini(&inventory);

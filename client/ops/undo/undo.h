@@ -24,6 +24,7 @@ enum undo_outcome {
     UNDO_UNSAVED,    /* no point has its earlier state */
     UNDO_GAP,        /* the archive may lack one of its writes */
     UNDO_SUPPRESSED, /* it has a value that an erasure covers */
+    UNDO_UNDATED,    /* its version follows the period, but its state may stem from the period */
     UNDO_OUTCOMES
 };
 
@@ -54,10 +55,9 @@ struct undo_options {
 
 struct undo_result {
     uint64_t first_ms, last_ms; /* the period of the undo's own writes, or 0 if it has made none */
-    bool found;                 /* a key has been reported */
+    bool found;                 /* a key that is not merely undated has been reported */
     bool writes_missed;         /* some writes of the period have older versions, and so stay */
     bool unsettled;             /* a replica may have a write in doubt that can still appear */
-    uint64_t undated;           /* keys whose later state may yet stem from the period */
     bool deletions_lost;        /* some deletions of the period may be unknown, as a warning says */
 };
 

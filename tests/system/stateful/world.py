@@ -6,6 +6,7 @@ their connections open until their cluster is lost.
 
 import hashlib
 import os
+import re
 import shutil
 import struct
 import sys
@@ -417,9 +418,15 @@ class World:
         self.outwait_retention(name)
         if writer != "all":
             self.main.kho("audit", "collect", self.main.archive, party="auditor")
+        start = len(self.output)
         outcome = self.command("undo", "backups", name, "--since", self.times[since], "--until", self.times[until],
                                *(() if writer == "all" else ("--service", writer, "--archive", self.main.archive)),
                                *self.key, "--yes")
+        # The model has no clock, so it cannot tell which later writes are close enough to the period to be undated.
+        causes = set(re.findall(r"^(unsaved|gap|suppressed|undated|kho: warning)\b", self.output[start:], re.M))
+        if writer == "all" and causes == {"undated"}:
+            same("the undo with undated keys", outcome, PARTIAL)
+            outcome = 0
         self.written_at = time.monotonic()
         same("the backup after the undo", self.back_up(), 0)
         return outcome

@@ -53,11 +53,24 @@ def test_a_period_has_the_versions_that_a_restart_has_put_ahead(office, is_open)
     spoil(office, "a")
     office.end()
     if not is_open:
-        assert len(office.undo("--plan", writer=None)) + office.summary["undated"] == 1
+        assert office.undo("--plan", writer=None) in ({"a": "undated"}, {"a": "reverted"})
     Job("audit", "audit", path("audit"), "--dir", office.cluster.dir, "--certs", office.auditor).start()
     office.kho("undo", "backups", "people", "--since", office.since, "--service", "tax", "--archive", "audit",
                *KEY_FILE, "--yes", *(() if is_open else ("--until", office.until)))
     assert office.people() == good("a")
+
+
+def test_a_version_that_is_far_ahead_is_no_success(office, monkeypatch):
+    office.begin(good("ahead plain"))
+    version = office.civil.stat("people", "ahead").version
+    spoil(office, "plain")
+    monkeypatch.setattr("kho._native.IF_VERSION", IF_NEWER)
+    raw_objects.connect(office.cluster).put("people", "ahead", "bad",
+                                            if_version=type(version)(version.counter + (HOUR * 1000 << 20), 0))
+    office.end()
+    assert office.undo(writer=None, expect=PARTIAL) == {"plain": "reverted", "ahead": "undated"}
+    assert office.undo(writer=None, expect=PARTIAL) == {"plain": "same", "ahead": "undated"}
+    assert office.summary["undated"] == 1
 
 
 def test_a_record_returns_after_a_wrong_expiry_time_has_deleted_it(office):

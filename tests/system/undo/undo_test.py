@@ -106,10 +106,10 @@ def test_a_period_needs_no_archive_and_spans_chains_and_names(office):
     office.tax.delete("people", "deleted")
     office.back_up("--full")
     spoil(office, "before")
-    office.end()
+    office.until = moment()
     office.civil.put("people", "after", "civil")
     office.kho("collection", "rename", "people", "citizens")
-    office.undo(name="citizens", writer=None)
+    assert office.undo(name="citizens", writer=None, expect=PARTIAL)["after"] == "undated"
     office.kho("collection", "rename", "citizens", "people")
     assert office.people() == {**good("during deleted"), "before": "civil", "after": "civil"}
 
