@@ -17,6 +17,8 @@ static bool confirm_take_over(const struct args *args, const struct restore_plan
     uint64_t at_ms =
         plan->options->at_ms != 0 ? plan->options->at_ms : item->chain.point.started_ms;
     struct small_text count, date;
+    if (item->unsaved_since_ms != 0)
+        at_ms = item->unsaved_since_ms;
     return confirm(args,
                    "%s would go back to %s and lose all later writes; its %s record%s (including "
                    "tombstones) would be moved to the trash and deleted in 7 days",
@@ -171,6 +173,7 @@ static int restore_command(const struct args *args)
         .name = args_flag(args, "as") ? args_text(args, "as") : collection,
         .without_rules = args_flag(args, "no-rules"),
         .allow_empty = args_flag(args, "accept-empty"),
+        .plan_only = args_flag(args, "plan"),
         .take_over = args_flag(args, "take-over"),
         .keys_only = args->word_count > 2 || args_flag(args, "keys-from"),
         .proceed = proceed_until_signal,
@@ -208,7 +211,8 @@ static const struct option_spec restore_options[] = {
     {"at", "WHEN",
      "Give each key its last saved state before this time, such as '2026-01-31 14:05' (local) or "
      "'14:05 +07:00'. This is not a snapshot across keys. A write just after a node's restart can "
-     "count as up to 10 s later."},
+     "count as up to 10 s later. If the points end before this time, a restore that replaces "
+     "records first takes another one."},
     {"point", "N", "The backup point to restore (default: the latest)."},
     {"as", "NEW", "Restore the collection under this name."},
     {"take-over", NULL,

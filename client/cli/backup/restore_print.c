@@ -158,13 +158,14 @@ json_t *restore_json(const struct restore_plan *plan, const struct restore_keys 
     for (size_t i = 0; i < plan->item_count; i++) {
         const struct restore_item *item = &plan->items[i];
         json_array_append_new(
-            items, json_pack("{s:s, s:s, s:s?, s:I, s:I, s:I, s:I, s:I}", "collection", item->name,
-                             "action", item_wordings[item->action].name, "replaced",
+            items, json_pack("{s:s, s:s, s:s?, s:I, s:I, s:I, s:I, s:I, s:I}", "collection",
+                             item->name, "action", item_wordings[item->action].name, "replaced",
                              item->replaced[0] != '\0' ? item->replaced : NULL, "point",
                              (json_int_t)item->chain.point.number, "started_at_ms",
                              (json_int_t)item->chain.point.started_ms, "records",
                              (json_int_t)item->records, "erased", (json_int_t)item->erased,
-                             "records_at_stake", (json_int_t)item->at_stake));
+                             "records_at_stake", (json_int_t)item->at_stake, "unsaved_since_ms",
+                             (json_int_t)item->unsaved_since_ms));
     }
     for (size_t i = 0; i < keys->count; i++) {
         const struct restored_key *key = &keys->keys[i];

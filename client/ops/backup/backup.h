@@ -51,6 +51,11 @@ int backup_check_encryption(const struct target *target, const struct backup_opt
  * backup_check_encryption() or succession.h, or an error of the directory or the connection. */
 int backup_run(const struct target *target, const struct backup_options *options,
                struct ops_error *error);
+/* Takes a point of each collection that an undo or a restore is about to change. The arguments are
+ * as in struct backup_options. Returns like backup_run(), but also fails if any point does. */
+int backup_for_recovery(const struct target *target, const char *dir, const char *const *names,
+                        const struct keyring *keyring, const struct ops_observer *observer,
+                        struct ops_error *error);
 /* Tries to report, for `kho status`, the result of a check of `dir` that runs every `every_ms`.
  * Returns false if that is worth another attempt. */
 bool backup_report_check(const struct target *target, const char *dir, int status,

@@ -15,8 +15,10 @@
 #include <internal/base/clock.h>
 #include <internal/base/lineage.h>
 
+#include "client/ops/backup/backup.h"
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
+#include "client/ops/base/text.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/policy/policy.h"
@@ -145,6 +147,8 @@ static int item_set_chain(const struct restore_plan *plan, struct restore_item *
                         : catalog_chain(catalog, last, &item->chain, error);
     if (rc != 0)
         return rc;
+    uint64_t saved_ms = kho_feed_cursor_time_ms(&item->chain.point.to);
+    item->unsaved_since_ms = saved_ms < at_ms ? saved_ms : 0;
     last = item->chain.last;
     const struct policy_source *source = source_of(plan, last);
     struct kho_policy own = {0};
@@ -626,8 +630,11 @@ static int load_ledgers(struct restore_plan *plan, struct restore_item *item,
     return rc == 0 ? judge_ledger(plan, item, error) : rc;
 }
 
-int restore_plan_init(struct restore_plan *plan, const struct target *target,
-                      const struct restore_options *options, struct ops_error *error)
+/* --- The plan --------------------------------------------------------------------------------- */
+
+/* Reads the directory and the target's policy. For one collection, it also finds the chain. */
+static int plan_open(struct restore_plan *plan, const struct target *target,
+                     const struct restore_options *options, struct ops_error *error)
 {
     bool whole = options->collection == NULL;
     *plan = (struct restore_plan){.options = options};
@@ -643,8 +650,81 @@ int restore_plan_init(struct restore_plan *plan, const struct target *target,
     rc = inventory_judge(&plan->inventory, plan->remote.connection, options->without_rules, error);
     if (rc == 0 && !whole)
         rc = check_name(plan, error);
-    if (rc == 0)
-        rc = whole ? plan_cluster(plan, error) : plan_collection(plan, error);
+    return rc;
+}
+
+/* Returns true if the restore would discard writes from before its time that a point can save. A
+ * copy under a new name discards nothing, and so leaves the directory as it is. */
+static bool needs_point(const struct restore_plan *plan)
+{
+    const struct restore_options *options = plan->options;
+    if (options->collection == NULL || plan->items[0].unsaved_since_ms == 0 ||
+        in_target(plan, options->name) == NULL)
+        return false;
+    const struct kho_collection_info *source = in_target(plan, options->collection);
+    const struct point_chain *chain = &plan->items[0].chain;
+    return source != NULL && source->id == chain->point.collection_id &&
+           memcmp(chain->point.cluster, target_head(plan)->cluster, sizeof chain->point.cluster) ==
+               0 &&
+           chain->last == catalog_find(&plan->inventory.catalog, options->collection, 0);
+}
+
+/* Takes a point of the collection, and opens the plan again with it. */
+static int take_point(struct restore_plan *plan, const struct target *target,
+                      struct ops_error *error)
+{
+    const struct restore_options *options = plan->options;
+    const char *const names[] = {options->collection, NULL};
+    struct small_text time;
+    int rc = backup_for_recovery(target, options->dir, names, &options->keyring, options->observer,
+                                 error);
+    if (rc != 0) {
+        ops_detail(error,
+                   "nothing was restored, because no point has the writes since %s; to restore "
+                   "without them, replace --at with --point %u",
+                   zoned_time(plan->items[0].unsaved_since_ms, &time),
+                   plan->items[0].chain.point.number);
+        return rc;
+    }
+    restore_plan_fini(plan);
+    rc = plan_open(plan, target, options, error);
+    if (rc == 0) /* the point has all earlier writes, even if its cursor lags behind (R9.1) */
+        plan->items[0].unsaved_since_ms = 0;
+    return rc;
+}
+
+static void warn_of_unsaved(const struct restore_plan *plan, const struct restore_item *item)
+{
+    const struct point_chain *chain = &item->chain;
+    struct small_text time;
+    for (const struct catalog_entry *entry = chain->first; entry != chain->last; entry++)
+        if (kho_feed_cursor_time_ms(&inventory_point(&plan->inventory, entry + 1)->header.from) ==
+            0)
+            ops_warn(plan->options->observer,
+                     "warning: no point of %s has the deletions between the points %u and %u, so "
+                     "those records return",
+                     entry->collection, entry->number, entry[1].number);
+    if (item->unsaved_since_ms != 0)
+        ops_warn(plan->options->observer,
+                 "warning: the points of %s end at %s, which is before --at; %s",
+                 item->chain.point.collection, zoned_time(item->unsaved_since_ms, &time),
+                 needs_point(plan)
+                     ? "the restore first takes another point, which can change this plan"
+                     : "any writes in between are not restored, unless you can still back them up "
+                       "first");
+}
+
+int restore_plan_init(struct restore_plan *plan, const struct target *target,
+                      const struct restore_options *options, struct ops_error *error)
+{
+    int rc = plan_open(plan, target, options, error);
+    if (rc == 0 && !options->plan_only && needs_point(plan))
+        rc = take_point(plan, target, error);
+    if (rc != 0)
+        return rc;
+    rc = options->collection == NULL ? plan_cluster(plan, error) : plan_collection(plan, error);
+    for (size_t i = 0; rc == 0 && i < plan->item_count; i++)
+        warn_of_unsaved(plan, &plan->items[i]);
     if (rc == 0 && options->trusted_point != 0)
         rc = find_trusted(plan, error);
     for (size_t i = 0; rc == 0 && i < plan->item_count; i++)

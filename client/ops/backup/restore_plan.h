@@ -1,4 +1,5 @@
-/* restore_plan.h: decides what a restore will do, and changes nothing. restore.h carries it out.
+/* restore_plan.h: decides what a restore will do, and changes no collection. restore.h carries it
+ * out.
  *
  * Whichever point is restored, each collection gets the settings, grants and holds of the newest
  * policy that knows its data set (inventory.h). If that is the target's own policy, the backup adds
@@ -20,6 +21,7 @@ struct restore_options {
     /* If this is not 0, each key gets its last saved state before this time. The policy, the holds
      * and the ledgers are the newest in any case. */
     uint64_t at_ms;
+    bool plan_only; /* the plan will not be carried out, so it takes no backup point */
     /* For one collection. */
     uint32_t point;   /* 0 for the latest */
     const char *name; /* the name that it gets; see remote_check_name() */
@@ -60,6 +62,7 @@ struct restore_item {
     /* Those in the map of the chain's last point, without `name`; zero if that map lacks them. */
     struct kho_collection_info saved;
     struct point_chain chain;       /* `last` is NULL if it has no backup */
+    uint64_t unsaved_since_ms;      /* if not 0, the chain lacks the writes from then to `at_ms` */
     struct restore_position copied; /* what the journal has */
     struct ledger ledger;           /* the union of its ledgers; empty for a hold */
     uint64_t
@@ -81,9 +84,12 @@ struct restore_plan {
     bool adopts_rules; /* `wanted` has grants, limits, auditors or revocations that are new */
 };
 
-/* Connects to the target, and makes the plan. Returns 0, KHO_ENOCOLLECTION (there is no such
- * point), KHO_ECOLLECTIONEXISTS, or an error of inventory.h, policy_plan_init() or the cluster.
- * Call restore_plan_fini() in any case. The plan must not be moved. */
+/* Connects to the target, and makes the plan. If a restore by time replaces records, and the points
+ * of a live collection end before that time, it first takes another point.
+ *
+ * Returns 0, KHO_ENOCOLLECTION (there is no such point), KHO_ECOLLECTIONEXISTS, or an error of
+ * inventory.h, backup_for_recovery(), policy_plan_init() or the cluster. Call restore_plan_fini()
+ * in any case. The plan must not be moved. */
 int restore_plan_init(struct restore_plan *plan, const struct target *target,
                       const struct restore_options *options, struct ops_error *error);
 void restore_plan_fini(struct restore_plan *plan);

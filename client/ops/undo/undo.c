@@ -52,33 +52,11 @@ static void doubts_settle(const struct history *history)
     repair_run_fini(&run);
 }
 
-static void point_done_cb(void *arg, const struct point *point)
-{
-    (void)arg;
-    (void)point;
-}
-
-static void point_failed_cb(void *arg, const struct ops_error *failure)
-{
-    *(struct ops_error *)arg = *failure;
-}
-
 static int back_up(const struct target *target, const struct undo_options *options,
                    struct ops_error *error)
 {
-    struct ops_error failure = {.status = 0};
-    /* Without a key, only a chain that is not encrypted could be read. */
-    const struct backup_options backup = {.dir = options->dir,
-                                          .names = options->names,
-                                          .keyring = options->keyring,
-                                          .unencrypted = true,
-                                          .done = point_done_cb,
-                                          .failed = point_failed_cb,
-                                          .arg = &failure,
-                                          .observer = options->observer};
-    int rc = backup_run(target, &backup, error);
-    if (rc == 0 && (rc = failure.status) != 0)
-        *error = failure;
+    int rc = backup_for_recovery(target, options->dir, options->names, &options->keyring,
+                                 options->observer, error);
     if (rc != 0)
         ops_detail(error, "nothing was undone, because an undo first needs a backup point");
     return rc;

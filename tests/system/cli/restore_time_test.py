@@ -4,10 +4,12 @@ import datetime
 import os
 import time
 
+import pytest
+
 from copies import check_equal, delete, load, records, refused
 from harness import KHO, Program, path, say, wait_for
 from preloading import clock_ahead
-from restore_test import DIR, KEY, ca, erase, holds, new, old  # noqa: F401 (fixtures)
+from restore_test import DIR, KEY, ca, erase, holds, new, old, points  # noqa: F401 (fixtures)
 
 
 def moment():
@@ -46,6 +48,29 @@ def test_each_form_takes_the_earlier_states_from_a_later_point(old, new):
     assert b"good" in old.kho("get", "people", "k/1").out
     old.restore("people", "--at", at, "--take-over")
     check_equal(records(old, "people"), expected, "the collection is replaced")
+
+
+@pytest.mark.parametrize("form", (("--take-over",), ("k/1", "k/2", "k/20")), ids=("collection", "keys"))
+def test_the_writes_between_the_last_point_and_the_time_survive(old, form):
+    old.back_up()
+    load(old, "people", (1, 20), "good")
+    delete(old, "people", [3])
+    expected, at = records(old, "people", versions=False), moment()
+    load(old, "people", [2], "bad")
+    words, damaged, saved = ("restore", DIR, "people", *KEY, "--at", at, "--yes"), records(old, "people"), points()
+    assert "first takes another point" in old.kho(*words, *form, "--plan").text
+    assert "writes in between are not restored" in old.kho(*words, "--as", "copy").text
+    assert points() == saved
+
+    say("if no point can be taken, nothing is discarded")
+    os.remove(path(DIR, "lock"))
+    os.mkdir(path(DIR, "lock"))
+    assert "replace --at with --point 1" in old.kho(*words, *form, expect=6).text
+    assert records(old, "people") == damaged
+    os.rmdir(path(DIR, "lock"))
+
+    assert "warning" not in old.kho(*words, *form).text
+    check_equal(records(old, "people", versions=False), expected, "the collection is as it was at that time")
 
 
 def test_later_full_point_and_rename_hide_no_state_even_with_a_slow_clock(old, new):

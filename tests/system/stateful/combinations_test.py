@@ -172,6 +172,12 @@ def test_each_form_of_a_restore_by_time_takes_the_last_saved_states(clusters, au
     assert values(main.collections["orders"]) == {"1/a": "step-2", "1/b": "first", "2/b": "first"}
 
 
+def test_a_restore_by_time_saves_the_writes_since_the_last_point(clusters, authority):
+    main = play(clusters, authority, parse(
+        "back_up; write registry orders 1/a; write registry orders 1/b; take_over orders t3")).main
+    assert values(main.collections["orders"]) == {"1/a": "step-2", "1/b": "first", "2/a": "first", "2/b": "first"}
+
+
 # Each of these sequences has once failed.
 REGRESSIONS = {
     "a hold whose release a failover has lost stays in both sites":

@@ -205,6 +205,19 @@ class Backups:
                 for entry in entries}
 
 
+def saving_first(restore):
+    """Lets a restore take the point that it needs. That saves only its own collection, so a backup follows it."""
+    def step(model, name, point, *arguments):
+        if not model.needs_point(name, point):
+            return restore(model, name, point, *arguments)
+        model._add_point(name)
+        model._save_ledger(name)
+        outcome = restore(model, name, point, *arguments)
+        model.back_up()
+        return outcome
+    return step
+
+
 class Model:
     """The services use the site `main`, and the mirror writes to `spare`. A promotion swaps them."""
 
@@ -426,6 +439,13 @@ class Model:
         self._restore(name, point)
         return self.main.withdrawal() if self._adopt_revocations() else 0
 
+    def needs_point(self, name, point):
+        """Tells whether a restore that replaces records first takes a point, because the last one is too old."""
+        last = self.backups.points[name][-1]
+        return (point[0] == "t" and last.saved_at < int(point[1:]) and
+                (last.site, last.identity) == (self.main.identity, self.main.collections[name].identity))
+
+    @saving_first
     def take_over(self, name, point):
         """Restores a collection in place of the present one."""
         self._restore(name, point)
@@ -446,6 +466,7 @@ class Model:
         self.main.quarantined.remove(name)
         return 0
 
+    @saving_first
     def restore_keys(self, name, point, subject):
         self._adopt_erasures(name)
         withdraws = self._adopt_revocations()

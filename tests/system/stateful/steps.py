@@ -56,7 +56,8 @@ def choices(model):
     live, sites = main.collections, {"main": main, "spare": spare}
     known = {entry.name: main.ruler(entry.name) for entry in (*live.values(), *main.trash)}
     points = [(name, point) for name, saved in backups.points.items()
-              for point in ("latest", *map(str, range(1, len(saved))), *times(model, name))]
+              for point in ("latest", *map(str, range(1, len(saved))), *times(model, name))
+              if not (name in live and model.needs_point(name, point) and model.backup_is_refused())]
     writes = [(party, name, key) for name in live for party in callers(main, live[name], "write") for key in KEYS]
     # While a node is down, the erasure of a group may take a minute.
     subjects = KEYS if main.down else KEYS + GROUPS * 2

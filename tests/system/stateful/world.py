@@ -388,8 +388,11 @@ class World:
         return () if point == "latest" else ("--at", self.times[point]) if point in self.times else ("--point", point)
 
     def restore(self, name, point, *options):
-        return self.command("restore", "backups", name, *options, *self.key, "--yes", "--accept-erasures",
-                            *self.when(point))
+        outcome = self.command("restore", "backups", name, *options, *self.key, "--yes", "--accept-erasures",
+                               *self.when(point))
+        if name in self.model.main.collections and self.model.needs_point(name, point):
+            same("the backup after the restore", self.back_up(), 0)
+        return outcome
 
     def take_over(self, name, point):
         self.refuses_to_erase(name, "restore", "backups", name, "--take-over", "--yes", *self.key)
