@@ -27,7 +27,7 @@
 #include "client/ops/policy/document.h"
 
 enum { EVERY_MS = 5 * 60 * 1000, ROUNDS_PER_INTERVAL = 5, PAUSE_MIN_MS = 100 };
-enum { RETRY_MS = 5000, RETRY_MAX_MS = 30 * 60 * 1000 };
+enum { RETRY_MS = 5000, RETRY_MAX_MS = 30 * 60 * 1000, PRUNE_RETRY_INTERVALS = 12 };
 enum { WEEK_MS = 7 * DAY_S * 1000, KEEP_S = 30 * DAY_S, RULES_MS = 60000, RULES_MIN_MS = 1000 };
 
 /* The file in the directory whose time is that of the last check. */
@@ -44,6 +44,7 @@ struct schedule {
     bool current;          /* nothing has failed since the start of the previous round */
     bool check_unreported; /* the cluster has yet to get `check_status` */
     int check_status;
+    uint64_t check_retry_ms; /* when to repeat a check that could not prune, by monotonic_ms() */
     struct target target;
     struct backup_options options; /* those of the current round */
     uint64_t interim_due_ms; /* when to interrupt other work for a backup, by monotonic_ms() */
@@ -231,22 +232,29 @@ static void check_if_due(struct job *job)
     struct stat status;
     all.names = (const char *const[]){NULL};
     all.done = NULL;
-    if (stat(path, &status) != 0 ||
-        job_age_s((uint64_t)status.st_mtime * 1000, wall_clock_ms()) * 1000 >
-            schedule->check_every_ms)
+    bool due = stat(path, &status) != 0 ||
+               job_age_s((uint64_t)status.st_mtime * 1000, wall_clock_ms()) * 1000 >
+                   schedule->check_every_ms;
+    if (due && monotonic_ms() >= schedule->check_retry_ms)
         (void)upkeep_confirm_time(&options, &schedule->target, &error); /* else it only verifies */
     /* The check waits for the cluster. If the nodes restart whenever this job does, it could
      * otherwise never remove a chain. */
     if (options.now_ms != 0) {
         schedule->failure = 0;
         int rc = upkeep_run(&options, &error);
-        if (rc == 0 && !check_ledgers(job))
+        if (rc == -EBUSY) {
+            logger_event(LEVEL_INFO, "pruning_postponed", 0, NULL, "%s", error.message);
+            schedule->check_retry_ms =
+                monotonic_ms() +
+                kho_min(PRUNE_RETRY_INTERVALS * schedule->every_ms, schedule->check_every_ms);
+        }
+        if ((rc == 0 || rc == -EBUSY) && !check_ledgers(job))
             rc = KHO_ECANCELED;
         if (rc == 0 && (rc = mark_checked(path)) != 0)
             ops_fail(&error, rc, "cannot write %s: %s", path, kho_strerror(rc));
         if (rc == 0)
             logger_event(LEVEL_INFO, "backups_checked", 0, NULL, "read all points in %s", all.dir);
-        else if (rc != KHO_ECANCELED && rc != KHO_ENOCOLLECTION)
+        else if (rc != KHO_ECANCELED && rc != KHO_ENOCOLLECTION && rc != -EBUSY)
             failed_cb(job, &error);
         schedule->check_unreported = rc != KHO_ECANCELED && rc != KHO_ENOCOLLECTION;
         schedule->check_status = schedule->failure;

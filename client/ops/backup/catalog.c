@@ -2,7 +2,7 @@
  *
  * The directory has no index that could disagree with it. File names say which points exist, and
  * each header names the point that it follows. A point gets its name only after it has been synced,
- * so readers need no lock.
+ * so readers need no lock against a backup.
  *
  * Failure: the kernel releases the lock of a backup that is killed, and the next backup removes its
  * partial file. */
@@ -117,12 +117,19 @@ int catalog_init(struct catalog *catalog, const char *dir, const struct keyring 
     return list_points(catalog, NULL, error);
 }
 
-/* Locks the directory through a lock file in it, because NFS locks only writable files. */
+/* Returns the path of a lock file, for the caller to free. NFS cannot lock the directory itself. */
+static char *lock_path(const char *dir, enum catalog_lock lock)
+{
+    static const char *const names[] = {[CATALOG_RECORDS] = "lock",
+                                        [CATALOG_RULES] = "lock-rules",
+                                        [CATALOG_FULL] = "lock-full",
+                                        [CATALOG_READERS] = "lock-readers"};
+    return ops_format("%s/%s", dir, names[lock]);
+}
+
 int catalog_lock(const char *dir, enum catalog_lock lock, struct ops_error *error)
 {
-    static const char *const names[] = {
-        [CATALOG_RECORDS] = "lock", [CATALOG_RULES] = "lock-rules", [CATALOG_FULL] = "lock-full"};
-    char *path = ops_format("%s/%s", dir, names[lock]);
+    char *path = lock_path(dir, lock);
     int fd = directory_open_file(path, O_WRONLY | O_CREAT), rc = fd;
     if (fd < 0 || flock(fd, LOCK_EX | LOCK_NB) != 0)
         rc = errno == EWOULDBLOCK ? -EBUSY : fail_errno("lock", path, error);
@@ -134,6 +141,28 @@ int catalog_lock(const char *dir, enum catalog_lock lock, struct ops_error *erro
     return rc;
 }
 
+/* Opens the file of CATALOG_READERS, which it creates if necessary. Returns like open(). */
+static int readers_open(const char *dir)
+{
+    char *path = lock_path(dir, CATALOG_READERS);
+    int fd = directory_open_file(path, O_RDONLY | O_CREAT | O_NONBLOCK);
+    free(path);
+    return fd;
+}
+
+int catalog_init_pinned(struct catalog *catalog, const char *dir, const struct keyring *keyring,
+                        struct ops_error *error)
+{
+    int rc = catalog_init(catalog, dir, keyring, error);
+    if (rc != 0 || catalog->count == 0) /* a mistyped directory gets no lock file */
+        return rc;
+    catalog_fini(catalog);
+    *catalog = (struct catalog){.dir = dir, .keyring = keyring, .lock = readers_open(dir)};
+    if (catalog->lock >= 0)
+        (void)flock(catalog->lock, LOCK_SH);
+    return list_points(catalog, NULL, error);
+}
+
 int catalog_init_locked(struct catalog *catalog, const char *dir, const struct keyring *keyring,
                         enum catalog_lock lock, struct ops_error *error)
 {
@@ -141,7 +170,10 @@ int catalog_init_locked(struct catalog *catalog, const char *dir, const struct k
     int rc = directory_create(dir);
     if (rc != 0)
         return ops_fail(error, rc, "cannot create the directory %s: %s", dir, kho_strerror(rc));
-    int fd = catalog_lock(dir, lock, error);
+    int fd = readers_open(dir); /* a reader with a read-only mount could not create it */
+    if (fd >= 0)
+        close(fd);
+    fd = catalog_lock(dir, lock, error);
     rc = fd >= 0 ? list_points(catalog, &lock, error) : fd;
     if (rc == 0)
         catalog->lock = fd;

@@ -41,14 +41,19 @@ struct catalog {
 int catalog_init(struct catalog *catalog, const char *dir, const struct keyring *keyring,
                  struct ops_error *error);
 /* The policy and the ledgers have a lock of their own, so that a long backup of records does not
- * delay them. While a backup reads all records of a collection, it holds only CATALOG_FULL. */
-enum catalog_lock { CATALOG_RECORDS, CATALOG_RULES, CATALOG_FULL };
+ * delay them. While a backup reads all records of a collection, it holds only CATALOG_FULL.
+ * Restores and undos share CATALOG_READERS, and whoever removes points holds it alone. */
+enum catalog_lock { CATALOG_RECORDS, CATALOG_RULES, CATALOG_FULL, CATALOG_READERS };
 /* Takes a lock. Returns a file descriptor that holds it until it is closed, -EBUSY or -errno. */
 int catalog_lock(const char *dir, enum catalog_lock lock, struct ops_error *error);
 /* Like catalog_init(), for a backup. It creates the directory if necessary, locks it against other
  * backups (-EBUSY), and removes the files that an interrupted backup has left. */
 int catalog_init_locked(struct catalog *catalog, const char *dir, const struct keyring *keyring,
                         enum catalog_lock lock, struct ops_error *error);
+/* Like catalog_init(), but no point is pruned until catalog_fini(). It waits for a removal that is
+ * under way. If the lock is not available, as on a read-only medium, it goes on without it. */
+int catalog_init_pinned(struct catalog *catalog, const char *dir, const struct keyring *keyring,
+                        struct ops_error *error);
 void catalog_fini(struct catalog *catalog);
 
 /* Returns the path for a point. The caller frees it. */

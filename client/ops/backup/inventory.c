@@ -77,7 +77,7 @@ int inventory_init(struct inventory *inventory, const char *dir, const struct ke
     const struct catalog *catalog = &inventory->catalog;
     size_t unreadable = 0;
     *inventory = (struct inventory){.observer = observer};
-    int rc = catalog_init(&inventory->catalog, dir, keyring, error);
+    int rc = catalog_init_pinned(&inventory->catalog, dir, keyring, error);
     if (rc == 0 && catalog->count == 0)
         rc = ops_fail(error, KHO_ENOCOLLECTION, "%s holds no backup", dir);
     inventory->points = abort_if_null(calloc(catalog->count + 1, sizeof *inventory->points));

@@ -38,7 +38,8 @@ struct inventory {
 
 /* Reads the headers of all points. A point that cannot be read is a warning, unless it is the
  * latest one of the policy or, with `whole`, of any collection. The arguments are borrowed. Returns
- * 0 or an error of the catalog. Call inventory_fini() in any case. */
+ * 0 or an error of the catalog. Call inventory_fini() in any case. Until then, no point is pruned.
+ */
 int inventory_init(struct inventory *inventory, const char *dir, const struct keyring *keyring,
                    bool whole, const struct ops_observer *observer, struct ops_error *error);
 void inventory_fini(struct inventory *inventory);

@@ -27,6 +27,7 @@ struct upkeep {
     struct kho_policy newer;  /* that of the point of the policy that was last examined */
     struct ledger kept;       /* the entries in the points of one ledger that stay */
     bool canceled;
+    bool postponed; /* old points have stayed because of a restore or an undo */
     /* The journal has the point_file_id() of each intact file, as a line of hexadecimal digits. If
      * lines are lost or damaged, their files are read again. */
     FILE *journal;
@@ -97,17 +98,27 @@ static bool is_unnecessary(struct upkeep *upkeep, const struct catalog_entry *en
     return unnecessary;
 }
 
-/* Removes points with their pieces. Returns false after reporting a failure. */
-static bool remove_points(const struct upkeep *upkeep, const char *const *paths, size_t count)
+/* Removes points with their pieces. Returns false if that is postponed, or after reporting a
+ * failure. */
+static bool remove_points(struct upkeep *upkeep, const char *const *paths, size_t count)
 {
     struct ops_error failure;
     size_t removed;
+    if (count == 0)
+        return true;
+    /* Any other error is ignored, because a full disk may have no room for the lock file. */
+    int lock = catalog_lock(upkeep->catalog.dir, CATALOG_READERS, NULL);
+    upkeep->postponed |= lock == -EBUSY;
+    if (lock == -EBUSY)
+        return false;
     int rc = tally_unlink_all(upkeep->catalog.dir, paths, count, &removed);
     for (size_t i = 0; i < removed; i++) {
         catalog_remove_pieces(paths[i]);
         if (upkeep->options->removed != NULL)
             upkeep->options->removed(upkeep->backup->arg, paths[i]);
     }
+    if (lock >= 0)
+        close(lock);
     if (rc != 0) {
         ops_fail(&failure, rc, "cannot remove %s: %s", paths[removed], kho_strerror(rc));
         upkeep->backup->failed(upkeep->backup->arg, &failure);
@@ -308,6 +319,11 @@ int upkeep_run(const struct upkeep_options *options, struct ops_error *error)
             check_collection(&upkeep, first, count);
         rc = upkeep.canceled ? ops_fail(error, KHO_ECANCELED, "the check was cancelled") : 0;
     }
+    if (rc == 0 && upkeep.postponed)
+        rc = ops_fail(error, -EBUSY,
+                      "old points stay in %s, because a restore or an undo is reading it; they can "
+                      "be pruned once that has ended",
+                      backup->dir);
     if (upkeep.journal != NULL)
         fclose(upkeep.journal);
     if (rc == 0 && options->journal != NULL)

@@ -32,7 +32,8 @@ int upkeep_confirm_time(struct upkeep_options *options, const struct target *tar
                         struct ops_error *error);
 
 /* Reads and verifies every point of the collections, and removes the old ones. Returns 0 if it has
- * tried them all, KHO_ENOCOLLECTION if a collection has none, KHO_ECANCELED or -errno. */
+ * tried them all, KHO_ENOCOLLECTION if a collection has none, KHO_ECANCELED or -errno. -EBUSY means
+ * that all were checked, but that old ones have stayed because of catalog_init_pinned(). */
 int upkeep_run(const struct upkeep_options *options, struct ops_error *error);
 
 #endif

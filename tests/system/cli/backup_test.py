@@ -225,7 +225,8 @@ def test_backup_needs_a_key_and_omits_the_trash(cluster):
     cluster.kho("collection", "drop", "drafts", "--yes")
     refused(cluster.kho("backup", "create", DIR, "--json", expect=2), "EUSAGE", "--key-file", "--unencrypted")
     assert set(back_up(cluster)) == {"people"}
-    assert files().keys() == {"people.000001.full", "kho.policy.000001.full", "lock", "lock-rules", "lock-full", "tally"}
+    assert files().keys() == {"people.000001.full", "kho.policy.000001.full", "lock", "lock-rules", "lock-full",
+                              "lock-readers", "tally"}
 
 
 def test_job_starts_a_new_chain_when_the_last_one_is_old(clusters):

@@ -2,12 +2,14 @@
 the erasures. The clusters are secured and share a CA, and a service takes the backups."""
 
 import contextlib
+import fcntl
 import glob
 import json
 import os
 import pty
 import shutil
 import signal
+import subprocess
 import time
 
 import pytest
@@ -16,6 +18,7 @@ from certs import CA
 from copies import check_equal, collections, load, records, refused
 from guide import Site, blocks
 from harness import AGENT, KHO, Program, moment, path, run, say, wait_for
+from passing_time import DAY, Clock, Job
 from preloading import clock_ahead, preloaded
 
 DIR, KEY = "backup", ("--key-file", "backup.keys")  # in the directory of the test
@@ -776,6 +779,49 @@ def test_one_wrong_clock_prunes_no_recent_point(old):
     wait_for("the check", lambda: os.path.exists(path(DIR, "checked")))
     job.stop()
     assert points() >= before, "the job's clock is fast"
+
+
+def test_pruning_spares_the_points_of_a_running_restore(old):
+    old.back_up()
+    load(old, "people", [1], "second")
+    old.back_up()
+    expected = records(old, "people")
+    load(old, "people", [1], "ruined")
+    old.back_up("--full")
+    prune, before = (KHO, "backup", "prune", DIR, *KEY, "--own-clock", "--retention", "30d", "--json"), points()
+    master, terminal = pty.openpty()
+    with subprocess.Popen([KHO, *old.words("restore", DIR, "people", "--point", "2", "--take-over", *KEY)],
+                          cwd=path(), stdin=terminal, stdout=subprocess.PIPE) as restore:
+        try:
+            assert b"point 2" in restore.stdout.readline(), "it has made its plan, and waits for the admin"
+            refused(run(*prune, environment=clock_ahead(days=40), expect=6), "EBUSY", "a restore or an undo")
+            assert points() == before
+            old.back_up()
+        finally:
+            os.write(master, b"y\n")
+            restore.communicate()
+            os.close(master)
+            os.close(terminal)
+    check_equal(records(old, "people"), expected, "the restore is complete")
+    run(*prune, environment=clock_ahead(days=40))
+    assert before - points() >= {"people.000001.full", "people.000002.incremental"}
+
+
+def test_the_job_prunes_as_soon_as_the_readers_have_ended(new):
+    clock = Clock()
+    cluster = new()
+    cluster.create("people")
+    cluster.back_up()
+    cluster.back_up("--full")
+    clock.step(2 * DAY)
+    job = Job("job", *cluster.words("backup", path(DIR), KEY[0], path(KEY[1]), "--retention", "1d", "--interval", "1s"))
+    with open(path(DIR, "lock-readers")) as lock:
+        fcntl.flock(lock, fcntl.LOCK_SH)
+        job.start()
+        wait_for("the check", lambda: job.events("pruning_postponed"))
+        assert "people.000001.full" in points() and "EBUSY" not in job.log()
+    clock.step(12)
+    wait_for("the pruning", lambda: "people.000001.full" not in points())
 
 
 def test_pruning_keeps_what_exists_nowhere_else(old, new):
