@@ -13,7 +13,7 @@ static int set_authority_with_etcd(const struct args *args, struct connection *c
                                    const char *node)
 {
     const struct kho_set_authority move = {.node = node, .force = args_flag(args, "force")};
-    if (move.force)
+    if (move.force && node == NULL)
         report_message(
             "--force: the data of the previous etcd must be permanently lost; if any client still "
             "uses it, the two authorities can commit different maps, and their nodes will reject "
@@ -98,7 +98,8 @@ const struct command command_cluster_set_authority = {
                "Use --force only if the current authority, or the data in etcd, is permanently "
                "lost. An authority that still runs somewhere could commit a different map of the "
                "same epoch, and the two sides would reject each other. If the authority is a node "
-               "that responds and is healthy, --force without --lost is ignored.",
+               "that responds and is healthy, --force without --lost is ignored. Only another etcd "
+               "can replace a lost etcd, and it can then hand over to a node.",
     .examples = "kho cluster set-authority b\n"
                 "kho cluster set-authority etcd --etcd http://10.0.0.9:2379\n"
                 "kho cluster set-authority b --force",

@@ -42,14 +42,19 @@ int authority_move(struct connection *connection, const struct kho_set_authority
                         "node %s cannot become the map authority while it is joining or draining",
                         node);
     if (rc == KHO_EETCD)
-        return ops_fail(error, rc,
-                        "this change needs the address of etcd; give it with --etcd or KHO_ETCD");
-    if (rc == KHO_EETCDMAP)
-        return ops_fail(error, rc,
-                        "%s; if etcd's data is permanently lost, add --force to 'kho cluster "
-                        "set-authority' to continue with the nodes' map",
-                        kho_strerror(rc));
-    return ops_fail(error, rc, "cannot change the map authority: %s", kho_strerror(rc));
+        ops_fail(error, rc,
+                 "this change needs the address of etcd; give it with --etcd or KHO_ETCD");
+    else
+        ops_fail(error, rc, "cannot change the map authority: %s", kho_strerror(rc));
+    if (node != NULL && (move->force || rc == KHO_EETCDMAP))
+        ops_detail(error, "only etcd can hand over to a node, even with --force; if etcd is lost "
+                          "or stolen, start an empty one, and first run 'kho cluster set-authority "
+                          "etcd --force' with its address");
+    else if (rc == KHO_EETCDMAP)
+        ops_detail(
+            error,
+            "if etcd's data is permanently lost, add --force to continue with the nodes' map");
+    return rc;
 }
 
 int authority_move_to_etcd(const struct target *target, struct ops_error *error)
