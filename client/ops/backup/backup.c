@@ -31,6 +31,7 @@
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/cluster/trash.h"
+#include "client/ops/cluster/unused_copy.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/copy/pages.h"
 #include "client/ops/policy/entries.h"
@@ -90,8 +91,9 @@ static bool is_selected(const struct backup *backup, const struct kho_collection
 {
     const struct backup_options *options = backup->options;
     bool ordinary = collection->kind == KHO_COLLECTION_ORDINARY;
-    bool selected =
-        options->names[0] == NULL && !(ordinary && collection_is_reserved(collection->name));
+    bool selected = options->names[0] == NULL &&
+                    !(ordinary && collection_is_reserved(collection->name)) &&
+                    !unused_copy_is_denied(backup->remote.connection, collection->dataset);
     for (size_t i = 0; !selected && options->names[i] != NULL; i++) {
         uint64_t dataset = dataset_of(backup, options->names[i]);
         selected = collection->kind == KHO_COLLECTION_LEDGER

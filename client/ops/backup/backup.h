@@ -10,7 +10,8 @@
 struct backup_options {
     const char *dir;
     /* The collections, ended by NULL. They include their holds and ledgers. An empty list selects
-     * all but the other reserved ones. The trash and unfinished copies are never backed up. */
+     * all but the other reserved ones, and the unused copies that the client cannot read
+     * (unused_copy.h). The trash and unfinished copies are never backed up. */
     const char *const *names;
     struct keyring keyring; /* if it is not empty, new points are encrypted */
     bool unencrypted;       /* allow an empty keyring for a secured cluster */

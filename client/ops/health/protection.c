@@ -8,6 +8,7 @@
 
 #include "client/ops/base/escape.h"
 #include "client/ops/cluster/rules.h"
+#include "client/ops/cluster/unused_copy.h"
 #include "client/ops/health/snapshot.h"
 
 enum { MIRROR_LAG_MS = 5 * 60 * 1000, SETUP_MS = 60 * 60 * 1000, VOLUME_PERCENT = 90 };
@@ -76,6 +77,19 @@ static void note_grants(struct snapshot *snapshot, const struct kho_map *map)
     free(reporters.items);
 }
 
+static void note_unused_copies(struct snapshot *snapshot, const struct kho_map *map)
+{
+    for (uint32_t i = 0; i < map->collection_count; i++) {
+        struct kho_map_collection collection;
+        kho_map_collection(map, i, &collection);
+        if (!unused_copy_in_map(map, collection.dataset))
+            continue;
+        LIST_EACH (one, snapshot->protections)
+            one->optional |=
+                one->kind <= PROTECTION_MIRROR && strcmp(one->subject, collection.name) == 0;
+    }
+}
+
 void protections_list(struct snapshot *snapshot, const struct kho_map *map)
 {
     for (enum protection_kind kind = PROTECTION_BACKUP; kind < PROTECTION_KINDS; kind++) {
@@ -97,6 +111,7 @@ void protections_list(struct snapshot *snapshot, const struct kho_map *map)
         }
     }
     note_grants(snapshot, map);
+    note_unused_copies(snapshot, map);
     snapshot->map_changed_at_ms = map->configured_ms;
     snapshot->witnessed_at_ms = map->witnessed_ms;
 }
@@ -260,7 +275,7 @@ static void judge(struct snapshot *snapshot, const struct protection *protection
         finding_advise(snapshot, finding, remedy_of(protection), facts);
     free(state);
     finding->protection = protection;
-    finding->lapse |= concern == LAPSE;
+    finding->lapse |= concern == LAPSE && !protection->optional;
     finding->blocks_audit = protection->kind == PROTECTION_AUDIT && reliance->audit_blocked;
 }
 

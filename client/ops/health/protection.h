@@ -45,6 +45,7 @@ struct protection {
     bool granted; /* a service may list the collection for this purpose */
     bool mute;    /* that service may not write its reports */
     bool waived;
+    bool optional;            /* it is of an unused copy, so its lapse is only a warning */
     bool promoted;            /* the mirror has found that its copy was promoted */
     bool filling;             /* the mirror is copying all records, so its lag is expected */
     struct run_record report; /* zero if there is none */

@@ -11,6 +11,7 @@
 #include "client/ops/cluster/peers.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/cluster/rules.h"
+#include "client/ops/cluster/unused_copy.h"
 
 struct survey {
     struct waited_status waited;
@@ -94,7 +95,8 @@ static void find_owners(struct snapshot *snapshot, const struct kho_map *map,
     }
 }
 
-static void copy_settings(struct snapshot *snapshot, const struct kho_cluster_info *info)
+static void copy_settings(struct snapshot *snapshot, const struct kho_cluster_info *info,
+                          const struct kho_map *map)
 {
     hex_encode(info->cluster, sizeof info->cluster, snapshot->cluster);
     snapshot->epoch = info->epoch;
@@ -107,7 +109,7 @@ static void copy_settings(struct snapshot *snapshot, const struct kho_cluster_in
         const struct kho_collection_info *from = &info->collections[i];
         snapshot->trash.collections += from->state == KHO_COLLECTION_TRASHED;
         snapshot->restoring |=
-            from->state == KHO_COLLECTION_FILLING &&
+            from->state == KHO_COLLECTION_FILLING && !unused_copy_in_map(map, from->dataset) &&
             (!collection_is_reserved(from->name) || strcmp(from->name, RESTORE_JOURNAL) == 0);
         if (collection_is_reserved(from->name))
             continue;
@@ -177,7 +179,7 @@ static void health_cb(struct kho *client, int status, const struct kho_health_re
     copy_rules(&snapshot->security, &map, snapshot->taken_at_ms);
     copy_report(snapshot, client, report);
     find_owners(snapshot, &map, report);
-    copy_settings(snapshot, &info);
+    copy_settings(snapshot, &info, &map);
     protections_list(snapshot, &map);
     snapshot->zones = report->zones;
     snapshot->partitions_sharing_zone = report->partitions_sharing_zone;

@@ -13,6 +13,7 @@
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"
+#include "client/ops/cluster/unused_copy.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/mirror/track.h"
 
@@ -72,7 +73,9 @@ static int select_sources(struct mirror *mirror)
         if ((is_orphan || (one == current && !collection_is_reserved(one->name))) &&
             (names[0] != NULL || one->state == KHO_COLLECTION_LIVE) &&
             collection_names_select(mirror->options->names, one->name) &&
-            track_find(mirror, one->dataset) == NULL)
+            track_find(mirror, one->dataset) == NULL &&
+            (names[0] != NULL ||
+             !unused_copy_is_denied(mirror->source.remote.connection, one->dataset)))
             track_add(mirror, (struct mirror_claim){&mirror->holder, .dataset = one->dataset},
                       one->name);
     }

@@ -353,6 +353,7 @@ def test_copy_with_records_of_a_later_point_is_not_continued(old):
     add_bulk(old, "second")
     old.back_up()
     interrupt(old, ("people", "--as", "copy"), ("kho.health", "restore/copy")).wait(expect=-signal.SIGKILL)
+    assert "restore_incomplete" not in old.kho("status", "--json", expect=None).text, "no service waits for a trial"
     old.restore("people", "--as", "copy", "--point", "1")
     check_equal(records(old, "copy"), expected, "the copy has only point 1")
 
@@ -552,6 +553,7 @@ def test_erasure_reaches_a_restored_copy_and_its_backups(old, new):
     old.grant("dpo", "people", "erase")
     old.back_up()
     old.restore("people", "--as", "monday")
+    old.grant("tax", "monday", "read")
     assert "drop it if it is a temporary copy" in old.back_up(expect=10).text
     old.grant("backup", "monday", "list", "backup")
     old.back_up()
@@ -763,6 +765,30 @@ def test_a_slow_clock_restores_no_erased_record(old, new):
     target = new()
     target.restore("people", "--point", "1", "--no-rules", environment=clock_ahead(seconds=-1800))
     assert [target.reads("people", key, who="admin/lan") for key in ("k/1", "k/2")] == [1, 0]
+
+
+def test_a_trial_restore_degrades_nothing_until_the_copy_is_needed(old, new):
+    def check(code):
+        old.back_up(expect=code)
+        old.kho("mirror", "sync", "--to", spare.node.address, "--to-certs", spare.certs("admin/lan")[1],
+                who="service/backup", expect=code)
+        old.kho("status", expect=8 if code else 0)
+
+    spare = new()
+    erase(old, "k/1")
+    check(0)
+    old.restore("people", "--as", "trial")
+    assert "backup of trial" in old.kho("status", "--json").text, "it is healthy, with a warning"
+    check(0)
+    old.back_up("trial", expect=10)
+    old.kho("backup", "create", "by-admin", *KEY)
+    assert os.path.exists(path("by-admin", "trial.000001.full"))
+    old.grant("tax", "trial", "read")
+    check(10)
+    old.kho("grant", "rm", "tax", "trial")
+    old.back_up()
+    old.kho("collection", "drop", "people", "--yes")
+    old.back_up(expect=10)
 
 
 def test_one_wrong_clock_prunes_no_recent_point(old):

@@ -795,6 +795,8 @@ def test_erasures_reach_a_copy_in_both_sites_and_a_dropped_one_fails_no_mirror(m
     main.kho("put", "next", "7/name", "marker-7")
     main.kho("collection", "rename", "next", "people", "--take-over")
     main.kho("collection", "undrop", "people", "--as", "people-old")
+    mirror_once(main, spare, certs)
+    main.kho("grant", "add", "reader", "people-old", "read", "--purpose", "work", "--until", "1y")
     main.kho("mirror", "sync", *as_mirror(main, spare, certs), expect=10)
     main.kho("collection", "drop", "people-old", "--yes")
     mirror_once(main, spare, certs)
