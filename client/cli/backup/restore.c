@@ -13,17 +13,17 @@
 static bool confirm_take_over(const struct args *args, const struct restore_plan *plan)
 {
     const struct restore_item *item = &plan->items[0];
-    uint64_t records = collection_measure(plan->remote.connection, item->name).records;
+    struct collection_size size = collection_measure(plan->remote.connection, item->name);
     uint64_t at_ms =
         plan->options->at_ms != 0 ? plan->options->at_ms : item->chain.point.started_ms;
     struct small_text count, date;
     if (item->unsaved_since_ms != 0)
         at_ms = item->unsaved_since_ms;
     return confirm(args,
-                   "%s would go back to %s and lose all later writes; its %s record%s (including "
+                   "%s would go back to %s and lose all later writes; its %s%s record%s (including "
                    "tombstones) would be moved to the trash and deleted in 7 days",
-                   item->name, zoned_time(at_ms, &date), human_count(records, &count),
-                   plural(records));
+                   item->name, zoned_time(at_ms, &date), human_count(size.records, &count),
+                   size.partial ? " or more" : "", plural(size.records));
 }
 
 /* Asks for confirmation, unless the restore only adds a collection. A script gives --yes as a

@@ -36,15 +36,16 @@ static int run_connected(const struct args *args, bool changes,
 }
 
 struct size_text {
-    char text[128];
+    char text[256];
 };
 
 static const char *size_text(struct collection_size size, struct size_text *ret)
 {
     struct small_text records, bytes;
-    snprintf(ret->text, sizeof ret->text, "%s record%s (including tombstones), %s in total",
-             human_count(size.records, &records), plural(size.records),
-             human_bytes(size.bytes, &bytes));
+    snprintf(ret->text, sizeof ret->text, "%s%s record%s (including tombstones), %s in total%s",
+             size.partial ? "at least " : "", human_count(size.records, &records),
+             plural(size.records), human_bytes(size.bytes, &bytes),
+             size.partial ? " on the nodes that respond" : "");
     return ret->text;
 }
 
@@ -59,9 +60,10 @@ static bool confirm_take_over(const struct args *args, struct connection *connec
     struct collection_size replaced = collection_measure(connection, rename->to);
     struct size_text size;
     char harm[HARM_TEXT_SIZE];
-    if (replaced.records > 0 && collection_measure(connection, rename->from).records == 0)
-        return confirm(args, "'%s' is empty, and would replace '%s', which has %s", rename->from,
-                       rename->to, size_text(replaced, &size));
+    struct collection_size incoming = collection_measure(connection, rename->from);
+    if ((replaced.records > 0 || replaced.partial) && incoming.records == 0)
+        return confirm(args, "'%s' %s empty, and would replace '%s', which has %s", rename->from,
+                       incoming.partial ? "may be" : "is", rename->to, size_text(replaced, &size));
     return !harm_of_settings(connection, rename->from, &rules,
                              KHO_SET_RETENTION | KHO_SET_EXPIRY | KHO_SET_QUOTA, &terminal_observer,
                              harm) ||
@@ -175,9 +177,10 @@ static int drop_connected(const struct args *args, struct connection *connection
         report_unchanged();
     }
     if (args_flag(args, "json"))
-        print_json_result(json_pack("{s:s, s:b, s:b, s:I, s:I}", "collection", name, "planned",
+        print_json_result(json_pack("{s:s, s:b, s:b, s:I, s:I, s:b}", "collection", name, "planned",
                                     plan, "permanent", permanently, "records",
-                                    (json_int_t)size.records, "bytes", (json_int_t)size.bytes),
+                                    (json_int_t)size.records, "bytes", (json_int_t)size.bytes,
+                                    "partial", size.partial),
                           false);
     else if (rc == 0)
         printf("%s: %s\n", plan ? "would drop" : "dropped", size_text(size, &text));
@@ -210,14 +213,17 @@ static struct collection_size print_trash(const struct args *args, struct connec
         struct small_text text;
         total.records += size.records;
         total.bytes += size.bytes;
-        json_array_append_new(
-            list, json_pack("{s:s, s:s, s:I, s:I, s:I, s:I}", "entry", entry->name, "collection",
-                            entry->former_name, "records", (json_int_t)size.records, "bytes",
-                            (json_int_t)size.bytes, "dropped_s", (json_int_t)entry->trashed_s,
-                            "kept_until_s", (json_int_t)until_s));
+        total.partial |= size.partial;
+        json_array_append_new(list,
+                              json_pack("{s:s, s:s, s:I, s:I, s:I, s:I, s:b}", "entry", entry->name,
+                                        "collection", entry->former_name, "records",
+                                        (json_int_t)size.records, "bytes", (json_int_t)size.bytes,
+                                        "dropped_s", (json_int_t)entry->trashed_s, "kept_until_s",
+                                        (json_int_t)until_s, "partial", size.partial));
         table_add(&table, entry->name);
         table_add(&table, entry->former_name);
-        table_add(&table, human_count(size.records, &text));
+        table_addf(&table, "%s%s", size.partial ? "at least " : "",
+                   human_count(size.records, &text));
         table_add(&table, human_bytes(size.bytes, &text));
         table_add(&table, clock_time(until_s * 1000, true, &text));
     }

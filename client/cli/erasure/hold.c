@@ -149,7 +149,8 @@ static void print_holds(const struct args *args, struct connection *connection,
         table_add(&table, hold->case_id);
         table_add(&table, hold->source[0] != '\0' ? hold->source : "(dropped)");
         table_add(&table, hold->complete ? "held" : "incomplete");
-        table_add(&table, counted ? human_count(size.records, &records) : "-");
+        table_addf(&table, "%s%s", size.partitions_unreached > 0 ? "at least " : "",
+                   counted ? human_count(size.records, &records) : "-");
     }
     if (args_flag(args, "json"))
         print_json_result(json_pack("{s:O}", "holds", list), true);

@@ -98,8 +98,9 @@ int collection_verify(struct connection *connection, const char *name,
 struct collection_size collection_measure(struct connection *connection, const char *name)
 {
     struct kho_verify_result sum = {0};
-    (void)collection_verify(connection, name, &sum);
-    return (struct collection_size){sum.records, sum.bytes};
+    int rc = collection_verify(connection, name, &sum);
+    return (struct collection_size){sum.records, sum.bytes,
+                                    rc != 0 || sum.partitions_unreached > 0};
 }
 
 static int describe_drop(const struct connection *connection, const char *name, int status,
@@ -119,7 +120,7 @@ int collection_plan_drop(struct connection *connection, const char *name,
     struct kho_verify_result sum = {0};
     int rc = collection_verify(connection, name, &sum);
     if (rc == 0)
-        *ret_size = (struct collection_size){sum.records, sum.bytes};
+        *ret_size = (struct collection_size){sum.records, sum.bytes, sum.partitions_unreached > 0};
     return describe_drop(connection, name, rc, error);
 }
 

@@ -23,6 +23,7 @@ int collection_verify(struct connection *connection, const char *name,
 /* The size of a collection according to its reachable replicas. `records` includes tombstones. */
 struct collection_size {
     uint64_t records, bytes;
+    bool partial; /* some replicas were not reached, so the collection may be larger */
 };
 /* Measures a collection. Whatever cannot be reached counts as 0. */
 struct collection_size collection_measure(struct connection *connection, const char *name);
