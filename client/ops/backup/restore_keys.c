@@ -204,6 +204,7 @@ static int compare(struct restore_keys *keys, struct restored_key *key, struct o
                                    key->head.metadata.len) &&
                    object_chunks_find(&keys->store, name_of(key), &head) == 0;
         }
+        same &= !item_of(keys)->settings.expiry || live->expires_s == saved->expires_s;
         key->action = same ? KEY_SAME : KEY_OVERWRITE;
         key->live_version = live->version;
     }

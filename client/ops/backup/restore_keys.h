@@ -11,7 +11,7 @@
 
 enum key_action {
     KEY_ADD,       /* the collection has no record of this key */
-    KEY_OVERWRITE, /* it has another value */
+    KEY_OVERWRITE, /* it has another value or expiry time */
     /* The actions below write nothing. */
     KEY_SAME,    /* it has the value of the backup */
     KEY_KEPT,    /* it has a record in a wanted group that the backup lacks */

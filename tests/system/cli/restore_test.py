@@ -791,6 +791,16 @@ def test_a_trial_restore_degrades_nothing_until_the_copy_is_needed(old, new):
     old.back_up(expect=10)
 
 
+def test_a_restore_of_keys_corrects_a_wrong_expiry_time(old):
+    old.kho("collection", "set", "people", "--expiry", "on", "--yes")
+    old.kho("put", "people", "permit", "valid")
+    old.back_up()
+    expected = records(old, "people", versions=False)
+    old.kho("put", "people", "permit", "valid", "--expires", "1h")
+    assert [old.restore("people", "permit")["permit"] for _ in range(2)] == ["overwrite", "same"]
+    assert records(old, "people", versions=False) == expected
+
+
 def test_one_wrong_clock_prunes_no_recent_point(old):
     old.back_up()
     old.back_up("--full", environment=clock_ahead(seconds=-1800))
