@@ -77,3 +77,13 @@ def test_a_retention_an_expiry_and_a_sweep(clusters):
         result = kho("sweep", "--grace", "0s", "--json", *options).json()
         assert (result["deleted"], result["deleted_bytes"]) == (5, 200000)
     assert kho("sweep", "--grace", "0s", "--json", "--plan").json()["deleted"] == 0
+
+
+def test_a_drain_with_a_collection_of_fewer_replicas(clusters):
+    cluster = clusters.of([clusters.member(name) for name in "abcd"], partitions=16)
+    cluster.kho("collection", "create", "cache", "--replicas", "1")
+    for name in "records", "cache":
+        load(cluster, name, range(200), "moved")
+    cluster.kho("repair")
+    planned, done = (cluster.kho("node", "drain", "d", "--json", *options).json() for options in (("--plan",), ()))
+    assert planned["records"] == done["records_copied"] > 0

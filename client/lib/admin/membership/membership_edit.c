@@ -227,19 +227,35 @@ static int member_target_table(const struct client *client, const struct member 
     return 0;
 }
 
-/* Adds to the result the records and bytes that must be copied to the partition's new replicas, of
- * which there are `replicas_new`. The amounts come from the digests. The partition also counts as
- * at risk if one of its present replicas did not respond. */
+/* Returns how many nodes of `row` are not in `other`. */
+static uint32_t row_count_new_nodes(const uint16_t *row, const uint16_t *other, uint32_t width)
+{
+    uint32_t count = 0;
+    for (uint32_t k = 0; k < width; k++) {
+        bool found = false;
+        for (uint32_t j = 0; j < width; j++)
+            found |= other[j] == row[k];
+        count += !found;
+    }
+    return count;
+}
+
+/* Adds to the result the records and bytes that must be copied if the partition's row changes from
+ * `from` to `to`, which have `width` nodes. The amounts come from the digests. The partition also
+ * counts as at risk if one of its present replicas did not respond. */
 static void member_count_transfer(const struct client *client, struct member *member,
-                                  uint32_t partition, uint32_t replicas_new)
+                                  uint32_t partition, const uint16_t *from, const uint16_t *to,
+                                  uint32_t width)
 {
     const struct map *map = &client->map;
     for (uint32_t c = 0; member->has_digests && c < map->collection_count; c++) {
         struct map_collection collection;
         uint64_t records = 0, bytes = 0;
         map_collection(map, c, &collection);
-        if (member->replicas > map->replicas && collection.replicas < map->replicas)
-            continue; /* it keeps its own, lower count */
+        /* A collection with its own, lower count uses only the start of the row. */
+        uint32_t used =
+            collection.replicas < map->replicas ? kho_min(collection.replicas, width) : width;
+        uint32_t replicas_new = row_count_new_nodes(to, from, used);
         struct map_placement old = map_previous_placement(map, partition, collection.replicas);
         for (uint32_t k = 0; k < old.count; k++) {
             const struct wire_digest_entry *entry = digest_set_find(
@@ -255,19 +271,6 @@ static void member_count_transfer(const struct client *client, struct member *me
     for (uint32_t k = 0; member->has_digests && k < holders.count; k++)
         at_risk |= member->digest_set.nodes[map_placement_node(holders, k)].status != 0;
     member->result.partitions_at_risk += at_risk;
-}
-
-/* Returns how many nodes of `row` are not in `other`. */
-static uint32_t row_count_new_nodes(const uint16_t *row, const uint16_t *other, uint32_t width)
-{
-    uint32_t count = 0;
-    for (uint32_t k = 0; k < width; k++) {
-        bool found = false;
-        for (uint32_t j = 0; j < width; j++)
-            found |= other[j] == row[k];
-        count += !found;
-    }
-    return count;
 }
 
 /* Sets the partition's replicas to `row`, and appends a row for the partition to the previous
@@ -333,7 +336,7 @@ static int member_start_round(struct client *client, struct member *member,
         }
         uint32_t new_replicas = row_count_new_nodes(to, from, p->width);
         member->result.replicas += new_replicas;
-        member_count_transfer(client, member, partition, new_replicas);
+        member_count_transfer(client, member, partition, from, to, p->width);
         /* Defer the row if the round is at its limit, or if the map has no space for it. A row that
          * already has a previous row needs no more space. Nor does one in which only the nodes
          * change that a rise of the replica count has appended. */
@@ -454,7 +457,8 @@ static int member_count_remaining_work(struct client *client, struct member *mem
         member->result.partitions_left += new_replicas > 0;
         member->result.replicas += new_replicas;
         if (new_replicas > 0)
-            member_count_transfer(client, member, (uint32_t)(at / p->width), new_replicas);
+            member_count_transfer(client, member, (uint32_t)(at / p->width), parts->table + at,
+                                  target + at, p->width);
     }
     client_release(client, target);
     /* -EINVAL means that too few nodes remain for a new table, so no work is left. */
@@ -514,7 +518,7 @@ static int member_raise_replicas(struct client *client, struct member *member,
         uint32_t new_replicas = row_count_new_nodes(to, row, p->width);
         result->partitions++;
         result->replicas += new_replicas;
-        member_count_transfer(client, member, partition, new_replicas);
+        member_count_transfer(client, member, partition, row, to, p->width);
         /* These nodes are not in the row yet, because a node that stays keeps its column. */
         for (uint32_t k = p->previous_width; k < p->width; k++)
             row[k] = to[k];
