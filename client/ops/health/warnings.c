@@ -54,7 +54,6 @@ static const struct node_warning {
     {FINDING_erasure_overdue, STAT_erasure_overdue, 1, STAT_COUNT},
     {FINDING_purge_overdue, STAT_purge_overdue, 1, STAT_COUNT},
     {FINDING_key_rotating, STAT_old_key_files, 1, STAT_COUNT},
-    {FINDING_uring_refused, STAT_uring_refused, 1, STAT_COUNT},
 };
 
 /* Adds one warning for all nodes that it applies to. It names the worst and counts the others. */
@@ -324,6 +323,16 @@ static void warn_privacy(struct snapshot *snapshot)
 {
     warn_directories_lost(snapshot);
     warn_hold_incomplete(snapshot);
+}
+
+/* Adds the warnings that do not matter for a trial with `kho local`. */
+static void warn_in_production(struct snapshot *snapshot)
+{
+    static const struct node_warning uring = {FINDING_uring_refused, STAT_uring_refused, 1,
+                                              STAT_COUNT};
+    if (snapshot->local_dir != NULL)
+        return;
+    warn_nodes(snapshot, &uring);
     if (snapshot->security.enforced && snapshot->security.auditors.count == 0)
         finding_add(snapshot, FINDING_no_auditor, NULL, NULL);
 }
@@ -401,6 +410,7 @@ void warnings_add(struct snapshot *snapshot)
     LIST_EACH (node, snapshot->nodes)
         warn_as_node_does(snapshot, node);
     warn_privacy(snapshot);
+    warn_in_production(snapshot);
     warn_zones_unequal(snapshot);
     warn_version_lead(snapshot);
     warn_libraries_old(snapshot);

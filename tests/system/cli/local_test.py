@@ -229,6 +229,7 @@ def test_destroy_removes_its_own_files_and_hung_nodes_but_keeps_other_files(clus
         "only the unrelated file remains: %s" % result
 
 
+@pytest.mark.quick
 def test_only_a_node_that_other_machines_can_reach_asks_for_tuning(clusters):
     """Both clusters have the limits of an ordinary user."""
     limits = ("prlimit", "--nofile=1024", "--memlock=%d" % (8 << 20),

@@ -170,7 +170,7 @@ def test_status_starts_a_local_node_and_repairs_what_it_has_missed(clusters):
     cluster.kho("put", "records", "k", "missed")
     follow_status(cluster, "start_local")
     follow_status(cluster, "repair_differences")
-    assert check_healthy(cluster) == ["no_auditor"]
+    assert check_healthy(cluster) == []
 
 
 def test_status_replaces_a_lost_node_and_forgets_its_disk(members, nodes):

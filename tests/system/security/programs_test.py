@@ -106,8 +106,7 @@ def test_monitor_can_probe_once_an_admin_has_created_kho_health(cluster, watcher
     assert snapshot["health"] == "healthy" and "probe_denied" in warnings(snapshot), str(snapshot)
     status(cluster, cluster.admin)
     snapshot = status(cluster, watcher)
-    assert snapshot["quality"]["live"]["ok"] and set(warnings(snapshot)) - {"node_warning"} == {"no_auditor"}, \
-        str(snapshot)
+    assert snapshot["quality"]["live"]["ok"] and set(warnings(snapshot)) <= {"node_warning"}, str(snapshot)
 
 
 def test_records_are_imported_and_copied_with_the_least_rights(clusters, cluster, tax, watcher):
