@@ -181,7 +181,7 @@ struct client {
      * (map/etcd_watch.c). The value is ignored unless it equals the epoch of the current map. */
     uint64_t undistributed_epoch;
     struct relay *relay; /* sends our map to outdated nodes; NULL until one is found */
-    /* The client relays maps only after its first read, write or map refresh (relay.h). */
+    /* The client relays maps only after its first read, write, refresh or audit call (relay.h). */
     bool relay_enabled;
 
     /* A map refresh: the client requests a newer map because a call's collection is unknown. */

@@ -2,8 +2,8 @@
  *
  * A map is relayed only with evidence that it is committed: it is marked as committed (map.h), its
  * authority holds it, or a majority of its nodes holds it. client/doc/map-changes.md has the
- * reasons. A client starts to relay with its first read, write or map refresh. A client that only
- * requests the status does not relay, so that it reports the state that it found.
+ * reasons. A client starts to relay with its first read, write, map refresh or audit call. A client
+ * that only requests the status does not relay, so that it reports the state that it found.
  *
  * None of these functions can fail. A relay that lacks memory is tried again later. */
 #ifndef KHO_CLIENT_LIB_MAP_RELAY_H

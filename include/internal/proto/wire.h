@@ -295,8 +295,8 @@
  * STATUS returns the shard's statistics. The request may carry a report.
  * clock_skew_ms says how far the node's clock is ahead of the cluster's time (signed; -2^63 if
  * unknown), and `epoch` is the cluster's epoch (0 if unknown). Any values are accepted, because a
- * report affects only the node's statistics and log.
- *   request   empty, or { clock_skew_ms 8, epoch 8 }; count 0
+ * report affects only the node's statistics and log. A shard without a map needs the count 1.
+ *   request   empty, or { clock_skew_ms 8, epoch 8 }; count 0 or 1
  *   response  { value 8 } x count, in the order of KHO_STATS. Then the
  *             metrics: { version 32, operations 4, reserved 4, commit latency 168 }, and
  *             { ok 8, refused 8, failed 8, entries 8, latency 168 } x operations. Shard 0 appends
