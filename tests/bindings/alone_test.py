@@ -14,7 +14,7 @@ import pytest
 
 from harness import BIN, ROOT, path, run
 
-pytestmark = [pytest.mark.unsanitized, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.unsanitized, pytest.mark.timeout(600)]
 
 BUNDLED = ["uv", "jansson", "lz4", "xxhash"]
 PYTHON = "import kho; c = kho.connect(); c.put('notes', 'python', 'xin chào'); print(c.get('notes', 'python').decode())"

@@ -96,6 +96,7 @@ load("citizen")
 """
 
 
+@pytest.mark.slow
 def test_spark_loads_parquet_again_without_replacing_a_record_and_refuses_repeated_keys(cluster):
     cluster.kho("collection", "create", "taxes", "--separator", "/")
     cluster.admit("taxes")
@@ -108,6 +109,7 @@ def test_spark_loads_parquet_again_without_replacing_a_record_and_refuses_repeat
     assert cluster.kho("get", "taxes", "7/2021").json() == {"citizen": 7, "year": 2021, "city": "Huế"}
 
 
+@pytest.mark.slow
 def test_spark_reads_one_feed_part_per_task(cluster):
     result = spark(cluster, f"{ROOT}/client/examples/provinces_spark.py")
     rows = [line.split("\t") for line in result.out.decode().splitlines() if line.count("\t") == 1]

@@ -15,6 +15,8 @@ from conformance import Driver
 from gateway import Gateway
 from harness import say, wait_for
 
+pytestmark = pytest.mark.slow
+
 MIB, PART_MIB, BUFFERS_MIB_MAX = 1 << 20, 16, 128
 
 

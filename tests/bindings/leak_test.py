@@ -7,6 +7,8 @@ import pytest
 
 from harness import path, run, say
 
+pytestmark = pytest.mark.slow
+
 # The smallest allocation takes 32 bytes, so a leak of one per put would add 25 MB. A leak of the
 # values that are read would add 48 MB.
 GROWTH_BYTES_MAX = 16 << 20

@@ -8,7 +8,7 @@ import pytest
 from conformance import C_DRIVER, Driver, run_suite
 from harness import say
 
-pytestmark = pytest.mark.unsanitized
+pytestmark = [pytest.mark.slow, pytest.mark.unsanitized]
 
 
 def cuts_values_at_zero(send, command):

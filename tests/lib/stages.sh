@@ -48,7 +48,7 @@ build_release() {
     local strict=ON full=OFF
     [ "$tier" != quick ] || strict=${KHO_WERROR:-OFF}
     [ "$tier" != full ] || full=ON
-    build_verbosely "$release" '' -DKHO_TESTS=ON -DCMAKE_BUILD_TYPE=Release -DKHO_WERROR=$strict \
+    build_verbosely "$release" '' -DKHO_TESTS=ON -DCMAKE_BUILD_TYPE=Release -DKHO_WERROR="$strict" \
         -DKHO_MUTATIONS=$full -DKHO_LTO=$full
 }
 
@@ -181,7 +181,7 @@ stage_tsan() {
 
 stage_system_long() {
     build_release
-    run_pytest "$release" 'unsanitized and slow and not alone and not year'
+    run_pytest "$release" 'unsanitized and slow and not alone'
     KHO_BIN=$release/bin tests/system/run tests/system -m alone
 }
 

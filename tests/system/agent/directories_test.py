@@ -25,7 +25,6 @@ def warnings(cluster):
     return {one["key"]: one["message"] for one in found if one["code"] == "directory_changed"}
 
 
-@pytest.mark.guard
 def test_backups_on_an_unmounted_or_rolled_back_volume(cluster):
     def back_up(directory="backup"):
         cluster.kho("backup", "create", path(directory), "--unencrypted", "--certs", cluster.service)

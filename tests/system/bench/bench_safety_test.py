@@ -49,6 +49,7 @@ def read_until(pipe, text):
     assert any(text in line for line in pipe), "the benchmark prints %r" % text
 
 
+@pytest.mark.slow
 def test_run_succeeds_beside_real_data_and_leaves_nothing_behind(cluster, target):
     report = run(BENCH, *NATIONAL, *target, "--json", "-", within=120).json()
     assert any(row["name"] == "cpu.nodes" and row["value"] > 0 for row in report["rows"]), \
@@ -58,7 +59,6 @@ def test_run_succeeds_beside_real_data_and_leaves_nothing_behind(cluster, target
     expect_collections(cluster)
 
 
-@pytest.mark.guard
 def test_kept_collection_and_real_data_survive_later_and_refused_runs(cluster, target):
     say("--keep leaves the collection, and a run that did not create it does not drop it")
     run(BENCH, "get", *target, *SHORT, "--collection", "bench.eid", "--keep")
@@ -87,6 +87,7 @@ def test_kept_collection_and_real_data_survive_later_and_refused_runs(cluster, t
     expect_collections(cluster, "bench.eid")
 
 
+@pytest.mark.slow
 def test_run_of_unknown_size_stops_at_half_of_the_free_memory(clusters):
     small = clusters.loopback("a", options=("--memory", "92M"), secure=False)  # TLS needs more memory.
     small.kho("collection", "drop", "records", "--permanent", "--yes")
@@ -97,7 +98,6 @@ def test_run_of_unknown_size_stops_at_half_of_the_free_memory(clusters):
     assert collections(small) == [], "it has cleaned up"
 
 
-@pytest.mark.guard
 def test_dir_that_names_a_real_local_cluster_neither_uses_nor_stops_it(cluster, target):
     files = sorted(os.listdir(cluster.dir))
     result = Program(BENCH, "put", *SHORT, "--dir", cluster.dir,
@@ -107,12 +107,14 @@ def test_dir_that_names_a_real_local_cluster_neither_uses_nor_stops_it(cluster, 
     expect_collections(cluster)
 
 
+@pytest.mark.slow
 def test_keep_leaves_the_data_of_local_nodes():
     result = run(BENCH, "put", *SHORT, "--dir", path("kept"), "--keep")
     kept = path("kept", *os.listdir(path("kept")))
     assert "kho local up --dir " + kept in result.text and os.path.isdir(kept + "/a/data"), str(result)
 
 
+@pytest.mark.slow
 def test_local_node_that_dies_is_named():
     running = Program(BENCH, *ENDLESS, "--dir", path("dying"))
     read_until(running.process.stdout, b"time s")
@@ -122,6 +124,7 @@ def test_local_node_that_dies_is_named():
     assert "node b does not respond" in result.text and "majority" not in result.text, str(result)
 
 
+@pytest.mark.slow
 def test_dead_node_of_a_running_cluster_is_named(cluster, target):
     cluster.kill("c")
     running = Program(BENCH, *ENDLESS, *target, "--seconds", "5")

@@ -49,6 +49,7 @@ def load(*args):
     return rows
 
 
+@pytest.mark.slow
 def test_puts_continue_after_a_node_is_killed():
     def running_nodes():
         directories = list(Path(path("tmp")).glob("*/c/data"))
@@ -64,26 +65,31 @@ def test_puts_continue_after_a_node_is_killed():
     assert report["ok"] and report["series"][-1]["rate"] > 0, "two nodes serve the puts: %s" % report
 
 
+@pytest.mark.slow
 def test_kill_spares_a_running_cluster():
     assert "never kills a node of a running cluster" in run(BENCH, "put", "--kill", "--cluster", "127.0.0.1:1", expect=2).text
 
 
+@pytest.mark.slow
 def test_put_reads_acknowledged_records_back():
     rows = load("put")
     assert rows["read_back"] > 0, "acknowledged records were read back: %s" % rows
 
 
+@pytest.mark.slow
 def test_busy_machine_causes_a_warning():
     for _ in range(os.cpu_count()):
         start_subprocess(["sh", "-c", "while :; do :; done"])
     assert "of the processor" in run(BENCH, "put", "--rate", "100", "--batch", "1", *COMMON, within=120).text
 
 
+@pytest.mark.slow
 def test_get_loads_its_records_first():
     rows = load("get", "--records", "5000")
     assert rows["preload.rate"] > 0, "records were loaded first: %s" % rows
 
 
+@pytest.mark.slow
 def test_scans_have_rows_of_their_own():
     rows = load("mixed", "--workload", "e", "--records", "2000", "--inflight", "8")
     assert rows["scan.rate"] > 0 and rows["scan.p50"] > 0, "scans have rows of their own: %s" % rows
@@ -98,10 +104,12 @@ def test_scans_have_rows_of_their_own():
     *("mixed --workload %s --records 2000" % letter for letter in "abcdf"),
     "mixed --workload f --records 300 --batch 4 --clients 3",
 ])
+@pytest.mark.slow
 def test_workload_succeeds_and_reports_its_results(command):
     load(*command.split())
 
 
+@pytest.mark.slow
 def test_churn_measures_membership_changes_under_load():
     report = path("churn.json")
     result = run(BENCH, "churn", "--records", "2000", "--rate", "200", "--seconds", "1",
@@ -125,6 +133,7 @@ def test_churn_measures_membership_changes_under_load():
 
 
 @pytest.mark.parametrize("replicas", [1, 3])
+@pytest.mark.slow
 def test_national_finds_all_citizens_after_it_has_killed_and_restarted_a_node(replicas):
     result = run(BENCH, "national", "--citizens", "3000", "--local", str(replicas), "--json", "-",
                  within=120)
@@ -136,6 +145,7 @@ def test_national_finds_all_citizens_after_it_has_killed_and_restarted_a_node(re
         assert rows[name] > 0, "%s is positive in %s" % (name, rows)
 
 
+@pytest.mark.slow
 def test_goals_measures_the_feed():
     result = run(os.path.join(ROOT, "bench", "goals"),
                  "--build", os.path.dirname(BIN), "--only", "feed", "--rounds", "1",
@@ -145,6 +155,7 @@ def test_goals_measures_the_feed():
     assert not os.listdir(path("tmp")), "nothing is left behind: %s" % os.listdir(path("tmp"))
 
 
+@pytest.mark.slow
 def test_service_runs_the_load_on_secured_nodes_while_a_crowd_connects():
     result = run(BENCH, "get", "--connect", "5", "--records", "500",
                  "--seconds", "1", "--warmup", "0", "--json", "-", within=120)
@@ -153,6 +164,7 @@ def test_service_runs_the_load_on_secured_nodes_while_a_crowd_connects():
             rows["connect.failed"] == 0), "all clients were served: %s" % result
 
 
+@pytest.mark.slow
 def test_open_loop_keeps_to_its_rate_and_writes_a_histogram():
     histogram = path("latency.hgrm")
     rows = load("put", "--rate", "2000", "--batch", "1", "--histogram", histogram)
@@ -162,12 +174,14 @@ def test_open_loop_keeps_to_its_rate_and_writes_a_histogram():
         assert "#[Max " in file.read(), "the distribution is written"
 
 
+@pytest.mark.slow
 def test_open_loop_counts_waiting_time_as_latency():
     rows = load("put", "--rate", "1e8", "--batch", "64", "--inflight", "4", "--fixed")
     assert rows["delayed"] > 0 and rows["never_started"] > 0 and rows["p99"] > 100e3, \
         "the latency of delayed calls includes their waiting time: %s" % rows
 
 
+@pytest.mark.slow
 def test_search_for_an_impossible_rate_fails_and_writes_its_page():
     result = run(BENCH, "get", "--records", "500", "--batch", "16", "--find-rate", "max<1us",
                  "--seconds", "0.3", "--warmup", "0", "--local", "1", "--html", path("page.html"),
@@ -180,6 +194,7 @@ def test_search_for_an_impossible_rate_fails_and_writes_its_page():
         "the page has the summary and the chart of the trials: %s" % page
 
 
+@pytest.mark.slow
 def test_run_on_an_existing_cluster_checks_the_records_of_an_earlier_run(clusters):
     cluster = clusters.local(None)
     seeds, os.environ["KHO_CERTS"] = cluster.seeds(), cluster.admin
@@ -205,6 +220,7 @@ def test_run_on_an_existing_cluster_checks_the_records_of_an_earlier_run(cluster
     assert "but it holds 1000" in result.text, "missing records are reported: %s" % result
 
 
+@pytest.mark.slow
 def test_invalid_options_are_refused_before_the_run():
     run(BENCH, "put", "--batch", "0", expect=2)
     run(BENCH, "put", "--conditional", "--records", "10", expect=2)

@@ -11,6 +11,8 @@ import pytest
 
 from harness import Program, path, run
 
+pytestmark = pytest.mark.slow
+
 HERE = Path(__file__).resolve().parent
 SOURCES = HERE.parents[2] / "bench/peers/java"
 PUTS, GETS = "--inflight 4 --batch 64", "--inflight 4 --batch 64 --records 640"

@@ -6,6 +6,8 @@ import pytest
 
 from harness import BIN, ROOT, path, run
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.unsanitized
 def test_every_case_has_a_rate():

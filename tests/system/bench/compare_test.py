@@ -15,9 +15,9 @@ import pytest
 from harness import BIN, ROOT, Program, path
 
 REDIS = shutil.which("redis-server")
-pytestmark = pytest.mark.skipif(
+pytestmark = [pytest.mark.slow, pytest.mark.skipif(
     not (REDIS and shutil.which("mvn") and glob.glob("/usr/lib/postgresql/*/bin/initdb")),
-    reason="a peer is missing; run tests/lib/install-deps --compare")
+    reason="a peer is missing; run tests/lib/install-deps --compare")]
 
 
 @pytest.fixture(scope="session", autouse=True)

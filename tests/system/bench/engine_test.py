@@ -10,7 +10,7 @@ import pytest
 
 from harness import BIN, Program, path, run, wait_for
 
-pytestmark = pytest.mark.unsanitized
+pytestmark = [pytest.mark.slow, pytest.mark.unsanitized]
 
 BENCH = os.path.join(BIN, "kho-bench")
 

@@ -8,6 +8,8 @@ import pytest
 
 from harness import BIN, ROOT, Program, path, run, wait_for
 
+pytestmark = pytest.mark.slow
+
 VERSUS, BUILD = os.path.join(ROOT, "bench", "versus"), os.path.dirname(BIN)
 LOAD = ["--", "put", "--local", "1", "--batch", "16"]
 

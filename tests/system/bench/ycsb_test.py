@@ -11,7 +11,7 @@ import pytest
 
 from harness import BIN, ROOT, Program, path, run, say, wait_for
 
-pytestmark = pytest.mark.unsanitized  # A JVM cannot load a library that has sanitizers.
+pytestmark = [pytest.mark.slow, pytest.mark.unsanitized]  # A JVM cannot load a library that has sanitizers.
 
 YCSB = [os.path.join(ROOT, "bench/ycsb"), "--build", os.path.dirname(BIN)]
 

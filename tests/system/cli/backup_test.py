@@ -17,8 +17,6 @@ from copies import check_equal, collections, delete, jobs, load, records, refuse
 from copies import settings as settings_of
 from harness import AGENT, KHO, Program, moment, path, run, say, wait_for
 
-pytestmark = pytest.mark.guard
-
 DIR = "backup"  # in the directory of the test, where programs run
 PLAIN = "--unencrypted"  # so that the tests can change the files
 FULL, SECOND = "people.000001.full", "people.000002.incremental"

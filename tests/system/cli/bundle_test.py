@@ -38,7 +38,6 @@ def load(name):
     return json.loads(text)
 
 
-@pytest.mark.guard
 def test_bundle_has_the_state_but_no_secrets_and_changes_nothing(cluster, seeds):
     before = cluster.kho("cluster", "map", "--json").json()
     name = run(KHO, "debug", "bundle", "--json", "--deadline", "30s").json()["file"]
@@ -57,7 +56,6 @@ def test_bundle_has_the_state_but_no_secrets_and_changes_nothing(cluster, seeds)
     assert cluster.kho("debug", "bundle", "-").json()["seeds"] == seeds, "'-' is standard output"
 
 
-@pytest.mark.guard
 def test_unwritable_file_and_symbolic_link_are_refused(cluster):
     assert "name another file" in cluster.kho("debug", "bundle", "missing/file", expect=6).text, \
         "a file that cannot be written"

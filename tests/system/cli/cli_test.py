@@ -557,7 +557,6 @@ def test_interrupted_change_explains_how_to_resume_it(clusters):
 
 
 @pytest.mark.quick
-@pytest.mark.guard
 def test_calls_succeed_with_one_node_down_and_are_unavailable_with_two(clusters):
     cluster = clusters.local("notes")
     cluster.kill("b")
@@ -603,7 +602,6 @@ def queued_bytes(port):
                for _, _, local, _, remote, _, sent, read, *_ in rows)
 
 
-@pytest.mark.guard
 def test_write_in_doubt_is_resumed_with_its_token(clusters):
     cluster = clusters.local(None)
     cluster.kho("collection", "create", "resumed")
@@ -644,6 +642,7 @@ def test_write_in_doubt_is_resumed_with_its_token(clusters):
     cluster.kho("put", "resumed", "doubt", "another", "--token", token, expect=2)
 
 
+@pytest.mark.slow
 def test_only_ten_failed_deletes_are_printed_each_with_a_command_that_resumes_it(clusters):
     cluster = clusters.local(None)
     cluster.kho("collection", "create", "resumed")

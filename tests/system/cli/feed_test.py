@@ -92,7 +92,6 @@ def cluster(clusters):
     return cluster
 
 
-@pytest.mark.guard
 def test_consumer_that_is_killed_at_random_ends_up_with_a_copy(clusters, settings):
     seconds = settings(seconds=3).seconds
     cluster = start_cluster(clusters)
@@ -195,7 +194,6 @@ def restart(member, options):
     member.start()
 
 
-@pytest.mark.guard
 def test_cursor_survives_a_rename_and_a_follower_waits_for_a_full_node(clusters):
     cluster = start_cluster(clusters)
     write_some(cluster)

@@ -162,7 +162,6 @@ def test_export_follows_links_and_preserves_permissions(cluster, backup):
 
 
 @pytest.mark.quick
-@pytest.mark.guard
 @pytest.mark.parametrize("name", ["flipped", "cut", "between"])
 def test_corrupt_or_truncated_records_file_is_imported_only_up_to_the_damage(cluster, notes, name):
     at = len(b"".join(split_records(notes)[:2501])) - 2
@@ -340,7 +339,6 @@ def test_interrupted_import_reports_its_progress(cluster, numbers):
     assert 0 < json.loads(out)["stored"] < 1000, "some but not all records were stored: %s" % out
 
 
-@pytest.mark.guard
 def test_import_stops_if_the_cluster_is_unavailable_and_can_be_resumed(clusters):
     cluster = clusters.local(None)
     write("many.txt", b"".join(b"record %d\n" % n for n in range(20000)))

@@ -16,6 +16,8 @@ import pytest
 from harness import KHO, path, run, say
 from preloading import preloaded
 
+pytestmark = pytest.mark.slow
+
 CHAINS, KEYS, STEP_MS, VALUE_SIZE = 5, 1000, 300000, 4000
 XXH, LZ4 = ctypes.CDLL("libxxhash.so.0"), ctypes.CDLL("liblz4.so.1")
 

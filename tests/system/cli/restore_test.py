@@ -120,7 +120,6 @@ def agreeing():
         os.close(terminal)
 
 
-@pytest.mark.guard
 def test_runbook_restores_records_a_collection_and_a_lost_cluster(clusters):
     def follow(heading):
         commands, = blocks("runbook.md", heading)

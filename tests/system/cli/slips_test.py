@@ -22,7 +22,6 @@ def refused(cluster, phrase, *args, **options):
     assert phrase in result.text, result
 
 
-@pytest.mark.guard
 def test_a_period_must_be_unambiguous_and_must_not_delete_records_unasked(cluster):
     for args in (("collection", "create", "permits", "--retention", "6m"),
                  ("collection", "set", "records", "--retention", "6m", "--yes"),

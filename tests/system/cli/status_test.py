@@ -160,7 +160,6 @@ def test_watch_keeps_the_verdict_on_a_small_terminal(members):
 
 
 @pytest.mark.quick
-@pytest.mark.guard
 def test_failures_are_explained_and_the_suggested_commands_repair_them(clusters):
     members = start_cluster(clusters)
     hn1, hn2, dn1, _, hcm1 = members

@@ -160,7 +160,6 @@ def test_truncated_stream_stores_whole_records_only(cluster):
     assert records(cluster, "cut") == {"1": "1,a"}
 
 
-@pytest.mark.guard
 def test_export_that_leaves_out_records_keeps_the_existing_file(cluster):
     cluster.kho("collection", "create", "mixed")
     cluster.kho("put", "mixed", "a b", ELEMENT)
@@ -180,7 +179,6 @@ def limit_file_size():
     resource.setrlimit(resource.RLIMIT_FSIZE, (20, 20))
 
 
-@pytest.mark.guard
 def test_export_that_cannot_write_keeps_the_existing_file(cluster):
     cluster.kho("collection", "create", "unwritten")
     cluster.kho("put", "unwritten", "a b", ELEMENT)

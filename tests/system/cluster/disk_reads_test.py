@@ -16,6 +16,8 @@ from clusters import issue
 from copies import check_equal, records
 from harness import KHO, Program, run, say, wait_for
 
+pytestmark = pytest.mark.slow
+
 NODE_OPTIONS = ("--memory", "110M", "--recluster-rate", "0", "--scrub-days", "0")
 
 

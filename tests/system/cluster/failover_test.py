@@ -183,7 +183,6 @@ def test_the_runbook_fails_over_and_back(main, spare, certs):
     assert records(spare, "people") == records(main, "people")
 
 
-@pytest.mark.guard
 @pytest.mark.parametrize("party", ["admin", "service"])
 def test_a_failback_brings_back_no_grant_that_either_site_has_withdrawn(main, spare, certs, party):
     """Nothing can tell a new grant from a withdrawn one, so the admin decides."""

@@ -16,7 +16,6 @@ def service_codes(cluster, certs, name="people"):
     return {code_of(cluster, certs["registry"], *call) for call in calls}
 
 
-@pytest.mark.guard
 def test_the_old_site_is_reported_and_fenced_until_the_failback(main, spare, certs):
     mirror_once(main, spare, certs)
     assert "no live collection" in spare.kho(*FENCE, expect=None).text

@@ -69,7 +69,6 @@ def check_alerts(metrics, report):
     run("promtool", "test", "rules", path("case.yml"), within=120)
 
 
-@pytest.mark.guard
 def test_collection_without_a_backup_is_degraded_until_it_is_waived(cluster):
     cluster.kho("backup", "create", path("backup"), "--unencrypted")
     cluster.kho("collection", "create", "cache")

@@ -33,7 +33,6 @@ def add(cluster, *members, options=(), expect=0):
     return cluster.kho("node", "add", *words, *options, *UNLIMITED, "--json", expect=expect, within=120)
 
 
-@pytest.mark.guard
 def test_second_disk_without_zone_shares_the_load_of_its_machine(clusters):
     cluster = servers(clusters, "a1 b1 c1", zones=("hanoi", "hue", "saigon"))
     cluster.kho("put", "records", "key", "value")

@@ -79,7 +79,6 @@ def test_the_source_itself_and_a_foreign_collection_are_refused(main, spare):
     spare.kho("collection", "drop", "people", "--yes")
 
 
-@pytest.mark.guard
 def test_the_copy_converges_although_the_mirror_and_nodes_are_killed(main, spare, opts):
     mirror = start_mirror(main, spare)
     wait_for("the mirror's state", lambda: "kho.mirror" in spare.kho("cluster", "map", "--json").text)
@@ -261,6 +260,7 @@ def test_an_idle_mirror_adds_nothing_to_the_audit_logs(main, spare, mirror):
     assert entries() == before and mirror.running()
 
 
+@pytest.mark.slow
 def test_many_shards_get_joined_pages_from_a_mirror_and_a_hold(main, clusters):
     wide = clusters.local(None, "wide", shards=12)
     for tag in "in disk order", "in a later round":

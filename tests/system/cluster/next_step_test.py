@@ -70,7 +70,6 @@ def poor_disk(**settings):
     return dict(preloaded("libpoor_disk.so"), **settings)
 
 
-@pytest.mark.slow
 def test_a_slow_disk_is_reported_and_not_relied_on_for_as_long_as_it_is_slow(clusters):
     slow = Path(path("slow"))
     cluster = clusters.of([clusters.member("a"), clusters.member("b"), clusters.member(

@@ -23,7 +23,7 @@ from harness import AGENT, KHO, STATUS, path, say, start_subprocess
 from history import Load, Story
 import network
 
-pytestmark = pytest.mark.unsanitized
+pytestmark = [pytest.mark.slow, pytest.mark.unsanitized]
 
 ZONES = {"a": "x", "b": "x", "c": "y", "d": "y", "e": "z"}
 

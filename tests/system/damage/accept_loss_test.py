@@ -11,8 +11,6 @@ import pytest
 
 from harness import KHO, NODE, STATUS, path, run, say, start_subprocess
 
-pytestmark = pytest.mark.guard
-
 
 @pytest.fixture
 def cluster(clusters):

@@ -14,12 +14,8 @@ import shutil
 import signal
 import time
 
-import pytest
-
 from harness import say, wait_for
 from history import OUTAGE_ERRORS, Story
-
-pytestmark = pytest.mark.guard
 
 BLOCK = 4096
 

@@ -8,7 +8,7 @@ import pytest
 
 from harness import flip_bit, path, say
 
-pytestmark = [pytest.mark.quick, pytest.mark.guard]
+pytestmark = pytest.mark.quick
 
 # Random values are incompressible, so their bytes can be found on disk.
 VALUES = {"record-%d" % number: random.Random(number).randbytes(3000 + 500 * number)

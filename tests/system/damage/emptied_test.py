@@ -5,11 +5,7 @@ import glob
 import os
 import shutil
 
-import pytest
-
 from harness import NODE, path, run
-
-pytestmark = pytest.mark.guard
 
 
 def refusal(node, code):

@@ -13,8 +13,6 @@ import pytest
 from disks import disk, enter_mount_namespace
 from harness import STATUS, path, say, wait_for
 
-pytestmark = pytest.mark.guard
-
 MIB = 1 << 20
 SIZE = 1400 * MIB  # a node keeps 1 GiB free by default
 

@@ -20,8 +20,6 @@ from harness import say, wait_for
 from history import OUTAGE_ERRORS, Story
 from members import free_ports
 
-pytestmark = pytest.mark.guard
-
 MIB = 1 << 20
 
 

@@ -28,7 +28,7 @@ def replace(file):
     os.rename(path("copy"), file)
 
 
-@pytest.mark.parametrize("harm, pattern", [pytest.param(os.unlink, "*", marks=pytest.mark.guard),
+@pytest.mark.parametrize("harm, pattern", [(os.unlink, "*"),
                                            (replace, "segment-*[!w]")])
 def test_the_records_survive_if_all_nodes_lose_their_files(clusters, harm, pattern):
     members = clusters.loopback()
@@ -99,7 +99,6 @@ def test_a_node_that_has_lost_files_is_neither_stopped_nor_relied_on(clusters):
     ask("c", "--accept-lost-files", expect=3)
 
 
-@pytest.mark.guard
 def test_the_warnings_of_a_start_reach_the_status(clusters):
     in_memory = tempfile.mkdtemp(dir="/dev/shm")
     add_cleanup(lambda: shutil.rmtree(in_memory))

@@ -3,8 +3,6 @@
 import re
 import shutil
 
-import pytest
-
 from clusters import issue
 from decoder import Decoder
 from gateway import Gateway
@@ -24,7 +22,6 @@ def run_on_the_copy(node):
     node.start()
 
 
-@pytest.mark.guard
 def test_a_rolled_back_node_is_refused_and_its_salvage_revives_no_erased_record(clusters):
     cluster = clusters.loopback()
     cluster.kho("collection", "create", "single", "--replicas", "1")

@@ -8,11 +8,7 @@ import select
 import signal
 import subprocess
 
-import pytest
-
 from harness import KHO, add_cleanup, flip_bit, path, say, start_subprocess, wait_for
-
-pytestmark = pytest.mark.guard
 
 
 def deep(members, expect):

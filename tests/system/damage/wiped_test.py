@@ -7,7 +7,7 @@ import pytest
 
 from harness import NODE, STATUS, path, run, say
 
-pytestmark = [pytest.mark.quick, pytest.mark.guard]
+pytestmark = pytest.mark.quick
 
 
 def test_a_wiped_node_votes_only_after_it_is_readmitted_and_repaired(clusters):

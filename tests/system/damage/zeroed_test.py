@@ -9,7 +9,7 @@ import pytest
 
 from harness import NODE, STATUS, path, run, wait_for
 
-pytestmark = [pytest.mark.quick, pytest.mark.guard]
+pytestmark = pytest.mark.quick
 
 KEYS = ["key-%d" % number for number in range(40)]
 

@@ -9,8 +9,6 @@ import pytest
 
 from harness import KHO, run, say, wait_for
 
-pytestmark = pytest.mark.guard
-
 LINES_MIN = 20000
 
 

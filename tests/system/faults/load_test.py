@@ -57,6 +57,7 @@ def test_no_operation_fails(result):
     assert result["operations"] > 0 and result["failures"] == 0
 
 
+@pytest.mark.slow
 def test_the_load_keeps_its_pace(result):
     assert result["operations"] > 100, "the load made progress during the faults: %s" % result
     assert result["slowest"] < SLOWEST, "all calls completed before their deadline: %s" % result

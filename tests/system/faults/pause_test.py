@@ -18,7 +18,7 @@ import pytest
 from harness import say
 from history import Story
 
-pytestmark = pytest.mark.unsanitized
+pytestmark = [pytest.mark.slow, pytest.mark.unsanitized]
 
 
 def pause(load, processes, seconds):

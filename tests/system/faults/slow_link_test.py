@@ -40,6 +40,7 @@ def remote(clusters):
     return cluster
 
 
+@pytest.mark.slow
 def test_export_feed_verification_and_import_finish(remote):
     assert len(remote.afar("feed", "records").out.splitlines()) == 2, "the feed has both records"
     remote.afar("verify", "records", "--deep")
@@ -63,6 +64,7 @@ def test_repair_finishes(remote):
     remote.kho("verify")
 
 
+@pytest.mark.slow
 def test_rebalance_finishes(clusters, remote):
     port, = free_ports(1)
     new = clusters.member("d", "10.77.0.254:%d" % port).start()
@@ -70,10 +72,12 @@ def test_rebalance_finishes(clusters, remote):
     remote.kho("verify")
 
 
+@pytest.mark.slow
 def test_hold_finishes(remote):
     remote.afar("hold", "add", "case-1", "records")
 
 
+@pytest.mark.slow
 def test_mirror_finishes(clusters, remote):
     spare = clusters.of([clusters.member(name, "10.77.0.254:%d" % port)
                          for name, port in zip("def", free_ports(3))], "other")

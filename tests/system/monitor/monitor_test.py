@@ -151,7 +151,6 @@ def test_alerts_pass_their_test_cases():
 
 
 @pytest.mark.quick
-@pytest.mark.guard
 def test_address_that_other_machines_can_reach_needs_insecure():
     result = run(AGENT, "monitor", "--cluster", "127.0.0.1:1", "--listen", "0.0.0.0:0", expect=2)
     assert "--insecure" in result.text, "the option is named: %s" % result

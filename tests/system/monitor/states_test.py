@@ -217,6 +217,7 @@ def site(clusters, opts):
     return site
 
 
+@pytest.mark.slow
 def test_status_and_ok_to_stop_are_right_for_random_sets_of_stopped_nodes(clusters, opts):
     generator = random.Random(opts.seed)
     cluster = create(clusters, generator)

@@ -5,15 +5,12 @@ import glob
 import os
 import signal
 
-import pytest
-
 from harness import STATUS, say, wait_for
 
 MIB = 1 << 20
 KEYS, ROUNDS = 12, 16
 
 
-@pytest.mark.guard
 def test_compaction_frees_space_and_survives_a_kill(clusters):
     node = clusters.member("one", options=("--compact-rate", "1G", "--reserve", "64M"))
     kho = clusters.of([node]).kho

@@ -12,7 +12,7 @@ import pytest
 from decoder import Decoder
 from harness import path, say, wait_for
 
-pytestmark = pytest.mark.unsanitized
+pytestmark = [pytest.mark.slow, pytest.mark.unsanitized]
 
 MIB = 1 << 20
 SEGMENT_BYTES = 32 * MIB

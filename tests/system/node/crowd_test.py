@@ -37,6 +37,7 @@ def crowd(members, clients, size, bursts=1):
 
 
 @pytest.mark.parametrize("secure, bursts", [(True, 4), (False, 1)])
+@pytest.mark.slow
 def test_default_options_serve_thousands_of_clients(clusters, opts, secure, bursts):
     """The setting `clients` is their number. Only an insecure node takes them in one burst, because the
     queue of TLS handshakes is limited to a sixteenth of the open files."""
@@ -61,6 +62,7 @@ def test_500_secured_clients_connect_at_once(clusters, settings):
 
 
 @pytest.mark.unsanitized
+@pytest.mark.slow
 def test_new_clients_wait_for_nodes_on_a_busy_machine(clusters):
     """The nodes get no CPU time for 4 s, and then share one core with two busy loops."""
     members = clusters.loopback()
@@ -99,6 +101,7 @@ def test_default_connection_limit_leaves_memory_for_records_on_a_small_node(clus
     assert crowd(members, 3, 300)["records"] == 3
 
 
+@pytest.mark.slow
 def test_small_node_serves_a_burst_of_large_values(clusters, opts):
     """The settings are `large_clients` and `large_bytes`."""
     limit = "--connections", str(opts.large_clients * 2 // 3)

@@ -10,8 +10,6 @@ import pytest
 
 from harness import Node, connect, hello, raise_file_limit, receive, wait_for
 
-pytestmark = pytest.mark.guard
-
 ECODES = {"malformed": -1012, "version": -1014, "shard": -1017}
 SEED = 20240611
 

@@ -11,7 +11,7 @@ import pytest
 from harness import NODE, ROOT, STATUS, path, run, wait_for
 from preloading import preloaded
 
-pytestmark = [pytest.mark.quick, pytest.mark.guard]
+pytestmark = pytest.mark.quick
 
 # The numbers of the system calls are the same on all architectures.
 IO_URING_SETUP, IO_URING_ENTER, IO_URING_REGISTER = 425, 426, 427

@@ -12,7 +12,6 @@ from harness import NODE, Node, add_cleanup, connect, hello, path, receive, run
 pytestmark = pytest.mark.quick
 
 
-@pytest.mark.guard
 def test_second_process_cannot_use_the_data_directory():
     node = Node("one").start()
     second = run(NODE, "run", node.data, "--listen", "127.0.0.1:0", expect=1)

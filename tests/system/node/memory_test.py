@@ -12,7 +12,7 @@ import pytest
 
 from harness import KHO, NODE, STATUS, connect, hello, path, receive, run, say
 
-pytestmark = pytest.mark.unsanitized
+pytestmark = [pytest.mark.slow, pytest.mark.unsanitized]
 
 MIB = 1 << 20
 MEMORY = 192 * MIB

@@ -9,7 +9,7 @@ import pytest
 
 from harness import NODE, Node, connect, hello, receive, run
 
-pytestmark = [pytest.mark.quick, pytest.mark.guard]
+pytestmark = pytest.mark.quick
 
 EVERSION = -1014
 xxh64 = ctypes.CDLL("libxxhash.so.0").XXH3_64bits

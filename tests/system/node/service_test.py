@@ -112,7 +112,6 @@ def test_repair_daemon_reloads_its_configuration(members):
     assert daemon.wait(60) == 0, "the daemon stops cleanly"
 
 
-@pytest.mark.guard
 def test_shard_that_waits_for_the_disk_does_not_trigger_the_watchdog(io_engine, members, node, manager):
     write("sleep", "")
     wait_for("a shard to hang", lambda: os.path.getsize(path("sleep")) > 0, 90)
@@ -121,7 +120,6 @@ def test_shard_that_waits_for_the_disk_does_not_trigger_the_watchdog(io_engine, 
     assert "spinning" not in node.log(), "the shard is not reported as spinning"
 
 
-@pytest.mark.guard
 def test_spinning_shard_triggers_the_watchdog(io_engine, members, node, manager):
     write("spin", "")
     await_log(node, manager, "is spinning")

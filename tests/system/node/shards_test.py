@@ -43,7 +43,6 @@ def refused(data, *options, code, expected_texts):
         assert word in result.text, "%s is named: %s" % (word, result)
 
 
-@pytest.mark.guard
 def test_records_of_both_shards_survive_kills_and_a_wipe(cluster):
     say("records are put, read, listed and deleted while a node dies and comes back")
     load = Program(os.path.join(BIN, "system_load"), "--cluster", cluster.seeds(), "--collection", "records",
@@ -119,13 +118,11 @@ def test_options_must_fit_the_shard_count(alone):
             expected_texts=["--memory 130 MiB", "2 shards", "160 MiB"])
 
 
-@pytest.mark.guard
 def test_node_does_not_start_without_a_shard(alone):
     os.rename(path("alone", "shard-001"), path("aside"))
     refused(alone.data, code=4, expected_texts=["shard-001"])
 
 
-@pytest.mark.guard
 def test_node_does_not_start_with_a_corrupt_manifest(clusters):
     cluster = clusters.local(shards=2, secure=False)
     cluster.stop("c")

@@ -80,7 +80,6 @@ def test_rewrite_belongs_to_its_read_and_repair_shows_its_read(site):
     assert answer["maintenance"] == []
 
 
-@pytest.mark.guard
 def test_hostile_client_hides_nothing(site):
     service(site, "civil", "put", "people", KEY, VALUE)
     replicas = [Replica(site, node, "civil") for node in site.nodes]

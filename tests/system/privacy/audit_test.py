@@ -20,8 +20,6 @@ from guide import Client, Site, blocks, hexed
 from harness import AGENT, KHO, Program, connect, hello, path, receive, run, say, wait_for
 from preloading import clock_ahead
 
-pytestmark = pytest.mark.guard
-
 PROBE, READ, EAUDIT = 1, 6, -1092
 KEY, VALUE = "001099012345/id", "An-" + os.urandom(8).hex()
 AUDITOR = "pki/auditor/main"

@@ -13,7 +13,7 @@ from decoder import Decoder
 from guide import blocks
 from harness import BIN, Program, path, say, wait_for
 
-pytestmark = [pytest.mark.unsanitized, pytest.mark.guard]
+pytestmark = pytest.mark.unsanitized
 
 OFFICER = "--certs", "pki/service/dpo"
 MARKER = re.compile(rb"marker-\w+")

@@ -15,7 +15,7 @@ from copies import check_equal, records, refused
 from decoder import Decoder
 from harness import AGENT, KHO, Program, path, run, say, wait_for
 
-pytestmark = [pytest.mark.unsanitized, pytest.mark.guard]
+pytestmark = pytest.mark.unsanitized
 
 OPEN, INVALID, UNAVAILABLE = 11, 5, 3
 MARKER = re.compile(rb"marker:\d+/\w+:\d")

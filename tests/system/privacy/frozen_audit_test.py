@@ -8,7 +8,7 @@ import pytest
 from disks import disk, enter_mount_namespace, freeze
 from harness import KHO, path, run
 
-pytestmark = [pytest.mark.unsanitized, pytest.mark.guard]
+pytestmark = pytest.mark.unsanitized
 
 AUDIT_WINDOW = 0.1
 

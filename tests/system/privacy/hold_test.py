@@ -41,7 +41,6 @@ def service(cluster, name, collection, rights, purpose):
     return "--certs", certs
 
 
-@pytest.mark.guard
 def test_a_hold_preserves_a_citizen_until_it_is_released(cluster):
     officer = service(cluster, "dpo", "citizens", "erase", "erasure")
     erase = "erase", "citizens", "--receipt", "receipts", "--json", *officer

@@ -8,8 +8,6 @@ import pytest
 
 from harness import NODE, run, wait_for
 
-pytestmark = pytest.mark.guard
-
 
 @pytest.fixture
 def cluster(clusters):

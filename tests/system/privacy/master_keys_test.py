@@ -12,8 +12,6 @@ import pytest
 from certs import CA
 from harness import KHO, NODE, STATUS, Node, Program, path, run, say, wait_for
 
-pytestmark = pytest.mark.guard
-
 
 def key(*args, **options):
     return run(KHO, "key", *args, **options)

@@ -58,7 +58,6 @@ def found(cluster, name="scans", separator=b"/"):
     return examine(cluster.raw, name, separator)
 
 
-@pytest.mark.guard
 def test_erasing_a_name_reaches_all_of_its_uploads(main):
     assert on_disk(main) == {"replaced", "current", "unfinished", *OTHERS.values()}
     text = erase(main, "1/scan").text

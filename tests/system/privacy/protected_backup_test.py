@@ -12,8 +12,6 @@ import pytest
 from copies import check_equal, collections, records, refused
 from harness import KHO, Program, moment, path, run, say
 
-pytestmark = pytest.mark.guard
-
 HEADER, CHUNK = 104, 65536 + 16
 # These names are relative to the directory of each test.
 DIR, KEYS, OTHER_KEYS, RECEIPTS, EXPORT = "backup", "keys", "other-keys", "receipts", "people.kho"

@@ -4,8 +4,6 @@ No operation fails, and the old keys are no longer needed."""
 import os
 import signal
 
-import pytest
-
 from harness import BIN, KHO, Program, run, say, wait_for
 
 
@@ -18,7 +16,6 @@ def await_writes(members, node):
     wait_for("the load writes to the node", lambda: stats(members, node).get("commits", 0) > before + 20)
 
 
-@pytest.mark.guard
 def test_nodes_rotate_their_keys_under_load(clusters):
     nodes = [clusters.member(name, shards=2 if name == "a" else 1) for name in "abc"]
     members = clusters.of(nodes, "old")

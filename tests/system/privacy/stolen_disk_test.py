@@ -13,8 +13,6 @@ import pytest
 from disks import disk, enter_mount_namespace
 from harness import KHO, NODE, Node, path, run
 
-pytestmark = pytest.mark.guard
-
 RECORDS = 200
 records = {secrets.token_urlsafe(18).replace("-", "_"): secrets.token_urlsafe(24) for _ in range(RECORDS)}
 large = secrets.token_bytes(200000)

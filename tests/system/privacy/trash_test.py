@@ -33,7 +33,6 @@ def grants(cluster):
                   for grant in cluster.kho("grant", "ls", "--json").json()["grants"])
 
 
-@pytest.mark.guard
 def test_undrop_returns_the_records_and_the_grants_that_were_not_withdrawn(cluster):
     cluster.grant("tax", "records", "read")
     drop(cluster)

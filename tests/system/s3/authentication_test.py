@@ -46,7 +46,6 @@ def follow(gateway, method, url, headers="", body=b""):
         method, parts.path, parts.query, parts.netloc, len(body), headers)).encode() + body)
 
 
-@pytest.mark.guard
 def test_only_correctly_signed_requests_are_admitted(gateway):
     def upload(client):
         return error_of(client.put_object, Bucket="records", Key="refused", Body=bytes(1 << 20))

@@ -22,7 +22,6 @@ def collections(cluster):
     return [entry["name"] for entry in cluster.kho("collection", "ls", "--all", "--json").json()["collections"]]
 
 
-@pytest.mark.guard
 def test_grants_decide(cluster, gateway):
     s3 = gateway.s3
     for name in "readable", "secret":

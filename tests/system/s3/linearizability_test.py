@@ -229,6 +229,7 @@ def test_history_is_linearizable(clusters, opts, kind):
 
 
 @pytest.mark.parametrize("mutation", ["catch_up_skipped", "earlier_catch_up_shared", "cursor_before_page"])
+@pytest.mark.slow
 def test_mutation_is_detected(clusters, opts, mutation):
     history = start_mutated(clusters, opts, mutation)
     for _ in range(20):
@@ -238,6 +239,7 @@ def test_mutation_is_detected(clusters, opts, mutation):
     pytest.fail("the mutation was not detected")
 
 
+@pytest.mark.slow
 def test_slow_tables_alone_violate_nothing(clusters, opts):
     """The mutated program also stores its pages slowly. That must not be why it is rejected."""
     history = start_mutated(clusters, opts, "none")

@@ -54,7 +54,6 @@ def metric(gateway, name):
     return gateway.metrics()["kho_s3_" + name]
 
 
-@pytest.mark.guard
 def test_parameters(cluster, gateway):
     """The three listings select the same entries, for records and for objects."""
     create(cluster, "objects", "--objects")

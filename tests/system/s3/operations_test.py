@@ -214,7 +214,6 @@ def test_malformed_documents_delete_nothing(site, s3, records):
     assert keys(s3, records) == ["k"]
 
 
-@pytest.mark.guard
 def test_unsupported_features_are_refused(site, s3, objects):
     for name, value in {"acl": "public-read", "grant-read": "id=a", "server-side-encryption": "aws:kms",
                         "server-side-encryption-customer-algorithm": "AES256", "object-lock-mode": "COMPLIANCE",
@@ -320,7 +319,6 @@ def test_no_condition_or_checksum_is_ignored(site, s3, objects):
     assert send(site, "POST", upload, parts(), x_amz_checksum_crc32="AAAAAA==") == (400, "BadDigest")
 
 
-@pytest.mark.guard
 def test_keys_cannot_name_the_records_of_an_upload(site, s3, objects):
     upload = s3.create_multipart_upload(Bucket=objects, Key="k")["UploadId"]
     marker = "k%00%FF" + urllib.parse.quote(bytes.fromhex(upload))

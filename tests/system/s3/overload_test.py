@@ -76,6 +76,7 @@ def await_active(gateway, count):
 @pytest.mark.unsanitized
 @pytest.mark.parametrize("https", [False, True])
 @pytest.mark.parametrize("kind", ["headers", "idle", "uploads", "downloads"])
+@pytest.mark.slow
 def test_thousand_stalled_connections_need_little_memory(cluster, kind, https):
     gateway, context = https_gateway(cluster, *SMALLEST) if https else (Gateway(cluster, *SMALLEST), None)
     assert send(gateway, put("large", 8 * MIB, "files") + os.urandom(8 * MIB), context) == (200, b"")
@@ -104,6 +105,7 @@ def test_thousand_stalled_connections_need_little_memory(cluster, kind, https):
 
 
 @pytest.mark.unsanitized
+@pytest.mark.slow
 def test_large_transfer_needs_little_memory(clusters, settings):
     mib = settings(mib=256).mib
     cluster = clusters.local(None, "large")
@@ -127,6 +129,7 @@ def test_large_transfer_needs_little_memory(clusters, settings):
 
 
 @pytest.mark.unsanitized
+@pytest.mark.slow
 def test_default_memory_carries_a_thousand_downloads_and_200_uploads(cluster):
     """All have one access key, begin at once, and crawl until every one of them is under way."""
     gateway, scan, piece = Gateway(cluster), os.urandom(2 * MIB + 1000), 4096
@@ -178,6 +181,7 @@ def test_flood_of_connections_evicts_itself(gateway):
     assert not is_closed(flood[-1])
 
 
+@pytest.mark.slow
 def test_trickling_clients_are_cut_off_but_slow_ones_are_served(gateway):
     silent, headers, body, slow, idle = (connect(gateway) for _ in range(5))
     idle.sendall(put("idle", 0))

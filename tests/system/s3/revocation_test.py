@@ -60,7 +60,6 @@ def begin_download(gateway, head):
     return response
 
 
-@pytest.mark.guard
 @pytest.mark.parametrize("secrets", [{}, {ACCESS_KEY: SECRET[::-1]}, {ACCESS_KEY: SECRET + " buckets=other"}],
                          ids=["deleted", "new-secret", "limited"])
 def test_a_revocation_ends_the_requests_of_its_key(cluster, gateway, secrets):

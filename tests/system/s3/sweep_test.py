@@ -80,7 +80,7 @@ class Site:
         self.s3 = self.gateway.client()
 
 
-@pytest.mark.parametrize("away", [pytest.param((), marks=pytest.mark.guard), ("c",)], ids=["all-nodes", "node-away"])
+@pytest.mark.parametrize("away", [(), ("c",)], ids=["all-nodes", "node-away"])
 def test_no_garbage_remains(clusters, away):
     site = Site(clusters, *(("--separator", "/") if away else ()))
     for name, size in ("42/kept", MIB + 1), ("42/replaced", 2 * MIB), ("/shrunk", MIB), ("deleted", 20000):

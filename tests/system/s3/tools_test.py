@@ -148,6 +148,7 @@ def test_s3cmd(site):
     assert site.names() == []
 
 
+@pytest.mark.slow
 def test_mc(site):
     def mc(*args):
         return site.run(need(TOOLS + "/mc/bin/mc"), *args).text
@@ -177,6 +178,7 @@ def test_mc(site):
     assert site.names() == []
 
 
+@pytest.mark.slow
 def test_ansible(site):
     """By default, the module asks for encryption and a private ACL."""
     need("ansible-community")

@@ -12,8 +12,6 @@ import pytest
 from certs import tls_context
 from harness import NODE, connect, hello, path, receive, run, wait_for
 
-pytestmark = pytest.mark.guard
-
 MAP_PUSH, COMMITTED, COMMIT, RELAYED = 13, 0, 1, 2
 EDENIED, EPLAINTEXT, EUNSIGNED = -1039, -1086, -1090
 KEY, VALUE = os.urandom(12).hex().encode(), os.urandom(200)  # Random bytes are not compressed.

@@ -14,8 +14,7 @@ import pytest
 from certs import CA, ExternalCA, trust
 from harness import KHO, add_cleanup, path, run, wait_for
 
-pytestmark = [pytest.mark.guard,
-              pytest.mark.skipif(not shutil.which("openssl"), reason="openssl is not installed")]
+pytestmark = [pytest.mark.skipif(not shutil.which("openssl"), reason="openssl is not installed")]
 
 ISSUE = "issue", "--ca", "pki"
 

@@ -12,8 +12,6 @@ import pytest
 from certs import CA, trust
 from harness import AGENT, BIN, KHO, Node, Program, add_cleanup, path, run, wait_for
 
-pytestmark = pytest.mark.guard
-
 RIGHT = ("right '{0}' on the collection '{1}'; an admin can run "
          "'kho grant add tax {1} {0} --purpose PURPOSE --until DATE'")
 ADMIN = "role admin; use an admin's certificate"

@@ -8,8 +8,6 @@ import pytest
 from guide import Site, blocks
 from harness import path
 
-pytestmark = pytest.mark.guard
-
 RECORD = "people", "001099012345"
 
 

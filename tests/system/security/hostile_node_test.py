@@ -16,8 +16,6 @@ import pytest
 from certs import CA, secured, tls_context
 from harness import AGENT, BIN, KHO, STATUS, Node, Program, add_cleanup, connect, receive, run
 
-pytestmark = pytest.mark.guard
-
 STATUS_TYPE, LEASE, PRINCIPALS = 11, 16, 24
 HOSTILE_TEXT = b"\x1b[2J\nforged line \xff"
 

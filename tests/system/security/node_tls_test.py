@@ -16,8 +16,6 @@ from certs import CA, secured, tls_context, trust
 from harness import (KHO, NODE, ROOT, Node, add_cleanup, connect, hello, path, raise_file_limit, receive, run,
                      say, wait_for)
 
-pytestmark = pytest.mark.guard
-
 EMALFORMED, ESHARD, EPLAINTEXT, ENOTLS = -1012, -1017, -1086, -1087
 with open(os.path.join(ROOT, "include/internal/proto/wire.h")) as header:
     WIRE = header.read()

@@ -15,7 +15,7 @@ from harness import BIN, KHO, path, run, say
 from members import free_ports
 
 BOOKS = Path(__file__).resolve().parents[3] / "node/dist/ansible"
-pytestmark = [pytest.mark.unsanitized, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.slow, pytest.mark.unsanitized, pytest.mark.timeout(1200)]
 
 
 class Site:

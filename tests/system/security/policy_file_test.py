@@ -52,7 +52,6 @@ def as_service(cluster, *args, **expectations):
     return cluster.kho(*args, "--certs", cluster.service, **expectations)
 
 
-@pytest.mark.guard
 def test_file_takes_effect_in_one_change_and_a_second_run_changes_nothing(cluster):
     before = epoch(cluster)
     old_grant = export(cluster).split("grant = ")[1].split("\n")[0]
@@ -266,7 +265,6 @@ def test_insecure_cluster_takes_only_collections(clusters):
     assert sorted(ids(cluster)) == ["people", "records"]
 
 
-@pytest.mark.guard
 def test_withdrawals_name_the_node_that_is_away_and_the_daemon_delivers_them(cluster):
     for name in "new", "old", "dropped":
         cluster.kho("collection", "create", name)

@@ -11,8 +11,6 @@ import pytest
 from certs import CA, secured
 from harness import AGENT, KHO, NODE, Node, Program, path, run, say, wait_for
 
-pytestmark = pytest.mark.guard
-
 LAN, TAX = "pki/admin/lan", "pki/service/tax"  # relative to the directory of each test
 GRANT = "grant", "add", "tax", "people", "read", "--purpose", "assessment", "--until"
 

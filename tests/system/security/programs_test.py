@@ -15,8 +15,6 @@ from certs import web_certificate
 from harness import AGENT, KHO, connect, path, run, say, wait_for
 from members import free_ports
 
-pytestmark = pytest.mark.guard
-
 DENIED = 10
 CSV = b"id,name\n1,Lan\n2,Minh\n"
 

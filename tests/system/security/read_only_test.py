@@ -3,14 +3,11 @@ gets, listings and a backup, while another node is down."""
 
 import random
 
-import pytest
-
 from harness import path
 
 LARGE = random.randbytes(400000)
 
 
-@pytest.mark.guard
 def test_service_that_may_only_list_finishes_missed_writes(clusters):
     cluster = clusters.local(collection=None, service=False)
     certs = "--certs", cluster.issue("service", "police")

@@ -13,7 +13,7 @@ from guide import Client, Site, blocks, install, install_roots, installed
 from harness import BIN, KHO, NODE, Program, path, run, say, wait_for
 from preloading import clock_from
 
-pytestmark = [pytest.mark.unsanitized, pytest.mark.guard]
+pytestmark = pytest.mark.unsanitized
 
 RECORD = "people", "001099012345"
 

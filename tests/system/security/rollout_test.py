@@ -10,7 +10,7 @@ import pytest
 from guide import Client, Site, blocks, hexed, install, install_roots, installed
 from harness import AGENT, KHO, Program, add_cleanup, path, run, say, wait_for
 
-pytestmark = [pytest.mark.unsanitized, pytest.mark.guard]
+pytestmark = pytest.mark.unsanitized
 
 KEYS = [("people", "key-%d" % number) for number in range(8)]
 

@@ -3,8 +3,6 @@
 import ctypes
 import struct
 
-import pytest
-
 from harness import connect, hello, receive
 
 WIRE_WRITE = 2
@@ -37,7 +35,6 @@ def plant(member, collection, key, value):
         assert receive(connection, 68)[64:] == bytes(4), "%s stores the record" % member.name
 
 
-@pytest.mark.guard
 def test_conflicting_values_are_named_and_a_put_heals_them(clusters):
     # The test sends its own frames, without TLS.
     members = clusters.loopback(secure=False)
