@@ -100,7 +100,7 @@ static void a_node_signs_what_is_true(void **state)
 static struct wire_list_entry check_entry(const uint8_t *at)
 {
     struct wire_list_entry entry;
-    struct record record;
+    struct record record = {0};
     wire_list_entry_decode(at, &entry);
     assert_true(record_decode_header(at + WIRE_LIST_ENTRY, entry.record_len, &record) > 0);
     assert_int_equal(entry.record_len, record_prefix_size(&record));

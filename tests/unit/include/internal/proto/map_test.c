@@ -430,8 +430,9 @@ static void test_additions(void **state)
     struct additions *all = &made.parts.additions;
     for (size_t i = 0; i < KHO_COUNT_OF(additions); i++)
         assert_true(additions_append(all, additions[i], buffer));
+    static const uint8_t too_long[UINT16_MAX - 42];
     assert_false(
-        additions_append(all, (struct addition){1, 0, 0, UINT16_MAX - 42, buffer}, buffer));
+        additions_append(all, (struct addition){1, 0, 0, sizeof too_long, too_long}, buffer));
     assert_int_equal(encode_and_decode(&made, &m), 0);
     assert_memory_equal(made.bytes + made.length - 11, "\1\0\2\0\0\0\3\0new", 11);
     assert_int_equal(m.additions.feature_level, next + 1);
