@@ -77,6 +77,18 @@ static void page_store_key(struct client *client, struct page *page, uint32_t in
     page->entries[index].state = ENTRY_UNSETTLED;
 }
 
+/* Returns true if a tombstone with this origin is a placeholder. Only a sweep raises its writer id.
+ * Outside a collection of objects, such a tombstone may have deleted a value (KHO_IF_NEWER). */
+static bool is_placeholder(const struct client *client, const struct page *page,
+                           struct version origin)
+{
+    struct map_collection collection;
+    return origin.counter == PLACEHOLDER_COUNTER &&
+           (origin.writer == 0 ||
+            (map_find_collection(&client->map, page->collection, &collection) &&
+             collection.objects));
+}
+
 /* Stores `record`, whose version a quorum has, as the result of the change at `index`. Unless
  * `summary` is NULL, it takes the place of the value. */
 static void page_store_record(struct client *client, struct page *page, uint32_t index,
@@ -93,7 +105,7 @@ static void page_store_record(struct client *client, struct page *page, uint32_t
     page->changes[index].version = record->version;
     /* A rewrite (R8.7) and a placeholder (R14.11) give an absent key a tombstone, which changes
      * nothing. Its origin is below that of a purged delete, which the consumer may have got. */
-    bool was_absent = version_is_zero(origin) || (deleted && origin.counter == PLACEHOLDER_COUNTER);
+    bool was_absent = version_is_zero(origin) || (deleted && is_placeholder(client, page, origin));
     if (was_absent || (deleted && record->version.counter <= page->omit_to) || too_long ||
         (page->surveys && !deleted)) {
         entry->state = ENTRY_SKIPPED;

@@ -37,28 +37,57 @@ static void test_each_change_once(void **state)
     end(c);
 }
 
-/* A placeholder is no change, also after a sweep has raised its writer id. Its version would be
- * below that of a purged delete. */
+/* Writes the key "k1" with a placeholder's counter, and lets the consumer follow. */
+static void write_lowest(struct consumer *c, enum client_verb verb, const char *collection,
+                         uint32_t writer)
+{
+    const struct kho_item item = {.key = "k1",
+                                  .key_len = 2,
+                                  .condition = KHO_IF_NEWER,
+                                  .version = {PLACEHOLDER_COUNTER, writer}};
+    struct call_result call = {0};
+    assert_int_equal(submit_records(&call, c->story->client, verb, collection, &item, 1, 0), 0);
+    assert_int_equal(finish(c->story->client, &call), 0);
+    follow_ms(c, 500);
+}
+
+/* A placeholder is no change, and its version would be below that of a purged delete. A copied
+ * value and its delete are changes, even if they have the same counter. */
 static void test_placeholder_is_not_delivered(void **state)
 {
     (void)state;
     struct story *s = begin(2);
     struct consumer *c = consumer(s);
     assert_int_equal(catch_up(c), 0);
-    for (uint32_t writer = 0; writer < 2; writer++) {
-        const struct kho_item item = {.key = "k1",
-                                      .key_len = 2,
-                                      .condition = KHO_IF_NEWER,
-                                      .version = {PLACEHOLDER_COUNTER, writer}};
-        struct call_result call = {0};
-        assert_int_equal(submit_records(&call, s->client, CLIENT_DEL, "records", &item, 1, 0), 0);
-        assert_int_equal(finish(s->client, &call), 0);
-        follow_ms(c, 500);
-        assert_int_equal(c->changes, 0);
-    }
+    write_lowest(c, CLIENT_DEL, "records", 0);
+    assert_int_equal(c->changes, 0);
+    write_lowest(c, CLIENT_PUT, "records", 1);
+    write_lowest(c, CLIENT_DEL, "records", 2);
+    assert_int_equal(c->changes, 2);
     story_put(s, "k1", "back");
     assert_int_equal(catch_up(c), 0);
-    expect_all(c, 1, 1, "back");
+    assert_string_equal(c->keys[1].value, "back");
+    end(c);
+}
+
+/* The placeholder of an object is still no change after a sweep has raised its writer id. */
+static void test_swept_placeholder_is_not_delivered(void **state)
+{
+    (void)state;
+    const struct kho_collection_info scans = {.name = "scans", .separator = '/', .objects = 1};
+    struct story *s = begin(2);
+    struct call_result call = {0};
+    assert_int_equal(submit_collection_create_with(&call, s->admin, &scans, 0), 0);
+    assert_int_equal(finish(s->admin, &call), 0);
+    story_admit(s, "scans");
+    struct consumer *c = consumer(s);
+    client_allow_objects(s->client->client, true);
+    client_allow_objects(c->client->client, true);
+    resume(c, "scans");
+    assert_int_equal(catch_up(c), 0);
+    for (uint32_t writer = 0; writer < 2; writer++)
+        write_lowest(c, CLIENT_DEL, "scans", writer);
+    assert_int_equal(c->changes, 0);
     end(c);
 }
 
@@ -729,6 +758,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_each_change_once),
         cmocka_unit_test(test_placeholder_is_not_delivered),
+        cmocka_unit_test(test_swept_placeholder_is_not_delivered),
         cmocka_unit_test(test_resume_in_round),
         cmocka_unit_test(test_choice_of_replica),
         cmocka_unit_test(test_page_bytes),
