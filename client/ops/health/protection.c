@@ -275,7 +275,9 @@ static void judge(struct snapshot *snapshot, const struct protection *protection
         finding_advise(snapshot, finding, remedy_of(protection), facts);
     free(state);
     finding->protection = protection;
-    finding->lapse |= concern == LAPSE && !protection->optional;
+    /* Admins, and the clients of an insecure cluster, use a copy without a grant. If a job has ever
+     * protected it, somebody may rely on that. */
+    finding->lapse |= concern == LAPSE && (!protection->optional || report->started_at_ms != 0);
     finding->blocks_audit = protection->kind == PROTECTION_AUDIT && reliance->audit_blocked;
 }
 

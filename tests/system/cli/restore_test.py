@@ -782,6 +782,9 @@ def test_a_trial_restore_degrades_nothing_until_the_copy_is_needed(old, new):
     old.back_up("trial", expect=10)
     old.kho("backup", "create", "by-admin", *KEY)
     assert os.path.exists(path("by-admin", "trial.000001.full"))
+    old.kho("status")
+    old.back_up("trial", expect=10)
+    assert "backup of trial has failed" in old.kho("status", "--json", expect=8).text, "it has had a backup"
     old.grant("tax", "trial", "read")
     check(10)
     old.kho("grant", "rm", "tax", "trial")
