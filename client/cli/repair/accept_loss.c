@@ -113,7 +113,8 @@ static void show_losses(struct connection *connection, const struct kho_repair_r
                   "So many replicas of these partitions are damaged that acknowledged records may "
                   "be lost, and kho cannot determine which. The remaining records are kept and "
                   "copied to all replicas. A record whose newest value is known to be lost reverts "
-                  "to its previous value, or disappears if there is none.");
+                  "to its previous value, or disappears if there is none. RECORDS LEFT includes "
+                  "the tombstones of deleted keys.");
 }
 
 static json_t *losses_json(const struct kho_repair_result *r)
@@ -164,7 +165,8 @@ static void report_accepted(const struct repair_run *run)
     const struct kho_repair_result *r = &run->result;
     struct small_text markers, records;
     report_message(
-        "loss accepted: %s damage markers were cleared, and %s record versions were discarded",
+        "loss accepted: %s damage markers were cleared, and %s record versions were discarded "
+        "(counted once per replica)",
         human_count(r->markers_accepted, &markers), human_count(r->records_accepted, &records));
 }
 

@@ -64,6 +64,7 @@ def test_a_loss_is_accepted_only_if_an_admin_confirms(cluster):
         "the damaged nodes are named"
     code, text = accept_loss_on_terminal(cluster, "no")
     assert code == 5 and "nothing was accepted" in text, text
+    assert "tombstones" in text, "the figures say what they count"
     cluster.kho(*STATUS, expect=3)  # the damage markers are still set
 
     say("the admin confirms")
