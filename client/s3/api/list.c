@@ -355,6 +355,9 @@ static bool page_collect(struct listing *listing, struct key_tables *tables, str
     struct group_keys group = {.store = &bucket->store, .prefix = listing->prefix};
     struct key_slot *slot = NULL;
     int error = group_keys_needed(&group) ? 0 : key_tables_acquire(tables, &bucket->info, &slot);
+    /* An idle gateway learns of a new grant of `group` only from the request that was denied. */
+    if (error == KHO_EDENIED && group_keys_needed(&group))
+        error = 0;
     if (error != 0)
         return list_fail(listing->request, error);
     size_t keys_max = (size_t)listing->entries_max * KHO_KEY_MAX;

@@ -77,3 +77,6 @@ def test_gateway_lists_a_group_like_one_that_may_list_everything(office):
         assert error_of(tax.s3.list_objects_v2, Bucket="scans", Prefix=prefix) == (403, "AccessDenied")
     office.grant("tax", "scans", "read")
     assert error_of(tax.s3.list_objects_v2, Bucket="scans", Prefix="1/") == (403, "AccessDenied")
+    for right in "group", "list", "group":  # The first listing after each change must succeed.
+        office.grant("tax", "scans", right)
+        assert tax.s3.list_objects_v2(Bucket="scans", Prefix="1/")["KeyCount"] == len(DOSSIER)
