@@ -272,8 +272,9 @@ static int describe_replicas(const struct rebalance *rebalance, unsigned replica
                         replicas, replicas);
     if (rc == KHO_ETOOLARGE)
         return ops_fail(error, rc,
-                        "the cluster map has no room for %u replicas of each partition; restore a "
-                        "backup into a new cluster with fewer partitions instead",
+                        "the cluster map has no room for %u replicas of each partition; remove "
+                        "unused grants with 'kho grant rm', or restore a backup into a new cluster "
+                        "with fewer partitions",
                         replicas);
     if (rc == 0 && rebalance->rounds > 0 && info.replicas < replicas)
         return ops_fail(error, OPS_EFAILED,

@@ -176,11 +176,14 @@ static void adapt_grants(struct promotion *promotion)
     const struct kho_map map = policy_map(promotion->holder.target->connection);
     for (size_t i = 0; i < promotion->wanted.grant_count; i++) {
         struct kho_policy_grant *one = &promotion->wanted.grants[i];
+        struct small_text before, after;
+        policy_rights_text(one->grant.rights, &before);
         if (policy_grant_adapt(&one->grant, &map.additions))
             ops_warn(promotion->options->observer,
-                     "warning: %s gets 'read' on %s, because " POLICY_GROUP_IS_OFF
-                     "; then grant 'group' again",
-                     one->grant.service, one->collection);
+                     "warning: %s gets only '%s' on %s, because " POLICY_GROUP_IS_OFF
+                     "; then grant '%s' again",
+                     one->grant.service, policy_rights_text(one->grant.rights, &after),
+                     one->collection, before.text);
     }
 }
 

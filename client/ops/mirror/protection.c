@@ -99,7 +99,11 @@ static int match_rules(struct track *track, const struct side *previous,
             const char *effect = policy_grant_restrict(own, now) ? "narrowed" : "removed";
             /* A withdrawal must not wait until the target has the source's features. */
             const struct kho_map map = policy_map(target->remote.connection);
-            (void)policy_grant_adapt(own, &map.additions);
+            if (policy_grant_adapt(own, &map.additions))
+                ops_warn(mirror->options->observer,
+                         "%s can no longer list groups of %s in the target: " POLICY_GROUP_IS_OFF
+                         "; then add 'group' to its grant",
+                         own->service, copy->name);
             ops_warn(mirror->options->observer,
                      "the target's grant to %s on %s for '%s' is %s to match the source",
                      own->service, copy->name, own->purpose, effect);

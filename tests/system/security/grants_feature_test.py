@@ -74,6 +74,7 @@ def test_plan_knows_the_room_and_a_full_map_can_revoke_and_rebalance(clusters):
     cluster.kho("cert", "revoke", issue("service", "s0"))
     cluster.kho("node", "add", "d", clusters.member("d").start().address, "--weight", "10", within=300)
     assert len(cluster.kho("grant", "ls", "--json").json()["grants"]) == room
+    refused(cluster.kho("cluster", "set-replicas", "4", "--plan", "--json", expect=None), "ETOOLARGE", "kho grant rm")
 
 
 def test_upgraded_cluster_needs_the_feature_for_the_right_and_the_room(upgraded):
@@ -106,8 +107,20 @@ def test_mirror_narrows_and_promotes_with_or_without_the_feature(new, upgraded, 
     new.kho(*sync)
     upgraded.grant("tax", "people", "list")
     new.grant("tax", "people", "group")
-    new.kho(*sync)
+    assert (ENABLE in new.kho(*sync).text) == (right == "read")
     assert rights_of_tax(upgraded) == [[right]]
     upgraded.kho("grant", "rm", "tax", "people")
     assert (ENABLE in upgraded.kho("mirror", "promote", "--accept-grants", "--yes").text) == (right == "read")
     assert rights_of_tax(upgraded) == [[right]]
+
+
+def test_failover_without_the_feature_names_the_rights_and_a_failback_widens_none(new, upgraded):
+    sync = "mirror", "sync", "people", "--to-certs", os.environ["KHO_CERTS"], "--to"
+    new.grant("tax", "people", "group,write")
+    new.kho(*sync, upgraded.cluster)
+    warning = upgraded.kho("mirror", "promote", "--accept-grants", "--yes").text
+    assert "tax gets only 'write'" in warning and "grant 'group,write' again" in warning
+    upgraded.grant("tax", "people", "list,write")
+    upgraded.kho(*sync, new.cluster, "--take-over")
+    new.kho("mirror", "promote", "--yes")
+    assert rights_of_tax(new) == [["group", "write"]]
