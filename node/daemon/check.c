@@ -291,11 +291,11 @@ static void locked_memory_check(struct check *check)
     if (check->engine != NULL && io_engine_kind(check->engine) == IO_ENGINE_POSIX)
         report(check, "locked_memory", RESULT_OK, "the posix I/O engine locks no memory");
     else if (limit >= needed)
-        report(check, "locked_memory", RESULT_OK, "the I/O buffers of %s can be locked",
-               needed_text);
+        report(check, "locked_memory", RESULT_OK,
+               "the %s of the I/O buffers and rings can be locked", needed_text);
     else
         report(check, "locked_memory", RESULT_WARNING,
-               "the limit is %s, but the I/O buffers need %s, so writes will be slower; raise it "
+               "the limit is %s, but io_uring needs %s, so writes will be slower; raise it "
                "with ulimit -l, or use the systemd unit, which sets LimitMEMLOCK",
                units_format_size(limit, limit_text), needed_text);
 }

@@ -1,7 +1,7 @@
 # Shell functions shared by tests/run, tests/fuzz/run and bench/quickstart. Sourced, not run.
 # shellcheck shell=bash
 
-# All source paths are absolute, so build directories with the same options can share ccache's objects.
+# Build directories with the same options can share ccache's objects.
 # In depend mode, a miss does not run the preprocessor a second time.
 export CCACHE_NOHASHDIR=1 CCACHE_DEPEND=1
 
@@ -47,6 +47,6 @@ build_kho() {
 
 # Does the same with the tests, and first installs the packages that they need, unless tests/run has.
 build_tests() {
-    { [ -n "${KHO_PACKAGES_INSTALLED-}" ] || "$KHO_ROOT/tests/lib/install-deps" --ci >&2; } &&
+    { [ -n "${KHO_PACKAGES_INSTALLED-}" ] || "$KHO_ROOT/tests/lib/install-deps" --sanitizers >&2; } &&
         build_kho "$1" "$2" -DKHO_TESTS=ON "${@:3}"
 }

@@ -243,8 +243,9 @@ static void print_secure_hints(const struct args *args, const struct local *loca
            dir);
     printf("  kho%s%s collection create people --separator /\n", option, value);
     printf("  kho cert issue service tax --ca %s/" LOCAL_CA "\n", dir);
-    printf("  kho%s%s grant add tax people list --purpose trial --until 30d\n", option, value);
-    printf("  kho%s%s ls people --certs %s/" LOCAL_CA "/service/tax\n", option, value, dir);
+    printf("  kho%s%s grant add tax people group --purpose trial --until 30d\n", option, value);
+    printf("  kho%s%s ls people --group 1 --certs %s/" LOCAL_CA "/service/tax\n", option, value,
+           dir);
     if (local->gateway.port == 0)
         return;
     printf("\nThe gateway is the service '" LOCAL_GATEWAY "'. To give it a bucket:\n\n");

@@ -272,7 +272,7 @@ def erase(client: kho.Client, citizen: str, receipts: Path, also: Sequence[str] 
     The receipts are stored in the given directory, as CITIZEN.COLLECTION.NONCE.receipt. After a kho.Error or a
     crash, repeat the call. It reads no value, and does not need the secret.
     """
-    receipts.mkdir(exist_ok=True)
+    receipts.mkdir(mode=0o700, exist_ok=True)
     eraser = _Eraser(client, _checked(citizen), receipts)
     # A slow writer may have reserved a claim after an earlier erasure had removed its backlink.
     earlier, backlinks = _erased_claims(receipts, citizen), eraser.keys("backlinks")
@@ -296,7 +296,7 @@ def clean_up(client: kho.Client, receipts: Path) -> None:
     def listed(collection: str) -> Iterator[kho.Record]:
         return itertools.chain.from_iterable(client.list(collection))
 
-    receipts.mkdir(exist_ok=True)
+    receipts.mkdir(mode=0o700, exist_ok=True)
     _require_built(client.stat("index", SETTINGS_KEY))
     empty = [("index", claim) for claim in listed("index") if not claim.length and claim.key != SETTINGS_KEY]
     empty += [("citizens", record) for record in listed("citizens") if not record.length]
@@ -352,7 +352,7 @@ class _Eraser:
 
 def _store_receipt(directory: Path, citizen: str, collection: str, receipt: kho.Receipt) -> None:
     draft = directory / f"{citizen}.{collection}.{secrets.token_hex(8)}.draft"
-    with draft.open("xb") as file:
+    with open(os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
         file.write(receipt.data)
         file.flush()
         os.fsync(file)

@@ -66,7 +66,9 @@ class Case(unittest.TestCase):
 
     def clean_up(self):
         with connect("clean-up").client as client:
-            clean_up(client, Path(tempfile.mkdtemp(dir="."), "new"))
+            receipts = Path(tempfile.mkdtemp(dir="."), "new")
+            clean_up(client, receipts)
+        self.assertEqual({file.stat().st_mode & 0o077 for file in (receipts, *receipts.iterdir())}, {0})
 
     @contextlib.contextmanager
     def before(self, target, method, event):

@@ -19,7 +19,7 @@ import kho
 from kho import _native as native
 
 VALUES = "x", "y"
-RECEIPTS = types.SimpleNamespace(mkdir=lambda exist_ok: None)
+RECEIPTS = types.SimpleNamespace(mkdir=lambda mode, exist_ok: None)
 registry = types.ModuleType("registry")
 
 

@@ -220,7 +220,6 @@ def test_run_on_an_existing_cluster_checks_the_records_of_an_earlier_run(cluster
     assert "but it holds 1000" in result.text, "missing records are reported: %s" % result
 
 
-@pytest.mark.slow
 def test_invalid_options_are_refused_before_the_run():
     run(BENCH, "put", "--batch", "0", expect=2)
     run(BENCH, "put", "--conditional", "--records", "10", expect=2)

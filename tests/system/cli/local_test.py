@@ -232,13 +232,15 @@ def test_destroy_removes_its_own_files_and_hung_nodes_but_keeps_other_files(clus
 @pytest.mark.quick
 def test_only_a_node_that_other_machines_can_reach_asks_for_tuning(clusters):
     """Both clusters have the limits of an ordinary user."""
-    limits = ("prlimit", "--nofile=1024", "--memlock=%d" % (8 << 20),
+    limits = ("sh", "-c", 'ulimit -n 1024; ulimit -l 8192 2>/dev/null; exec "$@"', "sh",
               *(("setpriv", "--bounding-set=-ipc_lock") if os.geteuid() == 0 else ()))
     trial = clusters.local()
     trial.kho("local", "down")
     run(*limits, KHO, "--dir", trial.dir, "local", "up")
     assert "the limit of open files is 1024" in trial.log("a")
-    assert trial.kho(*STATUS, "--json").json()["warnings"] == []
+    # A full or unsuitable file system matters for a trial too.
+    assert [one for one in trial.kho(*STATUS, "--json").json()["warnings"]
+            if one["code"] != "disk_filling" and trial.dir not in one["message"]] == []
 
     server = clusters.loopback("a", prefix=limits)
     node, = server

@@ -89,8 +89,8 @@ def test_conditions_names_and_expiry(cluster):
 
 def test_a_denied_listing_names_the_right(cluster):
     cluster.kho("collection", "create", "closed", "--objects", "--separator", "/")
-    for options in (), ("--group", "1"):
-        assert "'list'" in cluster.kho("ls", "closed", *options, "--certs", cluster.service, expect=10).text
+    for right, *options in ("'list'",), ("'group'", "--group", "1"):
+        assert right in cluster.kho("ls", "closed", *options, "--certs", cluster.service, expect=10).text
 
 
 def test_what_would_damage_objects_is_refused(cluster):

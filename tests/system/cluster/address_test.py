@@ -146,8 +146,7 @@ def test_init_rejects_addresses_that_other_machines_cannot_use(clusters, not_a_n
     assert "node a (%s) sent an invalid HELLO: %s" % (not_a_node, NOT_KHO) in result.text, str(result)
 
 
-@pytest.mark.quick
-@pytest.mark.parametrize("host", ["127.0.0.1", "[::1]"], ids=["ipv4", "ipv6"])
+@pytest.mark.parametrize("host", [pytest.param("127.0.0.1", marks=pytest.mark.quick), "[::1]"], ids=["ipv4", "ipv6"])
 def test_status_prints_the_addresses_as_they_were_given(clusters, host):
     if host == "[::1]" and not has_ipv6():
         pytest.skip("this machine has no IPv6 loopback address")

@@ -225,12 +225,14 @@ def start_subprocess(args, **options):
 
 
 def wait_for(what, condition, within=30):
+    """Returns the first true result of `condition`. A condition that runs a program is costly, so
+    the pause after it is as long as the call, up to half a second."""
     end = time.monotonic() + within
-    while time.monotonic() < end:
+    while (began := time.monotonic()) < end:
         result = condition()
         if result:
             return result
-        time.sleep(0.02)
+        time.sleep(min(max(time.monotonic() - began, 0.02), 0.5))
     fail("timed out after %d s waiting for: %s" % (within, what))
 
 

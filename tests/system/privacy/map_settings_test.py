@@ -28,7 +28,8 @@ def fail_audit_log(cluster, name):
              "audit_full" in cluster.status()[name]["conditions"])
 
 
-def test_cluster_without_an_auditor_is_healthy_but_has_a_warning(cluster):
+def test_cluster_without_an_auditor_is_healthy_but_has_a_warning(clusters):
+    cluster = clusters.loopback()  # A trial with `kho local` gets no such warning.
     assert status(cluster)["next"]["command"].startswith("kho auditor add NAME --"), "the next step is to add one"
     cluster.kho("auditor", "add", "inspectorate")
     assert not cluster.kho("auditor", "add", "inspectorate", "--json").json()["changed"], "it can be repeated"
