@@ -9,7 +9,8 @@
 #include "client/ops/base/text.h"
 #include "client/ops/cluster/node_conditions.h"
 
-/* A move may use this much of a node's room. The rest is for the writes during the move. */
+/* A move may use this much of a node's room. The rest is for the writes during the move. A
+ * replacement may use all of it, because a node of the same size must be able to take over. */
 enum { USABLE_PERCENT = 90 };
 enum { STATUS_MS = 5000 };
 
@@ -60,14 +61,14 @@ static void status_cb(struct kho *client, int status, const struct kho_node_stat
     waited_status_cb(client, status, &room->waited);
 }
 
-static int check_receiver(const struct room *room, const struct receiver *node,
+static int check_receiver(const struct room *room, const struct receiver *node, uint64_t percent,
                           char ret_shortage[ROOM_TEXT_SIZE])
 {
     struct small_text needed, available;
     uint64_t free_bytes = node->stats[STAT_disk_free], bytes = node->bytes;
-    uint64_t key_room = node->stats[STAT_key_room] * USABLE_PERCENT / 100;
+    uint64_t key_room = node->stats[STAT_key_room] * percent / 100;
     uint64_t disk_room =
-        (free_bytes - kho_min(node->stats[STAT_disk_reserve], free_bytes)) * USABLE_PERCENT / 100;
+        (free_bytes - kho_min(node->stats[STAT_disk_reserve], free_bytes)) * percent / 100;
     if (room->stored_bytes < room->record_bytes)
         bytes = (uint64_t)((double)bytes * (double)room->stored_bytes / (double)room->record_bytes);
     if (node->shard_keys > key_room) {
@@ -102,10 +103,11 @@ int room_check(struct connection *connection, const struct kho_node_change *want
     int started = kho_status(connection->client, kho_min(connection->deadline_ms, STATUS_MS),
                              status_cb, &room);
     (void)connection_await(connection, started, &room.waited);
+    bool replaces = wanted->verb == KHO_NODE_REPLACE;
     for (size_t i = 0; rc == 0 && i < room.count; i++) {
         const struct receiver *node = &room.receivers[i];
         if (node->stats[STAT_disk_total] > 0)
-            rc = check_receiver(&room, node, ret_shortage);
+            rc = check_receiver(&room, node, replaces ? 100 : USABLE_PERCENT, ret_shortage);
         else
             ops_warn(observer, "node %s has not reported its room, so its new records may not fit",
                      node->name);

@@ -112,7 +112,7 @@ def test_no_move_begins_unless_its_receivers_have_disk_space(clusters):
         assert answer.json()["code"] == "ENOSPACE" and cluster.status()["a"]["epoch"] == epoch
         return answer.json()["message"]
 
-    everything = "node b would receive about 8.0 MiB, but has room for 922 KiB"
+    everything = "node b would receive about 8.0 MiB, but has room for 1.0 MiB"
     assert everything in refused("node", "replace", "a", "b", small.address)
     assert "node b" in refused("node", "add", "b", small.address, "--weight", "1000")
     cluster.kho("node", "add", "b", small.address, "--weight", "1", "--accept-full", within=120)
@@ -120,6 +120,16 @@ def test_no_move_begins_unless_its_receivers_have_disk_space(clusters):
         assert "node b" in refused(*command.split())
     cluster.kho("node", "drain", "a", "--plan", "--accept-full")
     cluster.kho("node", "drain", "b", within=120)
+
+
+def test_a_replacement_needs_no_more_room_than_the_records_take(clusters):
+    cluster = clusters.loopback("a")
+    for key in range(15):
+        cluster.kho("put", "records", str(key), "-", stdin=os.urandom(1 << 19))
+    tight = clusters.member("b", options=("--reserve", "500M"), environment=poor_disk(KHO_DISK_FREE_MB="508")).start()
+    added = cluster.kho("node", "add", "b", tight.address, "--weight", "1000000", "--plan", "--json", expect=None)
+    assert "has room for 7.2 MiB" in added.json()["message"]
+    cluster.kho("node", "replace", "a", "b", tight.address, within=120)
 
 
 def test_no_move_begins_unless_its_receivers_have_memory(clusters):
