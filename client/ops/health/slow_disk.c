@@ -11,6 +11,9 @@
 
 enum { SLOW_US = 50000, SUSPECT_FACTOR = 3, SLOW_FACTOR = 10 };
 enum { ROUNDS = 15, ROUND_MS = 200, PATIENCE_MS = 2000 };
+/* If a quorum needs the slow disk, each probe waits for it. Fewer rounds must then do, or a
+ * monitor's snapshot would become stale. */
+enum { ROUNDS_MIN = 3, WATCH_MS = 6000 };
 
 /* Returns the mean duration of the node's commits since an earlier snapshot, or their recent 99th
  * percentile if `since` is NULL. Returns 0 if no commit is known. */
@@ -50,11 +53,15 @@ static bool stays_slow(const char *name, const struct snapshot *first,
     uint64_t round_us = latency_us(node, before);
     if (round_us > 0)
         return stands_out(now, first, node, round_us, SLOW_FACTOR);
+    if (!is_last)
+        return true;
+    uint64_t mean_us = latency_us(node, first);
+    if (mean_us > 0) /* The peers may have become slow since its last commit. */
+        return stands_out(now, first, node, mean_us, SLOW_FACTOR);
     /* A commit may outlast all rounds, but then the percentile is as long. */
     uint64_t recent_us = latency_us(node, NULL);
-    return !is_last || latency_us(node, first) > 0 ||
-           (recent_us >= UINT64_C(1000) * ROUNDS * ROUND_MS / 2 &&
-            stands_out(now, first, node, recent_us, SLOW_FACTOR));
+    return recent_us >= UINT64_C(1000) * ROUNDS * ROUND_MS / 2 &&
+           stands_out(now, first, node, recent_us, SLOW_FACTOR);
 }
 
 static bool has_suspect(const struct snapshot *snapshot)
@@ -73,14 +80,17 @@ void slow_disks_find(struct connection *connection, struct snapshot *snapshot)
     LIST_EACH (node, snapshot->nodes)
         node->disk_slow = node->health.can_write && node->health.partitions > 0 &&
                           stands_out(snapshot, NULL, node, latency_us(node, NULL), SUSPECT_FACTOR);
-    for (unsigned round = 1; round <= ROUNDS && has_suspect(snapshot); round++) {
+    uint64_t until_ms = uv_now(&connection->loop) + WATCH_MS;
+    bool is_last = false;
+    for (unsigned round = 1; !is_last && has_suspect(snapshot); round++) {
         struct snapshot *now = NULL;
         probe_run(connection, snapshot, connection->deadline_ms);
         connection_sleep(connection, ROUND_MS);
         (void)survey_nodes(connection, &options, &now);
+        is_last = round == ROUNDS || (round >= ROUNDS_MIN && uv_now(&connection->loop) >= until_ms);
         LIST_EACH (node, snapshot->nodes)
-            node->disk_slow &= stays_slow(node->name, snapshot, before != NULL ? before : snapshot,
-                                          now, round == ROUNDS);
+            node->disk_slow &=
+                stays_slow(node->name, snapshot, before != NULL ? before : snapshot, now, is_last);
         snapshot_destroy(before);
         before = now;
     }

@@ -102,6 +102,15 @@ static int prove_writes(struct stop_check *check)
     return rc;
 }
 
+/* Returns true if a named node accepts writes. Otherwise stopping them slows no write down. */
+static bool stops_writer(const struct stop_check *check)
+{
+    LIST_EACH (node, check->snapshot->nodes)
+        if (stop_check_names(check, node) && node->health.can_write)
+            return true;
+    return false;
+}
+
 /* Lists in check->slow the remaining nodes with slow disks, if the quorums need them. */
 static int find_slow(struct stop_check *check)
 {
@@ -142,7 +151,8 @@ int stop_check_run(struct stop_check *check, struct connection *connection,
     check->probed = rc == 0 && options.probe && keeps_quorums(check->snapshot) && can_probe(check);
     if (check->probed)
         rc = prove_writes(check);
-    if (rc == 0 && check->probed && !check->probe_failed && check->unproven == NULL)
+    if (rc == 0 && check->probed && !check->probe_failed && check->unproven == NULL &&
+        stops_writer(check))
         rc = find_slow(check);
     if (rc != 0)
         return ops_fail(error, rc, "%s", kho_strerror(rc));

@@ -88,6 +88,22 @@ def test_a_slow_disk_is_reported_and_not_relied_on_for_as_long_as_it_is_slow(clu
     assert may_stop("a") == (True, None) and problems(cluster) == [], "past delays alone raise no alarm"
 
 
+@pytest.mark.slow
+def test_a_slow_disk_that_the_quorum_needs_holds_up_neither_the_status_nor_a_replacement(clusters):
+    slow = Path(path("slow"))
+    _, dead, _ = cluster = clusters.of([clusters.member("a"), clusters.member("b"), clusters.member(
+        "c", options=("--io-engine", "posix"), environment=poor_disk(KHO_DISK_SLOW=str(slow)))])
+    assert problems(cluster) == []
+    dead.stop()
+    slow.touch()
+    wait_for("the report", lambda: ("disk_slow", "c", "check_slow_disk") in problems(cluster), 240)
+    before = cluster.status()["c"]["stats"]["commits"]
+    status(cluster)
+    assert cluster.status()["c"]["stats"]["commits"] - before < 15, "fewer probes do if each one waits"
+    cluster.kho("node", "ok-to-stop", "b", "--deadline", "30s", within=120)
+    slow.unlink()
+
+
 def test_a_filling_volume_of_backups_is_a_warning_until_it_has_room_again(clusters):
     cluster = clusters.loopback("a")
     assert problems(cluster) == []
