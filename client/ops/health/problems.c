@@ -271,11 +271,12 @@ static void add_etcd_failure(struct snapshot *snapshot, const struct kho_peer_er
 }
 
 /* Returns the code of reading the map from etcd, or "" if it is unknown. The repair daemon's report
- * stands in for a client that lacks the address of etcd, or an account there. */
+ * stands in for a client that lacks the address of etcd, or an account there. A daemon that has
+ * just started, or is of version 0.1.0, reports no code. */
 static const char *etcd_code(const struct snapshot *snapshot)
 {
     int own = snapshot->etcd_status;
-    bool reported = !snapshot->repair_stale && snapshot->repair.etcd[0] != '\0';
+    bool reported = snapshot->has_repair && !snapshot->repair_stale;
     if (reported && (own == KHO_EETCD || own == KHO_EDENIED))
         return snapshot->repair.etcd;
     return own != KHO_EETCD ? status_code_name(own) : "";

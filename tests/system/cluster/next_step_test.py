@@ -65,6 +65,20 @@ def test_an_authority_that_can_be_read_but_refuses_changes_is_reported(clusters)
     wait_for("the cure", lambda: problems(cluster) == [], 240)
 
 
+@needs_etcd
+def test_a_client_without_an_account_raises_no_alarm_beside_a_daemon_that_reports_nothing_on_etcd(clusters):
+    cluster, etcd, _ = cluster_with_etcd(clusters)
+    cluster.kho("repair", "--etcd", etcd.url)
+    etcd.call("auth/user/add", name="root", password="secret")
+    etcd.call("auth/role/add", name="root")
+    etcd.call("auth/user/grant", user="root", role="root")
+    etcd.call("auth/enable")
+    assert problems(cluster, "--etcd", etcd.url) == [("authority_blocked", None, "check_authority")]
+    Program(AGENT, "repair", "--cluster", cluster.cluster)
+    wait_for("the daemon's report", lambda: problems(cluster, "--etcd", etcd.url) == [], 60)
+    assert "authority_unchecked" in [one["code"] for one in status(cluster, "--etcd", etcd.url)["warnings"]]
+
+
 def poor_disk(**settings):
     """Returns the environment of a program that runs with lib/preload/poor_disk.c."""
     return dict(preloaded("libpoor_disk.so"), **settings)
