@@ -6,6 +6,8 @@ import os
 import signal
 import time
 
+import pytest
+
 from copies import check_equal, jobs, records, refused
 from harness import KHO, Program, moment, path, say, wait_for
 from restarts_test import HOUR, PATIENCE, clock, cluster, fill, first_event, size, start  # noqa: F401 (fixtures)
@@ -97,6 +99,7 @@ def test_overtaken_full_point_is_not_older_than_its_predecessor(cluster):
     check_equal(records(cluster, "copy"), records(cluster, "records"), "the full point has the later changes")
 
 
+@pytest.mark.slow
 def test_long_full_point_catches_up_before_it_takes_the_lock(clock, cluster):
     def pause_at(written):
         full.process.send_signal(signal.SIGCONT)

@@ -161,6 +161,7 @@ def test_expiry_continues_a_pass(clock, cluster):
     wait_for("no unfinished pass", lambda: "expiry" not in repair_record(cluster), PATIENCE)
 
 
+@pytest.mark.slow
 def test_sweep_continues_a_pass(clock, cluster):
     cluster.kho("collection", "create", "scans", "--objects")
     for _ in range(2):
@@ -183,6 +184,7 @@ def test_sweep_continues_a_pass(clock, cluster):
     assert resumed["records"] < left["records"] and resumed["deleted"] == left["deleted"]
 
 
+@pytest.mark.slow
 def test_mirror_continues_a_hold(clusters, cluster):
     spare = one_node(clusters, "b")
     spare.kho("collection", "drop", "records", "--permanent", "--yes")

@@ -88,6 +88,7 @@ def test_values_survive_a_repair_and_a_crash_of_all_nodes(cluster, values):
     check_all_records(cluster, values, "after a crash")
 
 
+@pytest.mark.slow
 def test_values_survive_an_export_and_an_import(cluster):
     generator = random.Random(10)
     cluster.kho("collection", "create", "lines")

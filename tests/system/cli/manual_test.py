@@ -73,6 +73,7 @@ def test_page_of_kho_has_every_command_and_option(commands):
         check_page(sections[command], help_of(command), "the section on kho " + command)
 
 
+@pytest.mark.slow
 def test_bash_completes_every_command_and_option_of_kho(commands):
     overview = help_of("commands") + help_of("options")
     first_words = {command.split()[0] for command in commands}

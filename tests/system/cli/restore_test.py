@@ -327,6 +327,7 @@ def add_bulk(cluster, tag):
 @pytest.mark.parametrize("words, journal, how", [
     ((), ("kho.restore", "people"), signal.SIGKILL),
     (("people", "--as", "copy"), ("kho.health", "restore/copy"), signal.SIGINT)], ids=["cluster", "collection"])
+@pytest.mark.slow
 def test_interrupted_restore_continues_within_a_collection(old, new, words, journal, how):
     count = add_bulk(old, "first")
     time.sleep(0.5)  # The next point would repeat the writes that are within the feed lag.
@@ -346,6 +347,7 @@ def test_interrupted_restore_continues_within_a_collection(old, new, words, jour
     assert set(collections(target)) == {name}
 
 
+@pytest.mark.slow
 def test_copy_with_records_of_a_later_point_is_not_continued(old):
     old.back_up()
     expected = records(old, "people")
@@ -380,6 +382,7 @@ def test_new_cluster_and_new_collection_do_not_become_the_latest_backup(old, new
     assert json.loads(old.kho("get", "kho.health", "backup/people").out)["failed_at_ms"] == 0
 
 
+@pytest.mark.slow
 def test_backups_continue_after_a_failover_and_keep_what_was_not_mirrored(old, new):
     old.create("logs")
     old.back_up()
@@ -397,6 +400,7 @@ def test_backups_continue_after_a_failover_and_keep_what_was_not_mirrored(old, n
     assert (target.reads("people"), target.reads("logs")) == (10, 0)
 
 
+@pytest.mark.slow
 def test_site_that_returns_after_a_failover_does_not_become_the_latest_backup(old, new):
     def mirror(source, target):
         source.kho("mirror", "sync", "--to", target.node.address, "--to-certs", path("pki/admin/lan"), "--take-over")
@@ -515,6 +519,7 @@ def test_copy_does_not_escape_its_originals_erasures_under_an_unrelated_name(old
 
 
 @pytest.mark.parametrize("comes_back", ["restore", "create"])
+@pytest.mark.slow
 def test_collection_that_leaves_the_trash_under_a_new_name_is_the_copy(old, comes_back):
     erase(old, "k/0")
     old.back_up()
@@ -531,6 +536,7 @@ def test_collection_that_leaves_the_trash_under_a_new_name_is_the_copy(old, come
 
 
 @pytest.mark.parametrize("history", ["backed_up", "never_backed_up", "deleted_before_the_first_backup"])
+@pytest.mark.slow
 def test_restored_ledger_of_a_dropped_collection_checks_an_import_under_its_name(old, new, history):
     old.create("orders")
     erase(old, "k/1")
@@ -607,6 +613,7 @@ def test_policy_that_was_forged_with_a_revoked_key_is_ignored(old, new):
     check_equal(records(target, "people"), records(old, "people"), "the genuine point is restored")
 
 
+@pytest.mark.slow
 def test_older_policy_with_a_higher_epoch_does_not_prevail(old, new):
     """A key that has expired can still sign a policy with an old date, and with any epoch."""
     old.node.stop()
@@ -627,6 +634,7 @@ def test_older_policy_with_a_higher_epoch_does_not_prevail(old, new):
     assert target.policy() == old.policy()
 
 
+@pytest.mark.slow
 def test_plan_names_the_signer_of_an_earlier_clusters_policy(old, new):
     old.kho("grant", "add", "thief", "people", "list", "--purpose", "theft", "--until", "1y", who="admin/minh")
     old.back_up()
@@ -721,6 +729,7 @@ def test_job_copies_rules_at_once_and_writes_nothing_while_idle(old, new):
     assert target.reads("people", "k/3", who="admin/minh") == 10
 
 
+@pytest.mark.slow
 def test_job_copies_an_erasure_during_a_long_backup(old):
     erase(old, "k/1")
     old.kho("put", "people", "large", "-", stdin=os.urandom(8 << 20))
@@ -733,6 +742,7 @@ def test_job_copies_an_erasure_during_a_long_backup(old):
     assert "people.000001.full" not in points()
 
 
+@pytest.mark.slow
 def test_dropped_collection_returns_with_its_grants_and_its_ledger_fails_no_backup(old):
     erase(old, "k/2")
     old.back_up()
@@ -745,6 +755,7 @@ def test_dropped_collection_returns_with_its_grants_and_its_ledger_fails_no_back
     assert "the ledger of a dropped collection" in old.back_up().text
 
 
+@pytest.mark.slow
 def test_job_clears_a_reported_failure_that_is_over(old):
     def code():
         return json.loads(old.kho("get", "kho.health", "backup/people").out)["code"]
@@ -845,6 +856,7 @@ def test_pruning_spares_the_points_of_a_running_restore(old):
     assert before - points() >= {"people.000001.full", "people.000002.incremental"}
 
 
+@pytest.mark.slow
 def test_the_job_prunes_as_soon_as_the_readers_have_ended(new):
     clock = Clock()
     cluster = new()
@@ -894,6 +906,7 @@ def test_pruning_keeps_what_exists_nowhere_else(old, new):
     assert "kho.policy.000001.full" in points(), "the last policy of each cluster stays"
 
 
+@pytest.mark.slow
 def test_pruning_removes_what_has_long_been_dropped_or_released(old, new):
     def prune(days):
         run(KHO, "backup", "prune", DIR, *KEY, "--own-clock", "--retention", "30d", environment=clock_ahead(days=days))

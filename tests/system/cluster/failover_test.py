@@ -224,6 +224,7 @@ def readers(cluster, certs, collection="people"):
 
 
 @pytest.mark.parametrize("rules", [(), ("--no-rules",)], ids=["rules", "no-rules"])
+@pytest.mark.slow
 def test_a_take_over_repeats_the_withdrawals_of_the_promoted_site(main, spare, certs, rules):
     """The name keeps its grants, so the outdated ones would give access to the new records."""
     hold = main.kho("hold", "add", "case", "people", "--json").json()["copy"]
@@ -249,6 +250,7 @@ def test_a_take_over_repeats_the_withdrawals_of_the_promoted_site(main, spare, c
     mirror_once(main, spare, certs, "--take-over")  # The mirror's own grants have stayed.
 
 
+@pytest.mark.slow
 def test_a_failback_keeps_what_was_withdrawn_on_the_copy_after_the_take_over(main, spare, certs):
     """Nor does the promotion adopt what the source has given again or widened."""
     mirror_once(main, spare, certs)
@@ -299,6 +301,7 @@ def fail_over_and_take_over(main, spare, certs):
 EVERY_SERVICE = ["customs", "dpo", "mirror", "police", "registry", "tax"]
 
 
+@pytest.mark.slow
 def test_dropping_a_copy_that_has_taken_over_undoes_no_withdrawal(main, spare, certs):
     mirror_once(main, spare, certs)
     main.kho("grant", "rm", "tax", "people")
@@ -314,6 +317,7 @@ def test_dropping_a_copy_that_has_taken_over_undoes_no_withdrawal(main, spare, c
 
 @pytest.mark.parametrize("main, how", [(None, "permanent"), ("clock", "expired"), (None, "without-grants")],
                          indirect=["main"], ids=["permanent", "expired", "without-grants"])
+@pytest.mark.slow
 def test_a_new_copy_gets_only_the_grants_that_the_admin_adds(main, spare, certs, how):
     fail_over_and_take_over(main, spare, certs)
     for service in EVERY_SERVICE if how == "without-grants" else ["police"]:
@@ -333,6 +337,7 @@ def test_a_new_copy_gets_only_the_grants_that_the_admin_adds(main, spare, certs,
     assert readers(main, certs) == ["registry"]
 
 
+@pytest.mark.slow
 def test_an_older_entry_of_the_trash_does_not_stand_in_for_the_copy(main, spare, certs):
     mirror_once(main, spare, certs)
     spare.kho(*FAIL_OVER)
@@ -359,6 +364,7 @@ def test_an_older_entry_of_the_trash_does_not_stand_in_for_the_copy(main, spare,
 @pytest.mark.parametrize("party, options",
                          [("service", ()), ("service", ("--permanent",)), ("admin", ("--permanent",))],
                          ids=["trash", "permanent", "permanent-as-admin"])
+@pytest.mark.slow
 def test_dropping_the_outdated_collection_before_a_failback_undoes_no_withdrawal(main, spare, certs, party, options):
     mirror_once(main, spare, certs)
     main.kho("grant", "rm", "tax", "people")
@@ -378,6 +384,7 @@ def fail_over_and_back(main, spare, certs):
 @pytest.mark.parametrize("party, options, again",
                          [("service", (), False), ("service", (), True), ("admin", ("--permanent",), False)],
                          ids=["trash", "second-failback", "permanent"])
+@pytest.mark.slow
 def test_a_failback_without_a_take_over_undoes_no_withdrawal(main, spare, certs, party, options, again):
     if again:
         fail_over_and_back(main, spare, certs)
@@ -392,6 +399,7 @@ def test_a_failback_without_a_take_over_undoes_no_withdrawal(main, spare, certs,
 
 
 @pytest.mark.parametrize("party, options", [("service", ()), ("admin", ("--permanent",))], ids=["trash", "permanent"])
+@pytest.mark.slow
 def test_the_copy_after_a_drill_adopts_every_grant(main, spare, certs, party, options):
     fail_over_and_back(main, spare, certs)
     spare.kho(*FAIL_OVER)
@@ -402,6 +410,7 @@ def test_the_copy_after_a_drill_adopts_every_grant(main, spare, certs, party, op
     assert readers(spare, certs) == ["customs", "police", "registry", "tax"]
 
 
+@pytest.mark.slow
 def test_a_first_mirror_adopts_every_grant_after_a_trial_restore(main, spare, certs):
     main.kho("backup", "create", "backup", "--unencrypted")
     spare.kho("restore", "backup", "people", "--yes")
@@ -432,6 +441,7 @@ def drop_twice(cluster, latest, *options):
 
 @pytest.mark.parametrize("latest, options", [("newer", ()), ("older", ()), ("newer", ("--permanent",))],
                          ids=["newer", "older", "permanent"])
+@pytest.mark.slow
 def test_a_failback_takes_no_grant_from_the_targets_trash(main, spare, certs, latest, options):
     fail_over(main, spare, certs)
     drop_twice(main, latest, *options)
@@ -440,6 +450,7 @@ def test_a_failback_takes_no_grant_from_the_targets_trash(main, spare, certs, la
     assert readers(main, certs) == []
 
 
+@pytest.mark.slow
 def test_a_copy_in_the_trash_follows_the_sources_latest_drop(main, spare, certs):
     fail_over_and_take_over(main, spare, certs)
     drop_twice(spare, "newer")
@@ -449,6 +460,7 @@ def test_a_copy_in_the_trash_follows_the_sources_latest_drop(main, spare, certs)
     assert readers(main, certs) == ["customs", "registry", "tax"]
 
 
+@pytest.mark.slow
 def test_no_forged_record_makes_a_failback_adopt_a_grant(main, spare, certs):
     """A node brings back an older policy of the source, and empties every other record but the states."""
     fail_over_and_take_over(main, spare, certs)
@@ -472,6 +484,7 @@ def cluster_wide(cluster):
     return sorted(re.findall(r"^auditor = (\w+)", text, re.M)), sorted(re.findall(r"grant = (\w+)", health))
 
 
+@pytest.mark.slow
 def test_a_failback_keeps_no_auditor_or_health_grant_that_either_site_has_removed(main, spare, certs):
     for name in "customs", "police", "tax":
         main.kho("auditor", "add", name)
@@ -503,6 +516,7 @@ def paste(result, default):
     return sorted(" ".join(command.split()[1:4]) for command in commands)
 
 
+@pytest.mark.slow
 def test_the_commands_of_a_promotion_can_be_pasted_and_reach_the_target(main, spare, certs):
     main.kho("grant", "add", "police", "orders", "read", "--purpose", "ended", "--until", "2s")
     ended = time.time() + 2
@@ -529,6 +543,7 @@ def test_the_commands_of_a_promotion_can_be_pasted_and_reach_the_target(main, sp
 
 
 @pytest.mark.parametrize("options", [(), ("--accept-grants",)], ids=["plain", "accepting"])
+@pytest.mark.slow
 def test_an_active_target_keeps_its_auditors_and_its_jobs_reports(main, spare, certs, options):
     spare.kho("collection", "create", "local")
     spare.kho("auditor", "add", "resident")
@@ -544,6 +559,7 @@ def test_an_active_target_keeps_its_auditors_and_its_jobs_reports(main, spare, c
     assert cluster_wide(spare) == ([], ["mirror"])
 
 
+@pytest.mark.slow
 def test_a_new_cluster_adopts_every_grant_in_a_failback(main, spare, certs, clusters):
     mirror_once(main, spare, certs)
     spare.kho(*FAIL_OVER)
@@ -553,6 +569,7 @@ def test_a_new_cluster_adopts_every_grant_in_a_failback(main, spare, certs, clus
     assert readers(rebuilt, certs) == ["customs", "police", "registry", "tax"]
 
 
+@pytest.mark.slow
 def test_an_undrop_in_the_target_brings_back_no_grant_that_the_source_has_withdrawn(main, spare, certs):
     fail_over_and_take_over(main, spare, certs)
     spare.kho("grant", "rm", "tax", "people")
@@ -567,6 +584,7 @@ def test_an_undrop_in_the_target_brings_back_no_grant_that_the_source_has_withdr
     assert code_of(main, certs["registry"], "put", "people", "7/name", "new") == "EDENIED"
 
 
+@pytest.mark.slow
 def test_a_withdrawal_stays_on_a_hold_that_has_outlived_its_collection(main, spare, certs):
     hold = main.kho("hold", "add", "case", "people", "--json").json()["copy"]
     for service in "police", "tax":
@@ -580,6 +598,7 @@ def test_a_withdrawal_stays_on_a_hold_that_has_outlived_its_collection(main, spa
     assert readers(main, certs, hold) == ["tax"]
 
 
+@pytest.mark.slow
 def test_list_and_write_narrow_each_other_to_read(main, spare, certs):
     main.grant("tax", "people", "list")
     main.grant("police", "people", "list")
@@ -626,6 +645,7 @@ def test_the_whole_policy_survives_a_mirror_and_a_promotion(main, spare, certs):
     assert sorted(policy(spare)) == sorted(exported)
 
 
+@pytest.mark.slow
 def test_a_mirror_never_puts_objects_in_the_place_of_records(main, spare, certs):
     def create(*options):
         main.kho("collection", "create", "files", *options)
@@ -647,6 +667,7 @@ def test_a_mirror_never_puts_objects_in_the_place_of_records(main, spare, certs)
     assert not collections(spare)["files"]["objects"] and records(spare, "files") == records(main, "files")
 
 
+@pytest.mark.slow
 def test_a_promotion_leaves_alone_what_the_target_hosts(main, spare, certs):
     spare.kho("collection", "create", "local")
     spare.grant("tax", "local", "write")
@@ -667,6 +688,7 @@ def test_a_promotion_leaves_alone_what_the_target_hosts(main, spare, certs):
     assert code_of(spare, certs["police"], "get", "people", "1/name") == "ECERTREVOKED"
 
 
+@pytest.mark.slow
 def test_the_copy_keeps_its_grants_until_the_source_withdraws_them(main, spare, certs):
     mirror_once(main, spare, certs)
     assert code_of(spare, certs["tax"], "get", "people", "1/name") == "EDENIED", "no grant is added"
@@ -682,6 +704,7 @@ def test_the_copy_keeps_its_grants_until_the_source_withdraws_them(main, spare, 
     assert code_of(spare, certs["customs"], "get", "people", "1/name") == "EDENIED"
 
 
+@pytest.mark.slow
 def test_a_withdrawal_arrives_although_the_previous_signer_is_revoked(main, spare, certs):
     minh = issue("admin", "minh")
     main.kho("limit", "set", "tax", "--ops", "500", "--certs", minh)
@@ -693,6 +716,7 @@ def test_a_withdrawal_arrives_although_the_previous_signer_is_revoked(main, spar
     assert code_of(spare, certs["tax"], "get", "people", "1/name") == "EDENIED"
 
 
+@pytest.mark.slow
 def test_a_withdrawal_reaches_the_copy_of_a_hold(main, spare, certs):
     copy = main.kho("hold", "add", "case", "people", "--json").json()["copy"]
     for service in "police", "tax":
@@ -711,6 +735,7 @@ def test_a_promotion_names_the_collections_that_have_no_copy(main, spare, certs)
     assert "no complete copy" not in spare.kho("mirror", "promote", "people", "--plan").text
 
 
+@pytest.mark.slow
 def test_the_mirror_follows_a_restore_in_its_source(main, spare, certs):
     main.kho("backup", "create", "backup", "--unencrypted")
     main.kho("hold", "add", "case", "people", "1/name")
@@ -737,6 +762,7 @@ def test_nothing_expires_before_the_promotion(main, spare, certs):
     assert "permit" not in records(spare, "people")
 
 
+@pytest.mark.slow
 def test_holds_follow_releases_and_take_overs_but_the_targets_own_stay(main, spare, certs):
     for case in "released", "emptied":
         main.kho("hold", "add", case, "people", "1/name")
@@ -755,6 +781,7 @@ def test_holds_follow_releases_and_take_overs_but_the_targets_own_stay(main, spa
     assert code_of(spare, certs["dpo"], "erase", "people", "2/name", "--receipt", "x") == "EHELD"
 
 
+@pytest.mark.slow
 def test_a_hold_is_mirrored_after_its_collection_was_dropped(main, spare, certs):
     copy = main.kho("hold", "add", "case", "people", "--json").json()["copy"]
     main.kho("collection", "drop", "people", "--yes")
@@ -765,6 +792,7 @@ def test_a_hold_is_mirrored_after_its_collection_was_dropped(main, spare, certs)
     assert holds(spare) == []
 
 
+@pytest.mark.slow
 def test_the_ledger_of_a_collection_that_was_never_mirrored_keeps_its_name(main, spare, certs):
     erase(main, certs, "1")
     main.kho("collection", "drop", "people", "--yes")
@@ -775,6 +803,7 @@ def test_the_ledger_of_a_collection_that_was_never_mirrored_keeps_its_name(main,
     assert set(records(spare, "people")) == {"2/name"}
 
 
+@pytest.mark.slow
 def test_a_dropped_copy_returns_as_a_copy(main, spare, certs):
     mirror_once(main, spare, certs)
     spare.kho("collection", "drop", "people", "--yes")
@@ -788,6 +817,7 @@ def test_a_dropped_copy_returns_as_a_copy(main, spare, certs):
     assert collections(spare)["beside"]["state"] == "live"
 
 
+@pytest.mark.slow
 def test_erasures_reach_a_copy_in_both_sites_and_a_dropped_one_fails_no_mirror(main, spare, certs):
     erase(main, certs, "1")
     main.kho("collection", "create", "next", "--separator", "/")
@@ -821,6 +851,7 @@ def test_a_missing_grant_of_the_mirror_is_named(main, spare, certs):
             "lacks the right 'list' on the collection 'people'")
 
 
+@pytest.mark.slow
 def test_a_hold_that_the_mirror_cannot_read_is_reported(main, spare, certs):
     main.kho("grant", "rm", "mirror", "people")
     main.grant("mirror", "people", "list")
@@ -843,6 +874,7 @@ def test_the_mirror_erases_its_copy_and_keeps_later_writes(main, spare, certs):
     wait_for("the recompactions", lambda: on_disk(spare) == {"marker-%d" % number for number in range(4, 8)}, 120)
 
 
+@pytest.mark.slow
 def test_erasures_reach_the_copies_in_the_targets_trash(main, spare, certs):
     main.kho("put", "orders", "8/name", "marker-8")
     main.kho("put", "orders", "9/name", "marker-9")

@@ -49,6 +49,7 @@ def test_the_old_site_is_reported_and_fenced_until_the_failback(main, spare, cer
     assert not [code for site in (main, spare) for code in findings(snapshot(site)) if code.startswith("site_")]
 
 
+@pytest.mark.slow
 def test_only_undo_lifts_a_fence(main, certs):
     with open(path("policy.conf"), "wb") as file:
         file.write(main.kho("policy", "export").out)
@@ -67,6 +68,7 @@ def test_only_undo_lifts_a_fence(main, certs):
     assert service_codes(main, certs) == {"OK"}
 
 
+@pytest.mark.slow
 def test_a_fence_covers_holds_and_later_collections_and_leaves_no_trace(main, certs):
     def hold_codes():
         return [code_of(main, certs["police"], "get", hold, "1/name") for hold in holds]
@@ -94,6 +96,7 @@ def test_a_fence_covers_holds_and_later_collections_and_leaves_no_trace(main, ce
     assert "EFOREIGN" not in main.kho(*PATIENT, expect=None).text
 
 
+@pytest.mark.slow
 def test_a_fence_covers_what_an_undrop_or_a_restore_brings_back(main, spare, certs):
     def is_fenced(site, name):
         return "is fenced" in site.kho("put", name, "1/name", "new", expect=None).text
@@ -118,6 +121,7 @@ def test_a_fence_covers_what_an_undrop_or_a_restore_brings_back(main, spare, cer
     assert is_fenced(spare, "people") and is_fenced(spare, "orders")
 
 
+@pytest.mark.slow
 def test_the_end_of_a_drill_ends_the_report(main, spare, certs):
     mirror_once(main, spare, certs)
     spare.kho(*FAIL_OVER, "people")
@@ -129,6 +133,7 @@ def test_the_end_of_a_drill_ends_the_report(main, spare, certs):
 
 
 @pytest.mark.parametrize("secure", [True, False], ids=["admin", "insecure"])
+@pytest.mark.slow
 def test_a_fence_stops_clients_that_need_no_grant(clusters, secure):
     """A node has missed writes, so the reads and the repair must still be able to copy them."""
     cluster = clusters.loopback(secure=secure)

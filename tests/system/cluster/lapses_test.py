@@ -193,6 +193,7 @@ def archiver(cluster):
     return issue("service", "archiver")
 
 
+@pytest.mark.slow
 def test_fifth_backup_target_hides_no_other(cluster, archiver):
     def targets_later():
         return [finding.split()[1] for finding in findings(status_later(cluster, 8)) if "backup/to:" in finding]
@@ -216,6 +217,7 @@ def test_fifth_backup_target_hides_no_other(cluster, archiver):
     assert back_up_once(cluster, directories[5], archiver) == []
 
 
+@pytest.mark.slow
 def test_target_fails_only_once_a_backup_is_due(cluster, archiver):
     for name in "other", "backup":
         assert back_up_once(cluster, path(name), archiver) == []
@@ -224,6 +226,7 @@ def test_target_fails_only_once_a_backup_is_due(cluster, archiver):
     assert back_up_once(cluster, path("backup"), archiver) == ["backup/to:2"]
 
 
+@pytest.mark.slow
 def test_waiver_of_a_target_does_not_cover_a_failure_after_a_success(cluster, archiver):
     assert back_up_once(cluster, path("other"), archiver) == []
     for _ in range(2):
@@ -235,6 +238,7 @@ def test_waiver_of_a_target_does_not_cover_a_failure_after_a_success(cluster, ar
         assert back_up_once(cluster, path("backup"), archiver) == []
 
 
+@pytest.mark.slow
 def test_waiver_of_the_holds_does_not_cover_a_failure_after_a_success(cluster, archiver):
     cluster.kho("hold", "add", "case", "records")
     cluster.kho("grant", "rm", "archiver", "records")
@@ -246,6 +250,7 @@ def test_waiver_of_the_holds_does_not_cover_a_failure_after_a_success(cluster, a
         cluster.kho("backup", "create", path("backup"), "--unencrypted")
 
 
+@pytest.mark.slow
 def test_backup_target_does_not_depend_on_the_spelling_of_its_directory(cluster):
     backup = job(cluster, "backup", "daily/", "--unencrypted")
     await_report(cluster, "backup/to:1")
@@ -254,6 +259,7 @@ def test_backup_target_does_not_depend_on_the_spelling_of_its_directory(cluster)
     assert report["target"] == "%s:%s" % (os.uname()[1], os.path.realpath(path("daily")))
 
 
+@pytest.mark.slow
 def test_working_mirror_does_not_hide_another(clusters, cluster):
     targets = [clusters.loopback(name) for name in "bc"]
     targets[1].kho("collection", "drop", "records", "--permanent", "--yes")
@@ -281,6 +287,7 @@ def test_backup_job_reports_a_damaged_backup(cluster):
     backup.stop()
 
 
+@pytest.mark.slow
 def test_audit_job_verifies_its_archive_again_and_again(cluster):
     cluster.kho("auditor", "add", "main")
     collector = job(cluster, "audit", path("audit"), "--verify-every", "1s", "--certs", issue("auditor", "main"))
@@ -296,6 +303,7 @@ def test_audit_job_verifies_its_archive_again_and_again(cluster):
     collector.stop()
 
 
+@pytest.mark.slow
 def test_waiver_of_an_archive_outlasts_a_restart_but_not_a_success(cluster):
     auditor = issue("auditor", "main")
 

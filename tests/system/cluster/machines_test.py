@@ -115,6 +115,7 @@ def test_server_is_added_and_the_one_with_the_authority_is_lost(clusters):
     story.verify(with_each_node_down=False)
 
 
+@pytest.mark.slow
 def test_drain_of_one_dead_disk_names_the_other(clusters):
     cluster = servers(clusters, "a1 b1 c1 d1 d2", zones="xyzzz")
     cluster.kho("put", "records", "key", "value")
@@ -129,6 +130,7 @@ def test_drain_of_one_dead_disk_names_the_other(clusters):
 
 
 @pytest.mark.parametrize("names", ["a1 a2 a3 a4 b1 c1 d1", "b1 c1 d1 a1 a2 a3 a4"])
+@pytest.mark.slow
 def test_dead_server_with_most_nodes_is_drained(clusters, names):
     """The first node is the map authority."""
     cluster = servers(clusters, names)
@@ -146,6 +148,7 @@ def test_dead_server_with_most_nodes_is_drained(clusters, names):
     cluster.kho("verify")
 
 
+@pytest.mark.slow
 def test_clones_of_one_image_are_selected_by_their_addresses(clusters):
     hosts = {"a1": 1, "a2": 1, "b1": 2, "c1": 3}
     cluster = clusters.of([clusters.member(name, "127.0.0.%d:%d" % (host, port), options=("--machine", "clone"))
@@ -157,6 +160,7 @@ def test_clones_of_one_image_are_selected_by_their_addresses(clusters):
     assert answer["nodes"] == ["a2", "a1"], "a removal takes the named node last, so that it can be repeated"
 
 
+@pytest.mark.slow
 def test_node_with_the_given_address_is_selected_last(clusters):
     """A removal that fails halfway can be repeated only while the address is still in the map."""
     hosts = {"a1": 1, "a2": 2, "b1": 3, "c1": 4}

@@ -105,6 +105,7 @@ def test_the_copy_converges_although_the_mirror_and_nodes_are_killed(main, spare
         "kho status shows the lag"
 
 
+@pytest.mark.slow
 def test_the_mirror_waits_for_a_target_that_is_down(main, spare, mirror):
     spare.kill("a", "b")
     delete(main, "people", range(10))
@@ -120,6 +121,7 @@ def test_a_second_mirror_and_a_promotion_are_refused_while_the_mirror_runs(main,
     assert mirror.running()
 
 
+@pytest.mark.slow
 def test_the_mirror_follows_when_its_source_or_its_copy_is_replaced(main, spare, mirror):
     say("if the source is replaced, a new copy takes over the name")
     main.kho("collection", "create", "next", "--separator", "/")
@@ -146,6 +148,7 @@ def test_the_mirror_follows_when_its_source_or_its_copy_is_replaced(main, spare,
     wait_until_equal(main, spare, "the copy gets the deletions")
 
 
+@pytest.mark.slow
 def test_takeover_failover_and_failback(main, spare, mirror):
     say("a mirror that has hung is replaced, and stops when it wakes")
     mirror.process.send_signal(signal.SIGSTOP)
@@ -191,6 +194,7 @@ def test_takeover_failover_and_failback(main, spare, mirror):
     check_equal(records(spare, "people"), records(main, "people"), "the spare site is a mirror again")
 
 
+@pytest.mark.slow
 def test_one_mirror_follows_new_renamed_dropped_and_returning_collections(main, spare):
     def wait_for_copies(*names):
         def equal():
@@ -230,6 +234,7 @@ def test_one_mirror_follows_new_renamed_dropped_and_returning_collections(main, 
     mirror.stop()
 
 
+@pytest.mark.slow
 def test_a_reinstalled_source_neither_drops_nor_replaces_the_copies(clusters, main, spare):
     main.kho("mirror", "sync", *to(spare))
     empty = clusters.local(None, "empty")
@@ -239,6 +244,7 @@ def test_a_reinstalled_source_neither_drops_nor_replaces_the_copies(clusters, ma
     check_equal(records(spare, "people"), records(main, "people"), "the copy is unchanged")
 
 
+@pytest.mark.slow
 def test_a_collection_that_fails_does_not_hold_up_the_others(main, spare):
     main.kho("collection", "create", "secret")
     main.grant("mirror", "people", "list")
@@ -250,6 +256,7 @@ def test_a_collection_that_fails_does_not_hold_up_the_others(main, spare):
     assert "secret" not in collections(spare)
 
 
+@pytest.mark.slow
 def test_an_idle_mirror_adds_nothing_to_the_audit_logs(main, spare, mirror):
     def entries():
         return [node["stats"]["audit_entries"] for cluster in (main, spare) for node in cluster.status().values()]

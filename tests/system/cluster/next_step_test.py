@@ -66,6 +66,7 @@ def test_an_authority_that_can_be_read_but_refuses_changes_is_reported(clusters)
 
 
 @needs_etcd
+@pytest.mark.slow
 def test_a_client_without_an_account_raises_no_alarm_beside_a_daemon_that_reports_nothing_on_etcd(clusters):
     cluster, etcd, _ = cluster_with_etcd(clusters)
     cluster.kho("repair", "--etcd", etcd.url)
@@ -162,6 +163,7 @@ def test_a_replacement_needs_no_more_room_than_the_records_take(clusters):
     cluster.kho("node", "replace", "a", "b", tight.address, within=120)
 
 
+@pytest.mark.slow
 def test_no_move_begins_unless_its_receivers_have_memory(clusters):
     cluster = clusters.loopback("a")
     Path(path("keys.jsonl")).write_text("".join('{"id":"%d"}\n' % key for key in range(400000)))

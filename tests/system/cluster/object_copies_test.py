@@ -106,6 +106,7 @@ def test_a_chain_restores_each_point_without_replaced_or_unfinished_uploads(main
     assert collections(main)["later"]["objects"] and found(main, "later") == (FIRST, set())
 
 
+@pytest.mark.slow
 def test_a_killed_restore_continues_within_an_object(main):
     back_up(main)
     store(main.s3, "scans", "1/chunked", "large", 30 << 20)
@@ -152,6 +153,7 @@ def test_a_broken_object_is_reported_and_stops_nothing(main):
     assert found(main, "scans")[0] == {**FIRST, "2/short": "second"}
 
 
+@pytest.mark.slow
 def test_an_object_that_has_lost_a_chunk_is_restored(main):
     back_up(main)
     main.raw.delete("scans", next(record.key for page in main.raw.list("scans") for record in page
@@ -161,6 +163,7 @@ def test_an_object_that_has_lost_a_chunk_is_restored(main):
     assert found(main, "scans")[0] == FIRST
 
 
+@pytest.mark.slow
 def test_an_upload_fails_if_a_take_over_is_undone_while_it_runs(main):
     back_up(main)
     data = content("torn", 40 << 20)
@@ -198,6 +201,7 @@ def test_a_mirror_deletes_replaced_chunks_and_copies_others_once(main, clusters)
     assert [key for key in before if key.startswith(b"1/multipart") and before[key] != after[key]] == [b"1/multipart"]
 
 
+@pytest.mark.slow
 def test_backups_and_holds_are_whole_under_load(main, settings):
     points = settings(points=4).points
     with churn(main):
@@ -212,6 +216,7 @@ def test_backups_and_holds_are_whole_under_load(main, settings):
         assert_whole(found(main, holds(main)[case])[0], "the hold " + case)
 
 
+@pytest.mark.slow
 def test_a_promoted_mirror_is_whole_and_fails_back(main, clusters):
     spare = clusters.local(None, "spare")
     spare.raw = connect(spare)
@@ -242,6 +247,7 @@ def test_a_promoted_mirror_is_whole_and_fails_back(main, clusters):
     assert found(main, "scans") == ({**objects, "1/multipart": "promoted"}, set())
 
 
+@pytest.mark.slow
 def test_a_mirror_finds_the_new_head_if_the_chunks_are_swept_while_it_copies(main, clusters):
     """The mirror is suspended once it has stored the first chunks of a large object."""
     spare = clusters.local(None, "spare")

@@ -71,6 +71,7 @@ def test_a_plan_changes_nothing_and_matches_the_real_cluster(members, init):
     assert overloaded(kho(members, *STATUS)) == ["e"], "kho status warns, and stays healthy"
 
 
+@pytest.mark.slow
 def test_every_change_warns_if_it_leaves_a_node_overloaded(clusters, members, init):
     run(KHO, *init)
     new = clusters.member("f").start().address

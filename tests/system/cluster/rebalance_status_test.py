@@ -102,6 +102,7 @@ def test_status_reports_the_progress_and_the_nodes_that_block_it(members):
         "the rebalance is complete"
 
 
+@pytest.mark.slow
 def test_status_names_a_record_whose_value_is_lost(members):
     members.kho("node", "drain", "d", "--max-rate", "unlimited", within=120)
     members.repair()

@@ -81,6 +81,7 @@ def test_every_command_that_misses_a_wiped_node_names_the_same_remedy(members, n
     check_restored(members, "b")
 
 
+@pytest.mark.slow
 def test_the_remedy_for_a_moved_node_has_its_new_address(members, nodes):
     nodes["c"].stop()
     nodes["c"].address = "127.0.0.1:%d" % free_ports(1)[0]
@@ -91,6 +92,7 @@ def test_the_remedy_for_a_moved_node_has_its_new_address(members, nodes):
     check_restored(members, "c")
 
 
+@pytest.mark.slow
 def test_the_remedy_for_an_empty_readmitted_node_is_a_repair(members, nodes):
     wipe(nodes["c"])
     members.kho("node", "readmit", "c")
@@ -98,6 +100,7 @@ def test_the_remedy_for_an_empty_readmitted_node_is_a_repair(members, nodes):
     check_restored(members, "c")
 
 
+@pytest.mark.slow
 def test_every_node_in_turn_is_replaced_under_its_name(clusters, members, nodes):
     say("the map authority is replaced under its name and at its address")
     wipe(nodes["a"])
@@ -184,6 +187,7 @@ def test_status_replaces_a_lost_node_and_forgets_its_disk(members, nodes):
 
 
 @pytest.mark.parametrize("name, first", [("b", "readmit"), ("a", "force_authority")])
+@pytest.mark.slow
 def test_status_brings_back_a_wiped_node(members, nodes, name, first):
     wipe(nodes[name])
     follow_status(members, first)
@@ -205,6 +209,7 @@ def test_a_failed_revocation_prints_the_way_out(members, nodes):
     assert "already revokes" in members.kho(*revoke).text, "the old authority has the revocation too"
 
 
+@pytest.mark.slow
 def test_a_command_within_the_advice_works_as_pasted(members):
     members.kho("cluster", "fence", "records", "--yes")
     text = members.kho("status", "--deadline", "20s", expect=8).text
@@ -212,6 +217,7 @@ def test_a_command_within_the_advice_works_as_pasted(members):
     check_healthy(members)
 
 
+@pytest.mark.slow
 def test_status_records_a_new_address_but_warns_of_forwarded_ports(members, nodes):
     nodes["c"].stop()
     nodes["c"].address = "127.0.0.1:%d" % free_ports(1)[0]
@@ -231,6 +237,7 @@ def test_status_raises_a_quota_and_adds_an_auditor(members):
     assert check_healthy(members) == []
 
 
+@pytest.mark.slow
 def test_status_gives_the_backup_its_missing_grants(clusters):
     members = clusters.loopback("a")
     backup = ("backup", "create", path("backup"), "--unencrypted", "--certs", issue("service", "copier"))
@@ -250,6 +257,7 @@ def test_status_gives_the_backup_its_missing_grants(clusters):
     check_healthy(members)
 
 
+@pytest.mark.slow
 def test_status_names_a_removed_auditor_and_frees_its_entries(clusters):
     members = clusters.loopback("a", options=("--audit-max", "1M"))
     keys = ["%012d" % number for number in range(2000)]

@@ -155,6 +155,7 @@ def test_daemons_repair_take_over_and_outlast_an_outage(cluster):
     cluster.kho("verify")
 
 
+@pytest.mark.slow
 def test_expiry_finishes_while_services_write_the_collection(clusters):
     members = clusters.loopback()
     members.kho("collection", "set", "records", "--expiry", "on", "--yes")

@@ -104,6 +104,7 @@ def test_dead_nodes_are_replaced_while_enough_nodes_remain(clusters):
     assert daemon.process.wait(10) == 0, "the daemon shuts down cleanly"
 
 
+@pytest.mark.slow
 def test_a_removed_node_works_as_a_seed_although_its_map_is_outdated(clusters):
     cluster = clusters.loopback()
     members = {member.name: member for member in cluster}
@@ -123,6 +124,7 @@ def test_a_removed_node_works_as_a_seed_although_its_map_is_outdated(clusters):
         run(KHO, "--cluster", members["c"].address, *args)
 
 
+@pytest.mark.slow
 def test_a_standby_that_dies_during_its_backfill_is_replaced_by_the_next(clusters):
     cluster = clusters.loopback("klmn")
     standbys = [clusters.member(name).start() for name in ("s1", "s2")]

@@ -39,6 +39,7 @@ def begin_and_kill(members, replicas):
     assert cluster_map(members)["partitions_rebalancing"] == 64
 
 
+@pytest.mark.slow
 def test_no_call_fails_while_the_count_rises(clusters, settings):
     opts = settings(seed=1, rate=300, json="")
     members = clusters.of([clusters.member("a")], partitions=64)

@@ -177,6 +177,7 @@ def test_the_order_of_writes_does_not_depend_on_clocks(clusters, settings):
 @pytest.mark.parametrize("moved, restarted, hours", [
     ("abc", "abc", 7), ("abc", "abc", 72), ("abc", "a", 72), ("abc", "", 72), ("ab", "ab", 72), ("ab", "a", 72),
     ("a", "a", 72)])
+@pytest.mark.slow
 def test_status_is_healthy_only_if_a_service_can_write(clusters, moved, restarted, hours):
     """Nodes restart and give promises while their clocks are ahead. Then the clocks are corrected."""
     clocks = {name: Clock(name) for name in "abc"}

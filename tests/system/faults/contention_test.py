@@ -139,6 +139,7 @@ class Contest:
         return self.events
 
 
+@pytest.mark.slow
 def test_no_increment_of_a_shared_counter_is_lost_or_applied_twice(clusters, members, opts):
     members.kho("put", "contended", "counter", "-", stdin=b"0")
     contest = Contest(clusters, members, "increment", opts.clients, opts.increments, opts.backoff_ms)

@@ -70,6 +70,7 @@ def test_feed_that_is_killed_in_its_first_round(source):
     check_deletes_after_a_kill(source, start_feed(source))
 
 
+@pytest.mark.slow
 def test_feed_that_is_killed_after_an_empty_first_round(source):
     """The page that lowers the fence also ends the round, because a part has no survey."""
     feed = start_feed(source, "--part", "1/2")
@@ -81,6 +82,7 @@ def test_feed_that_is_killed_after_an_empty_first_round(source):
     check_deletes_after_a_kill(source, feed, "--part", "1/2")
 
 
+@pytest.mark.slow
 def test_mirror_that_is_killed_in_its_first_round(source, clusters):
     target = clusters.local(None, "target")
     target.kho = functools.partial(target.kho, "--certs", target.admin)  # KHO_CERTS is the source's

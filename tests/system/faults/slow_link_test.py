@@ -56,6 +56,7 @@ def test_backup_and_restore_finish(remote):
     assert remote.kho("get", "restored", "scan").out == SCAN
 
 
+@pytest.mark.slow
 def test_repair_finishes(remote):
     remote.members[2].stop()
     remote.kho("put", "records", "later", "@scan")
@@ -85,6 +86,7 @@ def test_mirror_finishes(clusters, remote):
     assert spare.kho("get", "records", "scan").out == SCAN
 
 
+@pytest.mark.slow
 def test_rate_limit_is_kept_and_does_not_cause_a_timeout(clusters):
     cluster = load(clusters.local())
     cluster.kho("export", "records", "records.kho")

@@ -31,6 +31,7 @@ def check_nothing_is_lost(cluster):
     cluster.kho(*STATUS)
 
 
+@pytest.mark.slow
 def test_calls_succeed_in_time_while_each_node_hangs_in_turn(cluster):
     for name in cluster.names:
         cluster.signal(name, signal.SIGSTOP)

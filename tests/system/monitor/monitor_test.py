@@ -244,6 +244,7 @@ def test_reload_applies_only_valid_options_and_events_report_failures(cluster):
 
 
 @needs_prometheus
+@pytest.mark.slow
 def test_prometheus_feeds_the_dashboard_and_fires_the_alerts(clusters):
     port, secured_port, prometheus_port = free_ports(3)
     instances = {"kho": "127.0.0.1:%d" % port, "secured": "127.0.0.1:%d" % secured_port}
@@ -335,6 +336,7 @@ def test_clients_that_trickle_bytes_do_not_lock_out_the_others(idle_port):
         connection.close()
 
 
+@pytest.mark.slow
 def test_silent_client_is_disconnected(idle_port):
     with connect(idle_port) as silent:
         silent.settimeout(WAIT)

@@ -291,6 +291,7 @@ STATES = (
 
 
 @pytest.mark.parametrize("name, status, query, phrases", STATES, ids=[state[0] for state in STATES])
+@pytest.mark.slow
 def test_page_shows_the_state(browser, server, screenshots, name, status, query, phrases):
     show(browser, server, status, query)
     screenshots(name)
@@ -302,6 +303,7 @@ def test_page_shows_the_state(browser, server, screenshots, name, status, query,
     assert not browser.errors, "the console is empty: %s" % browser.errors
 
 
+@pytest.mark.slow
 def test_no_width_breaks_a_word_or_makes_labels_overlap(browser, server):
     show(browser, server, troubled("node_down", command=REPLACE))
     for width in 320, 620, 720, 900, 1101, 1200, 1366:
@@ -384,6 +386,7 @@ def test_stale_data_is_never_shown_as_current(browser, server, screenshots, name
     assert not browser.text("#stale"), "current data has no notice"
 
 
+@pytest.mark.slow
 def test_page_notices_that_the_monitor_hangs(browser, server):
     show(browser, server, healthy())
     server.responding.clear()

@@ -225,6 +225,7 @@ def test_status_and_ok_to_stop_are_right_for_random_sets_of_stopped_nodes(cluste
     assert set().union(*answers) == {True, False}, "ok-to-stop has both agreed and refused"
 
 
+@pytest.mark.slow
 def test_views_agree_about_a_hung_disk(io_engine, site):
     members, browser, mount = site.members, site.browser, site.mount
     dn1 = members.members[2]
@@ -241,6 +242,7 @@ def test_views_agree_about_a_hung_disk(io_engine, site):
     site.monitor.stop()
 
 
+@pytest.mark.slow
 def test_views_follow_a_series_of_faults_and_recoveries(site):
     members, browser, mount, port = site.members, site.browser, site.mount, site.port
     hn1, hn2, dn1, dn2, hcm1 = members

@@ -52,6 +52,7 @@ def keys_by_the_guide(memory_mib):
 
 
 @pytest.mark.parametrize("memory_mib", [128, 256, 1024, 1400, 2048, 6144])
+@pytest.mark.slow
 def test_the_guide_and_the_check_agree_with_the_room_of_a_secured_shard(clusters, memory_mib):
     memory = "--memory", "%dM" % memory_mib
     cluster = clusters.loopback("a", options=memory)
@@ -97,6 +98,7 @@ def test_memory_warns_in_time_and_a_full_node_restarts_and_gets_room_from_a_drop
     assert limits(cluster) == [] and stats(cluster)["key_room"] > room
 
 
+@pytest.mark.slow
 def test_the_fullest_shard_decides_about_memory_and_quota(clusters):
     cluster = clusters.loopback("a", shards=2)
     cluster.kho("collection", "create", "groups", "--separator", "/", "--quota", "2M")
@@ -172,6 +174,7 @@ def test_disk_warns_in_time_and_a_drop_frees_it_while_another_program_takes_ever
     assert cluster.kho("get", "records", "lan").out == b"v"
 
 
+@pytest.mark.slow
 def test_reads_do_not_take_the_reserve_if_no_auditor_is_listed(clusters):
     directory, cluster = small_node(clusters, "8M")
     cluster.kho("put", "records", "lan", "v")
@@ -183,6 +186,7 @@ def test_reads_do_not_take_the_reserve_if_no_auditor_is_listed(clusters):
     cluster.kho("del", "records", "lan")
 
 
+@pytest.mark.slow
 def test_backlog_does_not_take_the_reserve_and_the_admin_and_the_auditor_can_work(clusters):
     directory, cluster = small_node(clusters, "8M")
     auditor = issue("auditor", "court")
@@ -218,6 +222,7 @@ def test_admin_works_while_services_hold_all_connections_and_most_files(clusters
     crowd.wait()
 
 
+@pytest.mark.slow
 def test_segments_and_connections_count_towards_the_limit_on_open_files(clusters):
     cluster = clusters.loopback("a", prefix=("prlimit", "--nofile=100"))
     cluster.kho("put", "records", "k", "v")

@@ -49,6 +49,7 @@ def small(clusters):
 
 
 @pytest.mark.unsanitized
+@pytest.mark.slow
 def test_an_eraser_cannot_fill_the_index_with_entries_or_tombstones(clusters):
     cluster = small(clusters)
     cluster.kho("collection", "create", "orders")
@@ -132,6 +133,7 @@ def test_a_node_that_misses_a_take_over_erases_its_values_later(clusters):
     daemon.stop()
 
 
+@pytest.mark.slow
 def test_a_dropped_collection_has_the_same_checks_of_groups(cluster):
     cluster.kho("put", "people", "A/name", "unrelated")
     drop(cluster)
@@ -140,6 +142,7 @@ def test_a_dropped_collection_has_the_same_checks_of_groups(cluster):
     assert "add --group" in erase(cluster, "1").text
 
 
+@pytest.mark.slow
 def test_a_copy_does_not_return_without_room_for_its_ledger(cluster):
     erase(cluster, "1/name")
     drop(cluster)
@@ -156,6 +159,7 @@ def test_a_copy_does_not_return_without_room_for_its_ledger(cluster):
     assert "warning" not in cluster.kho(*undrop).text
 
 
+@pytest.mark.slow
 def test_a_hold_in_a_later_batch_says_what_is_already_erased(cluster):
     cluster.kho("hold", "add", "case", "people", "2/name")
     text = erase(cluster, "--group", "1", *("x%d" % number for number in range(255)), "2", expect=6).text

@@ -97,6 +97,7 @@ def test_a_bucket_with_the_default_separator_has_no_groups(main):
     assert "--group" not in main.kho("audit", "who", "audit", "flat", "1/scan").text
 
 
+@pytest.mark.slow
 def test_a_binding_erases_in_parts_and_leaves_no_hole(main):
     officer = connect(main, main.officer)
     for part in range(4):
@@ -110,6 +111,7 @@ def test_a_binding_erases_in_parts_and_leaves_no_hole(main):
     assert on_disk(main) == set(OTHERS.values())
 
 
+@pytest.mark.slow
 def test_an_object_with_more_chunks_than_a_receipt_holds_gets_several(main):
     put(main.raw, "scans", "1/large", content("large", 320000), parts=3200)
     assert found(main)[0]["1/large"] == "large"
@@ -118,6 +120,7 @@ def test_an_object_with_more_chunks_than_a_receipt_holds_gets_several(main):
     assert found(main) == (OTHERS, set())
 
 
+@pytest.mark.slow
 def test_a_receipt_that_waits_for_a_node_keeps_a_later_upload(main):
     main.stop("c")
     erase(main, "1/scan", within=120)
@@ -155,6 +158,7 @@ def test_an_upload_that_meets_an_erasure_leaves_no_hole(main):
     say("%d of %d uploads have failed" % (outcomes.count(False), len(outcomes)))
 
 
+@pytest.mark.slow
 def test_a_slow_upload_stores_nothing_after_its_erasure(main):
     put = main.kho_background("put", "scans", "3/slow", "-", "--certs", main.service)
     put.process.stdin.write(content("before", 20 << 20))
@@ -167,6 +171,7 @@ def test_a_slow_upload_stores_nothing_after_its_erasure(main):
     assert not {"before", "after"} & on_disk(main)
 
 
+@pytest.mark.slow
 def test_the_restore_of_an_object_stops_at_its_erasure(main):
     store(main.s3, "scans", "3/large", "large", 60 << 20)
     run(KHO, "key", "add", "backup.keys")
@@ -209,6 +214,7 @@ def test_erased_chunks_return_with_no_restore_undrop_or_mirror(main, clusters):
     assert found(spare, "back") == (OTHERS, set())
 
 
+@pytest.mark.slow
 def test_an_erasure_reaches_the_trash_and_a_mirror(main, clusters):
     spare = clusters.local(None, "spare")
     spare.raw = connect(spare)
@@ -241,6 +247,7 @@ def test_a_hold_preserves_whole_objects_and_refuses_only_their_erasure(main):
         "name": ({"1/scan": "current"}, set()), "group": ({"2/scan": "other"}, set())}
 
 
+@pytest.mark.slow
 def test_the_retention_deletes_heads_whatever_time_they_claim(main):
     head = main.raw.get("scans", "2/scan")
     main.raw.put("scans", "2/scan", head[:16] + struct.pack("<Q", int(time.time() - 2 * 86400) * 1000) + head[24:])

@@ -120,6 +120,7 @@ def test_the_runbook_recovers_the_records_and_keeps_the_genuine_erasures(kho, cl
     assert "erasures of 'people' distrusted" in events and "collection 'people' reopened" in events
 
 
+@pytest.mark.slow
 def test_an_undrop_and_an_undo_keep_the_writes_since_the_theft(cluster):
     erase(cluster, "4/name")
     back_up(cluster)
@@ -137,6 +138,7 @@ def test_an_undrop_and_an_undo_keep_the_writes_since_the_theft(cluster):
     assert cluster.kho("backup", "ls", "backup", *KEY).text.count("COLLECTION") == 1, "a point has one line"
 
 
+@pytest.mark.slow
 def test_a_running_mirror_follows_a_recovery_and_a_superseded_source_is_refused(kho, cluster, clusters):
     spare = clusters.local(None, "spare", service=False)
     to = "--to", spare.seeds(), "--to-certs", spare.admin
@@ -157,6 +159,7 @@ def test_a_running_mirror_follows_a_recovery_and_a_superseded_source_is_refused(
 
 
 @pytest.mark.parametrize("first", ("people", "copy"))
+@pytest.mark.slow
 def test_a_mirror_regains_the_records_of_a_copy(kho, cluster, clusters, first):
     spare = clusters.local(None, "spare", service=False)
     sync = "mirror", "sync", "--to", spare.seeds(), "--to-certs", spare.admin
@@ -172,6 +175,7 @@ def test_a_mirror_regains_the_records_of_a_copy(kho, cluster, clusters, first):
     assert records(spare, "copy").keys() == KEYS
 
 
+@pytest.mark.slow
 def test_an_interrupted_mirror_leaves_the_trusted_entries_in_its_target(kho, cluster, clusters):
     spare = clusters.local(None, "spare", service=False)
     sync = "mirror", "sync", "--to", spare.seeds(), "--to-certs", spare.admin
@@ -200,6 +204,7 @@ def test_the_backup_job_reports_a_forged_entry_and_goes_on(kho, cluster):
     wait_for("a later point", lambda: cluster.kho(*RESTORE, "5/name", "--plan", expect=None).code == 0)
 
 
+@pytest.mark.slow
 def test_the_erasures_of_a_copy_are_distrusted_in_another_cluster(cluster, clusters):
     back_up(cluster)
     cluster.kho(*RESTORE, "--as", "copy")
@@ -214,6 +219,7 @@ def test_the_erasures_of_a_copy_are_distrusted_in_another_cluster(cluster, clust
     assert records(spare, "copy").keys() == KEYS
 
 
+@pytest.mark.slow
 def test_a_quarantine_outlasts_a_permanent_drop(cluster, clusters):
     back_up(cluster)
     erase(cluster, "3/name")
@@ -236,6 +242,7 @@ def test_a_quarantine_outlasts_a_permanent_drop(cluster, clusters):
 
 
 @pytest.mark.parametrize("departure", ("trash empty people --yes", "collection undrop people --as old"))
+@pytest.mark.slow
 def test_a_data_set_without_a_ledger_keeps_its_quarantine(cluster, departure):
     back_up(cluster)
     erase(cluster, "3/name")
@@ -250,6 +257,7 @@ def test_a_data_set_without_a_ledger_keeps_its_quarantine(cluster, departure):
     assert "quarantined" in cluster.kho("get", "people", "3/name", *certs("tax"), expect=10).text
 
 
+@pytest.mark.slow
 def test_erasures_are_repeated_since_the_backup_of_the_ledger_that_is_furthest_behind(cluster):
     cluster.kho("collection", "create", "new", "--separator", "/")
     cluster.grant("dpo", "new", "erase")
@@ -262,6 +270,7 @@ def test_erasures_are_repeated_since_the_backup_of_the_ledger_that_is_furthest_b
     assert everything in cluster.kho(*plan).text
 
 
+@pytest.mark.slow
 def test_a_complete_receipt_is_not_confirmed_during_a_quarantine(cluster):
     back_up(cluster)
     erase(cluster, "3/name")
@@ -273,6 +282,7 @@ def test_a_complete_receipt_is_not_confirmed_during_a_quarantine(cluster):
     cluster.kho(*advance)
 
 
+@pytest.mark.slow
 def test_a_copy_shares_the_quarantine_of_its_original(cluster):
     back_up(cluster)
     for name in "kept", "lost":
@@ -292,6 +302,7 @@ def test_a_copy_shares_the_quarantine_of_its_original(cluster):
         cluster.kho("get", name, "3/name", *certs("tax"), expect=1)
 
 
+@pytest.mark.slow
 def test_distrusted_entries_stay_void_after_the_take_over_of_another_name(kho, cluster, clusters):
     back_up(cluster)
     forge(kho, cluster, "1/name")
@@ -310,6 +321,7 @@ def test_distrusted_entries_stay_void_after_the_take_over_of_another_name(kho, c
     assert records(cluster, "citizens").keys() == KEYS
 
 
+@pytest.mark.slow
 def test_the_receipt_of_a_distrusted_erasure_is_never_completed(cluster):
     back_up(cluster)
     erase(cluster, "3/name")
@@ -322,6 +334,7 @@ def test_the_receipt_of_a_distrusted_erasure_is_never_completed(cluster):
 
 
 @pytest.mark.parametrize("words", (["1/name"], ["1", "--group"]))
+@pytest.mark.slow
 def test_a_receipt_that_needs_a_boundary_waits_for_the_officer(cluster, words):
     problems(cluster)  # This creates kho.health.
     cluster.kho("cert", "issue", "service", "job", "--ca", "pki")

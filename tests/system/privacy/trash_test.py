@@ -149,6 +149,7 @@ def test_the_trash_can_be_bypassed_and_emptied(cluster):
     assert trash(cluster) == [] and grants(cluster) == []
 
 
+@pytest.mark.slow
 def test_the_trash_works_with_a_full_map(cluster):
     listed = cluster.kho("collection", "ls", "--all", "--json").json()["collections"]
     policy = cluster.kho("policy", "export").out.decode().replace("[end]\n", "")
@@ -163,6 +164,7 @@ def test_the_trash_works_with_a_full_map(cluster):
     cluster.kho("collection", "create", "more")
 
 
+@pytest.mark.slow
 def test_the_trash_works_on_a_full_disk(clusters):
     enter_mount_namespace()
     directory = disk("shared", 1400 << 20)
@@ -179,6 +181,7 @@ def test_the_trash_works_on_a_full_disk(clusters):
     assert trash(cluster) == []
 
 
+@pytest.mark.slow
 def test_the_daemon_empties_the_trash_only_when_its_clock_and_the_nodes_agree(clusters):
     cluster = clusters.loopback(environment=clock_ahead(days=0, name="nodes"))
     drop(cluster)

@@ -75,6 +75,7 @@ def test_huge_heads_are_not_held(cluster, gateway):
     check_memory(gateway)
 
 
+@pytest.mark.slow
 def test_huge_part_records_are_not_held(cluster, gateway):
     upload = gateway.s3.create_multipart_upload(Bucket="files", Key="parts")["UploadId"]
     gateway.s3.upload_part(Bucket="files", Key="parts", UploadId=upload, PartNumber=21, Body=b"1")
@@ -85,6 +86,7 @@ def test_huge_part_records_are_not_held(cluster, gateway):
     check_memory(gateway)
 
 
+@pytest.mark.slow
 def test_first_gets_of_a_large_record_stay_within_the_budget(cluster, gateway):
     overwrite(cluster, [b"large"], "records")
     assert at_once(gateway, "/records/large", 16) <= {200, 503}
@@ -92,6 +94,7 @@ def test_first_gets_of_a_large_record_stay_within_the_budget(cluster, gateway):
     check_memory(gateway)
 
 
+@pytest.mark.slow
 def test_listings_of_uploads_stay_within_the_budget(cluster, gateway):
     client = raw_objects.connect(cluster, cluster.service)
     for number in range(1000):
@@ -100,6 +103,7 @@ def test_listings_of_uploads_stay_within_the_budget(cluster, gateway):
     check_memory(gateway)
 
 
+@pytest.mark.slow
 def test_listings_of_parts_stay_within_the_budget(gateway):
     key = "k" * 900
     upload = gateway.s3.create_multipart_upload(Bucket="files", Key=key)["UploadId"]

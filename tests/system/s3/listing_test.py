@@ -283,6 +283,7 @@ def test_replaced_bucket(cluster, gateway):
     assert b"backed up" not in table_bytes(gateway) and metric(gateway, "key_table_fills_total") == 3
 
 
+@pytest.mark.slow
 def test_mirror_and_promotion(clusters, cluster, gateway):
     """A gateway that moves to the mirror's cluster does not trust its table. It then follows the copy,
     whose writes have old versions, through the promotion."""
@@ -303,6 +304,7 @@ def test_mirror_and_promotion(clusters, cluster, gateway):
     assert listed(moved) == ["late", "promoted"]
 
 
+@pytest.mark.slow
 def test_number_of_tables_is_bounded(cluster):
     """The table that was listed longest ago gives way."""
     gateway = Gateway(cluster, certs=cluster.admin)

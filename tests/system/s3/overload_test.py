@@ -207,6 +207,7 @@ def test_trickling_clients_are_cut_off_but_slow_ones_are_served(gateway):
     assert (evictions(gateway, "idle"), evictions(gateway, "slow")) == (2, 1)
 
 
+@pytest.mark.slow
 def test_stalled_uploads_give_up_their_memory(gateway):
     stalled = [connect(gateway) for _ in range(5)]
     for connection in stalled:
@@ -236,6 +237,7 @@ def test_request_that_finds_no_memory_gets_slow_down(gateway):
         assert response_on(connection) == (200, b"")
 
 
+@pytest.mark.slow
 def test_one_caller_cannot_take_all_memory(gateway):
     other, = add_callers(gateway, 1)
     slow = connect(gateway)

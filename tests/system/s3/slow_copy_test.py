@@ -53,6 +53,7 @@ def test_late_error_is_in_the_body(cluster, gateway):
     assert response_on(connection) == (200, b"first")
 
 
+@pytest.mark.slow
 def test_copy_ends_if_its_client_has_left(gateway):
     begin_copy(gateway, "abandoned", {"x-amz-checksum-algorithm": "SHA256"}).close()
     wait_for("the end of the copy", lambda: gateway.metrics()["kho_s3_active_requests"] == 0)
@@ -69,6 +70,7 @@ def test_copy_onto_itself_does_not_undo_a_write(cluster, gateway):
     assert cluster.kho("get", "files", "edited", "-").out == b"newer"
 
 
+@pytest.mark.slow
 def test_copy_onto_itself_does_not_undo_a_change_of_only_the_metadata(cluster, gateway):
     key = {"Bucket": "files", "Key": "labelled"}
     gateway.s3.put_object(**key, Body=DATA, Metadata={"case": "17"})

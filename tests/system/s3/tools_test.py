@@ -104,6 +104,7 @@ def test_boto3(site):
     site.check_files()
 
 
+@pytest.mark.slow
 def test_rclone(site):
     def rclone(url, *args):
         site.run(need("rclone"), *args, RCLONE_S3_PROVIDER="Other", RCLONE_S3_ENV_AUTH="true", RCLONE_S3_ENDPOINT=url)
@@ -122,6 +123,7 @@ def test_rclone(site):
     assert site.names() == []
 
 
+@pytest.mark.slow
 def test_restic(site):
     """restic never uploads in parts, because its files are too small."""
     def restic(url, *args):
@@ -134,6 +136,7 @@ def test_restic(site):
     site.check_files("out/in")
 
 
+@pytest.mark.slow
 def test_s3cmd(site):
     def s3cmd(url, *args):
         site.run(need("s3cmd"), "--host", url.split("/")[2], "--host-bucket=", "--config=/dev/null",
@@ -198,6 +201,7 @@ def test_ansible(site):
     assert Path(path("out")).read_bytes() == FILES["large"] and sorted(site.names()) == ["copy", "folder/", "small"]
 
 
+@pytest.mark.slow
 def test_duckdb(site):
     """DuckDB's parts have 80 MB."""
     result = site.run(need(PYTHON), "-c", """if True:

@@ -87,6 +87,7 @@ def test_revoking_an_earlier_certificate_revokes_the_holder(site):
     site.review(GATE, renewed, reissue=consent, expect=1)
 
 
+@pytest.mark.slow
 def test_a_renamed_host_gets_a_new_certificate(site):
     old, renamed = site.issue(GATE), "portal service tax"
     site.retire(renamed)
@@ -94,6 +95,7 @@ def test_a_renamed_host_gets_a_new_certificate(site):
     assert site.review(renamed, site.issue(renamed)) == ""
 
 
+@pytest.mark.slow
 def test_a_certificate_that_was_installed_by_hand_is_revoked_with_its_holder(site):
     installed, elsewhere = site.ca.issue("service", "tax", out="one"), site.ca.issue("service", "tax", out="two")
     foreign = site.ca.issue("service", "police")
@@ -102,6 +104,7 @@ def test_a_certificate_that_was_installed_by_hand_is_revoked_with_its_holder(sit
     assert [is_revoked(site.main, certs) for certs in (installed, elsewhere, foreign)] == [True, False, False]
 
 
+@pytest.mark.slow
 def test_a_target_gets_every_revocation(site):
     spare, backup = site.new_cluster("spare"), "ops service kho-backup"
     site.targets = [spare.cluster]

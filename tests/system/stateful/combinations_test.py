@@ -73,6 +73,7 @@ def test_random_sequences(clusters, authority, settings):
         assert [kind for kind in KINDS if not counts[kind]] == [], "every kind of step has run"
 
 
+@pytest.mark.slow
 def test_a_restore_of_keys_obeys_the_retention(clusters, authority):
     main = play(clusters, authority, parse("back_up; set orders retention 1s; expire; restore_keys orders 1 2")).main
     assert not main.collections["orders"].records
@@ -113,6 +114,7 @@ def test_objects_stay_whole_and_erased_through_all_copies(clusters, authority):
 
 
 @pytest.mark.parametrize("name", ("people", "orders"))
+@pytest.mark.slow
 def test_recovered_records_survive_all_copies_after_the_theft_of_an_erasers_key(clusters, authority, name):
     main = play(clusters, authority, parse(
         "back_up; erase dpo @ 2/b; back_up; mirror; forge dpo @ 1/a; erase dpo @ 1/b; erase dpo @ 2/a; back_up; mirror;"
@@ -123,11 +125,13 @@ def test_recovered_records_survive_all_copies_after_the_theft_of_an_erasers_key(
 
 @pytest.mark.parametrize("steps, kept", (("forge dpo orders 2/b; mirror; promote", True),
                                          ("mirror; promote; erase lan orders 2/b", False)))
+@pytest.mark.slow
 def test_the_failback_of_a_drop_applies_only_new_entries(clusters, authority, steps, kept):
     spare = play(clusters, authority, parse(steps + "; drop orders; mirror")).spare
     assert ["2/b" in entry.records for entry in spare.trashed("orders")] == [kept]
 
 
+@pytest.mark.slow
 def test_a_quarantine_survives_a_failback_and_a_total_loss(clusters, authority):
     main = play(clusters, authority, parse(
         "hold case people 2; back_up; forge dpo people 1/a; mirror; promote; distrust people 1; mirror; promote;"
@@ -136,6 +140,7 @@ def test_a_quarantine_survives_a_failback_and_a_total_loss(clusters, authority):
 
 
 @pytest.mark.parametrize("name", ("people", "orders"))
+@pytest.mark.slow
 def test_an_undo_reaches_the_mirror_and_can_be_undone(clusters, authority, name):
     model = play(clusters, authority, parse(
         "back_up; write registry @ 1/a; delete registry @ 2/a; write lan @ 1/b; write registry @ 1/b; sweep;"
@@ -144,6 +149,7 @@ def test_an_undo_reaches_the_mirror_and_can_be_undone(clusters, authority, name)
     assert values(model.main.collections[name]) == {"1/a": "step-2", "1/b": "step-5", "2/b": "first"}
 
 
+@pytest.mark.slow
 def test_an_undo_corrects_one_that_has_started_too_late(clusters, authority):
     main = play(clusters, authority, parse(
         "back_up; write registry orders 1/a; back_up; write registry orders 1/a; undo orders t4 t5 registry;"
@@ -151,10 +157,12 @@ def test_an_undo_corrects_one_that_has_started_too_late(clusters, authority):
     assert values(main.collections["orders"])["1/a"] == "first"
 
 
+@pytest.mark.slow
 def test_an_undo_reports_no_success_while_a_node_is_away(clusters, authority):
     play(clusters, authority, parse("back_up; write registry orders 1/a; stop main c; undo orders t2 t3 all"))
 
 
+@pytest.mark.slow
 def test_an_undo_ignores_distrusted_erasures(clusters, authority):
     main = play(clusters, authority, parse(
         "back_up; forge dpo people 1/a; back_up; distrust people 1; reopen people; back_up; write registry people 1/a;"
@@ -162,6 +170,7 @@ def test_an_undo_ignores_distrusted_erasures(clusters, authority):
     assert values(main.collections["people"])["1/a"] == "first"
 
 
+@pytest.mark.slow
 def test_each_form_of_a_restore_by_time_takes_the_last_saved_states(clusters, authority):
     main = play(clusters, authority, parse(
         "back_up; write registry orders 1/a; delete registry orders 2/a; write registry orders 1/b; back_up;"
@@ -169,6 +178,7 @@ def test_each_form_of_a_restore_by_time_takes_the_last_saved_states(clusters, au
     assert values(main.collections["orders"]) == {"1/a": "step-2", "1/b": "first", "2/b": "first"}
 
 
+@pytest.mark.slow
 def test_a_restore_by_time_saves_the_writes_since_the_last_point(clusters, authority):
     main = play(clusters, authority, parse(
         "back_up; write registry orders 1/a; write registry orders 1/b; take_over orders t3")).main
@@ -234,5 +244,6 @@ REGRESSIONS = {
 
 
 @pytest.mark.parametrize("steps", REGRESSIONS.values(), ids=[name.replace(" ", "_") for name in REGRESSIONS])
+@pytest.mark.slow
 def test_regression(clusters, authority, steps):
     play(clusters, authority, parse(steps))

@@ -88,6 +88,7 @@ def test_a_record_returns_after_a_wrong_expiry_time_has_deleted_it(office):
 
 
 @pytest.mark.parametrize("name, count", (("people", 3000), ("scans", 60)))
+@pytest.mark.slow
 def test_a_delete_prevails_at_any_moment_of_an_undelete(office, name, count):
     keys, deleted = ["%d/a" % number for number in range(count)], set()
     for key in keys if name == "scans" else ():
@@ -113,6 +114,7 @@ def test_a_delete_prevails_at_any_moment_of_an_undelete(office, name, count):
 
 
 @pytest.mark.parametrize("before_s, after_s", ((0, -60), (HOUR, 0)))
+@pytest.mark.slow
 def test_the_clock_of_the_backups_does_not_decide_which_erasures_are_trusted(office, before_s, after_s):
     office.begin(good("1/a 2/a"))
     office.civil.erase_groups("people", ["1"])
@@ -226,6 +228,7 @@ def test_a_killed_import_has_stored_nothing_that_was_erased_meanwhile(office, op
 
 
 @pytest.mark.parametrize("command", ("import", "restore"))
+@pytest.mark.slow
 def test_an_erasure_prevails_at_any_moment_of_a_writer(office, command):
     keys, erased = ["%d/a" % number for number in range(200)], set()
     if command == "import":
@@ -285,6 +288,7 @@ def test_a_repeated_import_reports_what_a_killed_one_has_stored_after_an_erasure
     assert office.people().keys() == {"1/a", "2/a", "4/a"}
 
 
+@pytest.mark.slow
 def test_no_other_failure_of_an_import_hides_a_record_that_has_survived_its_erasure(office):
     words, keys = ("import", "people", "-", "--format", "jsonl"), [f"1/{n}" for n in range(25)]
     records = "".join(f'{{"id": "{key}"}}\n' for key in keys).encode()
@@ -294,6 +298,7 @@ def test_no_other_failure_of_an_import_hides_a_record_that_has_survived_its_eras
     assert sorted(re.findall(r"\S+(?= was erased, but)", text)) == sorted(keys) and "not listed" in text
 
 
+@pytest.mark.slow
 def test_no_expiry_time_hides_a_record_that_has_survived_its_erasure(office):
     office.kho("collection", "set", "people", "--expiry", "on", "--yes")
     office.civil.put("people", "1/a", "brief", expires=int(time.time()) + 3600)

@@ -29,6 +29,7 @@ def write_all(client, records):
 
 
 @pytest.mark.timeout(1800)
+@pytest.mark.slow
 def test_a_bad_release_is_undone(clusters, settings):
     count = settings(records=50000).records
     office = Office(clusters)

@@ -294,6 +294,7 @@ def paused_undo(office, keys):
 
 
 @pytest.mark.parametrize("number", (signal.SIGINT, signal.SIGKILL))
+@pytest.mark.slow
 def test_an_interrupted_undo_continues_in_little_memory(office, number):
     keys = ["%d/a" % number for number in range(6000)]
     undo = paused_undo(office, keys)
@@ -320,6 +321,7 @@ def test_writes_and_erasures_during_the_undo_prevail(office):
 
 
 @pytest.mark.parametrize("new_chain", (False, True))
+@pytest.mark.slow
 def test_purged_deletions_return_if_a_point_has_them(clusters, new_chain):
     clock = Clock()
     office = Office(clusters)
