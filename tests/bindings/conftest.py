@@ -31,11 +31,15 @@ class Bindings:
         assert result.code in (0, MISSING), str(result)
         return result.out.decode().strip() if result.code == MISSING else None
 
-    def build(self, language):
-        """Builds a language and returns its `run` script, or skips the test."""
+    def script(self, language):
+        """Returns a language's `run` script, or skips the test."""
         if reason := self.missing(language):
             pytest.skip(reason)
-        script = str(HERE / language / "run")
+        return str(HERE / language / "run")
+
+    def build(self, language):
+        """Like script(), but also builds the language."""
+        script = self.script(language)
         OUTPUT.mkdir(exist_ok=True)
         # The lock file names the last test run that has built the language.
         with open(OUTPUT / f"{language}.lock", "a+", encoding="ascii") as lock:

@@ -70,7 +70,8 @@ def in_asyncio(site, main, **options):
 
 @pytest.mark.timeout(1200)  # The test may have to build its language.
 @pytest.mark.parametrize("language", ["go", "java"])
-def test_streams_of(site, script, language):
+def test_streams_of(site, bindings, language):
+    script = bindings.script(language) if language == "go" else bindings.build(language)  # `go test` builds itself.
     text = run(script, "streams", environment=site.variables, within=600).text
     assert text.count(WARNING) == (language == "java"), "only Java's test exits with an open writer"
 

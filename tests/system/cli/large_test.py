@@ -16,7 +16,7 @@ SIZES = [7999, 8000, 65535, 65536, 65537, 700000, 1 << 20, (16 << 20) - 1, 16 <<
 
 
 def text(generator, size):
-    words = [generator.choice(WORDS) + " %d" % generator.randrange(1000) for _ in range(size // 8 + 1)]
+    words = generator.choices(["%s %d" % (word, n) for word in WORDS for n in range(1000)], k=size // 8 + 1)
     return " ".join(words).encode()[:size - 1].decode(errors="ignore").encode().ljust(size, b".")
 
 

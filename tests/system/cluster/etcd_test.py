@@ -43,7 +43,8 @@ def signed_bytes(value):
     """Returns the bytes whose hash an admin signs (include/internal/proto/map_signature.h)."""
     partitions, width, nodes, collections = struct.unpack_from("<I3xBHH", value, 56)
     hosts = struct.unpack_from("<I", value, 144 + (nodes - 1) * 128 + 104)[0]
-    at = 144 + nodes * 128 + collections * 128 + partitions * width * 6 + hosts  # the security section
+    additions = struct.unpack_from("<H", value, 6)[0]
+    at = 144 + nodes * 128 + collections * 128 + partitions * width * 6 + hosts + additions  # the security section
     grants, limits = struct.unpack_from("<HH", value, at + 2)
     end = at + 16 + grants * 96 + limits * 48
     summary = value[at + 2:at + 6] + hashlib.sha256(value[at + 16:end]).digest()
@@ -119,6 +120,7 @@ def test_a_later_member_confirms_the_map_if_the_first_ones_are_down(clusters, et
     assert "may be outdated" not in cluster.kho("policy", "export", "--etcd", members).text
 
 
+@pytest.mark.slow
 def test_the_cluster_serves_whatever_happens_to_etcd(clusters, etcd, settings):
     opts = settings(races=20, seed=1, rate=500, json="")
     random.seed(opts.seed)

@@ -729,6 +729,7 @@ def test_a_withdrawal_reaches_the_copy_of_a_hold(main, spare, certs):
     assert [code_of(spare, certs[service], "get", copy, "1/name") for service in ("police", "tax")] == ["EDENIED", "OK"]
 
 
+@pytest.mark.slow
 def test_a_promotion_names_the_collections_that_have_no_copy(main, spare, certs):
     mirror_once(main, spare, certs, "people")
     assert "orders has no complete copy" in spare.kho("mirror", "promote", "--plan").text
@@ -750,6 +751,7 @@ def test_the_mirror_follows_a_restore_in_its_source(main, spare, certs):
     assert sorted(policy(spare)) == sorted(policy(main)) and holds(spare) == ["case"]
 
 
+@pytest.mark.slow
 def test_nothing_expires_before_the_promotion(main, spare, certs):
     main.kho("collection", "set", "people", "--expiry", "on")
     main.kho("put", "people", "permit", "brief", "--expires", "1s")
@@ -845,6 +847,7 @@ def test_erasures_reach_a_copy_in_both_sites_and_a_dropped_one_fails_no_mirror(m
         mirror_once(main, spare, certs)
 
 
+@pytest.mark.slow
 def test_a_missing_grant_of_the_mirror_is_named(main, spare, certs):
     main.kho("grant", "rm", "mirror", "people")
     refused(main.kho("mirror", "sync", *as_mirror(main, spare, certs), "--json", expect=10), "EDENIED",

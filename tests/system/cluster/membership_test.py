@@ -65,6 +65,7 @@ def test_one_of_two_admins_that_race_for_a_name_wins(clusters):
             "exactly one wins: %s %s" % (codes, texts)
 
 
+@pytest.mark.slow
 def test_no_record_is_lost_while_the_membership_changes(clusters, settings):
     opts = settings(rounds=1, seed=1, rate=2000, shards=2, json="")
     random.seed(opts.seed)

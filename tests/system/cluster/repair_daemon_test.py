@@ -95,7 +95,9 @@ def test_daemons_repair_take_over_and_outlast_an_outage(cluster):
     assert "partitions_unavailable" not in first.events(), "one lost node is not an error"
     wait_for("more is copied than the job's own reports",
              lambda: cluster.status()["b"]["stats"]["records_written"] > 100)
-    assert "repair_ended" not in first.events(), "the repair is still running: %s" % first.lines()
+    # An earlier repair may have run while b was down.
+    assert [event for event in first.events() if event in ("repair_started", "repair_ended")][-1] == "repair_started", \
+        "the repair is still running: %s" % first.lines()
     first.kill()
     killed = time.monotonic()
     wait_for("the second daemon takes over", lambda: "taking_over" in second.events())
