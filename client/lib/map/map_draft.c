@@ -193,6 +193,38 @@ static bool draft_is_supported(const struct map *map, const struct map *next)
     return !features_lacking(&map->additions, FEATURE_ADMINS, FEATURE_ANYWHERE);
 }
 
+/* Returns true if the draft adds a ledger while a collection is being filled, as a restore does. */
+static bool draft_restores_ledger(const struct map *map, const struct map_parts *parts)
+{
+    if (parts->collection_count != map->collection_count + 1 ||
+        parts->collections[map->collection_count].kind != KHO_COLLECTION_LEDGER ||
+        parts->security.grant_count != map->security.grant_count)
+        return false;
+    for (uint32_t i = 0; i < map->collection_count; i++)
+        if (parts->collections[i].state == KHO_COLLECTION_FILLING)
+            return true;
+    return false;
+}
+
+/* Returns true if a signed draft leaves enough space for revocations and rebalances.
+ *
+ * A restore or a promotion may use that space, because its source may have done so. Only the author
+ * of a whole policy knows its origin, so that check is left to the plan (ops/policy/fit.h). */
+static bool draft_leaves_room(const struct map *map, const struct map_update *update,
+                              const struct map_parts *parts)
+{
+    const struct map_security *s = &parts->security;
+    bool is_policy = update->entries_added_max > 0;
+    if (is_policy || draft_restores_ledger(map, parts))
+        return true;
+    struct map_usage usage =
+        map_usage_divide(map_size(parts), parts->previous_count * map_row_size(parts->width), s);
+    /* Readmitting a node lists its old data directory as lost. That must work even if the map is
+     * full, so the entry may use half of the reserve. */
+    size_t reserve_bytes = MAP_RESERVE_BYTES / (s->lost_count > map->security.lost_count ? 2 : 1);
+    return map_excess(map_usage_of(map), usage, &parts->additions, reserve_bytes) == 0;
+}
+
 int map_draft_encode(struct client *client, struct map_update *update,
                      struct map_update_parts *parts, struct kho_now now)
 {
@@ -203,7 +235,8 @@ int map_draft_encode(struct client *client, struct map_update *update,
         return rc;
     size_t size = map_size(&parts->parts);
     struct map map;
-    if (size > KHO_MAP_SIZE_MAX)
+    if (size > KHO_MAP_SIZE_MAX ||
+        (signs && !draft_leaves_room(&client->map, update, &parts->parts)))
         return KHO_ETOOLARGE;
     client_release(client, update->body);
     update->body_len = WIRE_MAP_PUSH_HEADER + (uint32_t)size;

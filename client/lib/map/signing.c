@@ -263,16 +263,13 @@ static void signing_list_lost(const struct map *current, struct map_parts *parts
     parts->security.lost_count = count;
 }
 
+/* Checks the limits that no change may exceed. map_draft.c checks the space that must stay free. */
 static bool signing_fits(const struct map *current, const struct map_parts *parts)
 {
-    const struct map_security *s = &parts->security;
-    struct map_usage usage =
-        map_usage_divide(map_size(parts), parts->previous_count * map_row_size(parts->width), s);
-    /* Readmitting a node lists its old data directory as lost. That must work even if the map is
-     * full, so the entry may use half of the reserve. */
-    size_t reserve_bytes =
-        MAP_RESERVE_BYTES / (s->lost_count > current->security.lost_count ? 2 : 1);
-    return map_excess(map_usage_of(current), usage, &parts->additions, reserve_bytes) == 0;
+    size_t size = map_size(parts), rules = map_usage_divide(size, 0, &parts->security).rules;
+    return size <= KHO_MAP_SIZE_MAX &&
+           (feature_is_on(&parts->additions, FEATURE_GRANTS) ||
+            rules <= kho_max(map_usage_of(current).rules, MAP_RULES_BYTES_BASIC));
 }
 
 int signing_complete(const struct client *client, struct map_parts *parts,

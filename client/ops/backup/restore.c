@@ -96,7 +96,7 @@ static int commit_policy(struct restore_plan *plan, struct ops_error *error)
             changed = true;
         }
     remote_refresh(&plan->remote);
-    return changed ? policy_apply(connection, &plan->wanted, error)
+    return changed ? policy_apply(connection, &plan->wanted, plan->policy.flags, error)
                    : policy_plan_apply(&plan->policy, connection, error);
 }
 

@@ -714,6 +714,14 @@ static void warn_of_unsaved(const struct restore_plan *plan, const struct restor
                        "first");
 }
 
+/* Returns true if the restore brings back what the cluster lacks, and so adds no second copy. */
+static bool is_recovery(const struct restore_plan *plan)
+{
+    const struct restore_options *options = plan->options;
+    return options->collection == NULL || (strcmp(options->name, options->collection) == 0 &&
+                                           in_target(plan, options->name) == NULL);
+}
+
 int restore_plan_init(struct restore_plan *plan, const struct target *target,
                       const struct restore_options *options, struct ops_error *error)
 {
@@ -735,7 +743,8 @@ int restore_plan_init(struct restore_plan *plan, const struct target *target,
     policy_add_revocations(&plan->wanted, plan->inventory.newest.revocations,
                            plan->inventory.newest.revocation_count);
     if (rc == 0)
-        rc = policy_plan_init(&plan->policy, plan->remote.connection, &plan->wanted, 0, error);
+        rc = policy_plan_init(&plan->policy, plan->remote.connection, &plan->wanted,
+                              is_recovery(plan) ? POLICY_RECOVER : 0, error);
     for (size_t i = 0; i < plan->policy.change_count; i++)
         plan->adopts_rules |= plan->policy.steps[i].entry.subject > POLICY_SETTING;
     return rc;

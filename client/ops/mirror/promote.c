@@ -365,7 +365,8 @@ int promotion_init(struct promotion *promotion, struct remote *remote,
         adapt_grants(promotion);
         uv_update_time(&remote->connection->loop);
         rc = policy_plan_init(&promotion->plan, remote->connection, &promotion->wanted,
-                              POLICY_SET_STATES | POLICY_REPLACE_CLUSTER_WIDE, error);
+                              POLICY_SET_STATES | POLICY_REPLACE_CLUSTER_WIDE | POLICY_RECOVER,
+                              error);
     }
     policy_fini(&target);
     policy_fini(&source);

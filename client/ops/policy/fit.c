@@ -69,9 +69,10 @@ static struct map_usage usage_after(const struct map *map, const struct kho_poli
     return usage;
 }
 
-static int check_room(const struct kho_policy *policy, const struct map *map,
+static int check_room(const struct policy_plan *plan, const struct map *map,
                       struct ops_error *error)
 {
+    const struct kho_policy *policy = &plan->result;
     size_t collection_count = policy->collection_count;
     for (size_t i = 0; i < policy->collection_count; i++)
         collection_count += gets_ledger(policy, &policy->collections[i]);
@@ -84,8 +85,13 @@ static int check_room(const struct kho_policy *policy, const struct map *map,
         return ops_fail(error, KHO_ETOOLARGE,
                         "the policy has %zu auditors, but the limit is %d; remove some",
                         policy->auditor_count, KHO_AUDITORS_MAX);
-    size_t excess = map_excess(map_usage_of(map), usage_after(map, policy, collection_count),
-                               &map->additions, map_is_signed(map) ? MAP_RESERVE_BYTES : 0);
+    struct map_usage before = map_usage_of(map), after = usage_after(map, policy, collection_count);
+    bool recovers = (plan->flags & POLICY_RECOVER) != 0;
+    /* Recovered rules are not new. Without the feature, older admins still need their limit. */
+    if (recovers && feature_is_on(&map->additions, FEATURE_GRANTS))
+        before.rules = after.rules;
+    size_t excess = map_excess(before, after, &map->additions,
+                               map_is_signed(map) && !recovers ? MAP_RESERVE_BYTES : 0);
     if (excess == 0)
         return 0;
     return ops_fail(error, KHO_ETOOLARGE,
@@ -105,5 +111,5 @@ int fit_check(const struct policy_plan *plan, const struct connection *connectio
         rc = map_decode(bytes, len, &map);
     KHO_ASSERT(rc == 0);
     rc = check_rights(plan, &map, error);
-    return rc != 0 ? rc : check_room(&plan->result, &map, error);
+    return rc != 0 ? rc : check_room(plan, &map, error);
 }

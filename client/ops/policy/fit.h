@@ -1,5 +1,6 @@
 /* fit.h: predicts whether a cluster can take a policy, so that a plan fails where its commit would.
- * libkho decides again when it changes the map. */
+ * libkho checks the map's size again, but relies on the plan to leave space for revocations and
+ * rebalances. That is safe, because it commits a policy only to the map that the plan has seen. */
 #ifndef KHO_CLIENT_OPS_POLICY_FIT_H
 #define KHO_CLIENT_OPS_POLICY_FIT_H
 

@@ -338,8 +338,8 @@ int policy_plan_apply(const struct policy_plan *plan, struct connection *connect
                               : rc;
 }
 
-int policy_apply(struct connection *connection, const struct kho_policy *wanted,
+int policy_apply(struct connection *connection, const struct kho_policy *wanted, unsigned flags,
                  struct ops_error *error)
 {
-    return plan_and_commit(connection, wanted, 0, NULL, error);
+    return plan_and_commit(connection, wanted, flags, NULL, error);
 }

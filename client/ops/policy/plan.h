@@ -18,7 +18,10 @@ enum policy_plan_flag {
     /* Give existing collections the state that they have in the policy. */
     POLICY_SET_STATES = 4,
     /* Treat the grants in the trash like others. The policy must come from this cluster's map. */
-    POLICY_SET_TRASH_GRANTS = 8
+    POLICY_SET_TRASH_GRANTS = 8,
+    /* The policy comes from a cluster that this one replaces. It may use the space that is kept
+     * free for revocations and rebalances, because that cluster may have used it. */
+    POLICY_RECOVER = 16
 };
 
 enum policy_action { POLICY_ADD, POLICY_CHANGE, POLICY_REMOVE, POLICY_LEAVE };
@@ -35,9 +38,9 @@ struct policy_plan {
     size_t change_count;               /* the steps other than POLICY_LEAVE */
     struct kho_policy current, result; /* the cluster's policy before and after */
     struct policy_entry refused; /* after OPS_EUSAGE: the entry at fault; else `word` is NULL */
+    unsigned flags;
     /* Private. */
     const struct kho_policy *wanted;
-    unsigned flags;
     uint64_t map_hash;
 };
 
@@ -57,7 +60,7 @@ int policy_plan_apply(const struct policy_plan *plan, struct connection *connect
                       struct ops_error *error);
 /* Plans and applies a policy, for a caller that shows no plan. It plans again after any change of
  * the map, so it does not fail with KHO_ECHANGED. */
-int policy_apply(struct connection *connection, const struct kho_policy *wanted,
+int policy_apply(struct connection *connection, const struct kho_policy *wanted, unsigned flags,
                  struct ops_error *error);
 
 #endif
