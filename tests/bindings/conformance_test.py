@@ -21,6 +21,7 @@ def assert_conformance(clusters, drivers):
         for failure in first_failures.values())
 
 
+@pytest.mark.slow
 def test_c_client_conforms(clusters):
     """This test needs no other runtime, so it also runs under sanitizers."""
     assert_conformance(clusters, [Driver(name, "c", C_DRIVER) for name in ("c0", "c1")])

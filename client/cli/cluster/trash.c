@@ -61,7 +61,7 @@ static bool confirm_take_over(const struct args *args, struct connection *connec
     struct size_text size;
     char harm[HARM_TEXT_SIZE];
     struct collection_size incoming = collection_measure(connection, rename->from);
-    if ((replaced.records > 0 || replaced.partial) && incoming.records == 0)
+    if (replaced.records > 0 && incoming.records == 0)
         return confirm(args, "'%s' %s empty, and would replace '%s', which has %s", rename->from,
                        incoming.partial ? "may be" : "is", rename->to, size_text(replaced, &size));
     return !harm_of_settings(connection, rename->from, &rules,

@@ -614,6 +614,7 @@ def test_list_and_write_narrow_each_other_to_read(main, spare, certs):
     assert code_of(main, certs["police"], "put", "people", "7/name", "new") == "EDENIED"
 
 
+@pytest.mark.slow
 def test_the_whole_policy_survives_a_mirror_and_a_promotion(main, spare, certs):
     options = set(re.findall(r"^  --([a-z-]+)", main.kho("help", "collection", "create").text, re.M))
     assert options - {"if-missing", "yes"} == set(SETTINGS), "SETTINGS has a value for each setting"

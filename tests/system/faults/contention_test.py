@@ -159,6 +159,7 @@ def test_no_increment_of_a_shared_counter_is_lost_or_applied_twice(clusters, mem
     assert members.kho("export", "contended", "-", "--format", "lines").out.split() == [b"%d" % counter]
 
 
+@pytest.mark.slow
 def test_every_race_to_create_a_key_has_exactly_one_winner(clusters, members, opts):
     contest = Contest(clusters, members, "create", opts.racers, opts.races, opts.backoff_ms)
     events = contest.run(1)

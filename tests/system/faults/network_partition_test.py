@@ -61,6 +61,7 @@ def cuts_between(nodes, clients):
     }
 
 
+@pytest.mark.slow
 def test_acknowledged_records_are_found_across_partitions(clusters, settings):
     opts = settings(cuts=12, longest=2, seed=1, json="")
     random.seed(opts.seed)

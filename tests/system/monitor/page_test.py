@@ -369,6 +369,7 @@ def test_hostile_names_stay_text_and_unknown_codes_show_their_message(browser, s
     ("stale", dict(healthy(), stale=True, age_ms=300000), "is stale"),
     ("no-monitor", None, "The monitor does not respond"),
     ("malformed", dict(healthy(), events=0), "does not respond")], ids=["stale", "no-monitor", "malformed"])
+@pytest.mark.slow
 def test_stale_data_is_never_shown_as_current(browser, server, screenshots, name, status, notice):
     show(browser, server, healthy())
     assert not browser.text("#stale"), "current data has no notice"

@@ -67,6 +67,7 @@ def test_an_eraser_cannot_fill_the_index_with_entries_or_tombstones(clusters):
 
 
 @pytest.mark.unsanitized
+@pytest.mark.slow
 def test_an_erasure_works_with_a_full_index(clusters):
     cluster = small(clusters)
     cluster.kho("put", "people", "lan", "value")
@@ -102,6 +103,7 @@ def test_a_name_finds_its_ledger_after_the_trash_was_emptied(cluster):
     assert import_both(cluster) == {"1/name", "2/name"}
 
 
+@pytest.mark.slow
 def test_a_node_that_misses_a_take_over_erases_its_values_later(clusters):
     nodes = [clusters.member(name, options=("--erasure-period", "1s")) for name in "abc"]
     cluster = clusters.of(nodes, "people")

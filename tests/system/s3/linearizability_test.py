@@ -217,6 +217,7 @@ def expect_linearizable(history):
 
 
 @pytest.mark.parametrize("kind", ["records", "objects"])
+@pytest.mark.slow
 def test_history_is_linearizable(clusters, opts, kind):
     history = start(clusters, opts, kind)
     history.run(opts.rounds)

@@ -189,6 +189,7 @@ def test_default_table_has_no_name(cluster):
     assert len(tables) == 1 and tables.pop().endswith(" (deleted)")
 
 
+@pytest.mark.slow
 def test_restart_and_damage(cluster, gateway):
     """A restarted gateway resumes its table. It replaces one that is damaged or of another format."""
     keys = ["key-%05d" % number for number in range(3000)]

@@ -76,6 +76,7 @@ def site(request, clusters):
     return Site(clusters, request.param == "https")
 
 
+@pytest.mark.slow
 def test_awscli(site):
     def aws(url, *args):
         return site.run(need("aws"), "--endpoint-url", url, "s3", *args, **site.trust())

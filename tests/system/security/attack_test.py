@@ -51,7 +51,8 @@ def forge_map(cluster, keep_signature):
     start = 144 + 128 * nodes
     hosts = struct.unpack_from("<I", current, start - 128 + 104)[0]
     table = start + 128 * collections
-    end = len(current) if keep_signature else table + partitions * width * 6 + hosts
+    additions = struct.unpack_from("<H", current, 6)[0]
+    end = len(current) if keep_signature else table + partitions * width * 6 + hosts + additions
     forged = bytearray(current[:start] + current[table:end])
     flags = struct.unpack_from("<H", current, 70)[0] & (32 if keep_signature else 0)
     struct.pack_into("<Q", forged, 24, struct.unpack_from("<Q", current, 24)[0] + 1)

@@ -104,6 +104,7 @@ def test_an_erased_record_neither_returns_nor_stays_in_the_old_copy(clusters, au
     assert set(main.collections["people"].records) == {"2/a", "2/b"}
 
 
+@pytest.mark.slow
 def test_objects_stay_whole_and_erased_through_all_copies(clusters, authority):
     main = play(clusters, authority, parse(
         "back_up; mirror; write registry orders 1/a; write registry orders 1/b; hold case orders 1/b; back_up; sweep;"

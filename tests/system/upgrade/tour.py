@@ -259,6 +259,7 @@ class Tour:
             kho restore {BACKUP} --plan --cluster {self.nodes["m"].address}
             kho restore {BACKUP} people --point 1 --as earlier --plan
             kho restore {BACKUP} people --at {since} --as earlier --yes
+            kho grant add registry earlier read --purpose registration --until 1y
             kho restore {BACKUP} people 3/name --point 1 --yes
             kho restore {BACKUP} drafts --take-over --yes""")
 
@@ -267,6 +268,7 @@ class Tour:
             kho hold add case-1 people --group 1
             kho hold add case-2 drafts
             kho hold ls
+            kho ls people --actor 'kho expiry'
             kho hold release case-2 --yes
             kho erase people 2 --group --receipt receipts --now --show-keys
             until kho receipt advance receipts --now
