@@ -163,4 +163,8 @@ endif()
 if(KHO_TESTS)
   enable_testing()
   add_subdirectory(tests)
+  # With ASan, clang takes four times as long to optimise, and the tests spend little time in this code.
+  if(KHO_SANITIZE MATCHES address AND CMAKE_C_COMPILER_ID STREQUAL Clang)
+    set_property(TARGET kho_ops kho_agent kho_commands kho_s3 APPEND PROPERTY COMPILE_OPTIONS -O0)
+  endif()
 endif()

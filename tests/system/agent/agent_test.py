@@ -216,6 +216,7 @@ def test_backup_job_retries_a_failure_soon():
     job.wait_for("a second attempt", lambda: len(job.messages("backup_failed")) >= 2)
 
 
+@pytest.mark.slow
 def test_denied_mirror_keeps_the_error_as_its_status(clusters, cluster):
     spare = clusters.local(collection=None, directory="spare", service=False)
     job = Instance("mirror", "cluster = %s\ncerts = %s\narguments = records\nto = %s\nto-certs = %s\n"

@@ -59,6 +59,7 @@ def test_unchanged_collection_gets_a_point_after_its_ledger(clock, cluster):
     assert [(event["collection"], event["records"]) for event in job.events("backed_up")] == [("records", 0)]
 
 
+@pytest.mark.slow
 def test_points_continue_during_a_full_point_and_a_restart(clock, cluster):
     cluster.kho("collection", "create", "small")
     fill(cluster, "records", 300, 100000)

@@ -23,6 +23,7 @@ def test_scan_continues_after_failed_pages_and_returns_every_record_once(run_sto
     run_story("scan")
 
 
+@pytest.mark.slow
 def test_flood_of_puts_succeeds_within_bounded_memory(run_story):
     run_story("backpressure")
 

@@ -164,6 +164,7 @@ def test_runbook_restores_records_a_collection_and_a_lost_cluster(clusters):
     assert "people.000004.full" in points(), "the backups continue in the same directory"
 
 
+@pytest.mark.slow
 def test_every_setting_and_rule_survives(clusters, ca):
     """The source has three nodes, so that a collection can have fewer replicas than the default."""
     source = clusters.local(collection=None, service=False)
@@ -219,6 +220,7 @@ def test_old_point_gets_the_newest_policy_and_all_erasures(old, new):
     assert target.policy() == policy and target.reads("people") == 10
 
 
+@pytest.mark.slow
 def test_holds_are_restored_untouched_and_released_ones_stay_released(old, new):
     old.kho("hold", "add", "case-1", "people", "k/1", "k/2")
     first, = holds(old)
@@ -250,6 +252,7 @@ def test_holds_are_restored_untouched_and_released_ones_stay_released(old, new):
     refused(old.back_up(expect=10), "EDENIED", first, "legal hold")
 
 
+@pytest.mark.slow
 def test_dropped_renamed_and_unsaved_collections(old, new):
     for name in "drafts", "orders":
         old.create(name)
@@ -267,6 +270,7 @@ def test_dropped_renamed_and_unsaved_collections(old, new):
     assert len(records(target, "drafts")) == 10 and target.reads("drafts") == 10, "its grants were dropped"
 
 
+@pytest.mark.slow
 def test_collection_that_a_later_cluster_dropped_before_its_first_backup_stays_dropped(old, new):
     old.create("drafts")
     old.back_up()
@@ -359,6 +363,7 @@ def test_copy_with_records_of_a_later_point_is_not_continued(old):
     check_equal(records(old, "copy"), expected, "the copy has only point 1")
 
 
+@pytest.mark.slow
 def test_new_cluster_and_new_collection_do_not_become_the_latest_backup(old, new):
     old.back_up()
     saved, expected = points(), records(old, "people")
@@ -550,6 +555,7 @@ def test_restored_ledger_of_a_dropped_collection_checks_an_import_under_its_name
     assert set(records(target, "people")) == {"k/0", "k/2"}
 
 
+@pytest.mark.slow
 def test_erasure_reaches_a_restored_copy_and_its_backups(old, new):
     def keys(cluster, name):
         return {int(key[2:]) for key in records(cluster, name)}
@@ -702,6 +708,7 @@ def test_single_records_are_restored_and_nothing_else_changes(old):
     old.kho("get", "people", "2/name", expect=1)
 
 
+@pytest.mark.slow
 def test_job_copies_rules_at_once_and_writes_nothing_while_idle(old, new):
     erase(old, "k/1")
     job = Program(AGENT, *old.words("backup", DIR, *KEY, "--json", who="service/backup"))

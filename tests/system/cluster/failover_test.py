@@ -273,6 +273,7 @@ def test_a_failback_keeps_what_was_withdrawn_on_the_copy_after_the_take_over(mai
         "EDENIED", "EDENIED"]
 
 
+@pytest.mark.slow
 def test_a_promotion_that_would_lock_out_every_service_is_refused(main, spare, certs):
     mirror_once(main, spare, certs)
     assert not_adopted(spare.kho("mirror", "promote", "--plan", "--json")) == EVERY_SERVICE

@@ -113,6 +113,7 @@ def test_the_mirror_waits_for_a_target_that_is_down(main, spare, mirror):
     wait_until_equal(main, spare, "the deletions arrive")
 
 
+@pytest.mark.slow
 def test_a_second_mirror_and_a_promotion_are_refused_while_the_mirror_runs(main, spare, mirror):
     second = start_mirror(main, spare, "--json")
     promotion = spare.kho_background("mirror", "promote", "people", "--json")

@@ -120,6 +120,7 @@ def test_a_killed_restore_continues_within_an_object(main):
     assert found(main, "copy") == ({**FIRST, "1/chunked": "large"}, set())
 
 
+@pytest.mark.slow
 def test_single_objects_and_groups_are_restored(main):
     etag = main.s3.head_object(Bucket="scans", Key="1/multipart")["ETag"]
     back_up(main)
@@ -182,6 +183,7 @@ def test_an_upload_fails_if_a_take_over_is_undone_while_it_runs(main):
     assert (result.code != 0, found(main, "scans")[0]) == (True, FIRST), result
 
 
+@pytest.mark.slow
 def test_a_mirror_deletes_replaced_chunks_and_copies_others_once(main, clusters):
     spare = clusters.local(None, "spare")
     spare.raw = connect(spare)

@@ -176,6 +176,7 @@ def test_status_starts_a_local_node_and_repairs_what_it_has_missed(clusters):
     assert check_healthy(cluster) == []
 
 
+@pytest.mark.slow
 def test_status_replaces_a_lost_node_and_forgets_its_disk(members, nodes):
     nodes["c"].kill()
     command = snapshot(members)["next"]["command"]
@@ -198,6 +199,7 @@ def test_status_brings_back_a_wiped_node(members, nodes, name, first):
     check_healthy(members)
 
 
+@pytest.mark.slow
 def test_a_failed_revocation_prints_the_way_out(members, nodes):
     revoke = "cert", "revoke", issue("service", "thief")
     nodes["a"].kill()
@@ -229,6 +231,7 @@ def test_status_records_a_new_address_but_warns_of_forwarded_ports(members, node
     check_healthy(members)
 
 
+@pytest.mark.slow
 def test_status_raises_a_quota_and_adds_an_auditor(members):
     size = snapshot(members)["collection_stats"][0]["bytes"]
     members.kho("collection", "set", "records", "--quota", "%dB" % size, "--yes")

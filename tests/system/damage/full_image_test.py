@@ -74,7 +74,7 @@ def refused(members, load, audited):
     return "cannot write to its audit log" in result.text if audited else result.code == 6
 
 
-@pytest.mark.parametrize("audited", [True, False], ids=["audit_on", "audit_off"])
+@pytest.mark.parametrize("audited", [True, pytest.param(False, marks=pytest.mark.slow)], ids=["audit_on", "audit_off"])
 def test_no_acknowledged_write_is_lost_on_a_full_disk(io_engine, clusters, settings, audited):
     opts = settings(rounds=1, seed=1, json="")
     random.seed(opts.seed)

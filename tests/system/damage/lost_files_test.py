@@ -48,6 +48,7 @@ def test_the_records_survive_if_all_nodes_lose_their_files(clusters, harm, patte
     members.kho(*STATUS)
 
 
+@pytest.mark.slow
 def test_truncated_files_are_damage_that_a_repair_cures(clusters):
     members = clusters.loopback()
     a, _, c = members
@@ -64,6 +65,7 @@ def test_truncated_files_are_damage_that_a_repair_cures(clusters):
     assert members.kho("get", "records", "k").out == b"v"
 
 
+@pytest.mark.slow
 def test_a_loss_is_reported_until_the_file_is_back(clusters):
     members = clusters.loopback(options=("--compact-rate", "0"))
     node = members.members[0]

@@ -3,6 +3,8 @@
 import re
 import shutil
 
+import pytest
+
 from clusters import issue
 from decoder import Decoder
 from gateway import Gateway
@@ -58,6 +60,7 @@ def test_a_rolled_back_node_is_refused_and_its_salvage_revives_no_erased_record(
     assert max(map(int, found)) <= 30
 
 
+@pytest.mark.slow
 def test_an_officer_sees_that_a_recent_snapshot_has_undone_an_erasure(clusters):
     """The gateway is an admin's client, so it reports the rollback. Unlike the repair job, it repairs nothing."""
     def advance():

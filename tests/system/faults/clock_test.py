@@ -104,6 +104,7 @@ def test_versions_lead_only_as_far_as_most_clocks_did(clusters):
             "a crash adds only the lead of the promise mark"
 
 
+@pytest.mark.slow
 def test_the_order_of_writes_does_not_depend_on_clocks(clusters, settings):
     opts = settings(jumps=20, seed=1, json="")
     random.seed(opts.seed)

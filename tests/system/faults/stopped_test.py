@@ -59,6 +59,7 @@ def test_calls_end_in_time_while_two_nodes_hang(cluster):
     check_nothing_is_lost(cluster)
 
 
+@pytest.mark.slow
 def test_calls_fail_quickly_while_two_nodes_are_dead(cluster):
     cluster.kill("a", "b")
     result = get(cluster, "before-0", expect=3)

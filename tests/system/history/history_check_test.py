@@ -160,6 +160,7 @@ def test_a_key_that_was_never_read_back_is_reported():
     assert "not read back" in run_checker(h, 1, "--read-back").text, "the missing read is reported"
 
 
+@pytest.mark.slow
 def test_a_search_that_exceeds_its_limit_does_not_pass():
     h = History()
     for number in range(1, 17000):  # The checker searches at most 16,384 operations per key.

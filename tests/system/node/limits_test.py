@@ -151,6 +151,7 @@ def leave_free(directory, size):
         os.posix_fallocate(file.fileno(), 0, free(directory) - size)
 
 
+@pytest.mark.slow
 def test_disk_warns_in_time_and_a_drop_frees_it_while_another_program_takes_every_block(clusters):
     directory, cluster = small_node(clusters, "64M")
     node, = cluster
@@ -230,6 +231,7 @@ def test_segments_and_connections_count_towards_the_limit_on_open_files(clusters
     assert found["files_percent"] == found["segments"] + found["connections"] + 16
 
 
+@pytest.mark.slow
 def test_map_warns_before_it_is_full_of_grants_and_a_removal_makes_room(clusters):
     cluster = clusters.loopback("a")
     assert limits(cluster) == []

@@ -99,6 +99,7 @@ def test_a_likely_typo_adds_no_hold(cluster):
     assert holds(cluster) == []
 
 
+@pytest.mark.slow
 def test_a_case_grows_and_is_released_in_parts(cluster):
     cluster.kho("collection", "create", "permits")
     cluster.kho("put", "permits", UUID, "binary key")
@@ -136,6 +137,7 @@ def test_a_grant_for_backups_reaches_the_hold_while_it_lasts(cluster):
     cluster.kho("ls", added["copy"], *keeper, expect=10)
 
 
+@pytest.mark.slow
 def test_an_interrupted_hold_shows_in_the_status_until_it_is_repeated(cluster):
     rows = "".join(json.dumps({"id": "9/%d" % i, "text": "%x" % hash(str(i)) * 20}) + "\n" for i in range(2000))
     cluster.kho("import", "citizens", "-", "--format", "jsonl", "--key", "id", stdin=rows.encode())

@@ -68,6 +68,7 @@ def test_erasing_a_name_reaches_all_of_its_uploads(main):
     assert found(main) == (OTHERS, set())
 
 
+@pytest.mark.slow
 def test_erasing_a_group_reaches_all_of_its_uploads(main):
     erase(main, "1", "--group")
     complete(main)
@@ -83,6 +84,7 @@ def test_erasing_a_folder_does_not_erase_its_whole_group(main):
     assert found(main) == ({"2/scan": "other"}, set())
 
 
+@pytest.mark.slow
 def test_a_bucket_with_the_default_separator_has_no_groups(main):
     """A receipt or an audit answer for the group 1 would ignore the object 1/scan."""
     main.kho("collection", "create", "flat", "--objects")
@@ -132,6 +134,7 @@ def test_a_receipt_that_waits_for_a_node_keeps_a_later_upload(main):
     assert found(main) == ({**OTHERS, "1/scan": "later"}, set())
 
 
+@pytest.mark.slow
 def test_an_upload_that_meets_an_erasure_leaves_no_hole(main):
     officer, stop, outcomes = connect(main, main.officer), threading.Event(), []
 
@@ -191,6 +194,7 @@ def test_the_restore_of_an_object_stops_at_its_erasure(main):
     assert stored() == 0
 
 
+@pytest.mark.slow
 def test_erased_chunks_return_with_no_restore_undrop_or_mirror(main, clusters):
     spare = clusters.local(None, "spare")
     spare.raw = connect(spare)

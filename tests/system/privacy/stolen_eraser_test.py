@@ -190,6 +190,7 @@ def test_an_interrupted_mirror_leaves_the_trusted_entries_in_its_target(kho, clu
     assert records(spare, "people").keys() == KEYS - {"4/name"}
 
 
+@pytest.mark.slow
 def test_the_backup_job_reports_a_forged_entry_and_goes_on(kho, cluster):
     problems(cluster)  # This creates kho.health.
     cluster.grant("tax", "kho.health", "read,write")
@@ -358,6 +359,7 @@ def test_the_status_explains_a_missing_directory_of_receipts(cluster):
     wait_for("the status", lambda: "a directory or a file is missing" in problems(cluster).get("receipts_lapsed", ""))
 
 
+@pytest.mark.slow
 def test_a_node_that_has_just_restarted_gets_the_deletion_without_a_repair(cluster):
     for key in sorted(KEYS):
         cluster.kho("put", "people", key, "value")

@@ -67,6 +67,7 @@ def test_a_grant_that_is_withdrawn_or_narrowed_on_a_successor_does_not_return(cl
     cluster.kho("put", "records", "lan", "new", expect=DENIED)
 
 
+@pytest.mark.slow
 def test_a_name_keeps_its_grants_and_settings_in_a_take_over_and_in_its_reversal(cluster):
     cluster.kho("collection", "set", "records", "--retention", "5y", "--quota", "1G")
     cluster.kho("collection", "create", "fresh", "--separator", "/")
@@ -104,6 +105,7 @@ def test_an_erased_record_does_not_return(cluster):
         cluster.kho("get", "beside", key, expect=1)
 
 
+@pytest.mark.slow
 def test_an_erasure_reaches_a_copy_but_neither_its_original_nor_the_next_owner_of_its_name(cluster):
     def erase(name, key, *options):
         cluster.kho("erase", name, key, "--receipt", "receipts", *options)

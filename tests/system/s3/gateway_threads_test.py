@@ -55,6 +55,7 @@ def test_requests_overlap_reloads_and_the_shutdown(clusters):
 
 
 @pytest.mark.skipif(len(os.sched_getaffinity(0)) < 2, reason="the machine has one core")
+@pytest.mark.slow
 def test_large_transfers_use_several_clients_even_in_a_new_bucket(clusters):
     cluster, data = clusters.local(), os.urandom(1 << 20)
     gateway = Gateway(cluster, "--memory", "1G", certs=cluster.admin)

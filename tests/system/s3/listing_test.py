@@ -108,6 +108,7 @@ def test_parameters(cluster, gateway):
         assert error_of(call, Bucket="records", **parameters) == (400, "InvalidArgument")
 
 
+@pytest.mark.slow
 def test_many_and_unusual_keys(cluster, gateway):
     """A page has at most 1,000 keys. Keys that are not UTF-8 are counted instead of listed."""
     keys = ["%05d" % number for number in range(9000)]

@@ -117,6 +117,7 @@ def test_no_garbage_remains(clusters, away):
         site.check_no_garbage()
 
 
+@pytest.mark.slow
 def test_a_quota_counts_all_shards_and_a_sweep_frees_it(clusters):
     site = Site(clusters, "--quota", "12M")
     site.put("large", 9 * MIB)  # This is more than the share of one shard.
@@ -136,6 +137,7 @@ def test_a_quota_counts_all_shards_and_a_sweep_frees_it(clusters):
     site.check_no_garbage()
 
 
+@pytest.mark.slow
 def test_the_repair_daemon_sweeps_and_reports(clusters):
     site = Site(clusters)
     site.put("scan", MIB)
@@ -168,6 +170,7 @@ def test_the_repair_daemon_sweeps_and_reports(clusters):
     refused(site.kho("sweep", "--json", expect=None), "EOBJECTCHUNK", "scans: scan:")
 
 
+@pytest.mark.slow
 def test_objects_and_records_never_replace_each_other(clusters):
     cluster = clusters.local("notes")
     cluster.kho("collection", "create", "scans", "--objects")

@@ -228,6 +228,7 @@ def test_duckdb(site):
     assert site.parts("large.csv") >= 2
 
 
+@pytest.mark.slow
 def test_sdk_for_javascript(site):
     if not os.path.isdir(TOOLS + "/node_modules"):
         pytest.skip("the AWS SDK is missing; run tests/lib/install-deps --s3-tools")

@@ -125,6 +125,7 @@ def test_a_target_gets_every_revocation(site):
     site.retire(forget_target="127.0.0.1:1")
 
 
+@pytest.mark.slow
 def test_every_run_fails_until_a_node_has_the_revocation(site, clusters):
     nodes = [clusters.member(name, certs=site.ca.issue("node", name)) for name in "abc"]
     site.main = clusters.of(nodes, partitions=16)
@@ -139,6 +140,7 @@ def test_every_run_fails_until_a_node_has_the_revocation(site, clusters):
     site.retire()
 
 
+@pytest.mark.slow
 def test_a_withdrawal_outlasts_a_rename_and_a_restore(site):
     site.apply("people")
     site.main.kho("grant", "rm", "dpo", "people")

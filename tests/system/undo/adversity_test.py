@@ -42,6 +42,7 @@ def test_a_slow_clock_or_a_misspelt_service_is_no_success(office):
 
 
 @pytest.mark.parametrize("is_open", (True, False))
+@pytest.mark.slow
 def test_a_period_has_the_versions_that_a_restart_has_put_ahead(office, is_open):
     office.begin(good("a"))
     office.cluster.kill(*"abc")
@@ -73,6 +74,7 @@ def test_a_version_that_is_far_ahead_is_no_success(office, monkeypatch):
     assert office.summary["undated"] == 1
 
 
+@pytest.mark.slow
 def test_a_record_returns_after_a_wrong_expiry_time_has_deleted_it(office):
     office.kho("collection", "set", "people", "--expiry", "on", "--yes")
     office.begin(good("once twice by-civil before"))
@@ -131,6 +133,7 @@ def test_the_clock_of_the_backups_does_not_decide_which_erasures_are_trusted(off
     assert datetime.datetime.fromisoformat(since).timestamp() < stolen
 
 
+@pytest.mark.slow
 def test_an_undo_with_an_earlier_start_corrects_the_previous_ones(office):
     office.begin(good("a b"))
     starts = [office.since]
@@ -161,6 +164,7 @@ def test_a_write_with_a_version_from_before_the_period_is_reported(office, monke
     assert office.undo(expect=PARTIAL) == {} and office.summary["writes_missed"]
 
 
+@pytest.mark.slow
 def test_an_upload_that_was_aborted_is_no_later_write(office):
     names = ["%d/a" % number for number in range(30)]
     for name in names:
@@ -181,6 +185,7 @@ def test_an_upload_that_was_aborted_is_no_later_write(office):
     assert '"later":0' in undo.wait(expect=None).text.replace(" ", "")
 
 
+@pytest.mark.slow
 def test_an_expiry_after_the_period_is_undone(office):
     office.kho("collection", "set", "people", "--expiry", "on", "--yes")
     office.begin(good("a later"))
@@ -194,6 +199,7 @@ def test_an_expiry_after_the_period_is_undone(office):
     assert office.undo() == {"a": "undeleted", "later": "later"}
 
 
+@pytest.mark.slow
 def test_a_write_that_only_one_replica_has_is_reported_and_then_undone(office):
     cluster = office.cluster
     office.begin(good("a"))
@@ -214,6 +220,7 @@ def test_a_write_that_only_one_replica_has_is_reported_and_then_undone(office):
 
 
 @pytest.mark.parametrize("options", ((), ("--no-compare",)))
+@pytest.mark.slow
 def test_a_killed_import_has_stored_nothing_that_was_erased_meanwhile(office, options):
     with subprocess.Popen([KHO, "--dir", office.cluster.dir, "import", "people", "-", "--format", "jsonl", *options],
                           stdin=subprocess.PIPE, bufsize=0) as process:
@@ -309,6 +316,7 @@ def test_no_expiry_time_hides_a_record_that_has_survived_its_erasure(office):
     assert "1/a was erased, but" in office.kho(*words, expect=PARTIAL).text
 
 
+@pytest.mark.slow
 def test_an_import_is_undone(office):
     certs = office.cluster.issue("service", "loader")
     office.cluster.grant("loader", "people", "list,write")
