@@ -9,7 +9,7 @@ import hmac
 import os
 import struct
 
-from harness import check, fail
+from harness import check, wait_for
 
 _crypto, _lz4 = ctypes.CDLL("libcrypto.so.3"), ctypes.CDLL("liblz4.so.1")
 _zstd = ctypes.CDLL("libzstd.so.1")
@@ -114,8 +114,8 @@ class Decoder:
             try:
                 body = self._block(content, at)
             except KeyError:
-                if os.path.exists(file):
-                    fail("%s has a block whose data key is unknown" % file)
+                # A node removes a segment and its key from the manifest just before it deletes the file.
+                wait_for("the deletion of %s, whose data key is unknown" % file, lambda: not os.path.exists(file))
                 return
             yield from _values(body or b"")
             at = content.find(b"khoB\3\0\1\0", at + 192)
