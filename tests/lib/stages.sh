@@ -173,8 +173,12 @@ stage_tsan() {
     mapfile -t files < <(grep -rl --include='*_test.py' 'mark\.threads' tests) # to collect fewer tests
     build_tsan
     run_ctest "$tsan" -L threads
-    run_pytest "$tsan" threads "${files[@]}"
-    KHO_IO_ENGINE=posix run_pytest "$tsan" threads "${files[@]}"
+    if [ "$tier" = full ]; then
+        run_pytest "$tsan" threads "${files[@]}"
+        KHO_IO_ENGINE=posix run_pytest "$tsan" threads "${files[@]}"
+    else
+        run_pytest "$tsan" 'threads and not slow' "${files[@]}"
+    fi
 }
 
 # --- The full tier --------------------------------------------------------------------------------
