@@ -304,10 +304,19 @@ static void scan_citizens(struct national *n)
     struct kho_scan *scan = NULL;
     uint64_t began_ns = uv_hrtime();
     int error = kho_scan_open(p->connection->client, POPULATION, 0, &scan);
-    while (error == 0 && !n->scan_done && !interrupt_requested())
+    for (uint64_t shown_s = 0; error == 0 && !n->scan_done && !interrupt_requested();) {
+        char done[32], total[32];
         error = connection_await(p->connection,
                                  kho_scan_next(p->connection->client, scan, 0, on_scanned, n, NULL),
                                  &p->waited);
+        uint64_t elapsed_s = (uv_hrtime() - began_ns) / 1000000000;
+        if (elapsed_s > shown_s)
+            fprintf(stderr, "%-18s %s of %s records%s\n", "scan",
+                    format_thousands(done, (double)n->scanned.records),
+                    format_thousands(total, (double)n->read.records),
+                    n->scanned.records == 0 ? "; listing the indexes" : "");
+        shown_s = elapsed_s;
+    }
     kho_scan_close(p->connection->client, scan);
     double seconds = (double)(uv_hrtime() - began_ns) / 1e9;
     driver_check(&p->driver, error, "cannot scan " POPULATION);

@@ -129,8 +129,8 @@ func (l *Listing) Cursor() Cursor {
 
 // ScanOptions configure a scan.
 type ScanOptions struct {
-	// MemoryMax limits the bytes that the scan needs besides its pages; 0 selects 512 MiB. With less
-	// than 30 bytes per record of a shard, the scan reads that shard in several passes.
+	// MemoryMax limits the bytes that the scan needs besides its pages; 0 selects 1 GiB. With less
+	// than 10 bytes per record of a shard, the scan reads that shard in several passes.
 	MemoryMax int
 }
 

@@ -101,7 +101,7 @@ static const struct option_spec export_options[] = {
     {"no-header", NULL, "CSV: write no header row. Import the file with --no-header."},
     BULK_RATE_OPTION,
     {"memory", "SIZE",
-     "Memory limit (default: 512M). The export slows down if this is less than 30 bytes times the "
+     "Memory limit (default: 1G). The export slows down if this is less than 10 bytes times the "
      "number of records in one shard of a node."},
     {"yes", NULL, "Overwrite an existing FILE without asking."},
     KEY_OPTIONS("Encrypt the output with the first of"),

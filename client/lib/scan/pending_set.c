@@ -6,7 +6,21 @@
 
 /* The most slots that a lookup examines. This is generous: with a fifth of the slots free,
  * inserting sorted fingerprints examines two slots on average. */
-enum { PENDING_SET_PROBES_MAX = 64 };
+enum { PENDING_SET_PROBES_MAX = 192 };
+
+enum { TAG_BITS = 20, TAG_MASK = (1 << TAG_BITS) - 1 };
+
+/* The values of a check that are no hashes. From CHECK_AMBIGUOUS up, the slot is pending. */
+enum {
+    CHECK_FREE,
+    CHECK_RETURNED,
+    CHECK_AMBIGUOUS, /* the slot was added with several keys or versions */
+    CHECK_HASH_MIN
+};
+
+struct pending_set_slot {
+    uint64_t bits; /* the check, and below it the tag */
+};
 
 static uint32_t slots_for(uint32_t records)
 {
@@ -25,8 +39,10 @@ int pending_set_init(struct client *client, struct pending_set *pending_set, uin
     struct pending_set_slot *slots = client_allocate_zeroed(client, pending_set_bytes(records));
     if (slots == NULL)
         return -ENOMEM;
-    *pending_set = (struct pending_set){
-        .slots = slots, .slot_count = slots_for(records), .hash_shift = grouped ? 16 : 32};
+    *pending_set = (struct pending_set){.slots = slots,
+                                        .seed = kho_random_below(&client->random, UINT32_MAX),
+                                        .slot_count = slots_for(records),
+                                        .hash_shift = grouped ? 16 : 32};
     return 0;
 }
 
@@ -43,8 +59,34 @@ static uint32_t slot_first(const struct pending_set *pending_set,
     return (uint32_t)(hash * pending_set->slot_count >> 32);
 }
 
-/* Returns the slot that holds the fingerprint, or else the free slot for it. Returns NULL if the
- * probe limit is reached. */
+/* Returns the lowest bits of the fingerprint, which slot_first() does not use. */
+static uint64_t tag_of(struct key_fingerprint fingerprint)
+{
+    return (fingerprint.high << 8 | fingerprint.low) & TAG_MASK;
+}
+
+static uint64_t check_of(const struct pending_set *pending_set, struct key_fingerprint fingerprint,
+                         struct version version)
+{
+    const uint64_t words[] = {fingerprint.high, version.counter,
+                              (uint64_t)version.writer << 8 | fingerprint.low};
+    uint64_t hash = XXH3_64bits_withSeed(words, sizeof words, pending_set->seed);
+    return kho_max(hash >> TAG_BITS, CHECK_HASH_MIN);
+}
+
+static uint64_t slot_check(const struct pending_set_slot *slot)
+{
+    return slot->bits >> TAG_BITS;
+}
+
+static void slot_set(struct pending_set_slot *slot, struct key_fingerprint fingerprint,
+                     uint64_t check)
+{
+    slot->bits = check << TAG_BITS | tag_of(fingerprint);
+}
+
+/* Returns the slot that has the fingerprint's tag, or else the free slot for it. Returns NULL if
+ * the probe limit is reached. */
 static struct pending_set_slot *slot_find(const struct pending_set *pending_set,
                                           struct key_fingerprint fingerprint)
 {
@@ -52,8 +94,7 @@ static struct pending_set_slot *slot_find(const struct pending_set *pending_set,
     for (uint64_t left = kho_min(pending_set->slot_count, PENDING_SET_PROBES_MAX); left > 0;
          left--) {
         struct pending_set_slot *slot = &pending_set->slots[at];
-        if (slot->counter == 0 || (slot->fingerprint_high == fingerprint.high &&
-                                   slot->fingerprint_low == fingerprint.low))
+        if (slot_check(slot) == CHECK_FREE || (slot->bits & TAG_MASK) == tag_of(fingerprint))
             return slot;
         at = at + 1 < pending_set->slot_count ? at + 1 : 0;
     }
@@ -62,23 +103,26 @@ static struct pending_set_slot *slot_find(const struct pending_set *pending_set,
 
 static bool slot_is_pending(const struct pending_set_slot *slot)
 {
-    return slot != NULL && slot->counter != 0 && !slot->returned;
+    return slot != NULL && slot_check(slot) >= CHECK_AMBIGUOUS;
 }
 
 bool pending_set_add(struct pending_set *pending_set, struct key_fingerprint fingerprint,
                      struct version version)
 {
     struct pending_set_slot *slot = slot_find(pending_set, fingerprint);
-    KHO_ASSERT(version.counter != 0);
-    if (slot == NULL || slot->counter != 0)
-        return slot != NULL;
-    *slot = (struct pending_set_slot){.fingerprint_high = fingerprint.high,
-                                      .counter = version.counter,
-                                      .writer = version.writer,
-                                      .fingerprint_low = fingerprint.low};
-    pending_set->added++;
-    pending_set->pending++;
-    return true;
+    KHO_ASSERT(pending_set->pending == pending_set->added);
+    if (slot == NULL)
+        return false;
+    uint64_t check =
+        version_is_zero(version) ? CHECK_RETURNED : check_of(pending_set, fingerprint, version);
+    if (slot_check(slot) == CHECK_FREE) {
+        slot_set(slot, fingerprint, check);
+        pending_set->added += slot_is_pending(slot);
+        pending_set->pending = pending_set->added;
+    } else if (slot_is_pending(slot) && slot_check(slot) != check) {
+        slot_set(slot, fingerprint, CHECK_AMBIGUOUS);
+    }
+    return slot_is_pending(slot);
 }
 
 bool pending_set_contains(const struct pending_set *pending_set, struct key_fingerprint fingerprint)
@@ -90,17 +134,16 @@ bool pending_set_take(struct pending_set *pending_set, struct key_fingerprint fi
                       struct version version)
 {
     struct pending_set_slot *slot = slot_find(pending_set, fingerprint);
-    if (!slot_is_pending(slot) || slot->counter != version.counter ||
-        slot->writer != version.writer)
+    if (slot == NULL || slot_check(slot) != check_of(pending_set, fingerprint, version))
         return false;
-    slot->returned = true;
+    slot_set(slot, fingerprint, CHECK_RETURNED);
     pending_set->pending--;
     return true;
 }
 
 void pending_set_prefetch(const struct pending_set *pending_set, struct key_fingerprint fingerprint)
 {
-    enum { CACHE_LINE_SLOTS = 3 }; /* the slot at this distance is in the next cache line */
+    enum { CACHE_LINE_SLOTS = 8 }; /* the slot at this distance is in the next cache line */
     if (pending_set->slot_count == 0)
         return;
     uint32_t at = slot_first(pending_set, fingerprint);

@@ -7,7 +7,7 @@
  *   INDEX      List their indexes from a majority. A version that Q replicas have is added to the
  *              partition's pending set. Any other entry is reconciled and returned at once, as in
  *              a listing.
- *   STREAM     Read the source's log. A record is returned if exactly that version is pending.
+ *   STREAM     Read the source's log. A record is returned if that version is pending.
  *   REMAINDER  List again the partitions that have pending records, and return only those records.
  *              STREAM missed them because they were overwritten, are large, or were not sent.
  *
@@ -48,17 +48,15 @@ static bool scan_should_skip(struct client *client, struct list_part *part,
     struct pending_set *pending_set = &partition->pending_set;
     if (scan->phase == SCAN_REMAINDER)
         return !pending_set_contains(pending_set, entry->position.fingerprint);
-    if (!settled)
-        /* The entry is a tombstone, or its version lacks a quorum, so the listing handles it. But
-         * skip it if the key is already in the pending set, or it would be returned twice. */
-        return pending_set_contains(pending_set, entry->position.fingerprint);
     /* Each set is allocated on first use, because allocating all at once would stall the caller's
      * event loop. */
     if (pending_set->slots == NULL && partition->records > 0 &&
         pending_set_init(client, pending_set, partition->records,
                          scan->keys.separator != KHO_NO_SEPARATOR) != 0)
         partition->records = 0;
-    return pending_set_add(pending_set, entry->position.fingerprint, entry->version);
+    /* A version that lacks a quorum is left to the listing, which settles it. */
+    return pending_set_add(pending_set, entry->position.fingerprint,
+                           settled ? entry->version : (struct version){0});
 }
 
 static void scan_page_ended(struct list_part *part)

@@ -7,8 +7,9 @@
 
 /* The log is read only if the average record is smaller than this many bytes, because reading
  * larger records one by one is just as fast. */
-#define SCAN_RECORD_MAX     4096u
-#define SCAN_MEMORY_DEFAULT ((size_t)512 << 20)
+#define SCAN_RECORD_MAX 4096u
+/* This holds a shard of 107 million records, which is more than the sizing guide recommends. */
+#define SCAN_MEMORY_DEFAULT ((size_t)1 << 30)
 
 /* The feed for which a scan works. */
 struct scan_owner {

@@ -122,8 +122,27 @@ static void plan_responded(struct client *client, struct request *request, int s
 
 /* --- Choosing a source ------------------------------------------------------------------------ */
 
-/* Chooses a replica that already holds the partition, preferably in the client's zone. The choice
- * is otherwise random, to spread concurrent scans. Returns -1 if all replicas are excluded. */
+/* Rates a node as the source for a partition; higher is better. A node in the client's zone comes
+ * first. Next counts the share of the shard's partitions that remain, because a pass reads the
+ * records of the others in vain. */
+static uint32_t plan_rate_source(const struct client *client, const struct kho_scan *scan,
+                                 uint32_t node, uint32_t partition)
+{
+    const struct endpoint *endpoint = client->endpoints[node];
+    uint32_t held = 0, remaining = 0;
+    for (uint32_t p = routing_shard(client, node, partition); p < scan->partition_count;
+         p += endpoint->shards) {
+        if (!plan_node_holds(client, scan, node, p))
+            continue;
+        held++;
+        remaining += !scan->partitions[p].planned;
+    }
+    KHO_ASSERT(held > 0 && remaining > 0);
+    return (endpoint->other_zone ? 0 : KHO_PARTITIONS_MAX) + remaining * KHO_PARTITIONS_MAX / held;
+}
+
+/* Chooses the best replica that already holds the partition. Among equals, the choice is random, to
+ * spread concurrent scans. Returns -1 if all replicas are excluded. */
 static int plan_choose_source(struct client *client, const struct kho_scan *scan,
                               uint32_t partition)
 {
@@ -131,12 +150,17 @@ static int plan_choose_source(struct client *client, const struct kho_scan *scan
     struct placements placements;
     uint32_t count = placements_nodes(&client->map, partition, scan->replicas, nodes, &placements);
     uint32_t first = (uint32_t)kho_random_below(&client->random, count);
+    uint32_t best = 0;
     int source = -1;
     for (uint32_t i = 0; i < count; i++) {
         uint32_t k = (first + i) % count;
-        if ((placements.previous & replica_bit(k)) != 0 && !scan->excluded[nodes[k]] &&
-            (source < 0 || !client->endpoints[nodes[k]]->other_zone))
+        if ((placements.previous & replica_bit(k)) == 0 || scan->excluded[nodes[k]])
+            continue;
+        uint32_t rating = plan_rate_source(client, scan, nodes[k], partition);
+        if (rating >= best) {
+            best = rating;
             source = nodes[k];
+        }
     }
     return source;
 }

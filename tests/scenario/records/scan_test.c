@@ -120,7 +120,7 @@ static void test_passes(void **state)
         expect(&scanning, 0, KEYS, 'a');
         write_keys(s, "records", 0, 100, 0, SMALL);
         write_keys(s, "records", 100, 300, 'b', SMALL);
-        static const size_t memories[] = {0, 9000, 1};
+        static const size_t memories[] = {0, 3000, 1};
         for (size_t i = 0; i < KHO_COUNT_OF(memories); i++) {
             assert_true(reads(s) < KEYS / 20);
             scanning = scan_open(s, memories[i]);
@@ -131,6 +131,35 @@ static void test_passes(void **state)
         assert_true(reads(s) >= KEYS - 100);
         story_end(s);
     }
+}
+
+/* A pass reads the whole log of its source. With two nodes per zone, two passes can cover all
+ * partitions, so no scan takes a third. */
+static void test_sources_do_not_overlap(void **state)
+{
+    (void)state;
+    struct cluster_options options = story_options();
+    options.nodes = 6;
+    options.zones = 3;
+    options.shards = 1;
+    options.partitions = 32;
+    struct story *s = story_begin(&options, 7);
+    write_keys(s, "records", 0, KEYS, 'a', SMALL);
+    for (uint32_t node = 0; node < options.nodes; node++)
+        s->client->client->endpoints[node]->other_zone = false;
+    for (int i = 0; i < 10; i++) {
+        struct scanning scanning = scan_open(s, 0);
+        unsigned passes = 0;
+        for (uint32_t planned = 0, before = 0; !scanning.done; before = planned, planned = 0) {
+            assert_int_equal(page(&scanning), 0);
+            for (uint32_t p = 0; p < options.partitions; p++)
+                planned += scanning.scan->partitions[p].planned;
+            passes += planned > before;
+        }
+        expect(&scanning, 0, KEYS, 'a');
+        assert_int_equal(passes, 2);
+    }
+    story_end(s);
 }
 
 /* A record that is overwritten before the stream reaches it is read individually. If the new values
@@ -171,7 +200,7 @@ static void test_source_lost(void **state)
         else
             node_kill(&s->nodes[source]);
         expect(&scanning, 0, KEYS, 'a');
-        scanning = scan_open(s, 9000);
+        scanning = scan_open(s, 3000);
         expect(&scanning, 0, KEYS, 'a');
         story_end(s);
     }
@@ -255,6 +284,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_passes),
+        cmocka_unit_test(test_sources_do_not_overlap),
         cmocka_unit_test(test_overwritten),
         cmocka_unit_test(test_source_lost),
         cmocka_unit_test(test_at_once),

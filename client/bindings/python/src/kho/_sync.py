@@ -517,7 +517,7 @@ class Client:
 
         Args:
             memory_max: The bytes that the scan may use to track the records of
-                a shard, at 30 bytes each. None selects 512 MiB.
+                a shard, at 10 bytes each. None selects 1 GiB.
             timeout: The deadline of each page, in seconds.
         """
         pager = RecordPager(

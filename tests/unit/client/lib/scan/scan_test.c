@@ -4,6 +4,7 @@
 #include "tests/lib/client/fake_cluster.h"
 
 #include "client/lib/scan/pending_set.h"
+#include "client/lib/scan/scan.h"
 
 enum { KEYS = 80, COUNTER = 1000 };
 
@@ -420,8 +421,13 @@ static void test_fingerprints_collide(void **state)
     for (unsigned i = 0; i < 200; i++) {
         struct key_fingerprint fingerprint = {UINT64_MAX, (uint8_t)i};
         bool added = pending_set_add(&pending, fingerprint, version);
-        assert_int_equal(pending_set_add(&pending, fingerprint, (struct version){COUNTER + 1, 5}),
-                         added);
+        assert_int_equal(pending_set_add(&pending, fingerprint, version), added);
+        assert_int_equal(added, i < pending.added);
+    }
+    for (unsigned i = 0; i < 200; i++) {
+        struct key_fingerprint fingerprint = {UINT64_MAX, (uint8_t)i};
+        bool added = i < pending.added;
+        assert_false(pending_set_take(&pending, fingerprint, (struct version){COUNTER + 1, 5}));
         assert_int_equal(pending_set_contains(&pending, fingerprint), added);
         assert_int_equal(pending_set_take(&pending, fingerprint, version), added);
         assert_false(pending_set_contains(&pending, fingerprint) ||
@@ -430,6 +436,38 @@ static void test_fingerprints_collide(void **state)
     assert_in_range(pending.added, 2, 199);
     assert_int_equal(pending.pending, 0);
     pending_set_fini(&client, &pending);
+}
+
+/* Two keys that share a slot are returned by the same listing, whichever of them are settled. The
+ * same holds for one key that is listed again with another version. */
+static void test_shared_slot(void **state)
+{
+    (void)state;
+    const struct version versions[] = {{0, 0}, {COUNTER, 5}, {COUNTER + 1, 5}};
+    for (unsigned i = 0; i < 3 * 3 * 2; i++) {
+        struct client client = {0};
+        struct pending_set pending;
+        const struct version first = versions[i % 3], second = versions[i / 3 % 3];
+        const struct key_fingerprint one = {7, 7}, other = {7 | (i / 9) << 14, 7};
+        bool is_pending = !version_is_zero(first);
+        bool repeated = i < 9 && version_compare(first, second) == 0;
+        assert_int_equal(pending_set_init(&client, &pending, 1000, false), 0);
+        assert_int_equal(pending_set_add(&pending, one, first), is_pending);
+        assert_int_equal(pending_set_add(&pending, other, second), is_pending);
+        assert_int_equal(pending_set_take(&pending, one, first), is_pending && repeated);
+        assert_false(pending_set_take(&pending, other, second));
+        assert_int_equal(pending_set_contains(&pending, one), is_pending && !repeated);
+        assert_int_equal(pending_set_contains(&pending, other), is_pending && !repeated);
+        assert_int_equal(pending.pending, is_pending && !repeated);
+        pending_set_fini(&client, &pending);
+    }
+}
+
+/* By default, one pass covers the largest shard that the sizing guide recommends. */
+static void test_large_shard_fits(void **state)
+{
+    (void)state;
+    assert_true(4096 * pending_set_bytes(100000000 / 4096 + 1) <= SCAN_MEMORY_DEFAULT);
 }
 
 /* The keys of a large group all fit in a pending set, although their fingerprints are adjacent. */
@@ -474,6 +512,8 @@ int main(void)
         cmocka_unit_test(test_closed_before_delivery),
         cmocka_unit_test(test_other_partitions),
         cmocka_unit_test(test_fingerprints_collide),
+        cmocka_unit_test(test_shared_slot),
+        cmocka_unit_test(test_large_shard_fits),
         cmocka_unit_test(test_pending_group),
         cmocka_unit_test(test_outdated_first_map),
     };

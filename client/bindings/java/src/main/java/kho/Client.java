@@ -495,7 +495,7 @@ public final class Client implements AutoCloseable {
         return new Feed(this, queue, collection, cursor, true);
     }
 
-    /** Works like {@link #scan(String, long)} with a limit of 512 MiB. */
+    /** Works like {@link #scan(String, long)} with a limit of 1 GiB. */
     public Scan scan(String collection) {
         return scan(collection, 0);
     }
@@ -504,7 +504,7 @@ public final class Client implements AutoCloseable {
      * Returns a scan of a collection, which the caller closes. Nothing is read until it is iterated.
      *
      * @param memoryMax the bytes of native memory that the scan may use besides its pages, or 0 for
-     *     the default. It needs 30 bytes per record of a shard, and is slower with less.
+     *     the default. It needs 10 bytes per record of a shard, and is slower with less.
      * @throws IllegalArgumentException if {@code memoryMax} is negative
      */
     public Scan scan(String collection, long memoryMax) {
