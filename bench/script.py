@@ -12,6 +12,7 @@ import time
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
+EXIT_DEGRADED = 8  # of `kho status`, for example if only some collections have a backup
 STOP_SIGNALS = [signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT]
 
 
@@ -66,9 +67,10 @@ def scratch_directory():
         prefix="kho-bench-", dir=os.path.realpath(os.environ.get("TMPDIR") or "/var/tmp"))
 
 
-def run(*args, progress=False, **options):
+def run(*args, progress=False, codes=(0,), **options):
     """Runs a program and returns its output, which is parsed if --json is among the arguments. With
-    `progress`, the program's standard error is shown. The `options` are for Popen."""
+    `progress`, the program's standard error is shown. `codes` are the acceptable exit codes. The
+    `options` are for Popen."""
     args = [str(arg) for arg in args]
     with subprocess.Popen(args, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
                           stderr=None if progress else subprocess.PIPE, **options) as process:
@@ -78,7 +80,7 @@ def run(*args, progress=False, **options):
             process.terminate()
             process.communicate()  # A benchmark stops its nodes before it exits.
             raise
-    if process.returncode != 0:
+    if process.returncode not in codes:
         raise RuntimeError(f"{' '.join(args)} exited with code {process.returncode}:\n"
                      + (out + (err or b"")).decode(errors="replace")[-4000:])
     return json.loads(out) if "--json" in args else out
@@ -95,11 +97,11 @@ class Nodes:
     def __init__(self, programs, scratch):
         self.programs, self.scratch, self.cluster = programs, scratch, None
 
-    def kho(self, *args):
-        return run(f"{self.programs}/kho", "--dir", f"{self.scratch}/nodes", *args)
+    def kho(self, *args, **options):
+        return run(f"{self.programs}/kho", "--dir", f"{self.scratch}/nodes", *args, **options)
 
     def status(self):
-        return self.kho("status", "--json", "--no-probe", "--deadline", "10s")["nodes"]
+        return self.kho("status", "--json", "--no-probe", "--deadline", "10s", codes=(0, EXIT_DEGRADED))["nodes"]
 
     def stats(self):
         """Returns the statistics of each node."""
