@@ -82,14 +82,6 @@ int session_refusal(const struct session *session)
     return session->unreachable && cause_is_refusal(session->error) ? session->error : 0;
 }
 
-int seeds_refusal(const struct client *client)
-{
-    int refusal = 0;
-    for (uint32_t i = 0; i < client->seed_count && refusal == 0; i++)
-        refusal = session_refusal(client->seeds[i]->sessions[0]);
-    return routing_seeds_unusable(client) ? refusal : 0;
-}
-
 int nodes_refusal(const struct client *client)
 {
     const struct map *map = &client->map;

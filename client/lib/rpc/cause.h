@@ -24,8 +24,6 @@ bool cause_is_own_certificate(int cause);
 bool cause_is_refusal(int cause);
 /* Returns the certificate or signature error that has made the session unusable, or 0. */
 int session_refusal(const struct session *session);
-/* If no seed is usable, returns the certificate or signature error of one seed. Else returns 0. */
-int seeds_refusal(const struct client *client);
 /* Returns a node's certificate or signature error if such errors can prevent a quorum, else 0. */
 int nodes_refusal(const struct client *client);
 

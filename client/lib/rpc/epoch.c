@@ -12,12 +12,6 @@
 #define EPOCH_WAIT_MIN   (2 * CLIENT_MS_NS)
 #define EPOCH_WAIT_MAX   (1000 * CLIENT_MS_NS)
 
-void epoch_clear_newer(struct client *client)
-{
-    client_release(client, client->newer_map.bytes);
-    client->newer_map = (struct newer_map){0};
-}
-
 struct epoch_view epoch_view(const struct client *client, uint32_t node, struct kho_now now)
 {
     KHO_ASSERT(node < client->endpoint_count);
@@ -162,7 +156,7 @@ static int epoch_save_newer(struct client *client, const struct map *map, struct
     if (copy == NULL)
         return -ENOMEM;
     memcpy(copy, map->bytes, map->length);
-    epoch_clear_newer(client);
+    routing_clear_newer(client);
     client->newer_map = (struct newer_map){
         .bytes = copy, .len = map->length, .epoch = map->epoch, .hash = map->hash};
     epoch_probe_soon(client, now);

@@ -55,7 +55,5 @@ bool epoch_check_end(struct client *client, struct kho_now now);
  * nodes for their epoch. */
 void epoch_tick(struct client *client, struct kho_now now);
 uint64_t epoch_deadline(const struct client *client);
-/* Frees the saved newer map, if there is one. */
-void epoch_clear_newer(struct client *client);
 
 #endif

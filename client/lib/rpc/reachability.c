@@ -18,11 +18,6 @@
 
 /* --- Verdicts --------------------------------------------------------------------------------- */
 
-bool session_serving(const struct session *session)
-{
-    return session->state == SESSION_UP && !session->incarnation_mismatch;
-}
-
 static bool attempting(const struct session *session)
 {
     return session->state == SESSION_CONNECTING || session->state == SESSION_HELLO;

@@ -24,8 +24,6 @@
 
 #define REACHABILITY_ATTEMPT_NS (1000 * CLIENT_MS_NS)
 
-/* Returns true if the session is up, and its peer is the node that the map names. */
-bool session_serving(const struct session *session);
 /* Returns the time since which the node has not served our requests, because it is not connected,
  * has not responded to a request, or refuses our epoch. Returns CLIENT_NEVER if none of these
  * applies. A time is returned even for a healthy node that is still working on a request, so use

@@ -41,16 +41,6 @@ void request_send_on(struct client *client, struct request *request, struct sess
                &request->link);
 }
 
-int request_send(struct client *client, struct request *request, uint32_t node, uint32_t shard,
-                 struct kho_now now)
-{
-    struct session *session = routing_session(client, node, shard, now);
-    if (session == NULL)
-        return -ENOMEM;
-    request_send_on(client, request, session, now);
-    return 0;
-}
-
 void request_ignore_end(struct client *client, struct request *request, int status,
                         struct kho_now now)
 {
@@ -185,7 +175,7 @@ void request_end_pending(struct client *client, struct session *session, int sta
     }
 }
 
-void session_epoch_changed(struct client *client, struct session *session, struct kho_now now)
+void request_epoch_changed(struct client *client, struct session *session, struct kho_now now)
 {
     struct queue old, *link;
     queue_init(&old);

@@ -72,12 +72,8 @@ struct request {
     bool may_resend;
 };
 
-/* Queues a request for a shard of a node of the current map. Requests wait until the session is up,
- * and are sent in order. They also go to nodes with an older map or none, which refuse what they
- * cannot serve. Returns 0, or -ENOMEM if nothing was queued. */
-int request_send(struct client *client, struct request *request, uint32_t node, uint32_t shard,
-                 struct kho_now now);
-/* Queues a request on the given session, which may be a seed's. */
+/* Queues a request on the given session, which may be a seed's. To address a node of the map, use
+ * request_send() in routing.h. */
 void request_send_on(struct client *client, struct request *request, struct session *session,
                      struct kho_now now);
 /* The `end` callback of a request whose outcome does not matter. */
@@ -92,7 +88,7 @@ void request_drop(struct client *client, struct request *request);
 
 /* Runs when the current map has changed. Ends the session's queued and sent requests with
  * KHO_EEPOCHOLD, except for MAP, MAP_PUSH and STATUS (see routing_map_install()). */
-void session_epoch_changed(struct client *client, struct session *session, struct kho_now now);
+void request_epoch_changed(struct client *client, struct session *session, struct kho_now now);
 /* Handles one complete response frame of wire_frame_length() bytes. */
 void request_on_response(struct client *client, struct session *session, const uint8_t *frame,
                          struct kho_now now);

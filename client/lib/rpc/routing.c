@@ -14,7 +14,7 @@
 #include <internal/base/address.h>
 #include <internal/proto/map_signature.h>
 
-#include "client/lib/rpc/epoch.h"
+#include "client/lib/rpc/cause.h"
 #include "client/lib/rpc/hooks.h"
 #include "client/lib/rpc/relocation.h"
 #include "client/lib/rpc/trust.h"
@@ -62,6 +62,16 @@ struct session *routing_session(struct client *client, uint32_t node, uint32_t s
     else
         session_wake(endpoint->sessions[shard], now);
     return endpoint->sessions[shard];
+}
+
+int request_send(struct client *client, struct request *request, uint32_t node, uint32_t shard,
+                 struct kho_now now)
+{
+    struct session *session = routing_session(client, node, shard, now);
+    if (session == NULL)
+        return -ENOMEM;
+    request_send_on(client, request, session, now);
+    return 0;
 }
 
 void routing_update_machine(const struct client *client, struct map_node *node)
@@ -138,6 +148,14 @@ bool routing_seeds_unusable(const struct client *client)
     return true;
 }
 
+int seeds_refusal(const struct client *client)
+{
+    int refusal = 0;
+    for (uint32_t i = 0; i < client->seed_count && refusal == 0; i++)
+        refusal = session_refusal(client->seeds[i]->sessions[0]);
+    return routing_seeds_unusable(client) ? refusal : 0;
+}
+
 /* Returns true if more nodes of the map are failing than are known to respond. A node is failing if
  * one of its sessions has been down for a while (session->failing). */
 static bool routing_most_nodes_failing(const struct client *client)
@@ -205,6 +223,12 @@ void routing_adhoc_close(struct client *client, struct endpoint *adhoc, struct k
 }
 
 /* --- The map ---------------------------------------------------------------------------------- */
+
+void routing_clear_newer(struct client *client)
+{
+    client_release(client, client->newer_map.bytes);
+    client->newer_map = (struct newer_map){0};
+}
 
 static bool map_bytes_equal(const struct map *map, const uint8_t *bytes, size_t len)
 {
@@ -342,9 +366,9 @@ static void routing_map_swap(struct client *client, const struct map *map, uint8
     /* From now on, seeds must belong to this cluster if they are queried again. */
     client->cluster = map->cluster;
     if (client->newer_map.epoch <= map->epoch)
-        epoch_clear_newer(client);
+        routing_clear_newer(client);
     QUEUE_FOREACH (link, &client->sessions) {
-        session_epoch_changed(client, KHO_CONTAINER_OF(link, struct session, link), now);
+        request_epoch_changed(client, KHO_CONTAINER_OF(link, struct session, link), now);
     }
     for (uint32_t i = 0; i < old_count; i++)
         if (old[i] != NULL)
@@ -449,14 +473,14 @@ void routing_close(struct client *client, struct kho_now now)
     client->endpoint_count = 0;
     routing_retire_all(client, endpoints, count, now);
     routing_seeds_close(client, now);
-    epoch_clear_newer(client);
+    routing_clear_newer(client);
     while (client->adhoc_endpoints != NULL)
         routing_adhoc_close(client, client->adhoc_endpoints, now);
 }
 
 void routing_destroy(struct client *client)
 {
-    epoch_clear_newer(client);
+    routing_clear_newer(client);
     QUEUE_FOREACH_SAFE (link, &client->sessions) {
         session_destroy(client, KHO_CONTAINER_OF(link, struct session, link));
     }

@@ -2,7 +2,7 @@
 #ifndef KHO_CLIENT_LIB_RPC_ROUTING_H
 #define KHO_CLIENT_LIB_RPC_ROUTING_H
 
-#include "client/lib/base/context.h"
+#include "client/lib/rpc/request.h"
 
 /* The address and the sessions of a node of the map, a seed, or an ad hoc connection. A node keeps
  * its endpoint across maps while its incarnation, address, port and shard count stay the same.
@@ -40,10 +40,17 @@ int routing_map_install(struct client *client, const uint8_t *bytes, size_t len,
  * map that most nodes still serve (epoch.c), or a different map with our epoch that the caller has
  * found to take precedence (map_force.c, etcd_cas.c). */
 int routing_map_adopt(struct client *client, const uint8_t *bytes, size_t len, struct kho_now now);
+/* Frees client->newer_map, if there is one. */
+void routing_clear_newer(struct client *client);
 /* Returns the session to a shard of a node of the current map. If there is none, it creates one,
  * which then connects. Returns NULL if memory runs out. `node` and `shard` must be in range. */
 struct session *routing_session(struct client *client, uint32_t node, uint32_t shard,
                                 struct kho_now now);
+/* Queues a request for a shard of a node of the current map. Requests wait until the session is up,
+ * and are sent in order. They also go to nodes with an older map or none, which refuse what they
+ * cannot serve. Returns 0, or -ENOMEM if nothing was queued. */
+int request_send(struct client *client, struct request *request, uint32_t node, uint32_t shard,
+                 struct kho_now now);
 /* Sets node->machine to what the node of the current map with the same data directory has last
  * reported to this client, if anything. */
 void routing_update_machine(const struct client *client, struct map_node *node);
@@ -52,6 +59,8 @@ void routing_update_machine(const struct client *client, struct map_node *node);
 int routing_open(struct client *client, const char *seeds, struct kho_now now);
 /* Returns true if session_unusable() is true for all seeds that are being queried. */
 bool routing_seeds_unusable(const struct client *client);
+/* If no seed is usable, returns the certificate or signature error of one seed. Else returns 0. */
+int seeds_refusal(const struct client *client);
 /* Queries the seeds again while most nodes of the map are failing. Otherwise it disconnects the
  * seeds once each has responded, failed or been silent for too long. */
 void routing_tick(struct client *client, struct kho_now now);

@@ -238,4 +238,10 @@ static inline bool session_connected(const struct session *session)
     return session->state == SESSION_HELLO || session->state == SESSION_UP;
 }
 
+/* Returns true if the session is up, and its peer is the node that the map names. */
+static inline bool session_serving(const struct session *session)
+{
+    return session->state == SESSION_UP && !session->incarnation_mismatch;
+}
+
 #endif
