@@ -20,7 +20,6 @@
 #include "client/lib/rpc/clock_skew.h"
 #include "client/lib/rpc/epoch.h"
 #include "client/lib/rpc/hooks.h"
-#include "client/lib/rpc/trust.h"
 #include "client/lib/send.h"
 
 #include <internal/proto/value_codec.h>
@@ -296,7 +295,7 @@ static void client_refusal_check(struct client *client, struct kho_now now)
 void client_step_end(struct client *client, struct kho_now now)
 {
     if (client->crypto != NULL)
-        trust_step(client, now);
+        sessions_renew(client, now);
     if (!client_has_map(client))
         client_refusal_check(client, now);
     else if (client->seeds != NULL)

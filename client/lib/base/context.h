@@ -161,7 +161,7 @@ struct client {
     const struct crypto *crypto; /* NULL if the client has no certificate */
     bool certificate_renewed;    /* we have a new certificate, and have not signed a map with it */
     uint32_t crypto_serial;      /* counts the replacements of `crypto` */
-    uint64_t trust_due_ns;       /* when trust_step() must run next */
+    uint64_t trust_due_ns;       /* when sessions_renew() must run next */
     char purpose[KHO_PURPOSE_MAX + 1];
     char default_actor[KHO_ACTOR_MAX + 1];
     struct label label;      /* the actor of the next call, and the id of the latest one */

@@ -17,7 +17,6 @@
 #include "client/lib/rpc/cause.h"
 #include "client/lib/rpc/hooks.h"
 #include "client/lib/rpc/relocation.h"
-#include "client/lib/rpc/trust.h"
 
 /* --- Endpoints -------------------------------------------------------------------------------- */
 
@@ -374,7 +373,7 @@ static void routing_map_swap(struct client *client, const struct map *map, uint8
         if (old[i] != NULL)
             routing_follow_move(client, old[i], now);
     routing_retire_all(client, old, old_count, now);
-    trust_map_changed(client, now);
+    sessions_check_peers(client, now);
     client_release(client, old_bytes);
 }
 

@@ -230,6 +230,11 @@ void session_completed(struct client *client, struct session *session, struct cl
                        struct kho_now now);
 void session_received(struct client *client, struct session *session, const uint8_t *bytes,
                       size_t len, struct kho_now now);
+/* Disconnects from peers whose certificates the new map revokes, or whose names it has changed. */
+void sessions_check_peers(struct client *client, struct kho_now now);
+/* Disconnects from peers whose certificates have expired, and continues to renew connections. It
+ * runs at the end of each event loop step, and sets client->trust_due_ns. */
+void sessions_renew(struct client *client, struct kho_now now);
 void session_tick(struct client *client, struct session *session, struct kho_now now);
 uint64_t session_deadline(const struct client *client, const struct session *session);
 

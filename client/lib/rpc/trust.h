@@ -17,10 +17,9 @@
 /* Checks the peer of a session that has just connected. Returns 0, KHO_ENOTLS, KHO_ENODENAME or
  * KHO_ENODEEXPIRED. */
 int trust_connected(const struct client *client, struct session *session, struct kho_now now);
-/* Disconnects from peers whose certificates the new map revokes, or whose names it has changed. */
-void trust_map_changed(struct client *client, struct kho_now now);
-/* Disconnects from peers whose certificates have expired, and continues to renew connections. It
- * runs at the end of each event loop step, and sets client->trust_due_ns. */
-void trust_step(struct client *client, struct kho_now now);
+/* Repeats that check for a connected session, with the current map and time. */
+int trust_check(const struct client *client, const struct session *session, struct kho_now now);
+/* Returns true if the certificate of a connected session's peer has expired. */
+bool trust_expired(const struct session *session, struct kho_now now);
 
 #endif
