@@ -20,6 +20,7 @@
 #include "client/lib/rpc/clock_skew.h"
 #include "client/lib/rpc/epoch.h"
 #include "client/lib/rpc/hooks.h"
+#include "client/lib/rpc/receive.h"
 #include "client/lib/send.h"
 
 #include <internal/proto/value_codec.h>
@@ -212,7 +213,7 @@ void client_received(struct client *client, int32_t conn, const uint8_t *bytes, 
 {
     struct session *session = client_session(client, conn);
     if (session != NULL)
-        session_received(client, session, bytes, len, now);
+        receive_bytes(client, session, bytes, len, now);
 }
 
 void client_disconnected(struct client *client, int32_t conn, int error, struct kho_now now)

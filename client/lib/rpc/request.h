@@ -89,9 +89,12 @@ void request_drop(struct client *client, struct request *request);
 /* Runs when the current map has changed. Ends the session's queued and sent requests with
  * KHO_EEPOCHOLD, except for MAP, MAP_PUSH and STATUS (see routing_map_install()). */
 void request_epoch_changed(struct client *client, struct session *session, struct kho_now now);
-/* Handles one complete response frame of wire_frame_length() bytes. */
-void request_on_response(struct client *client, struct session *session, const uint8_t *frame,
-                         struct kho_now now);
+/* Returns the entry that a response frame belongs to, or NULL if the frame is unsolicited. */
+struct inflight *request_inflight_find(struct session *session, const struct wire_header *header);
+/* Frees an entry after the last frame of its response, and ends its request unless it was dropped.
+ */
+void request_end_answered(struct client *client, struct session *session, struct inflight *inflight,
+                          int status, struct kho_now now);
 /* Ends the requests in flight after the connection broke, except those that can be sent again. */
 void request_end_sent(struct client *client, struct session *session, int status,
                       struct kho_now now);

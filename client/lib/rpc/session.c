@@ -2,7 +2,8 @@
  * HELLO and close.
  *
  * A session goes from BACKOFF, which has no delay the first time, through CONNECTING and HELLO to
- * UP. request.c then handles the responses, and send.c fills the sends.
+ * UP. receive.c then handles the responses, and send.c fills the sends. Only this file changes
+ * `state` and `renewal`. trust.c and reachability.c return the verdicts on which it acts.
  *
  * Every failure goes through session_break(): a close by the peer, a timeout, malformed bytes or
  * lack of memory. The owners of requests in flight are notified, queued work stays queued, and the
@@ -14,8 +15,6 @@
 
 #include "client/lib/base/send_buffer.h"
 #include "client/lib/rpc/cause.h"
-#include "client/lib/rpc/clock_skew.h"
-#include "client/lib/rpc/epoch.h"
 #include "client/lib/rpc/hooks.h"
 #include "client/lib/rpc/trust.h"
 
@@ -398,7 +397,8 @@ static int session_hello_check(const struct client *client, const struct session
     return 0;
 }
 
-static void session_up(struct client *client, struct session *session, struct kho_now now)
+/* Returns true if the session now serves a node of the map. */
+static bool session_up(struct client *client, struct session *session, struct kho_now now)
 {
     session_state_set(session, SESSION_UP, now);
     session->setup_ns = now.mono_ns - kho_min(session->connect_op.attempt_ns, now.mono_ns);
@@ -411,31 +411,26 @@ static void session_up(struct client *client, struct session *session, struct kh
         session->was_up = true;
     }
     if (session->endpoint->adhoc)
-        return;
+        return false;
     session->epoch = session->hello.epoch;
     session->map_hash = session->hello.map_hash;
     if (session->endpoint->seed && client_has_map(client) && session->epoch <= client->map.epoch) {
         session_break(client, session, 0, now); /* the seed has no newer map */
-        return;
+        return false;
     }
     if (session->endpoint->seed || session->incarnation_mismatch) {
         session_fetch_map(client, session, now);
-        return;
+        return false;
     }
     session->durable_sequence = session->hello.durable;
     session->wall_ms = session->hello.wall_ms;
     session->wall_received_ns = now.mono_ns;
-    skew_session_up(client, session, now);
-    if (epoch_ahead(client, session)) {
-        (void)epoch_on_node_ahead(client, session, now);
-    } else if (session->epoch < client->map.epoch) {
-        session->hello_behind = true;
-        epoch_on_node_behind(client, now);
-    }
+    session->hello_behind = session->epoch < client->map.epoch;
+    return true;
 }
 
-static void session_hello_received(struct client *client, struct session *session,
-                                   const uint8_t *bytes, struct kho_now now)
+bool session_hello_received(struct client *client, struct session *session, const uint8_t *bytes,
+                            struct kho_now now)
 {
     struct wire_hello_node hello;
     int status = wire_hello_node_decode(bytes, &hello);
@@ -443,7 +438,7 @@ static void session_hello_received(struct client *client, struct session *sessio
         status = KHO_EMALFORMED;
     if (status != 0) {
         session_break(client, session, status, now);
-        return;
+        return false;
     }
     session->hello = hello;
     session->hello_known = true;
@@ -457,9 +452,9 @@ static void session_hello_received(struct client *client, struct session *sessio
     if (status != 0)
         session->error = status;
     if (status == 0 || session->incarnation_mismatch)
-        session_up(client, session, now);
-    else
-        session_break(client, session, status, now);
+        return session_up(client, session, now);
+    session_break(client, session, status, now);
+    return false;
 }
 
 /* --- The node's map --------------------------------------------------------------------------- */
@@ -471,23 +466,10 @@ void session_distrust(struct client *client, struct session *session, struct kho
     session_give_up(session);
 }
 
-static void session_map_frame(struct client *client, struct request *request,
-                              const struct wire_header *header, const uint8_t *body, size_t len,
-                              struct kho_now now)
-{
-    struct session *session = request->session;
-    int status = header->count == 0 ? KHO_ENOMAP : epoch_on_map(client, session, body, len, now);
-    if (status < 0 && !client_has_map(client))
-        client->map_error = status;
-    if (status < 0 && session->endpoint != NULL)
-        session->error = status;
-    if (status == KHO_EUNSIGNED)
-        session_distrust(client, session, now);
-}
-
 static void session_map_end(struct client *client, struct request *request, int status,
                             struct kho_now now)
 {
+    (void)now;
     struct session *session = KHO_CONTAINER_OF(request, struct session, map_request);
     client->refreshes_pending -= session->counted_in_refresh;
     session->counted_in_refresh = false;
@@ -496,10 +478,6 @@ static void session_map_end(struct client *client, struct request *request, int 
     if (status != 0 && session->endpoint->seed && !client_has_map(client) &&
         session->error != KHO_EUNSIGNED)
         client->map_error = status;
-    /* The connection is no longer needed. Either a seed has sent its map, or the peer has an
-     * unexpected incarnation and its map did not resolve that. */
-    if (session->endpoint->seed || session->incarnation_mismatch)
-        session_break(client, session, session->error, now);
 }
 
 void session_fetch_map(struct client *client, struct session *session, struct kho_now now)
@@ -509,7 +487,7 @@ void session_fetch_map(struct client *client, struct session *session, struct kh
         return;
     *request = (struct request){.type = WIRE_MAP,
                                 .deadline_ns = CLIENT_NEVER,
-                                .frame = session_map_frame,
+
                                 .end = session_map_end};
     request_send_on(client, request, session, now);
 }
@@ -542,89 +520,6 @@ void session_pause_key_ops(struct session *session, struct kho_now now)
             SESSION_BEHIND_MIN,
             kho_min(SESSION_BEHIND_NS, (now.mono_ns - session->epoch_refused_since_ns) / 2));
     session->paused_until_ns = now.mono_ns + wait;
-}
-
-/* --- Input ------------------------------------------------------------------------------------ */
-
-/* Returns the length of the first message in `bytes`, 0 if too few bytes have arrived to know, or
- * an error. */
-static int session_message_length(const struct session *session, const uint8_t *bytes, size_t len)
-{
-    if (session->state == SESSION_HELLO)
-        return len >= 4 && kho_load32(bytes) != KHO_HELLO_MAGIC ? KHO_ENOTKHO
-                                                                : (int)KHO_HELLO_NODE_SIZE;
-    return wire_frame_length(bytes, len);
-}
-
-static void session_message(struct client *client, struct session *session, const uint8_t *bytes,
-                            struct kho_now now)
-{
-    if (session->state == SESSION_HELLO)
-        session_hello_received(client, session, bytes, now);
-    else
-        request_on_response(client, session, bytes, now);
-}
-
-/* Appends input to the partial buffer, and advances `*bytes` and `*len`. Returns true if the buffer
- * holds a complete message, and false if the input is used up or *ret_error was set. */
-static bool session_buffer_input(struct session *session, const uint8_t **bytes, size_t *len,
-                                 int *ret_error)
-{
-    struct send_buffer *block = session->partial_input;
-    for (;;) {
-        int need = session_message_length(session, block->bytes, block->len);
-        if (need < 0) {
-            *ret_error = need;
-            return false;
-        }
-        size_t target = need == 0 ? 4 : (size_t)need;
-        if (need > 0 && block->len == target)
-            return true;
-        size_t take = (size_t)kho_min(target - block->len, *len);
-        if (take == 0)
-            return false;
-        memcpy(block->bytes + block->len, *bytes, take);
-        block->len += (uint32_t)take;
-        *bytes += take;
-        *len -= take;
-    }
-}
-
-void session_received(struct client *client, struct session *session, const uint8_t *bytes,
-                      size_t len, struct kho_now now)
-{
-    bulk_charge(&client->bulk, len, now);
-    if (len >= BULK_FRAME_MIN || session->partial_input != NULL)
-        bulk_note_progress(&client->bulk, now);
-    session->last_received_ns = now.mono_ns;
-    session->timeout_extended = false;
-    while (len > 0 && session_connected(session)) {
-        int error = 0;
-        if (session->partial_input == NULL) {
-            int need = session_message_length(session, bytes, len);
-            if (need > 0 && (size_t)need <= len) {
-                session_message(client, session, bytes, now);
-                bytes += need;
-                len -= (size_t)need;
-                continue;
-            }
-            session->partial_input = need < 0 ? NULL : send_buffer_get(client);
-            if (session->partial_input == NULL) {
-                session_break(client, session, need < 0 ? need : -ENOMEM, now);
-                return;
-            }
-        }
-        if (session_buffer_input(session, &bytes, &len, &error)) {
-            struct send_buffer *block = session->partial_input;
-            session->partial_input = NULL;
-            session_message(client, session, block->bytes, now);
-            send_buffer_put(client, block);
-        } else if (error != 0) {
-            session_break(client, session, error, now);
-        }
-    }
-    if (session->partial_input != NULL) /* a response is arriving */
-        session->waiting_since_ns = now.mono_ns;
 }
 
 /* --- Certificates (trust.h) ------------------------------------------------------------------- */

@@ -201,7 +201,7 @@ void session_wake(struct session *session, struct kho_now now);
 bool session_has_work(const struct session *session);
 /* Probes the node for its epoch, unless such a probe is outstanding. */
 void session_query_epoch(struct client *client, struct session *session, struct kho_now now);
-/* Requests the node's map, unless such a request is outstanding. */
+/* Requests the node's map, unless such a request is outstanding. receive.c takes the response. */
 void session_fetch_map(struct client *client, struct session *session, struct kho_now now);
 /* Closes the connection to a node that has sent a map without a valid signature, and forgets the
  * epoch that it has claimed. The node counts as unreachable, and is retried after the longest
@@ -212,7 +212,7 @@ void session_distrust(struct client *client, struct session *session, struct kho
  * (request_end_sent()). Replica ops are queued again. */
 void session_break(struct client *client, struct session *session, int error, struct kho_now now);
 
-/* --- For client.c and routing.c --------------------------------------------------------------- */
+/* --- For this directory and client.c ---------------------------------------------------------- */
 
 struct session *session_create(struct client *client, struct endpoint *endpoint, uint32_t shard,
                                struct kho_now now);
@@ -228,8 +228,10 @@ void session_free_retired(struct client *client);
 void session_destroy(struct client *client, struct session *session);
 void session_completed(struct client *client, struct session *session, struct client_op *op,
                        struct kho_now now);
-void session_received(struct client *client, struct session *session, const uint8_t *bytes,
-                      size_t len, struct kho_now now);
+/* Takes the peer's HELLO, of KHO_HELLO_NODE_SIZE bytes, and brings the session up or breaks it.
+ * Returns true if it now serves a node of the map, whose epoch and clock it then knows. */
+bool session_hello_received(struct client *client, struct session *session, const uint8_t *bytes,
+                            struct kho_now now);
 /* Disconnects from peers whose certificates the new map revokes, or whose names it has changed. */
 void sessions_check_peers(struct client *client, struct kho_now now);
 /* Disconnects from peers whose certificates have expired, and continues to renew connections. It

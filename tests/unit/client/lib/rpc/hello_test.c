@@ -1,6 +1,7 @@
 /* hello_test.c: tests how the client checks a node's HELLO against the map, and how it handles
  * invalid bytes. A node that fails the check is not used until it passes, and the other nodes form
  * the majority. */
+#include "client/lib/rpc/receive.h"
 #include "tests/lib/client/fake_cluster.h"
 
 #include <errno.h>
@@ -214,9 +215,9 @@ static void test_split_garbage(void **state)
         fake_call(cluster, CLIENT_PUT, "a", "1");
         fake_run(cluster, 100, NULL);
         struct session *session = session_of(cluster, 1);
-        session_received(cluster->client, session, garbage, first, cluster->now);
+        receive_bytes(cluster->client, session, garbage, first, cluster->now);
         assert_int_equal(session->state, first < 4 ? SESSION_UP : SESSION_CLOSING);
-        session_received(cluster->client, session, garbage + first, 8 - first, cluster->now);
+        receive_bytes(cluster->client, session, garbage + first, 8 - first, cluster->now);
         assert_int_equal(session->state, SESSION_CLOSING);
         assert_int_equal(session->error, KHO_EMALFORMED);
         fake_run(cluster, 1000, NULL);
@@ -310,7 +311,7 @@ static void test_destroyed_within_a_response(void **state)
     struct fake_cluster *cluster = fake_open();
     fake_call(cluster, CLIENT_PUT, "a", "1");
     fake_run(cluster, 100, NULL);
-    session_received(cluster->client, session_of(cluster, 1), start, sizeof start, cluster->now);
+    receive_bytes(cluster->client, session_of(cluster, 1), start, sizeof start, cluster->now);
     assert_non_null(session_of(cluster, 1)->partial_input);
     fake_destroy(cluster); /* asserts that no allocation is left */
 }

@@ -1,5 +1,6 @@
 /* request_test.c: tests that a request on a session ends exactly once: by a response, its deadline,
  * a new map, or a node that is unreachable or behind. A cancelled request gets no callback. */
+#include "client/lib/rpc/receive.h"
 #include "tests/lib/client/fake_cluster.h"
 
 #include <errno.h>
@@ -307,7 +308,7 @@ static void test_refusals(void **state)
                                      .epoch = 1,
                                      .status = cases[i].status};
         wire_frame_seal(frame, &header, true);
-        session_received(cluster->client, session, frame, sizeof frame, cluster->now);
+        receive_bytes(cluster->client, session, frame, sizeof frame, cluster->now);
         /* A node with a full send buffer omits the map from KHO_EEPOCHOLD, and the client then
          * requests it. */
         ended(&tracked, cases[i].status);
@@ -343,7 +344,7 @@ static void test_other_map(void **state)
                                  .epoch = 1,
                                  .status = KHO_EEPOCHOLD};
     wire_frame_seal(frame, &header, true);
-    session_received(cluster->client, session, frame, header.length, cluster->now);
+    receive_bytes(cluster->client, session, frame, header.length, cluster->now);
     ended(&tracked, KHO_EMAP);
     assert_int_equal(session->state, SESSION_CLOSING);
     free(frame);
@@ -373,7 +374,7 @@ static void test_unexpected_responses(void **state)
         else
             header.type = kind == 2 ? WIRE_PROBE : WIRE_DATA;
         wire_frame_seal(frame, &header, true);
-        session_received(cluster->client, session, frame, sizeof frame, cluster->now);
+        receive_bytes(cluster->client, session, frame, sizeof frame, cluster->now);
         assert_int_equal(session->state, SESSION_CLOSING);
         assert_int_equal(session->error, KHO_EMALFORMED);
         ended(&tracked, KHO_EUNAVAILABLE);
@@ -396,7 +397,7 @@ static void refuse(struct fake_cluster *cluster, struct session *session, uint64
     if (len > 0)
         memcpy(frame + KHO_FRAME_HEADER, map, len);
     wire_frame_seal(frame, &header, true);
-    session_received(cluster->client, session, frame, header.length, cluster->now);
+    receive_bytes(cluster->client, session, frame, header.length, cluster->now);
     free(frame);
 }
 
