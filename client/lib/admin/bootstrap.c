@@ -19,7 +19,7 @@
 
 #include "client/lib/admin/bootstrap_spec.h"
 #include "client/lib/map/signing.h"
-#include "client/lib/rpc/session.h"
+#include "client/lib/rpc/routing.h"
 
 #define INIT_POLL_NS            (10 * CLIENT_MS_NS) /* how often the sessions are checked */
 #define INIT_COMMIT_FLAG_OFFSET 16u /* offset of the commit flag in the body of MAP_PUSH */

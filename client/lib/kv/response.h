@@ -4,7 +4,7 @@
 
 #include "client/lib/kv/state/types.h"
 
-/* The `frame` and `end` callbacks (request.h) of a request that carries replica ops. */
+/* The `frame` and `end` callbacks (rpc/types.h) of a request that carries replica ops. */
 void request_frame_response(struct client *client, struct request *request,
                             const struct wire_header *header, const uint8_t *body, size_t len,
                             struct kho_now now);

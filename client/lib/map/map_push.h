@@ -2,7 +2,7 @@
 #ifndef KHO_CLIENT_LIB_MAP_MAP_PUSH_H
 #define KHO_CLIENT_LIB_MAP_MAP_PUSH_H
 
-#include "client/lib/rpc/session.h"
+#include "client/lib/rpc/routing.h"
 
 struct map_push;
 typedef void (*map_push_fn)(struct client *client, struct map_push *push, struct kho_now now);

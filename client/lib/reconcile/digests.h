@@ -5,7 +5,7 @@
 #ifndef KHO_CLIENT_LIB_RECONCILE_DIGESTS_H
 #define KHO_CLIENT_LIB_RECONCILE_DIGESTS_H
 
-#include "client/lib/rpc/session.h"
+#include "client/lib/rpc/routing.h"
 
 struct digest_set;
 

@@ -4,7 +4,7 @@
 #ifndef KHO_CLIENT_LIB_RECONCILE_FETCH_H
 #define KHO_CLIENT_LIB_RECONCILE_FETCH_H
 
-#include "client/lib/rpc/session.h"
+#include "client/lib/rpc/routing.h"
 
 #define FETCH_MAX 256u /* maximum number of keys per fetch */
 
@@ -30,7 +30,7 @@ typedef void (*fetch_record_fn)(struct client *client, struct fetch *fetch, uint
                                 int status, uint8_t state, const struct record *record,
                                 struct kho_now now);
 /* Called once when the fetch ends, unless it was stopped. `status` is 0 if every key got a result,
- * and otherwise the status of the request (session.h). The callback may start the fetch again. */
+ * and otherwise the status of the request (rpc/types.h). The callback may start the fetch again. */
 typedef void (*fetch_end_fn)(struct client *client, struct fetch *fetch, int status,
                              struct kho_now now);
 

@@ -8,7 +8,7 @@
 #define KHO_CLIENT_LIB_RECONCILE_LIST_MERGE_H
 
 #include "client/lib/base/quorum.h"
-#include "client/lib/rpc/session.h"
+#include "client/lib/rpc/routing.h"
 
 /* The client keeps at most this many bytes in total of the records that a page's responses include.
  * Further records must be fetched by fingerprint. */

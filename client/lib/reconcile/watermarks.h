@@ -5,7 +5,7 @@
 #define KHO_CLIENT_LIB_RECONCILE_WATERMARKS_H
 
 #include "client/lib/base/quorum.h"
-#include "client/lib/rpc/session.h"
+#include "client/lib/rpc/routing.h"
 
 struct watermarks;
 

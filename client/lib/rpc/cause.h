@@ -2,7 +2,7 @@
 #ifndef KHO_CLIENT_LIB_RPC_CAUSE_H
 #define KHO_CLIENT_LIB_RPC_CAUSE_H
 
-#include "client/lib/rpc/session.h"
+#include "client/lib/rpc/types.h"
 
 /* Returns the error that explains why the session is not up. The result is never 0. */
 int session_down_cause(const struct session *session);

@@ -10,8 +10,6 @@
 #include <internal/proto/clock_statement.h>
 #include <internal/proto/map_signature.h>
 
-#include "client/lib/rpc/routing.h"
-
 #define RELAY_INTERVAL_NS (200 * CLIENT_MS_NS)
 #define RELAY_TIMEOUT_NS  (10000 * CLIENT_MS_NS)
 

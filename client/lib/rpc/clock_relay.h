@@ -2,7 +2,7 @@
 #ifndef KHO_CLIENT_LIB_RPC_CLOCK_RELAY_H
 #define KHO_CLIENT_LIB_RPC_CLOCK_RELAY_H
 
-#include "client/lib/rpc/session.h"
+#include "client/lib/rpc/routing.h"
 
 /* Starts to pass the latest logical clocks on to all connected shards, unless that has just been
  * started. `wall_ms` is the time of the nodes' wall clocks. */

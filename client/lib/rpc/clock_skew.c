@@ -4,6 +4,8 @@
  * sends another. */
 #include "client/lib/rpc/clock_skew.h"
 
+#include "client/lib/rpc/request.h"
+
 /* The most nodes whose clocks are compared to determine the cluster's time. */
 enum { SKEW_SAMPLES_MAX = 15 };
 

@@ -8,7 +8,7 @@
 #ifndef KHO_CLIENT_LIB_RPC_CLOCK_SKEW_H
 #define KHO_CLIENT_LIB_RPC_CLOCK_SKEW_H
 
-#include "client/lib/rpc/session.h"
+#include "client/lib/rpc/types.h"
 
 struct skew_reference {
     uint32_t nodes;    /* nodes whose clocks were compared */

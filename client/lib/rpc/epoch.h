@@ -14,7 +14,7 @@
 #ifndef KHO_CLIENT_LIB_RPC_EPOCH_H
 #define KHO_CLIENT_LIB_RPC_EPOCH_H
 
-#include "client/lib/rpc/session.h"
+#include "client/lib/rpc/routing.h"
 
 /* What the client knows about one node's epoch. */
 struct epoch_view {

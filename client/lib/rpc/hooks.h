@@ -5,7 +5,7 @@
 #ifndef KHO_CLIENT_LIB_RPC_HOOKS_H
 #define KHO_CLIENT_LIB_RPC_HOOKS_H
 
-#include "client/lib/rpc/session.h"
+#include "client/lib/rpc/types.h"
 
 struct rpc_hooks {
     /* The driver has completed the send with this serial number. */

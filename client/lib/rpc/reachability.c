@@ -4,8 +4,9 @@
  * `down_since_ns` starts when the node stops responding, and is moved forward by the time that does
  * not count. A timeout or a break of an established connection only leads to a new attempt. The
  * verdict needs an attempt that fails after `down_since_ns + unavailable_after`. */
+#include "client/lib/rpc/reachability.h"
+
 #include "client/lib/rpc/cause.h"
-#include "client/lib/rpc/session.h"
 
 /* If a timer is handled at least this late, the process is assumed to have been paused. */
 #define REACHABILITY_PAUSE_NS (250 * CLIENT_MS_NS)

@@ -20,7 +20,7 @@
 #ifndef KHO_CLIENT_LIB_RPC_REACHABILITY_H
 #define KHO_CLIENT_LIB_RPC_REACHABILITY_H
 
-#include "client/lib/base/context.h"
+#include "client/lib/rpc/types.h"
 
 #define REACHABILITY_ATTEMPT_NS (1000 * CLIENT_MS_NS)
 

@@ -2,7 +2,7 @@
 #ifndef KHO_CLIENT_LIB_RPC_RECEIVE_H
 #define KHO_CLIENT_LIB_RPC_RECEIVE_H
 
-#include "client/lib/rpc/session.h"
+#include "client/lib/rpc/types.h"
 
 /* Handles the next bytes of the connection, which are borrowed for the call and may end within a
  * message. The callbacks of requests run from here, and the current map may change. */

@@ -2,26 +2,7 @@
 #ifndef KHO_CLIENT_LIB_RPC_ROUTING_H
 #define KHO_CLIENT_LIB_RPC_ROUTING_H
 
-#include "client/lib/rpc/request.h"
-
-/* The address and the sessions of a node of the map, a seed, or an ad hoc connection. A node keeps
- * its endpoint across maps while its incarnation, address, port and shard count stay the same.
- * Otherwise the endpoint is retired and replaced. */
-struct endpoint {
-    char name[33]; /* empty for a seed */
-    char address[KHO_HOST_MAX + 1];
-    uint16_t port;
-    bool seed;
-    /* True for a temporary connection from routing_adhoc_open(). Then `seed` is true as well. */
-    bool adhoc;
-    struct endpoint *next_adhoc;
-    uint32_t node;             /* index in the current map; for a seed, in client->seeds */
-    struct kho_id incarnation; /* zero for a seed */
-    uint32_t shards;
-    bool other_zone;                   /* the client has a zone, and the node is not in it */
-    struct node_observations observed; /* passed on to the endpoint that replaces this one */
-    struct session *sessions[];        /* one per shard; NULL until needed */
-};
+#include "client/lib/rpc/session.h"
 
 /* Checks the signature of a map against the current map and client->newer_map (R10). A client
  * without a certificate checks nothing. Returns 0, KHO_EUNSIGNED or -ENOMEM. Call it before keeping

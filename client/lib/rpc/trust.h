@@ -12,7 +12,7 @@
 #ifndef KHO_CLIENT_LIB_RPC_TRUST_H
 #define KHO_CLIENT_LIB_RPC_TRUST_H
 
-#include "client/lib/rpc/session.h"
+#include "client/lib/rpc/types.h"
 
 /* Checks the peer of a session that has just connected. Returns 0, KHO_ENOTLS, KHO_ENODENAME or
  * KHO_ENODEEXPIRED. */

@@ -11,7 +11,7 @@
 
 #include "client/lib/base/context.h"
 #include "client/lib/client.h"
-#include "client/lib/rpc/session.h"
+#include "client/lib/rpc/routing.h"
 #include "tests/lib/unit.h"
 
 #define FAKE_NODES      3

@@ -11,7 +11,7 @@
 
 #include <cmocka.h>
 
-#include "client/lib/rpc/session.h"
+#include "client/lib/rpc/routing.h"
 
 enum { REPLICAS = 3, PARTITIONS = 16 };
 

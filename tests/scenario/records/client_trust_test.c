@@ -2,7 +2,7 @@
  * and how it moves its connections to new certificates. */
 #include "tests/scenario/lib/story.h"
 
-#include "client/lib/rpc/session.h"
+#include "client/lib/rpc/routing.h"
 
 /* Far more than a refusal takes, and less than it takes to declare a node unreachable. */
 enum { AT_ONCE_MS = 500 };

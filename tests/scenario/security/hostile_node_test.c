@@ -4,7 +4,7 @@
 
 #include <internal/proto/block_codec.h>
 
-#include "client/lib/rpc/session.h"
+#include "client/lib/rpc/routing.h"
 
 enum { RECORDS = 600, RECORDS_ID = 1, TARGET = 4 };
 

@@ -15,7 +15,7 @@
 
 #include "client/lib/rpc/cause.h"
 #include "client/lib/rpc/relocation.h"
-#include "client/lib/rpc/session.h"
+#include "client/lib/rpc/routing.h"
 
 #define LOCATE_POLL_NS (10 * CLIENT_MS_NS)
 /* A connection attempt that has been pending for this long is reported as timed out. */

@@ -10,7 +10,7 @@
 
 #include "client/lib/base/arena.h"
 #include "client/lib/base/quorum.h"
-#include "client/lib/rpc/session.h"
+#include "client/lib/rpc/routing.h"
 
 #define KV_CALL_ARENA_MIN (4u << 10)
 #define KV_CALL_ARENA_MAX (256u << 10)
