@@ -21,6 +21,7 @@ static int records_start(struct client *client, struct erasure_call *call, struc
 {
     KHO_ASSERT(call->records == NULL);
     KHO_ASSERT(call->authentic); /* R14.9 */
+    records->is_erasure = true;
     records->label = call->label;
     int status = kv_call_start_internal(client, records, collection, call->base.call.deadline_ns,
                                         records_ended, now);

@@ -214,8 +214,7 @@ static bool draft_leaves_room(const struct map *map, const struct map_update *up
                               const struct map_parts *parts)
 {
     const struct map_security *s = &parts->security;
-    bool is_policy = update->entries_added_max > 0;
-    if (is_policy || draft_restores_ledger(map, parts))
+    if (update->is_policy || draft_restores_ledger(map, parts))
         return true;
     struct map_usage usage =
         map_usage_divide(map_size(parts), parts->previous_count * map_row_size(parts->width), s);

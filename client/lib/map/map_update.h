@@ -77,6 +77,7 @@ struct map_update {
     struct kho_id erased;
     bool await_all;   /* wait for every reachable node to store the map, up to the deadline */
     bool unconfirmed; /* sign without checking that the nodes hold the current map (signing.h) */
+    bool is_policy;   /* the edit writes a whole policy, whose plan has checked that it fits */
     size_t entries_added_max; /* set it if the edit may add several security entries of a kind */
 
     /* When the owner must call map_update_tick(), or CLIENT_NEVER. */

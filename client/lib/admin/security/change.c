@@ -224,7 +224,8 @@ static void security_start(struct client *client, struct admin_call *base, struc
     }
     admin_call_prepare_change(base, &security->change, security_edit, admin_call_end_with_change);
     security->change.unconfirmed = security->wanted.force != 0;
-    if (security->wanted.action == KHO_SECURITY_POLICY)
+    security->change.is_policy = security->wanted.action == KHO_SECURITY_POLICY;
+    if (security->change.is_policy)
         security->change.entries_added_max = policy_edit_entries(security->wanted.policy);
     int rc = map_update_start(client, &security->change, now);
     base->deadline_status = rc == KHO_EUNAVAILABLE ? rc : 0;

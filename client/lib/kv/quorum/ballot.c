@@ -63,7 +63,7 @@ static bool ballot_wants_all(const struct key_op *key_op)
 {
     enum { ERASURE_LOSSES_MAX = 6 };
     const struct kv_call *call = key_op->call;
-    return call->is_catch_up || (call->internal_end != NULL && call->verb == CLIENT_DEL &&
+    return call->is_catch_up || (call->is_erasure && call->verb == CLIENT_DEL &&
                                  ballot_of(key_op)->losses < ERASURE_LOSSES_MAX);
 }
 

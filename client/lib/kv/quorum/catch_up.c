@@ -19,8 +19,8 @@ bool catch_up_can_help(const struct key_op *key_op)
     const struct kv_call *call = key_op->call;
     if (key_op->acks == placements_all(key_op->placements))
         return false;
-    if (call->internal_end != NULL && !call->is_catch_up)
-        return false; /* the call belongs to an erasure, which checks the replicas itself */
+    if (call->is_erasure)
+        return false; /* an erasure checks the replicas itself */
     REPLICA_FOREACH (r, key_op)
         if (r->proposal == PROPOSAL_REFUSED && r->error != KHO_EPROMISED)
             return false;

@@ -160,6 +160,7 @@ struct kv_call {
     enum kv_call_state state;
     bool delivered;       /* nobody needs the results any more */
     bool is_catch_up;     /* the call brings writes to replicas that refused them (catch_up.c) */
+    bool is_erasure;      /* the call is a step of an erasure (erase_records.c) */
     bool has_expiry;      /* some item has an expiry time */
     bool has_non_object;  /* some item does not fit into a collection of objects */
     bool has_backed_off;  /* a key op has backed off, so writes are not deferred (send.c) */
