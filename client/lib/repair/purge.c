@@ -85,12 +85,12 @@ void repair_purge_stop(struct client *client, struct repair *repair)
     repair->purge = NULL;
 }
 
-uint64_t purge_counter_limit(const struct map *map, uint64_t wall_ms)
+uint64_t purge_counter_limit(const struct repair *repair, const struct map *map, uint64_t wall_ms)
 {
     uint64_t keep_ms = map_keep_deletes_ms(map);
     if (keep_ms == 0 || KHO_MUTATION(purge_ignores_keep_deletes))
-        return KHO_COUNTER_MAX;
-    return version_purge_limit(wall_ms, keep_ms);
+        return repair->purge_max;
+    return kho_min(version_purge_limit(wall_ms, keep_ms), repair->purge_max);
 }
 
 /* --- Requests --------------------------------------------------------------------------------- */
@@ -102,7 +102,8 @@ static void replica_frame(struct client *client, struct request *request,
                           struct kho_now now)
 {
     struct purge_replica *replica = request->owner;
-    uint64_t limit = purge_counter_limit(&client->map, kho_min(header->wall_ms, now.wall_ms));
+    uint64_t limit = purge_counter_limit(replica->unit->repair, &client->map,
+                                         kho_min(header->wall_ms, now.wall_ms));
     for (uint32_t i = 0; i < header->count; i++) {
         if (request->type == WIRE_PURGE && len >= WIRE_STATUS_RESPONSE) {
             replica->unit->failed |= kho_load32(body) != 0;

@@ -64,7 +64,8 @@ static void find_frame(struct client *client, struct request *request,
                        struct kho_now now)
 {
     struct find_shard *shard_query = request->owner;
-    uint64_t limit = purge_counter_limit(&client->map, kho_min(header->wall_ms, now.wall_ms));
+    uint64_t limit = purge_counter_limit(shard_query->repair, &client->map,
+                                         kho_min(header->wall_ms, now.wall_ms));
     for (uint32_t i = 0; i < header->count && len >= WIRE_TOMBSTONES_RESPONSE; i++) {
         struct wire_tombstones_response response;
         if (shard_query->responded == request->count)

@@ -693,6 +693,8 @@ int client_repair(struct client *client, const struct kho_repair_options *option
     repair->phase = REPAIR_WAIT;
     repair->all_collections = collection == NULL;
     repair->accept_loss = options != NULL && options->accept_loss != 0;
+    uint64_t kept_ms = options != NULL ? options->keep_deletes_since_ms : 0;
+    repair->purge_max = kept_ms != 0 ? version_counter_at(kept_ms) - 1 : KHO_COUNTER_MAX;
     if (max_rate != KHO_RATE_UNLIMITED)
         repair->throttle.max_rate = max_rate != 0 ? max_rate : KHO_RATE_DEFAULT;
     queue_init(&repair->active_units);

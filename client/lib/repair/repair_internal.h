@@ -144,6 +144,7 @@ struct repair {
     uint64_t copied_before; /* the number of copied records when the pass began */
     uint64_t discarded_before;
     uint64_t cleared_before;
+    uint64_t purge_max;      /* the highest counter that the caller allows to be purged */
     bool accept_loss;        /* the admin accepts data loss */
     struct kho_loss *losses; /* the losses found in this pass */
     uint32_t loss_count, loss_capacity;

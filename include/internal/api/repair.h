@@ -162,6 +162,7 @@ struct kho_repair_options {
      * Accepting a loss cannot be undone. First run a repair without this option, show its `losses`
      * to an operator, and get confirmation. The nodes log the decision. */
     int accept_loss;
+    uint64_t keep_deletes_since_ms; /* if not 0, no tombstone from this time on is purged */
 };
 /* How often repairs advance the witnesses, with which a rolled-back node is detected (R16). */
 #define KHO_WITNESS_INTERVAL_MS 3600000u
