@@ -59,6 +59,7 @@ static void client_apply_options(struct client *client, const struct client_opti
     client->copy_into_live = options->copy_into_live != UINT32_MAX;
     client->refuse_objects = options->refuse_objects != UINT32_MAX;
     client->label.refuses_objects = client->refuse_objects;
+    client->lane = options->lane;
     client->bulk.rate = options->bulk_rate;
     client->bulk.stall_ns = client->default_deadline_ms * CLIENT_MS_NS;
     if (options->zone != NULL)

@@ -13,6 +13,7 @@
 #include <internal/security/credentials.h>
 
 #include "client/ops/base/memory.h"
+#include "client/ops/cluster/lanes.h"
 #include "client/ops/cluster/local_dir.h"
 
 /* Returns true if ./kho-local holds a local cluster, and some seed is not one of its nodes. */
@@ -176,8 +177,11 @@ int target_from_args_at(const struct args *args, const char *seeds, const char *
     char problem[ARGS_ERROR_MAX];
     struct args quiet = *args;
     quiet.error = problem;
-    if (!args_duration(&quiet, "deadline", &ret_target->deadline_ms))
+    uint64_t lanes = 0;
+    if (!args_duration(&quiet, "deadline", &ret_target->deadline_ms) ||
+        !args_number(&quiet, "lanes", 1, LANES_MAX, &lanes))
         return ops_fail(error, OPS_EUSAGE, "%s", problem);
+    ret_target->lanes = (unsigned)lanes;
     int rc = check_option(args, "certs", error);
     if (rc == 0)
         rc = check_option(args, "purpose", error);

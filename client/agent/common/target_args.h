@@ -15,6 +15,12 @@ extern const char bulk_rate_help[];
         "max-rate", "SIZE", bulk_rate_help                                                         \
     }
 
+/* The option of the commands and jobs that work in lanes (lanes.h). */
+#define LANES_OPTION                                                                               \
+    {                                                                                              \
+        "lanes", "N", "Work in this many parallel lanes (default: by cores, memory and shards)."   \
+    }
+
 /* Fills in the target from the option "cluster", or else from the local cluster, and checks it. The
  * target borrows strings from `args`, and the caller calls target_fini() if this succeeds. Every
  * failure is an error in the options, even if its status is that of an unreadable file. */

@@ -17,6 +17,11 @@ uint64_t kho_feed_cursor_time_ms(const struct kho_feed_cursor *cursor)
     return cursor_time_ms(cursor);
 }
 
+int kho_feed_cursor_merge(struct kho_feed_cursor *cursor, const struct kho_feed_cursor *other)
+{
+    return cursor_merge(cursor, other);
+}
+
 int kho_feed_open(struct kho *client, const char *collection, const struct kho_feed_cursor *from,
                   const struct kho_feed_options *options, struct kho_feed **ret_feed)
 {

@@ -354,6 +354,14 @@ int kho_options_set_heap(struct kho_options *options, const struct kho_heap *hea
     return 0;
 }
 
+void kho_options_set_lane(struct kho_options *options, struct kho_lane lane, unsigned clients)
+{
+    KHO_ASSERT(lane.index < lane.count && clients > 0);
+    options->values.lane = lane;
+    if (options->values.bulk_rate != UINT64_MAX)
+        options->values.bulk_rate /= clients;
+}
+
 const char *kho_options_error(const struct kho_options *options)
 {
     if (options == NULL)

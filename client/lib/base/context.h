@@ -19,6 +19,7 @@
 
 #include <errno.h>
 #include <internal/api/client.h>
+#include <internal/api/lane.h>
 #include <internal/proto/map.h>
 #include <internal/proto/wire_codec.h>
 
@@ -138,6 +139,7 @@ struct client {
     uint32_t compress_min;
     bool copy_into_live, refuse_objects;
     struct bulk bulk;
+    struct kho_lane lane; /* the partitions that feeds and scans cover */
     /* KHO_CHUNK_MAX bytes, into which values are decompressed to verify them. */
     uint8_t *chunk_scratch;
     struct queue outbox; /* the struct client_op entries that the driver has yet to take */

@@ -8,6 +8,7 @@
 #include <stdint.h>
 
 #include <internal/api/client.h>
+#include <internal/api/lane.h>
 #include <internal/proto/crypto.h>
 
 struct certs;
@@ -29,6 +30,7 @@ struct client_options {
     uint32_t linger_ms;
     uint64_t bulk_rate;                      /* UINT64_MAX means "unlimited" */
     uint32_t copy_into_live, refuse_objects; /* UINT32_MAX means "off" */
+    struct kho_lane lane;
     const char *zone;
     const struct certs *certs; /* for the driver; NULL if the client has no certificate */
     /* The client's keys, or NULL. They are borrowed until client_set_crypto() replaces them. */

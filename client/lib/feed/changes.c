@@ -19,6 +19,7 @@
 enum {
     CHANGES_BUFFERED_MAX = 1 << 17, /* total over all shards; this is 6 MiB of entries */
     CHANGES_LIMIT_MIN = 64,
+    CHANGES_DENSE = 32, /* this many entries are worth a request of their own */
     /* If a quorum's fence is this far behind the requested one, a node's clock is wrong. */
     CHANGES_FENCE_SLACK_MS = 1000
 };
@@ -37,6 +38,7 @@ struct changes_source {
     struct request request;
     uint8_t body[WIRE_CHANGES_REQUEST];
     uint32_t node, shard;
+    bool in_lane, in_other_lanes; /* whose partitions the shard has */
     enum source_state state;
     int status;      /* why the request failed */
     uint64_t due_ns; /* when to stop waiting for it (if REQUESTED), or to retry (if FAILED) */
@@ -160,10 +162,14 @@ static void source_request(struct client *client, struct changes *changes,
 {
     KHO_ASSERT(source->state != SOURCE_REQUESTED && source->state != SOURCE_OUTDATED);
     KHO_ASSERT(!changes_finished(changes));
+    /* A range would include the partitions of other lanes, which is costly if many keys changed. */
+    bool single =
+        source->in_other_lanes && source->state == SOURCE_LISTED && source->count >= CHANGES_DENSE;
     struct wire_changes_request request = {
         .range = {.collection = changes->query.collection,
                   .partition_from = changes->position.partition,
-                  .partition_to = changes->query.partition_to,
+                  .partition_to =
+                      single ? changes->position.partition + 1 : changes->query.partition_to,
                   .fingerprint = changes->position.fingerprint,
                   .limit = changes->limit},
         .after = changes->query.after,
@@ -425,9 +431,13 @@ int changes_pull(struct client *client, struct changes *changes, struct changes_
     struct replicas replicas = {0};
     changes->due_ns = CLIENT_NEVER;
     for (uint32_t i = 0; i < changes->source_count && !changes_finished(changes); i++)
-        if (changes->sources[i].state == SOURCE_IDLE)
+        if (changes->sources[i].state == SOURCE_IDLE && changes->sources[i].in_lane)
             source_request(client, changes, &changes->sources[i], now);
     while (!changes_finished(changes)) {
+        if (!kho_lane_has(client->lane, changes->position.partition)) {
+            changes->position = (struct position){.partition = changes->position.partition + 1};
+            continue;
+        }
         /* Request first, even if the batch is full, so that responses arrive while it is used. */
         replicas_gather(client, changes, &replicas, now);
         if (batch_full(batch))
@@ -462,6 +472,18 @@ void changes_fini(struct client *client, struct changes *changes)
     changes->source_count = 0;
 }
 
+static struct changes_source source_for(const struct client *client, uint32_t node, uint32_t shard)
+{
+    struct changes_source source = {.node = node, .shard = shard};
+    /* The lanes of a shard's partitions repeat after at most `count` of them. */
+    for (uint32_t i = 0; i <= client->lane.count; i++) {
+        bool own = kho_lane_has(client->lane, shard + i * client->endpoints[node]->shards);
+        source.in_lane |= own;
+        source.in_other_lanes |= !own;
+    }
+    return source;
+}
+
 static int sources_create(struct client *client, struct changes *changes)
 {
     uint32_t count = 0;
@@ -474,9 +496,11 @@ static int sources_create(struct client *client, struct changes *changes)
         return -ENOMEM;
     for (uint32_t node = 0; node < client->endpoint_count; node++)
         for (uint32_t shard = 0; shard < client->endpoints[node]->shards; shard++)
-            changes->sources[changes->source_count++] =
-                (struct changes_source){.node = node, .shard = shard};
-    uint64_t share = CHANGES_BUFFERED_MAX / kho_max(count, 1);
+            changes->sources[changes->source_count++] = source_for(client, node, shard);
+    uint32_t used = 0;
+    for (uint32_t i = 0; i < count; i++)
+        used += changes->sources[i].in_lane;
+    uint64_t share = CHANGES_BUFFERED_MAX / kho_max(used, 1);
     changes->limit = (uint32_t)kho_min(kho_max(share, CHANGES_LIMIT_MIN), KHO_FRAME_ENTRIES_MAX);
     changes->epoch = client->map.epoch;
     changes->map_hash = client->map.hash;

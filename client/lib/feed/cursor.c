@@ -97,6 +97,13 @@ int cursor_decode(const struct kho_feed_cursor *bytes, struct cursor *ret_cursor
     return 0;
 }
 
+/* Returns the counter above which the consumer needs every tombstone. In the first round, it needs
+ * only the deletes of the keys that this round has delivered. */
+static uint64_t oldest_needed(const struct cursor *cursor)
+{
+    return cursor->after != 0 ? cursor->after : cursor->fence;
+}
+
 int cursor_check(const struct cursor *cursor, const struct map *map,
                  const struct map_collection *collection)
 {
@@ -105,10 +112,7 @@ int cursor_check(const struct cursor *cursor, const struct map *map,
     if (cursor->cluster_tag != cluster_tag(map) || cursor->collection != collection->id ||
         cursor->epoch < collection->loss_epoch || cursor->position.partition >= map->partitions)
         return KHO_ECURSOR;
-    /* The consumer needs every tombstone above `oldest`, so none of them may have been purged. In
-     * the first round, it needs only the deletes of the keys that this round has delivered. */
-    uint64_t oldest = cursor->after != 0 ? cursor->after : cursor->fence;
-    return oldest >= map->watermark || KHO_MUTATION(feed_expires) ? 0 : KHO_ECURSOR;
+    return oldest_needed(cursor) >= map->watermark || KHO_MUTATION(feed_expires) ? 0 : KHO_ECURSOR;
 }
 
 static uint32_t part_start(uint32_t part, uint32_t parts, uint32_t partitions)
@@ -176,4 +180,28 @@ uint64_t cursor_time_ms(const struct kho_feed_cursor *cursor)
 {
     struct cursor decoded;
     return cursor_decode(cursor, &decoded) == 0 ? decoded.after >> KHO_COUNTER_TIME_BITS : 0;
+}
+
+int cursor_merge(struct kho_feed_cursor *cursor, const struct kho_feed_cursor *other)
+{
+    struct cursor a, b;
+    if (cursor_decode(cursor, &a) != 0 || cursor_decode(other, &b) != 0 || a.parts != 1 ||
+        b.parts != 1 || a.from_now || b.from_now)
+        return KHO_ECURSOR;
+    bool first_round = a.after == 0 || b.after == 0;
+    /* A cursor that is not bound has delivered nothing, and so needs no tombstone. */
+    a = a.collection != 0 ? a : b;
+    b = b.collection != 0 ? b : a;
+    if (a.collection != b.collection || a.cluster_tag != b.cluster_tag)
+        return KHO_ECURSOR;
+    uint64_t oldest = kho_min(oldest_needed(&a), oldest_needed(&b));
+    const struct cursor merged = {.after = first_round ? 0 : oldest,
+                                  .fence = first_round ? oldest : 0,
+                                  .parts = 1,
+                                  .attempts = first_round && a.collection != 0,
+                                  .collection = a.collection,
+                                  .cluster_tag = a.cluster_tag,
+                                  .epoch = (uint32_t)kho_min(a.epoch, b.epoch)};
+    cursor_encode(&merged, cursor);
+    return 0;
 }

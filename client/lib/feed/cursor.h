@@ -42,10 +42,11 @@ void cursor_encode(const struct cursor *cursor, struct kho_feed_cursor *ret_byte
  * 0 or KHO_ECURSOR. */
 int cursor_decode(const struct kho_feed_cursor *bytes, struct cursor *ret_cursor);
 
-/* These implement kho_feed_cursor_init() and kho_feed_cursor_time_ms(). */
+/* These implement kho_feed_cursor_init(), kho_feed_cursor_time_ms() and kho_feed_cursor_merge(). */
 int cursor_first(enum kho_feed_start start, unsigned part, unsigned parts,
                  struct kho_feed_cursor *ret_cursor);
 uint64_t cursor_time_ms(const struct kho_feed_cursor *cursor);
+int cursor_merge(struct kho_feed_cursor *cursor, const struct kho_feed_cursor *other);
 
 /* Returns 0 if the cursor may continue in this collection under this map, else KHO_ECURSOR. */
 int cursor_check(const struct cursor *cursor, const struct map *map,

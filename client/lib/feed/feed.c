@@ -76,6 +76,11 @@ static struct feed_call *feed_call_of(struct call *call)
     return KHO_CONTAINER_OF(call, struct feed_call, call);
 }
 
+static uint32_t feed_lanes(const struct kho_feed *feed)
+{
+    return (uint32_t)kho_max(feed->client->lane.count, 1);
+}
+
 /* --- Starting a listing ----------------------------------------------------------------------- */
 
 static int feed_collection(const struct client *client, const struct kho_feed *feed,
@@ -99,13 +104,15 @@ static uint64_t feed_node_time(const struct client *client, uint32_t replicas, s
 
 /* Periodically passes the shards' logical clocks on to each other. Otherwise, after a clock fault,
  * the cursor would stay behind, and each round would list the same keys. Under a low rate limit,
- * it waits until a version shows such a fault. Returns 0 or -ENOMEM. */
+ * and in all lanes but the first, it waits until a version shows such a fault. Returns 0 or
+ * -ENOMEM. */
 static int feed_relay_clocks(struct client *client, struct kho_feed *feed, uint64_t wall_ms,
                              struct kho_now now)
 {
     uint64_t expected_ms = clock_relay_time(client, wall_ms, now) + LOGICAL_LEAD_MIN_MS;
+    bool on_demand = own_allowance(client).is_low || client->lane.index > 0;
     if (now.mono_ns < feed->relay_ns ||
-        (own_allowance(client).is_low && feed->highest <= version_counter_at(expected_ms)))
+        (on_demand && feed->highest <= version_counter_at(expected_ms)))
         return 0;
     if (clock_relay_start_all(client, wall_ms != 0 ? wall_ms : now.wall_ms, now) != 0)
         return -ENOMEM;
@@ -117,7 +124,9 @@ static int feed_relay_clocks(struct client *client, struct kho_feed *feed, uint6
  * unless the scan has taken the partitions in the same order. */
 static void feed_leave_disk_order(struct kho_feed *feed)
 {
-    if (feed->cursor.stride != 1)
+    uint32_t stride = feed->cursor.stride;
+    if (stride == 0 || feed_lanes(feed) % stride != 0 ||
+        feed->cursor.position.partition % stride != feed->client->lane.index % stride)
         feed->cursor.position = (struct position){0};
     feed->cursor.attempts = feed->cursor.stride = 0;
     feed->delivered.current.count = 0;
@@ -149,6 +158,8 @@ static int feed_start(struct client *client, struct kho_feed *feed, struct kho_n
     enum feed_phase phase = now.mono_ns < feed->lag_ns ? FEED_DELETES : FEED_LISTING;
     if (time_ms == 0 || (!feed->clocks_known && !resumes)) {
         phase = FEED_CLOCKS;
+        if (feed_lanes(feed) > 1)
+            query.from.partition = client->lane.index;
         query.from.partition = (uint32_t)kho_min(query.from.partition, client->map.partitions - 1);
         query.partition_to = query.from.partition + 1;
     } else {
@@ -279,7 +290,7 @@ static int feed_step(struct client *client, struct kho_feed *feed, struct kho_no
 static void feed_surveyed(const struct client *client, struct kho_feed *feed)
 {
     const struct changes *changes = &feed->changes;
-    if (changes->keys > client->map.partitions &&
+    if (changes->keys > client->map.partitions / feed_lanes(feed) &&
         changes->bytes / SCAN_RECORD_MAX < changes->keys && cursor_in_round(&feed->cursor))
         feed->cursor.stride = (uint16_t)client->endpoints[0]->shards;
     else
@@ -420,7 +431,9 @@ static void feed_choose_order(struct kho_feed *feed)
     struct cursor *cursor = &feed->cursor;
     bool possible = cursor->attempts != 0 || (cursor->collection == 0 && !cursor->from_now);
     uint32_t shards_done = cursor->stride != 0 ? cursor->position.partition % cursor->stride : 0;
-    bool stalled = cursor->attempts >= FEED_ATTEMPTS_PER_SHARD * (shards_done + 1);
+    uint32_t inherited = feed_lanes(feed) > 1; /* the attempt that was divided into lanes */
+    bool stalled = cursor->attempts >=
+                   FEED_ATTEMPTS_PER_SHARD * (shards_done / feed_lanes(feed) + 1) + inherited;
     if (possible && !stalled && feed->options.disk_order && !feed->options.headers_only &&
         cursor->parts == 1)
         cursor->attempts++;

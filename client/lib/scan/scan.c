@@ -115,6 +115,8 @@ static int scan_init_partitions(struct client *client, struct kho_scan *scan)
     scan->part.modes = (uint8_t *)(scan->partitions + count);
     scan->request_body = scan->part.modes + count;
     scan->partition_count = count;
+    for (uint32_t p = 0; p < count; p++)
+        scan->partitions[p].planned = !kho_lane_has(client->lane, p);
     return 0;
 }
 

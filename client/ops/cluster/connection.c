@@ -6,13 +6,13 @@
 #include "client/ops/cluster/connection.h"
 
 #include <errno.h>
+#include <pthread.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include <internal/base/base.h>
 
-#include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
 #include "client/ops/cluster/node_conditions.h"
@@ -21,7 +21,14 @@
 enum { CLOSE_GRACE_MS = 300, CLOSE_SILENT_MS = 20, SLOW_MS = 2000 };
 
 static struct connection *closing_connections; /* connections that did not close in time */
+static pthread_mutex_t closing_mutex = PTHREAD_MUTEX_INITIALIZER; /* guards that list */
 static struct connection_hooks program_hooks;
+
+/* A lane runs on a thread of its own, which must not call back into the program. */
+static bool is_lane(const struct target *target)
+{
+    return target->lane.count != 0;
+}
 
 void connection_set_hooks(struct connection_hooks hooks)
 {
@@ -112,6 +119,7 @@ static void connection_free(struct connection *connection)
  * lookup. Otherwise a long-running program would run out of file descriptors. */
 static void free_closed_connections(void)
 {
+    pthread_mutex_lock(&closing_mutex);
     for (struct connection **at = &closing_connections, *connection; (connection = *at) != NULL;) {
         uv_run(&connection->loop, UV_RUN_NOWAIT);
         if (connection->closed) {
@@ -121,6 +129,7 @@ static void free_closed_connections(void)
             at = &connection->next;
         }
     }
+    pthread_mutex_unlock(&closing_mutex);
 }
 
 static void closed_cb(struct kho *client, int status, void *arg)
@@ -136,7 +145,8 @@ void connection_close(struct connection *connection)
 {
     if (connection == NULL)
         return;
-    if (connection->client != NULL && program_hooks.closing != NULL)
+    if (connection->client != NULL && program_hooks.closing != NULL &&
+        !is_lane(&connection->target))
         program_hooks.closing(connection);
     timer_begin(connection, connection->node_silent ? CLOSE_SILENT_MS : CLOSE_GRACE_MS);
     if (connection->client != NULL)
@@ -146,8 +156,10 @@ void connection_close(struct connection *connection)
     while (!connection->closed && (connection->target.lingers || !connection->timed_out))
         uv_run(&connection->loop, UV_RUN_ONCE);
     if (!connection->closed) {
+        pthread_mutex_lock(&closing_mutex);
         connection->next = closing_connections;
         closing_connections = connection;
+        pthread_mutex_unlock(&closing_mutex);
         return;
     }
     connection_free(connection);
@@ -194,7 +206,8 @@ static int open_client(struct connection *connection, const struct kho_options *
     if (rc != 0)
         return rc;
     kho_on_event(connection->client, connection->target.on_event, NULL);
-    if (program_hooks.slow != NULL && connection->deadline_ms > SLOW_MS)
+    if (program_hooks.slow != NULL && connection->deadline_ms > SLOW_MS &&
+        !is_lane(&connection->target))
         uv_timer_start(&connection->timer, slow_cb, SLOW_MS, 0);
     rc = connection_await(connection, rc, &opened);
     uv_timer_stop(&connection->timer);
@@ -205,7 +218,8 @@ int connection_create(const struct target *target, struct connection **ret_conne
                       struct ops_error *error)
 {
     struct kho_options *options;
-    free_closed_connections();
+    if (!is_lane(target))
+        free_closed_connections();
     int rc = target_options(target, &options, error);
     if (rc != 0)
         return rc;
@@ -243,20 +257,8 @@ int connection_create(const struct target *target, struct connection **ret_conne
 int connection_open_queue(const struct connection *connection, struct kho_queue **ret_queue)
 {
     struct kho_cluster_info info;
-    struct kho_options *options;
-    char id[2 * sizeof info.cluster + 1];
     int rc = kho_cluster(connection->client, &info);
-    if (rc == 0)
-        rc = target_options(&connection->target, &options, NULL);
-    if (rc != 0)
-        return rc;
-    hex_encode(info.cluster, sizeof info.cluster, id);
-    kho_options_set(options, "cluster_id", id);
-    kho_options_set(options, "linger_ms", "1000");
-    kho_options_set(options, "copy_into_live", "off");
-    rc = kho_queue_open(options, ret_queue);
-    kho_options_destroy(options);
-    return rc;
+    return rc != 0 ? rc : target_open_queue(&connection->target, info.cluster, ret_queue);
 }
 
 static void refresh_once(struct connection *connection)

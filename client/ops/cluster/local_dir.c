@@ -215,7 +215,7 @@ bool local_has_node(const char *dir, const char *name)
 
 const char *local_etcd(const char *dir)
 {
-    static char url[40];
+    static _Thread_local char url[40];
     struct local local = {.lock = -1};
     if (read_description(dir, &local, NULL) != 0 || local.etcd.port == 0)
         return NULL;
@@ -225,7 +225,7 @@ const char *local_etcd(const char *dir)
 
 const char *local_certs(const char *dir)
 {
-    static char certs[PATH_MAX];
+    static _Thread_local char certs[PATH_MAX];
     struct local local = {.lock = -1};
     if ((size_t)snprintf(certs, sizeof certs, "%s/" LOCAL_ADMIN_CERTS, dir) >= sizeof certs ||
         read_description(dir, &local, NULL) != 0)

@@ -56,6 +56,8 @@ int target_options(const struct target *target, struct kho_options **ret_options
     }
     set_etcd(target, options);
     kho_options_set(options, "bulk_rate", target->bulk_rate);
+    if (target->lane.count != 0)
+        kho_options_set_lane(options, target->lane, target->lanes);
     kho_options_set(options, "cluster", target->seeds);
     kho_options_set(options, "refuse_objects", "off");
     if (target->deadline_ms != 0) {
@@ -69,4 +71,21 @@ int target_options(const struct target *target, struct kho_options **ret_options
     }
     *ret_options = options;
     return 0;
+}
+
+int target_open_queue(const struct target *target, const uint8_t cluster[16],
+                      struct kho_queue **ret_queue)
+{
+    struct kho_options *options;
+    char id[2 * LOCAL_CLUSTER_ID + 1];
+    int rc = target_options(target, &options, NULL);
+    if (rc != 0)
+        return rc;
+    hex_encode(cluster, LOCAL_CLUSTER_ID, id);
+    kho_options_set(options, "cluster_id", id);
+    kho_options_set(options, "linger_ms", "1000");
+    kho_options_set(options, "copy_into_live", "off");
+    rc = kho_queue_open(options, ret_queue);
+    kho_options_destroy(options);
+    return rc;
 }

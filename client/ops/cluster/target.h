@@ -5,8 +5,10 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include <internal/api/lane.h>
 #include <kho/kho.h>
 #include <kho/observe.h>
+#include <kho/queue.h>
 
 #include "client/ops/base/error.h"
 
@@ -20,6 +22,8 @@ struct target {
     const char *local_dir;
     const char *certs, *purpose, *actor;
     const char *bulk_rate; /* the option of that name in <kho/options.h> */
+    unsigned lanes;        /* how many lanes a job runs at a time (lanes.h); 0 for the default */
+    struct kho_lane lane;  /* zero unless lane_target() has set it */
     struct target_etcd {
         const char *endpoints, *user, *password, *ca, *cert, *key;
     } etcd;
@@ -37,5 +41,8 @@ const char *target_certs(const struct target *target);
  * kho_options_set() if the certificate cannot be used. */
 int target_options(const struct target *target, struct kho_options **ret_options,
                    struct ops_error *error);
+/* Works like connection_open_queue(), for the cluster with this id. */
+int target_open_queue(const struct target *target, const uint8_t cluster[16],
+                      struct kho_queue **ret_queue);
 
 #endif

@@ -10,36 +10,48 @@
 #include <internal/base/clock.h>
 #include <internal/base/hash.h>
 
+#include "client/ops/cluster/lanes.h"
 #include "client/ops/cluster/reserved.h"
+#include "client/ops/cluster/topology.h"
 
 /* How long to wait for the map authority to confirm the map. Records can be copied without it. */
 enum { REFRESH_MS = 2000 };
 
-/* Opens the queue on the cluster that the connection has found. */
-static int open_queue(struct remote *remote)
+/* Opens the queue on remote->cluster. After an error, the remote is closed. */
+static int open_queue(struct remote *remote, const struct target *target, struct ops_error *error)
 {
-    struct kho_cluster_info info;
     struct kho_completion connected = {0};
-    int rc = kho_cluster(remote->connection->client, &info);
-    if (rc == 0) {
-        memcpy(remote->cluster, info.cluster, sizeof info.cluster);
-        rc = connection_open_queue(remote->connection, &remote->queue);
-    }
+    int rc = target_open_queue(target, remote->cluster, &remote->queue);
     if (rc == 0)
         rc = remote_call(remote, (struct kho_request){.operation = KHO_OP_CONNECT}, &connected);
     kho_completions_release(&connected, 1);
+    if (rc != 0) {
+        ops_fail(error, rc, "cannot connect: %s", remote_strerror(remote, rc));
+        remote_fini(remote);
+    }
     return rc;
 }
 
 int remote_init(struct remote *remote, const struct target *target, struct ops_error *error)
 {
+    struct kho_map map;
     *remote = (struct remote){.connection = NULL};
     int rc = connection_create(target, &remote->connection, error);
-    if (rc == 0 && (rc = open_queue(remote)) != 0)
-        ops_fail(error, rc, "cannot connect: %s", remote_strerror(remote, rc));
     if (rc != 0)
-        remote_fini(remote);
-    return rc;
+        return rc;
+    bool has_map = topology_map(remote->connection->client, &map);
+    KHO_ASSERT(has_map);
+    memcpy(remote->cluster, map.cluster, sizeof map.cluster);
+    return open_queue(remote, target, error);
+}
+
+int remote_init_lane(struct remote *remote, const struct remote *job, const struct lane *lane,
+                     struct ops_error *error)
+{
+    const struct target target = lane_target(lane, &job->connection->target);
+    *remote = (struct remote){.connection = NULL};
+    memcpy(remote->cluster, job->cluster, sizeof job->cluster);
+    return open_queue(remote, &target, error);
 }
 
 void remote_fini(struct remote *remote)

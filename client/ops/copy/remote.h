@@ -22,6 +22,11 @@ struct remote {
 
 /* Connects like connection_create(). After an error, the remote is closed. */
 int remote_init(struct remote *remote, const struct target *target, struct ops_error *error);
+struct lane;
+/* Opens a queue for a lane (lane_target()) to the cluster of `job`, which another thread may be
+ * using. The remote has no connection, so it serves only requests, pages and copies. */
+int remote_init_lane(struct remote *remote, const struct remote *job, const struct lane *lane,
+                     struct ops_error *error);
 /* Closes the remote's queue and connection. A closed or zeroed remote is allowed. */
 void remote_fini(struct remote *remote);
 

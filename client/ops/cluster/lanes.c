@@ -1,0 +1,220 @@
+/* lanes.c: see lanes.h. Each thread takes the next lane that has not started. The lanes leave their
+ * warnings and progress under a mutex, and the supervisor passes them on.
+ *
+ * Failure: a thread that cannot be created fails the job like a lane does. */
+#include "client/ops/cluster/lanes.h"
+
+#include <signal.h>
+
+#include <internal/base/clock.h>
+#include <internal/base/units.h>
+
+#include "client/ops/base/memory.h"
+#include "client/ops/cluster/topology.h"
+
+enum { SECOND_NS = 1000000000, SUPERVISE_NS = SECOND_NS / 20 };
+enum { LANE_RATE = 16 << 20 }; /* the bytes per second that one lane moves even on a slow core */
+
+unsigned lanes_of_machine(uint64_t lane_bytes)
+{
+    uint64_t memory = uv_get_total_memory(), limit = uv_get_constrained_memory();
+    uint64_t fitting = (limit != 0 ? kho_min(memory, limit) : memory) / 2 / lane_bytes;
+    return (unsigned)kho_max(kho_min(kho_min(fitting, uv_available_parallelism()), LANES_MAX), 1);
+}
+
+unsigned lanes_choose(const struct connection *connection, uint64_t lane_bytes)
+{
+    const struct target *target = &connection->target;
+    uint64_t count = target->lanes, rate;
+    struct kho_map map;
+    if (count == 0) {
+        count = lanes_of_machine(lane_bytes);
+        if (target->bulk_rate != NULL && units_parse_size(target->bulk_rate, &rate))
+            count = kho_min(count, rate / LANE_RATE + 1);
+        while (topology_fewest_shards(connection->client) % count != 0)
+            count--;
+    }
+    return topology_map(connection->client, &map) ? (unsigned)kho_min(count, map.partitions) : 1;
+}
+
+/* --- The supervisor --------------------------------------------------------------------------- */
+
+/* Stops all lanes, and keeps the first failure. */
+static void fail(struct lanes *lanes, int status, const struct ops_error *error)
+{
+    pthread_mutex_lock(&lanes->mutex);
+    if (lanes->status == 0) {
+        lanes->status = status;
+        if (lanes->error != NULL)
+            *lanes->error = *error;
+    }
+    lanes->stopping = true;
+    pthread_mutex_unlock(&lanes->mutex);
+}
+
+static void report(struct lanes *lanes)
+{
+    struct ops_progress sum = lanes->progress;
+    pthread_mutex_lock(&lanes->mutex);
+    char **warnings = lanes->warnings;
+    size_t warning_count = lanes->warning_count;
+    lanes->warnings = NULL;
+    lanes->warning_count = 0;
+    for (const struct lane *lane = lanes->all; lane < lanes->all + lanes->started; lane++) {
+        sum.records += lane->progress.records;
+        sum.bytes += lane->progress.bytes;
+        sum.done += lane->progress.done;
+        sum.total += lane->progress.total;
+    }
+    pthread_mutex_unlock(&lanes->mutex);
+    for (size_t i = 0; i < warning_count; i++) {
+        ops_warn(lanes->observer, "%s", warnings[i]);
+        free(warnings[i]);
+    }
+    free(warnings);
+    if (sum.what != NULL)
+        ops_progress(lanes->observer, &sum);
+}
+
+static void supervise(struct lanes *lanes)
+{
+    report(lanes);
+    if (lanes->proceed != NULL && !lanes->proceed(lanes->arg))
+        lanes->stopping = true;
+}
+
+/* Waits for at most SUPERVISE_NS. Returns true if all threads have ended. */
+static bool await_threads(struct lanes *lanes)
+{
+    uint64_t due_ns = clock_read_ns(CLOCK_MONOTONIC) + SUPERVISE_NS;
+    const struct timespec due = {(time_t)(due_ns / SECOND_NS), (long)(due_ns % SECOND_NS)};
+    pthread_mutex_lock(&lanes->mutex);
+    if (lanes->threads_running > 0)
+        (void)pthread_cond_clockwait(&lanes->thread_ended, &lanes->mutex, CLOCK_MONOTONIC, &due);
+    bool ended = lanes->threads_running == 0;
+    pthread_mutex_unlock(&lanes->mutex);
+    return ended;
+}
+
+/* --- A lane ----------------------------------------------------------------------------------- */
+
+static void warning_cb(void *lane, const char *message)
+{
+    struct lanes *lanes = ((struct lane *)lane)->lanes;
+    pthread_mutex_lock(&lanes->mutex);
+    *ARRAY_PUSH(lanes->warnings, lanes->warning_count) = ops_format("%s", message);
+    pthread_mutex_unlock(&lanes->mutex);
+}
+
+static void progress_cb(void *arg, const struct ops_progress *progress)
+{
+    struct lane *lane = arg;
+    pthread_mutex_lock(&lane->lanes->mutex);
+    if (progress != NULL)
+        lane->progress = *progress;
+    pthread_mutex_unlock(&lane->lanes->mutex);
+}
+
+/* Returns the next lane for this thread, or NULL after it has counted the thread as ended. */
+static struct lane *take_lane(struct lanes *lanes)
+{
+    struct lane *lane = NULL;
+    pthread_mutex_lock(&lanes->mutex);
+    if (lanes->started < lanes->count && !lanes->stopping) {
+        lane = &lanes->all[lanes->started];
+        *lane = (struct lane){
+            .lanes = lanes, .index = lanes->started++, .observer = {warning_cb, progress_cb, lane}};
+    } else if (--lanes->threads_running == 0) {
+        pthread_cond_signal(&lanes->thread_ended);
+    }
+    pthread_mutex_unlock(&lanes->mutex);
+    return lane;
+}
+
+static void *thread_main(void *arg)
+{
+    struct lanes *lanes = arg;
+    for (struct lane *lane; (lane = take_lane(lanes)) != NULL;) {
+        struct ops_error error = {.status = 0};
+        int rc = lanes->work(lane, lanes->arg, &error);
+        if (rc != 0)
+            fail(lanes, rc, &error);
+    }
+    return NULL;
+}
+
+bool lane_proceeds(struct lane *lane)
+{
+    if (lane->lanes->threads == 1)
+        supervise(lane->lanes);
+    return !lane->lanes->stopping;
+}
+
+struct target lane_target(const struct lane *lane, const struct target *target)
+{
+    struct target own = *target;
+    own.lane = (struct kho_lane){lane->index, lane->lanes->count};
+    own.lanes = lane->lanes->threads;
+    own.on_event = NULL;
+    return own;
+}
+
+/* --- Running ---------------------------------------------------------------------------------- */
+
+static void run_threads(struct lanes *lanes)
+{
+    pthread_t threads[LANES_MAX];
+    struct ops_error error;
+    sigset_t all, previous;
+    unsigned count = 0;
+    int rc = 0;
+    sigfillset(&all); /* signals are for the supervisor */
+    pthread_sigmask(SIG_SETMASK, &all, &previous);
+    while (count < lanes->threads &&
+           (rc = -pthread_create(&threads[count], NULL, thread_main, lanes)) == 0)
+        count++;
+    pthread_sigmask(SIG_SETMASK, &previous, NULL);
+    if (rc != 0) {
+        ops_fail(&error, rc, "cannot start %u threads: %s; lower --lanes", lanes->threads,
+                 kho_strerror(rc));
+        fail(lanes, rc, &error);
+    }
+    while (rc == 0 && !await_threads(lanes))
+        supervise(lanes);
+    while (count > 0)
+        pthread_join(threads[--count], NULL);
+}
+
+int lanes_run(struct lanes *lanes, struct ops_error *error)
+{
+    KHO_ASSERT(lanes->count >= 1 && lanes->count <= LANES_MAX && lanes->started == 0);
+    if (lanes->threads == 0 || lanes->threads > lanes->count)
+        lanes->threads = lanes->count;
+    lanes->threads_running = lanes->threads;
+    lanes->error = error;
+    pthread_mutex_init(&lanes->job_mutex, NULL);
+    pthread_mutex_init(&lanes->mutex, NULL);
+    pthread_cond_init(&lanes->thread_ended, NULL);
+    if (lanes->threads == 1)
+        thread_main(lanes);
+    else
+        run_threads(lanes);
+    report(lanes);
+    ops_progress(lanes->observer, NULL);
+    pthread_cond_destroy(&lanes->thread_ended);
+    pthread_mutex_destroy(&lanes->mutex);
+    pthread_mutex_destroy(&lanes->job_mutex);
+    if (lanes->status == 0 && lanes->started < lanes->count)
+        return ops_fail(error, KHO_ECANCELED, "the operation was cancelled");
+    return lanes->status;
+}
+
+void lanes_lock(struct lanes *lanes)
+{
+    pthread_mutex_lock(&lanes->job_mutex);
+}
+
+void lanes_unlock(struct lanes *lanes)
+{
+    pthread_mutex_unlock(&lanes->job_mutex);
+}
