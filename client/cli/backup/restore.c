@@ -38,10 +38,11 @@ static bool is_confirmed(const struct args *args, const struct restore_plan *pla
                              "erasures cover live records of %s; add "
                              "--accept-erasures only if receipts explain them",
                              plan->items[i].name);
-    if (plan->trusted != NULL && !confirm(args,
-                                          "the records that were erased after point %u would "
-                                          "return, and services would be locked out of %s at once",
-                                          plan->trusted->number, plan->items[0].name))
+    if (restore_distrusts(plan) &&
+        !confirm(args,
+                 "the records of the distrusted erasures would return, and services would be "
+                 "locked out of %s at once",
+                 plan->options->collection != NULL ? plan->items[0].name : "the collections"))
         return false;
     if (plan->options->take_over && plan->items[0].replaced[0] != '\0' && !args_flag(args, "yes") &&
         !confirm_take_over(args, plan))
@@ -134,6 +135,7 @@ static bool options_suit(const struct args *args)
                   {"as", 2, SIZE_MAX, "needs the name of a collection"},
                   {"take-over", 2, 2, "needs the name of a collection, and no keys"},
                   {"distrust-erasures-after", 2, 2, "needs the name of a collection, and no keys"},
+                  {"trust-until", 1, 2, "is for a cluster or a collection, so name no keys"},
                   {"keys-from", 3, SIZE_MAX, "needs the name of a collection"},
                   {"group", 3, SIZE_MAX, "needs the name of a collection, and a key"},
                   {"accept-empty", 1, 1, "is for a whole cluster, so name no collection"}};
@@ -142,25 +144,28 @@ static bool options_suit(const struct args *args)
         if (args_flag(args, scopes[i].name) &&
             (words < scopes[i].words_min || words > scopes[i].words_max))
             return args_fail(args, "--%s %s", scopes[i].name, scopes[i].purpose);
-    if (args_flag(args, "distrust-erasures-after") && args_flag(args, "as"))
+    bool by_point = args_flag(args, "distrust-erasures-after");
+    if (by_point && args_flag(args, "trust-until"))
+        return args_fail(args, "give either --trust-until or --distrust-erasures-after");
+    if (args_flag(args, "at") && args_flag(args, "point"))
+        return args_fail(args, "give either --at or --point");
+    if ((by_point || args_flag(args, "trust-until")) && args_flag(args, "as"))
         return args_fail(
             args, "a copy shares its original's erasures, so it cannot distrust them; omit --as");
     return true;
 }
 
-/* Parses --at. A time in the future is probably meant in another zone, or on another day. */
-static bool at_option(const struct args *args, uint64_t *ret_ms)
+/* Parses a time. One in the future is probably meant in another zone, or on another day. */
+static bool time_option(const struct args *args, const char *name, uint64_t *ret_ms)
 {
     struct small_text time;
-    if (!args_flag(args, "at"))
+    if (!args_flag(args, name))
         return true;
-    if (args_flag(args, "point"))
-        return args_fail(args, "give either --at or --point");
-    if (!input_time(args, "at", 0, ret_ms))
+    if (!input_time(args, name, 0, ret_ms))
         return false;
     *ret_ms = kho_max(*ret_ms, 1); /* 0 would select the latest point */
     return *ret_ms <= wall_clock_ms() ||
-           args_fail(args, "--at: %s is in the future; check the date and the zone",
+           args_fail(args, "--%s: %s is in the future; check the date and the zone", name,
                      zoned_time(*ret_ms, &time));
 }
 
@@ -180,7 +185,8 @@ static int restore_command(const struct args *args)
         .observer = &terminal_observer};
     struct ops_error error;
     uint64_t number = 0;
-    if (!options_suit(args) || !at_option(args, &options.at_ms) ||
+    if (!options_suit(args) || !time_option(args, "at", &options.at_ms) ||
+        !time_option(args, "trust-until", &options.trust_until_ms) ||
         !args_number(args, "point", 1, UINT32_MAX, &number))
         return EXIT_USAGE;
     options.point = (uint32_t)number;
@@ -228,10 +234,13 @@ static const struct option_spec restore_options[] = {
      "Restore no grants, limits or auditors. A backup from another CA or security level needs "
      "this."},
     {"accept-erasures", NULL, "Proceed even if erasures cover records that were never deleted."},
+    {"trust-until", "WHEN",
+     "After the theft of a key: ignore all points, policies and erasures that were not saved "
+     "before this time, by the clock of the backup's machine. Services are locked out until 'kho "
+     "collection reopen'."},
     {"distrust-erasures-after", "N",
-     "After the theft of a key: keep only the erasures that were saved by point N of COLLECTION "
-     "(see 'kho backup ls'), which is also the default of --point. Services are locked out until "
-     "'kho collection reopen'."},
+     "Like --trust-until, but only for the erasures that were not saved by point N of COLLECTION "
+     "(see 'kho backup ls'), which is also the default of --point."},
     {"plan", NULL, "Show what the restore would do, and change nothing."},
     YES_OPTION,
     BULK_RATE_OPTION,
@@ -252,7 +261,8 @@ const struct command command_restore = {
         "the existing collection, as new versions. A record that the backup lacks stays as it is, "
         "and the exit code is 1.\n\n"
         "Whichever point is restored, the newest policy counts, all revocations are kept, and "
-        "erased records are left out. A cluster that has had the collection keeps its own policy. "
+        "erased records are left out, unless you give --trust-until. A cluster that has had the "
+        "collection keeps its own policy. "
         "The command shows its plan, and asks before it adopts a policy, overwrites a record, or "
         "replaces a collection. If it is interrupted, run it again; it continues where it stopped.",
     .examples = "kho restore /srv/backup --key-file backup.keys\n"

@@ -77,6 +77,44 @@ static void print_key(FILE *out, const struct restored_key *key)
     fputc('\n', out);
 }
 
+static json_t *later_revocations_json(const struct restore_plan *plan)
+{
+    json_t *list = abort_if_null(json_array());
+    for (size_t i = 0; i < plan->later.revocation_count; i++) {
+        char fingerprint[2 * KHO_FINGERPRINT_SIZE + 1];
+        hex_encode(plan->later.revocations[i].fingerprint, KHO_FINGERPRINT_SIZE, fingerprint);
+        json_array_append_new(list, json_string(fingerprint));
+    }
+    return list;
+}
+
+static void print_distrust(FILE *out, const struct restore_plan *plan)
+{
+    struct small_text date, kept, ignored;
+    json_t *revoked = later_revocations_json(plan);
+    if (plan->options->trust_until_ms != 0)
+        fprintf(out, "The restore ignores %zu point%s that had not ended before %s.\n",
+                plan->inventory.later.count, plural(plan->inventory.later.count),
+                zoned_time(plan->options->trust_until_ms, &date));
+    for (size_t i = 0; i < json_array_size(revoked); i++)
+        fprintf(out, "The key %.16s was revoked later. If that was genuine, revoke it again.\n",
+                json_string_value(json_array_get(revoked, i)));
+    json_decref(revoked);
+    for (size_t i = 0; i < plan->item_count; i++) {
+        const struct restore_item *item = &plan->items[i];
+        if (item->trusted != NULL)
+            fprintf(
+                out,
+                "%s keeps the erasures of %s keys and groups, and ignores %s later one%s.\n"
+                "Repeat every genuine erasure since %s, and then run 'kho collection reopen %s'.\n",
+                item->name, human_count(item->ledger.count, &kept),
+                human_count(item->later_erasures, &ignored), plural(item->later_erasures),
+                plan->trusted_ms != 0 ? zoned_time(plan->trusted_ms, &date)
+                                      : "the collection was created",
+                item->name);
+    }
+}
+
 void restore_print_plan(FILE *out, const struct restore_plan *plan, const struct restore_keys *keys)
 {
     const struct policy_source *source = plan->inventory.signed_by;
@@ -106,14 +144,8 @@ void restore_print_plan(FILE *out, const struct restore_plan *plan, const struct
         print_key(out, &keys->keys[i]);
     if (keys->count > 0 && plan->items[0].settings.retention_s != 0)
         fprintf(out, "The retention of a restored record starts again, as after any write.\n");
-    if (plan->trusted != NULL)
-        fprintf(out,
-                "A new data set begins, which keeps the erasures of %s keys and groups.\n"
-                "Repeat every genuine erasure since %s, and then run 'kho collection reopen %s'.\n",
-                human_count(plan->items[0].ledger.count, &count),
-                plan->trusted_ms != 0 ? zoned_time(plan->trusted_ms, &date)
-                                      : "the collection was created",
-                plan->items[0].name);
+    if (restore_distrusts(plan))
+        print_distrust(out, plan);
     for (size_t i = 0; i < plan->item_count; i++)
         if (plan->items[i].at_stake > 0)
             fprintf(
@@ -166,6 +198,9 @@ json_t *restore_json(const struct restore_plan *plan, const struct restore_keys 
                              (json_int_t)item->records, "erased", (json_int_t)item->erased,
                              "records_at_stake", (json_int_t)item->at_stake, "unsaved_since_ms",
                              (json_int_t)item->unsaved_since_ms));
+        if (item->trusted != NULL)
+            json_object_set_new(json_array_get(items, i), "later_erasures",
+                                json_integer((json_int_t)item->later_erasures));
     }
     for (size_t i = 0; i < keys->count; i++) {
         const struct restored_key *key = &keys->keys[i];
@@ -180,9 +215,11 @@ json_t *restore_json(const struct restore_plan *plan, const struct restore_keys 
     struct small_text time;
     if (plan->options->at_ms != 0)
         json_object_set_new(json, "at", json_string(zoned_time(plan->options->at_ms, &time)));
-    if (plan->trusted != NULL)
-        json_object_set_new(json, "repeat_erasures_since_ms",
-                            json_integer((json_int_t)plan->trusted_ms));
+    if (restore_distrusts(plan))
+        json_object_update_new(json, json_pack("{s:I, s:I, s:o}", "repeat_erasures_since_ms",
+                                               (json_int_t)plan->trusted_ms, "later_points",
+                                               (json_int_t)plan->inventory.later.count,
+                                               "later_revocations", later_revocations_json(plan)));
     return json;
 }
 

@@ -71,15 +71,47 @@ static void add_point(struct inventory *inventory, size_t index, const struct ca
     point->source = repeats_policy(inventory, file) ? point[-1].source : source_of(inventory, map);
 }
 
+/* Moves the points that had not ended before a time to inventory->later. */
+static int set_later_aside(struct inventory *inventory, uint64_t until_ms, struct ops_error *error)
+{
+    struct catalog *catalog = &inventory->catalog, *later = &inventory->later;
+    struct small_text time;
+    size_t kept = 0;
+    for (size_t i = 0; i < catalog->count; i++) {
+        const struct catalog_entry entry = catalog->entries[i];
+        struct catalog_file file = {.entry = NULL};
+        if (catalog_find(later, entry.collection, 0) != NULL ||
+            (catalog_file_open(&file, &entry, NULL) == 0 && file.reader.point.ended_ms >= until_ms))
+            *ARRAY_PUSH(later->entries, later->count) = entry;
+        else
+            catalog->entries[kept++] = entry;
+        catalog_file_close(&file);
+    }
+    catalog->count = kept;
+    return kept > 0 ? 0
+                    : ops_fail(error, KHO_ENOCOLLECTION,
+                               "%s holds no backup from before %s; see 'kho backup ls'",
+                               catalog->dir, zoned_time(until_ms, &time));
+}
+
 int inventory_init(struct inventory *inventory, const char *dir, const struct keyring *keyring,
                    bool whole, const struct ops_observer *observer, struct ops_error *error)
 {
+    return inventory_init_until(inventory, dir, keyring, whole, 0, observer, error);
+}
+
+int inventory_init_until(struct inventory *inventory, const char *dir,
+                         const struct keyring *keyring, bool whole, uint64_t until_ms,
+                         const struct ops_observer *observer, struct ops_error *error)
+{
     const struct catalog *catalog = &inventory->catalog;
     size_t unreadable = 0;
-    *inventory = (struct inventory){.observer = observer};
+    *inventory = (struct inventory){.observer = observer, .later.lock = -1};
     int rc = catalog_init_pinned(&inventory->catalog, dir, keyring, error);
     if (rc == 0 && catalog->count == 0)
         rc = ops_fail(error, KHO_ENOCOLLECTION, "%s holds no backup", dir);
+    if (rc == 0 && until_ms != 0)
+        rc = set_later_aside(inventory, until_ms, error);
     inventory->points = abort_if_null(calloc(catalog->count + 1, sizeof *inventory->points));
     for (size_t i = 0; rc == 0 && i < catalog->count; i++) {
         const struct catalog_entry *entry = &catalog->entries[i];
@@ -109,6 +141,7 @@ void inventory_fini(struct inventory *inventory)
     free(inventory->sources);
     free(inventory->points);
     policy_fini(&inventory->newest);
+    catalog_fini(&inventory->later);
     catalog_fini(&inventory->catalog);
 }
 
@@ -305,6 +338,12 @@ uint64_t inventory_last_of_line(const struct inventory *inventory, uint64_t data
     for (size_t i = 0; i < inventory->catalog.count; i++)
         if (lineage_supersedes(inventory->points[i].header.dataset, dataset))
             dataset = inventory->points[i].header.dataset;
+    for (size_t i = 0; i < inventory->later.count; i++) {
+        struct point point;
+        if (catalog_header(&inventory->later.entries[i], &point, NULL) == 0 &&
+            lineage_supersedes(point.dataset, dataset))
+            dataset = point.dataset;
+    }
     for (size_t h = 0; h < inventory->head_count; h++)
         for (size_t i = 0; i < inventory->heads[h].policy.collection_count; i++)
             if (lineage_supersedes(inventory->heads[h].policy.collections[i].dataset, dataset))
@@ -420,8 +459,14 @@ int inventory_load_ledger(const struct inventory *inventory, uint64_t dataset,
     return rc;
 }
 
+struct inventory_moment inventory_moment_of(const struct point *point)
+{
+    return (struct inventory_moment){point->cluster, point->started_ms,
+                                     kho_feed_cursor_time_ms(&point->to) + CURSOR_JITTER_MS};
+}
+
 int inventory_load_ledger_until(const struct inventory *inventory, uint64_t dataset,
-                                const struct point *until, struct ledger *ledger,
+                                struct inventory_moment until, struct ledger *ledger,
                                 uint64_t *saved_ms, struct ops_error *error)
 {
     const struct catalog *catalog = &inventory->catalog;
@@ -430,16 +475,14 @@ int inventory_load_ledger_until(const struct inventory *inventory, uint64_t data
          rc == 0 && first < catalog->entries + catalog->count; first = last + 1) {
         last = catalog_find(catalog, first->collection, 0);
         if (!is_ledger_of(inventory, first, last, dataset) ||
-            has_saved_successor(inventory, until->cluster,
-                                inventory_point(inventory, last)->header.dataset,
-                                until->started_ms))
+            has_saved_successor(inventory, until.cluster,
+                                inventory_point(inventory, last)->header.dataset, until.machine_ms))
             continue;
         for (end = first; end <= last; end++) {
             /* The backups' clock may have been wrong, but the cursors have the nodes' time. */
             const struct point *point = &inventory_point(inventory, end)->header;
             uint64_t cursor_ms = kho_feed_cursor_time_ms(&point->to);
-            if (point->started_ms > until->started_ms ||
-                cursor_ms > kho_feed_cursor_time_ms(&until->to) + CURSOR_JITTER_MS)
+            if (point->started_ms > until.machine_ms || cursor_ms > until.nodes_ms)
                 break;
             *saved_ms =
                 kho_max(*saved_ms, kho_min(point->started_ms, cursor_ms + CURSOR_JITTER_MS));
@@ -488,8 +531,8 @@ uint64_t inventory_count_at_stake(const struct inventory *inventory, uint64_t da
     bool complete =
         last != NULL && catalog_chain(&inventory->catalog, last, &chain, &ignored) == 0 &&
         chain.point.dataset == dataset &&
-        inventory_load_ledger_until(inventory, dataset, &chain.point, &search.ledger, &saved_ms,
-                                    &ignored) == 0 &&
+        inventory_load_ledger_until(inventory, dataset, inventory_moment_of(&chain.point),
+                                    &search.ledger, &saved_ms, &ignored) == 0 &&
         search.ledger.count > 0 &&
         catalog_read_chain(&chain, search_cb, &search, inventory->observer, &ignored) == 0;
     for (size_t i = 0; i < search.found_count; i++) {

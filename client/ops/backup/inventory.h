@@ -28,6 +28,7 @@ struct inventory {
     struct inventory_point *points; /* parallel to the catalog's entries */
     struct policy_source *sources;  /* the distinct maps, whose bytes the inventory owns */
     size_t source_count;
+    struct catalog later; /* the points that inventory_init_until() has taken out of `catalog` */
     /* inventory_judge() sets the rest. */
     struct inventory_head
         *heads; /* the target, and then the others from the newest to the oldest */
@@ -42,6 +43,11 @@ struct inventory {
  */
 int inventory_init(struct inventory *inventory, const char *dir, const struct keyring *keyring,
                    bool whole, const struct ops_observer *observer, struct ops_error *error);
+/* Does the same with the points that had ended before a time, according to their headers. A point
+ * that follows a later one counts as later too, whatever its date. The time 0 allows all. */
+int inventory_init_until(struct inventory *inventory, const char *dir,
+                         const struct keyring *keyring, bool whole, uint64_t until_ms,
+                         const struct ops_observer *observer, struct ops_error *error);
 void inventory_fini(struct inventory *inventory);
 
 /* Verifies the policies against the target's CAs, and finds the heads. Fails with KHO_EUNSIGNED if
@@ -55,7 +61,7 @@ const struct inventory_head *inventory_decider(const struct inventory *inventory
 /* Returns the data set that continues the line of `dataset` (lineage.h), according to the newest
  * head that knows it. A backup alone thus never makes a cluster distrust its own ledger. */
 uint64_t inventory_current(const struct inventory *inventory, uint64_t dataset);
-/* Returns the last data set of that line which any point or head has. */
+/* Returns the last data set of that line which any head or point has, even a later one. */
 uint64_t inventory_last_of_line(const struct inventory *inventory, uint64_t dataset);
 
 /* Returns the latest point of an ordinary collection of the data set, under any name, or NULL. */
@@ -67,11 +73,18 @@ const struct catalog_entry *inventory_latest_before(const struct inventory *inve
  */
 int inventory_load_ledger(const struct inventory *inventory, uint64_t dataset,
                           struct ledger *ledger, struct ops_error *error);
-/* Does the same with the ledgers as they were saved when the point `until` began. The directory's
- * own times decide that, because a thief chooses the versions of forged entries. It raises
- * *saved_ms to the start of the latest point that it reads. */
+/* A moment in the backups of a cluster, by the clock of their machine and by that of the nodes. */
+struct inventory_moment {
+    const uint8_t *cluster;
+    uint64_t machine_ms, nodes_ms;
+};
+/* Returns the moment at which a point began. It borrows from the point. */
+struct inventory_moment inventory_moment_of(const struct point *point);
+/* Works like inventory_load_ledger(), with the ledgers as they were saved at a moment. The
+ * directory's own times decide that, because a thief chooses the versions of forged entries. It
+ * raises *saved_ms to the start of the latest point that it reads. */
 int inventory_load_ledger_until(const struct inventory *inventory, uint64_t dataset,
-                                const struct point *until, struct ledger *ledger,
+                                struct inventory_moment until, struct ledger *ledger,
                                 uint64_t *saved_ms, struct ops_error *error);
 /* Counts the records that the data set's latest point has, although entries that suppress them were
  * saved before it. A genuine erasure would have deleted them. It reads the point's chain if there

@@ -10,10 +10,8 @@
  * earlier point. Otherwise it discards the copy. */
 #include "client/ops/backup/restore.h"
 
-#include <internal/base/lineage.h>
-
+#include "client/ops/backup/distrust.h"
 #include "client/ops/backup/fill.h"
-#include "client/ops/cluster/collection.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/copy/copy.h"
 
@@ -66,7 +64,7 @@ static int take_leftover(struct restore_plan *plan, struct restore_item *item,
     if (rc != 0 || now.id != leftover->id || now.state != KHO_COLLECTION_FILLING)
         return fail(item, rc != 0 ? rc : KHO_ECHANGED, error);
     /* An earlier copy may lack records that only distrusted entries suppress. */
-    if (item->action != RESTORE_COPY || plan->trusted != NULL ||
+    if (item->action != RESTORE_COPY || plan->options->trusted_point != 0 ||
         now.separator != item->settings.separator)
         return fail(item, remote_drop(&plan->remote, name), error);
     rc = strcmp(name, item->filled) != 0 ? remote_rename(&plan->remote, name, item->filled, false)
@@ -98,18 +96,6 @@ static int commit_policy(struct restore_plan *plan, struct ops_error *error)
     remote_refresh(&plan->remote);
     return changed ? policy_apply(connection, &plan->wanted, plan->policy.flags, error)
                    : policy_plan_apply(&plan->policy, connection, error);
-}
-
-/* Begins a data set that has only the trusted entries (R14.15). They are stored first, so that no
- * interruption loses them. From here on, the restore is an ordinary one. */
-static int supersede(struct restore_plan *plan, struct restore_item *item, struct ops_error *error)
-{
-    const struct kho_collection_info successor = {
-        .name = item->filled,
-        .dataset = inventory_last_of_line(&plan->inventory, item->settings.dataset) + LINEAGE_STEP};
-    int rc = ledger_store(&item->ledger, plan->remote.connection, successor.dataset, error);
-    return rc == 0 ? collection_set(plan->remote.connection, &successor, KHO_SET_SUCCESSOR, error)
-                   : rc;
 }
 
 /* Finds the id and the data set that the item's collection has got, and stores its ledger. The
@@ -264,8 +250,8 @@ int restore_run(struct restore_plan *plan, struct ops_error *error)
     if (rc != 0)
         return rc;
     rc = commit_policy(plan, error);
-    if (rc == 0 && plan->trusted != NULL)
-        rc = supersede(plan, &plan->items[0], error);
+    if (rc == 0)
+        rc = for_each_item(plan, distrust_supersede, error);
     if (rc == 0)
         rc = for_each_item(plan, adopt, error);
     if (rc == 0)

@@ -16,6 +16,7 @@
 #include <internal/base/lineage.h>
 
 #include "client/ops/backup/backup.h"
+#include "client/ops/backup/distrust.h"
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
@@ -36,7 +37,7 @@ static const struct kho_collection_info *in_target(const struct restore_plan *pl
 
 /* --- The journal ------------------------------------------------------------------------------ */
 
-/* "until" is the id of the chain's last point, plus the time of a restore by time. */
+/* "until" is the id of the chain's last point, plus the times of --at and --trust-until. */
 #define JOURNAL_FORMAT "collection %" PRIx32 " until %" PRIx64 " point %" PRIu32 " blocks %" PRIu64
 
 /* Parses `label` and the number after it, and moves `*text` past both. */
@@ -82,7 +83,9 @@ int restore_journal_read(struct restore_plan *plan, struct restore_item *item, u
     item->copied.point = NULL;
     for (const struct catalog_entry *end = item->chain.first; valid && end <= item->chain.last;
          end++)
-        if (inventory_point(&plan->inventory, end)->header.id + item->chain.before_ms == until &&
+        if (inventory_point(&plan->inventory, end)->header.id + item->chain.before_ms +
+                    plan->options->trust_until_ms ==
+                until &&
             point <= (uint64_t)(end - item->chain.first))
             item->copied.point = item->chain.first + point;
     free(text);
@@ -96,7 +99,8 @@ int restore_journal_write(struct restore_plan *plan, struct restore_item *item,
                           struct restore_position copied, struct ops_error *error)
 {
     char *text =
-        ops_format(JOURNAL_FORMAT, item->settings.id, item->chain.point.id + item->chain.before_ms,
+        ops_format(JOURNAL_FORMAT, item->settings.id,
+                   item->chain.point.id + item->chain.before_ms + plan->options->trust_until_ms,
                    (uint32_t)(copied.point - item->chain.first), copied.blocks);
     unsigned failures = 0;
     int rc;
@@ -333,8 +337,10 @@ static int find_chain(struct restore_plan *plan, struct ops_error *error)
     if (last == NULL)
         return ops_fail(error, KHO_ENOCOLLECTION,
                         "%s holds no %s of %s; 'kho backup ls %s' lists its points", options->dir,
-                        options->point != 0 ? "such point" : "backup", options->collection,
-                        shell_word(options->dir).text);
+                        options->trust_until_ms != 0 ? "such trusted point"
+                        : options->point != 0        ? "such point"
+                                                     : "backup",
+                        options->collection, shell_word(options->dir).text);
     int rc = item_set_chain(plan, item_add(plan, options->name), last, error);
     const struct point *point = &plan->items[0].chain.point;
     if (rc == 0 && (point->kind != KHO_COLLECTION_ORDINARY || point->collection_id == 0))
@@ -484,62 +490,12 @@ static void note_related(const struct inventory *inventory, const struct point *
     }
 }
 
-/* Finds the point after which erasures are distrusted. */
-static int find_trusted(struct restore_plan *plan, struct ops_error *error)
-{
-    const struct restore_options *options = plan->options;
-    const struct kho_policy *target = &target_head(plan)->policy;
-    const struct catalog_entry *entry =
-        catalog_find(&plan->inventory.catalog, options->collection, options->trusted_point);
-    if (entry == NULL || inventory_point(&plan->inventory, entry)->header.id == 0)
-        return ops_fail(error, KHO_ENOCOLLECTION,
-                        "%s holds no readable point %u of %s; see 'kho backup ls'", options->dir,
-                        options->trusted_point, options->collection);
-    plan->trusted = &inventory_point(&plan->inventory, entry)->header;
-    for (size_t i = 0; i < target->collection_count; i++)
-        if (target->collections[i].kind == KHO_COLLECTION_ORDINARY &&
-            lineage_is_copy(plan->items[0].settings.dataset, target->collections[i].dataset))
-            return ops_fail(error, OPS_EUSAGE,
-                            "%s is a copy of %s, whose erasures must still reach it; restore the "
-                            "original instead, or, to distrust the copy's own erasures, restore it "
-                            "in another cluster",
-                            options->name, target->collections[i].name);
-    return 0;
-}
-
-/* Lowers plan->trusted_ms to the time until which all ledgers of the trusted point were saved. */
-static void limit_trusted_time(struct restore_plan *plan)
-{
-    const struct inventory *inventory = &plan->inventory;
-    const struct point *trusted = plan->trusted;
-    const struct policy_source *source =
-        source_of(plan, catalog_find(&inventory->catalog, plan->options->collection,
-                                     plan->options->trusted_point));
-    struct kho_policy policy = {0};
-    (void)policy_from_map(source->bytes, source->len, &policy);
-    for (size_t c = 0; c < policy.collection_count; c++) {
-        const struct kho_collection_info *one = &policy.collections[c];
-        uint64_t saved_ms = 0;
-        if (one->kind != KHO_COLLECTION_LEDGER || !lineage_reaches(one->dataset, trusted->dataset))
-            continue;
-        for (size_t i = 0; i < inventory->catalog.count; i++) {
-            const struct point *point = &inventory->points[i].header;
-            if (strcmp(point->collection, one->name) == 0 &&
-                point->started_ms <= trusted->started_ms)
-                saved_ms = kho_max(saved_ms, point->started_ms);
-        }
-        plan->trusted_ms = kho_min(plan->trusted_ms, saved_ms);
-    }
-    policy_fini(&policy);
-}
-
 static int load_saved(struct restore_plan *plan, struct restore_item *item, uint64_t dataset,
                       struct ops_error *error)
 {
-    if (plan->trusted == NULL)
-        return inventory_load_ledger(&plan->inventory, dataset, &item->ledger, error);
-    return inventory_load_ledger_until(&plan->inventory, dataset, plan->trusted, &item->ledger,
-                                       &plan->trusted_ms, error);
+    return item->trusted != NULL
+               ? distrust_load_ledger(plan, item, dataset, error)
+               : inventory_load_ledger(&plan->inventory, dataset, &item->ledger, error);
 }
 
 /* Adds the data set's records to item->at_stake, if the restore adds or applies any entry. */
@@ -570,7 +526,7 @@ static int judge_ledger(struct restore_plan *plan, struct restore_item *item,
     int rc = own != 0 ? count_at_stake(plan, item, own, error) : 0;
     if (rc == 0 && named != 0 && named != own)
         rc = count_at_stake(plan, item, named, error);
-    if (rc != 0 || item->action != RESTORE_COPY || plan->trusted != NULL)
+    if (rc != 0 || item->action != RESTORE_COPY || plan->options->trusted_point != 0)
         return rc;
     uint64_t source = inventory_current(inventory, item->chain.point.dataset);
     const struct kho_collection_info *original = policy_current(&target_head(plan)->policy, source);
@@ -584,7 +540,7 @@ static int judge_ledger(struct restore_plan *plan, struct restore_item *item,
                  "warning: the ledger keeps %" PRIu64
                  " live record%s out of the copy; " LEDGER_ADVICE,
                  left_out, plural(left_out));
-    if (inventory_last_of_line(inventory, source) != source)
+    if (item->trusted == NULL && inventory_last_of_line(inventory, source) != source)
         ops_warn(plan->options->observer,
                  "warning: an admin has distrusted erasures of %s that this cluster still applies; "
                  "see --distrust-erasures-after",
@@ -607,7 +563,7 @@ static int load_ledgers(struct restore_plan *plan, struct restore_item *item,
     }
     int rc = 0;
     for (size_t i = 0; rc == 0 && i < count; i++) {
-        if (plan->trusted == NULL || !lineage_same_family(datasets[i], item->settings.dataset))
+        if (item->trusted == NULL || !lineage_same_family(datasets[i], item->settings.dataset))
             rc = ledger_load(&item->ledger, connection, datasets[i], error);
         if (rc == 0)
             rc = load_saved(plan, item, datasets[i], error);
@@ -638,8 +594,8 @@ static int plan_open(struct restore_plan *plan, const struct target *target,
 {
     bool whole = options->collection == NULL;
     *plan = (struct restore_plan){.options = options};
-    int rc = inventory_init(&plan->inventory, options->dir, &options->keyring, whole,
-                            options->observer, error);
+    int rc = inventory_init_until(&plan->inventory, options->dir, &options->keyring, whole,
+                                  options->trust_until_ms, options->observer, error);
     if (rc == 0 && !whole)
         rc = find_chain(plan, error);
     if (rc == 0)
@@ -659,7 +615,7 @@ static bool needs_point(const struct restore_plan *plan)
 {
     const struct restore_options *options = plan->options;
     if (options->collection == NULL || plan->items[0].unsaved_since_ms == 0 ||
-        in_target(plan, options->name) == NULL)
+        options->trust_until_ms != 0 || in_target(plan, options->name) == NULL)
         return false;
     const struct kho_collection_info *source = in_target(plan, options->collection);
     const struct point_chain *chain = &plan->items[0].chain;
@@ -733,13 +689,13 @@ int restore_plan_init(struct restore_plan *plan, const struct target *target,
     rc = options->collection == NULL ? plan_cluster(plan, error) : plan_collection(plan, error);
     for (size_t i = 0; rc == 0 && i < plan->item_count; i++)
         warn_of_unsaved(plan, &plan->items[i]);
-    if (rc == 0 && options->trusted_point != 0)
-        rc = find_trusted(plan, error);
+    if (rc == 0 && restore_distrusts(plan))
+        rc = distrust_plan(plan, error);
     for (size_t i = 0; rc == 0 && i < plan->item_count; i++)
         if (plan->items[i].settings.kind == KHO_COLLECTION_ORDINARY)
             rc = load_ledgers(plan, &plan->items[i], error);
-    if (rc == 0 && plan->trusted != NULL)
-        limit_trusted_time(plan);
+    if (rc == 0 && restore_distrusts(plan))
+        distrust_review(plan);
     policy_add_revocations(&plan->wanted, plan->inventory.newest.revocations,
                            plan->inventory.newest.revocation_count);
     if (rc == 0)
@@ -757,6 +713,7 @@ void restore_plan_fini(struct restore_plan *plan)
     free(plan->items);
     policy_plan_fini(&plan->policy);
     policy_fini(&plan->wanted);
+    policy_fini(&plan->later);
     remote_fini(&plan->remote);
     inventory_fini(&plan->inventory);
 }

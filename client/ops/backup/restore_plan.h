@@ -21,6 +21,8 @@ struct restore_options {
     /* If this is not 0, each key gets its last saved state before this time. The policy, the holds
      * and the ledgers are the newest in any case. */
     uint64_t at_ms;
+    /* If this is not 0, all later points, policies and erasures are distrusted (distrust.h). */
+    uint64_t trust_until_ms;
     bool plan_only; /* the plan will not be carried out, so it takes no backup point */
     /* For one collection. */
     uint32_t point;   /* 0 for the latest */
@@ -67,6 +69,9 @@ struct restore_item {
     struct ledger ledger;           /* the union of its ledgers; empty for a hold */
     uint64_t
         at_stake; /* the records that `ledger` suppresses, although no erasure has deleted them */
+    /* If erasures are distrusted: the point whose map lists the ledgers to keep. Else NULL. */
+    const struct catalog_entry *trusted;
+    uint64_t later_erasures;  /* the keys and groups whose erasures are distrusted */
     uint64_t records, erased; /* the results: the changes written, and those left out */
 };
 
@@ -78,10 +83,10 @@ struct restore_plan {
     size_t item_count;
     struct kho_policy wanted;  /* what the restore adds to the target's policy */
     struct policy_plan policy; /* the resulting changes */
-    /* Set if the options have a `trusted_point`. */
-    const struct point *trusted; /* its header */
-    uint64_t trusted_ms;         /* all erasures before this time are kept */
-    bool adopts_rules; /* `wanted` has grants, limits, auditors or revocations that are new */
+    /* These two are set if restore_distrusts(). */
+    uint64_t trusted_ms;     /* all erasures before this time are kept */
+    struct kho_policy later; /* has only the revocations that are ignored */
+    bool adopts_rules;       /* `wanted` has grants, limits, auditors or revocations that are new */
 };
 
 /* Connects to the target, and makes the plan. If a restore by time replaces records, and the points
@@ -93,6 +98,11 @@ struct restore_plan {
 int restore_plan_init(struct restore_plan *plan, const struct target *target,
                       const struct restore_options *options, struct ops_error *error);
 void restore_plan_fini(struct restore_plan *plan);
+
+static inline bool restore_distrusts(const struct restore_plan *plan)
+{
+    return plan->options->trust_until_ms != 0 || plan->options->trusted_point != 0;
+}
 
 static inline bool restore_creates(const struct restore_item *item)
 {

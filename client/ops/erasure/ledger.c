@@ -145,6 +145,14 @@ bool ledger_suppresses(const struct ledger *ledger, const void *key, size_t key_
                            erased_below(ledger, key, key_len)) < 0;
 }
 
+size_t ledger_count_beyond(const struct ledger *ledger, const struct ledger *other)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < ledger->capacity; i++)
+        count += slot_is_used(&ledger->slots[i]) && !ledger_implies(other, &ledger->slots[i].entry);
+    return count;
+}
+
 void ledger_fini(struct ledger *ledger)
 {
     for (size_t i = 0; ledger->noted != NULL && i < NOTED_MAX; i++)

@@ -56,6 +56,8 @@ void ledger_add_object(struct ledger *ledger, const void *name, size_t name_len,
  * erasure of the key. Never ask this about the records of a hold. */
 bool ledger_suppresses(const struct ledger *ledger, const void *key, size_t key_len,
                        struct kho_version version);
+/* Returns the number of keys and groups for which `ledger` suppresses more than `other`. */
+size_t ledger_count_beyond(const struct ledger *ledger, const struct ledger *other);
 
 /* Returns the data set's ledger collection with this index (from 0) in the client's map, or NULL.
  * The ledgers of a copy include those of its originals. The result is valid as long as one of

@@ -1,0 +1,58 @@
+"""One restore brings back what the backups had before the theft of an admin's key."""
+
+import shutil
+
+from copies import records
+from harness import KHO, moment, path, run
+
+KEY = "--key-file", "backup.keys"
+
+
+def test_a_restore_ignores_all_that_a_thief_has_done(clusters):
+    robbed = clusters.local(None, service=False)
+    run(KHO, "key", "add", KEY[1])
+    for name in "erased", "aged", "dropped":
+        robbed.kho("collection", "create", name)
+        for key in "abc":
+            robbed.kho("put", name, key, "value")
+    robbed.kho("hold", "add", "case", "aged", "a")
+    robbed.kho("backup", "create", "backup", *KEY)
+    robbed.kho("restore", "backup", "erased", "--as", "copy", *KEY)
+    robbed.kho("erase", "erased", "c", "--receipt", "receipts")
+    robbed.kho("cert", "revoke", robbed.issue("service", "early"))
+    robbed.kho("backup", "create", "backup", *KEY)
+    restore = "restore", "copied", *KEY, "--no-rules", "--yes"
+    trusting = *restore, "--trust-until", moment()
+
+    robbed.kho("erase", "erased", "a", "b", "--receipt", "receipts")
+    robbed.kho("collection", "set", "aged", "--retention", "1s", "--yes")
+    robbed.kho("collection", "drop", "dropped", "--permanent", "--yes")
+    robbed.kho("hold", "release", "case", "--yes")
+    revoked, = robbed.kho("cert", "revoke", robbed.issue("service", "late"), "--json").json()["revoked"]
+    robbed.kho("backup", "create", "backup", *KEY)
+    shutil.copytree(path("backup"), path("copied"), copy_function=shutil.copyfile)  # This loses the files' times.
+    with open(path("copied", "kho.policy.000099.full"), "w") as file:
+        file.write("junk")
+
+    assert "new cluster" in robbed.kho(*trusting, expect=2).text
+    assert "retention" in robbed.kho(*trusting, "aged", "--take-over", expect=2).text
+    fresh = clusters.local(None, "fresh", service=False)
+    assert "no backup from before" in fresh.kho(*restore, "--trust-until", "2020-01-01", expect=None).text
+    assert revoked["fingerprint"][:16] in fresh.kho(*trusting, "--plan").text
+    result = fresh.kho(*trusting, "--json").json()
+    assert result["later_revocations"] == [revoked["fingerprint"]]
+    assert {one["collection"]: one["later_erasures"] for one in result["collections"] if "later_erasures" in one} == {
+        "erased": 2, "copy": 2, "aged": 0, "dropped": 0}
+    fresh.kho(*trusting)  # A repetition changes nothing.
+    fresh.kho("expire")
+    for name, keys in ("erased", "ab"), ("copy", "ab"), ("aged", "abc"), ("dropped", "abc"):
+        assert records(fresh, name).keys() == set(keys)
+    assert "case" in fresh.kho("hold", "ls").text
+    problems = fresh.kho("status", "--json", expect=None).json()["problems"]
+    assert [problem["code"] for problem in problems].count("collection_quarantined") == 4
+
+    shutil.move(path("copied", "kho.policy.000099.full"), path("junk"))
+    fresh.kho(*restore, "erased", "--point", "1", "--take-over")
+    assert records(fresh, "erased").keys() == set("ab"), "only the earlier erasure applies to later restores"
+    robbed.kho(*trusting, "erased", "--take-over")
+    assert records(robbed, "erased").keys() == set("ab")
