@@ -8,7 +8,7 @@ core              quick  unit tests, scenarios, simulator, crash states and fuzz
 library           quick  the cores do no I/O; the installed library works
 system            quick  real processes, and the clients in all languages
 format            ci     clang-format, and the static checks of shell, Python, Go and Java
-docs              ci     the guides build into a site without a broken link
+docs              ci     the guides and the reference build into a site without a broken link
 abi               ci     the binary interface of libkho is unchanged
 newcomer          ci     the quick tier without privileges, in an awkward path and environment
 features          ci     the system tests of every feature
@@ -139,7 +139,10 @@ stage_format() {
     done
 }
 
-stage_docs() { node/dist/build-site; }
+stage_docs() {
+    build_release
+    KHO_BUILD=$release node/dist/build-site
+}
 
 stage_abi() {
     build_release

@@ -9,11 +9,15 @@ import logging
 import os
 import pathlib
 import re
+import shutil
+import tempfile
 from urllib.parse import unquote, urlsplit
 
 from markdown_it import MarkdownIt
 from mkdocs.structure.files import File
 from mkdocs.structure.toc import get_toc
+
+import reference
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 INDEX = "GUIDES.md"
@@ -21,12 +25,18 @@ GUIDES = ("*.md", "bench/*.md", "client/doc/*.md", "client/bindings/**/README.md
 # Other files get the suffix .txt, so that browsers show them.
 DISPLAYED = (".md", ".html", ".json", ".png", ".svg")
 PARSER = MarkdownIt("commonmark").enable("table")
+GENERATED = tempfile.TemporaryDirectory(prefix="kho-site-")
 log = logging.getLogger("mkdocs.kho")
+
+
+def source(path):
+    """Returns the file behind a path of the site."""
+    return pathlib.Path(GENERATED.name if path.startswith("reference/") else ROOT, path)
 
 
 @functools.cache
 def parse(page):
-    return PARSER.parse((ROOT / page).read_text(encoding="utf-8"))
+    return PARSER.parse(source(page).read_text(encoding="utf-8"))
 
 
 @functools.cache
@@ -59,7 +69,7 @@ def links(page):
 
 
 def exists(target):
-    return not target.startswith(("/", "../")) and (ROOT / target).is_file()
+    return not target.startswith(("/", "../")) and source(target).is_file()
 
 
 def add_index_to_menu(menu):
@@ -79,6 +89,9 @@ def add_index_to_menu(menu):
 def on_files(files, config):
     """Adds the pages, and the files that they link to."""
     pages = add_index_to_menu(config["nav"])
+    generated = [f"reference/{name}" for name in reference.write(pathlib.Path(os.environ["KHO_BUILD"]), source("reference/"))]
+    config["nav"].append({"Reference": generated})
+    pages.update(generated)
     guides = {str(path.relative_to(ROOT)) for pattern in GUIDES for path in ROOT.glob(pattern)}
     for page in sorted(guides - pages):
         log.warning(f"{page} is not in the menu; link to it from {INDEX}")
@@ -86,7 +99,7 @@ def on_files(files, config):
     for path in sorted(pages | linked):
         name = path if path.endswith(DISPLAYED) else path + ".txt"
         file = File(name, str(ROOT), config["site_dir"], use_directory_urls=False)
-        file.src_uri, file.abs_src_path = path, str(ROOT / path)
+        file.src_uri, file.abs_src_path = path, str(source(path))
         files.append(file)
     return files
 
@@ -118,3 +131,9 @@ def on_page_content(html, page, files, **_):
         siblings.append({"level": level, "id": anchor, "name": text, "children": []})
     page.toc = get_toc(contents)
     return PARSER.renderer.render(parse(path), PARSER.options, {})
+
+
+def on_post_build(config):
+    """Adds the sites that the languages' generators have written."""
+    shutil.copytree(source("reference/"), pathlib.Path(config["site_dir"], "reference"), dirs_exist_ok=True,
+                    ignore_dangling_symlinks=True)
