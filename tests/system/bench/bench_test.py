@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import BIN, KHO, ROOT, Program, path, run, start_subprocess, wait_for
+from harness import BIN, KHO, Program, path, run, start_subprocess, wait_for
 
 BENCH = os.path.join(BIN, "kho-bench")
 # A shorter run could complete no record if the disk stalls for half a second.
@@ -146,12 +146,10 @@ def test_national_finds_all_citizens_after_it_has_killed_and_restarted_a_node(re
 
 
 @pytest.mark.slow
-def test_goals_measures_the_feed():
-    result = run(os.path.join(ROOT, "bench", "goals"),
-                 "--build", os.path.dirname(BIN), "--only", "feed", "--rounds", "1",
-                 "--records", "20000", "--rate", "200", "--seconds", "0.5", "--json", "-", within=120)
-    assert ([row["name"] for row in result.json()["rows"] if row["result"] > 0] ==
-            ["feed.catch_up", "feed.delivery.p99"]), "the selected rows have results: %s" % result
+def test_feed_reports_its_rate_and_its_delay():
+    result = run(BENCH, "feed", "--records", "2000", "--rate", "200", "--seconds", "0.5", "--json", "-", within=120)
+    rows = {row["name"]: row["value"] for row in result.json()["rows"]}
+    assert all(rows[name] > 0 for name in ("catch_up.rate", "get.rate", "delivery.p99")), str(result)
     assert not os.listdir(path("tmp")), "nothing is left behind: %s" % os.listdir(path("tmp"))
 
 
