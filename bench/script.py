@@ -86,6 +86,13 @@ def run(*args, progress=False, codes=(0,), **options):
     return json.loads(out) if "--json" in args else out
 
 
+def build_kho():
+    """Builds kho in build/, with as many compilers as the memory allows, and returns that directory."""
+    run("bash", "-c", '. "$KHO_ROOT/tests/lib/build.sh" && build_kho "$@"', "-", ROOT / "build", "",
+        "-DCMAKE_BUILD_TYPE=Release", "-DKHO_TESTS=OFF", env=dict(os.environ, KHO_ROOT=ROOT))
+    return ROOT / "build"
+
+
 def run_load(*args, progress=False):
     """Runs kho-bench or another load generator, and returns the values of its rows by name."""
     return {row["name"]: row["value"] for row in run(*args, "--json", "-", progress=progress)["rows"]}

@@ -1,4 +1,4 @@
-# Shell functions shared by tests/run, tests/fuzz/run and bench/quickstart. Sourced, not run.
+# Shell functions for the scripts that build kho. Sourced, not run.
 # shellcheck shell=bash
 
 # Build directories with the same options can share ccache's objects.
