@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "bench/util/chart.h"
 #include "bench/util/interrupt.h"
 #include "bench/util/message.h"
 #include "bench/util/page.h"
@@ -32,7 +33,8 @@ bool driver_running(const struct driver *d)
 bool driver_init(struct driver *d, const char *name)
 {
     if (report_check_path("--json", d->options.json) != 0 ||
-        report_check_path("--html", d->options.html) != 0)
+        report_check_path("--html", d->options.html) != 0 ||
+        (d->options.html != NULL && chart_check() != 0))
         return false;
     report_init(&d->report, name);
     report_reserve_stdout(&d->report, d->options.json);

@@ -73,7 +73,8 @@ static const struct option_spec common_options[] = {
     {"seed", "N", "Seed of the generated records and operations. Default: 1."},
     {"rows", NULL, "Print every row of the report before the summary."},
     {"html", "FILE",
-     "Write a self-contained page to FILE, with charts of the rate and the latency."},
+     "Write a self-contained page to FILE, with charts of the rate and the latency. This needs "
+     "gnuplot."},
     {"histogram", "FILE",
      "Write the latency distribution to FILE, in microseconds and in HdrHistogram's format."},
     DRIVER_CLUSTER_OPTIONS,

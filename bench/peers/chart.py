@@ -1,37 +1,36 @@
-"""Draws bar charts as SVG. Every axis is linear and starts at zero."""
+"""Lets gnuplot draw bar charts as SVG. Every axis is linear and starts at zero."""
 
-from html import escape
+import subprocess
 
 from results import capitalise, number
 from systems import CASES, CONDITIONAL, KILLS
 
-WIDTH, LABEL_WIDTH, BAR_LENGTH_MAX, ROW_HEIGHT, HEADING_HEIGHT, MARGIN = 470, 175, 195, 22, 46, 16
-
 
 def _panel(title, unit, bars):
-    """Returns the elements of one chart. A bar is (label, colour, value)."""
-    longest = max(value for _, _, value in bars) or 1
-    lines = [f'<text y="14" font-size="15" font-weight="bold">{escape(title)}</text>'
-             f'<text y="33" fill="#55606c">{escape(unit)}</text>']
-    for row, (label, colour, value) in enumerate(bars):
-        y, length = HEADING_HEIGHT + row * ROW_HEIGHT, value / longest * BAR_LENGTH_MAX
-        lines.append(f'<text y="{y + 14}">{escape(label)}</text>'
-                     f'<rect x="{LABEL_WIDTH}" y="{y}" width="{length:.1f}" height="18" fill="{colour}"/>'
-                     f'<text x="{LABEL_WIDTH + length + 6:.1f}" y="{y + 14}">{number(value)}</text>')
-    return "".join(lines)
+    """Returns the commands for one chart. A bar is (label, colour, value)."""
+    data = "\n".join(f'"{label}" {int(colour[1:], 16)} {value} "{number(value)}"' for label, colour, value in bars)
+    return f"""$bars << END\n{data}\nEND
+        set label 1 "{title}" at graph 0,1 offset -22,2.2 font ",15"
+        set label 2 "{unit}" at graph 0,1 offset -22,1 textcolor "#55606c"
+        set xrange [0:{max(value for _, _, value in bars) or 1}]
+        plot $bars using 3:0:(0):3:($0-0.4):($0+0.4):2:ytic(1) with boxxyerror linecolor rgb variable, \
+             $bars using 3:0:4 with labels left offset 0.5,0\n"""
 
 
 def render(panels):
     """Returns an image with two charts per row. A panel is (title, unit, bars), and an empty one is
     left out. The background is white, so that the text can be read on a dark page too."""
     panels = [panel for panel in panels if panel[2]]
-    groups, y = [], MARGIN
-    for pair in (panels[i:i + 2] for i in range(0, len(panels), 2)):
-        groups += [f'<g transform="translate({MARGIN + column * WIDTH} {y})">{_panel(*panel)}</g>\n'
-                   for column, panel in enumerate(pair)]
-        y += HEADING_HEIGHT + max(len(bars) for _, _, bars in pair) * ROW_HEIGHT + MARGIN
-    return (f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {2 * WIDTH + MARGIN} {y}" font-family="sans-serif" '
-            f'font-size="13" fill="#1c2530"><rect width="100%" height="100%" fill="white"/>\n{"".join(groups)}</svg>\n')
+    if not panels:
+        return '<svg xmlns="http://www.w3.org/2000/svg"/>\n'
+    rows, bars_max = (len(panels) + 1) // 2, max(len(bars) for _, _, bars in panels)
+    script = f"""set encoding utf8
+        set terminal svg size 960,{rows * (80 + 22 * bars_max)} dynamic noenhanced font "sans-serif,13" background "white"
+        unset key; unset border; unset xtics; set ytics scale 0; set style fill solid noborder
+        set margins 23,8,0.8,3.2; set yrange [{bars_max - 0.5}:-0.5]
+        set multiplot layout {rows},2\n{"".join(_panel(*panel) for panel in panels)}unset multiplot\n"""
+    svg = subprocess.check_output(["gnuplot", "--default-settings"], input=script, encoding="utf-8")
+    return " ".join(svg[svg.index("<svg"):].split()) + "\n"
 
 
 def bars(results, systems, cases, row, divisor=1):

@@ -1,201 +1,115 @@
-/* chart.c: draws each chart from a JSON array. The latencies of a line chart have a logarithmic
- * axis, and every other axis is linear and starts at 0. A point without a value leaves a gap in its
- * line. */
+/* chart.c: writes a gnuplot script with its data to a temporary file, and lets gnuplot append the
+ * image to the page. A script contains only our own texts and numbers. A missing value is NAN,
+ * which leaves a gap in its line. */
 #include "bench/util/chart.h"
 
-#include <math.h>
+#include <errno.h>
+#include <spawn.h>
 #include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
 
-#include <internal/base/base.h>
+#include "bench/util/message.h"
 
-/* The size of a line chart, and the edges of its plot. */
-enum { WIDTH = 900, HEIGHT = 250, LEFT = 72, RIGHT = 868, TOP = 10, BOTTOM = 208 };
-enum { MARKED_POINTS_MAX = 120, TICKS = 5 };
+static const char style[] =
+    "set terminal svg size 900,280 dynamic noenhanced font 'sans-serif,13' background 'white'\n"
+    "set linetype 1 linecolor '#2a7ab9' linewidth 1.6 pointtype 7\n"
+    "set linetype 2 linecolor '#d9730d' linewidth 1.6 pointtype 7\n"
+    "set linetype 3 linecolor '#929292' linewidth 1.6 pointtype 7\n"
+    "set border 3; set tics nomirror; set grid ytics; set format '%.10g'\n"
+    "set lmargin 10; set rmargin 14; set key outside; set xrange [0:*]\n";
 
-const char chart_style[] =
-    "text{font-size:13px;fill:currentColor;opacity:.75}line{stroke:#8884}\n"
-    "path{fill:none;stroke:currentColor;stroke-width:1.6;stroke-linejoin:round}\n"
-    "circle{fill:currentColor}.target{stroke:currentColor;stroke-dasharray:6 4}\n"
-    ".blue{color:#2a7ab9}.orange{color:#d9730d}.grey{color:#929292}\n";
-
-void chart_put_text(FILE *out, const char *text)
+/* Returns a script for script_run(), or NULL after a message. */
+static FILE *script_create(const char *title)
 {
-    for (const char *at = text; at != NULL && *at != '\0'; at++) {
-        if (strchr("<>&", *at) != NULL)
-            fprintf(out, "&#%d;", *at);
-        else
-            fputc(*at, out);
-    }
-}
-
-void chart_put_number(FILE *out, double value)
-{
-    char text[32];
-    if (value >= 1000)
-        fputs(format_thousands(text, value), out);
+    FILE *script = tmpfile();
+    if (script == NULL)
+        warn("cannot create a file for gnuplot in /tmp");
     else
-        fprintf(out, "%.4g", value);
+        fprintf(script, "%sset title \"%s\" font ',16'\n", style, title);
+    return script;
 }
 
-/* --- Axes ------------------------------------------------------------------------------------- */
-
-/* The range and tick spacing of an axis. If it is logarithmic, the numbers are exponents of 10. */
-struct axis {
-    bool logarithmic;
-    double low, high, step;
-};
-
-/* Returns an axis from 0 whose step is 1, 2 or 5 times a power of 10. */
-static struct axis axis_linear(double max)
+/* Runs the script with `out` as its output, and closes the script. */
+static int script_run(FILE *script, FILE *out)
 {
-    double power = pow(10, floor(log10(max / TICKS))), steps = max / TICKS / power;
-    double step = power * (steps <= 1 ? 1 : steps <= 2 ? 2 : steps <= 5 ? 5 : 10);
-    return (struct axis){.high = ceil(max / step) * step, .step = step};
+    char *argv[] = {(char[]){"gnuplot"}, (char[]){"--default-settings"}, NULL};
+    posix_spawn_file_actions_t files;
+    pid_t pid = 0;
+    int status = 0;
+    posix_spawn_file_actions_init(&files);
+    posix_spawn_file_actions_adddup2(&files, fileno(script), STDIN_FILENO);
+    posix_spawn_file_actions_adddup2(&files, fileno(out), STDOUT_FILENO);
+    bool written =
+        fflush(out) == 0 && fflush(script) == 0 && lseek(fileno(script), 0, SEEK_SET) == 0;
+    int error = written ? posix_spawnp(&pid, argv[0], &files, NULL, argv, environ) : errno;
+    posix_spawn_file_actions_destroy(&files);
+    fclose(script);
+    if (error == ENOENT)
+        return fail("--html needs gnuplot; install the package gnuplot-nox, or use --json");
+    if (error != 0)
+        return fail("cannot draw a chart: %s", strerror(error));
+    if (TEMP_FAILURE_RETRY(waitpid(pid, &status, 0)) < 0 || status != 0)
+        return fail("gnuplot could not draw a chart; see its message above");
+    return 0;
 }
 
-static struct axis axis_logarithmic(double min, double max)
+int chart_check(void)
 {
-    return (struct axis){
-        .logarithmic = true, .low = floor(log10(min)), .high = floor(log10(max)) + 1, .step = 1};
+    FILE *script = script_create("");
+    return script == NULL ? -1 : script_run(script, stderr);
 }
 
-/* Returns the coordinate of a value on an axis that is drawn from `from` to `to`. */
-static double axis_place(const struct axis *axis, double value, double from, double to)
+static bool has_positive(const json_t *points, const char *member)
 {
-    double at = axis->logarithmic ? log10(value) : value;
-    return from + (at - axis->low) / (axis->high - axis->low) * (to - from);
+    for (size_t i = 0; i < json_array_size(points); i++)
+        if (member_number(json_array_get(points, i), member) > 0)
+            return true;
+    return false;
 }
 
-/* Returns the value of the tick with that index, or NAN if it is beyond the axis. */
-static double axis_tick(const struct axis *axis, int index)
+int chart_put_series(FILE *out, const struct chart *chart, const json_t *series)
 {
-    double at = axis->low + index * axis->step;
-    if (at > axis->high + axis->step / 1000)
-        return NAN;
-    return axis->logarithmic ? pow(10, at) : at;
-}
-
-/* --- Charts ----------------------------------------------------------------------------------- */
-
-struct plot {
-    FILE *out;
-    const struct chart *chart;
-    const json_t *points;
-    double target; /* the latency target of a chart of trials, or NAN */
-    struct axis x, y;
-};
-
-static double plot_value(const struct plot *plot, const json_t *point, const char *member)
-{
-    double value = member_number(point, member);
-    return !plot->chart->latency ? value : value > 0 ? value / 1e3 : NAN;
-}
-
-/* Chooses the axes. Returns false if there is nothing to draw. fmin() and fmax() ignore NAN. */
-static bool plot_fit(struct plot *plot)
-{
-    double x_max = 0, min = NAN, max = 0;
-    for (size_t i = 0; i < json_array_size(plot->points); i++) {
-        const json_t *point = json_array_get(plot->points, i);
-        x_max = fmax(x_max, member_number(point, plot->chart->x));
-        for (const struct line *line = plot->chart->lines; line->member != NULL; line++) {
-            min = fmin(min, plot_value(plot, point, line->member));
-            max = fmax(max, plot_value(plot, point, line->member));
-        }
+    if (!has_positive(series, chart->members[0]))
+        return 0;
+    FILE *script = script_create(chart->title);
+    if (script == NULL)
+        return -1;
+    fputs("$data << END\n", script);
+    for (size_t i = 0; i < json_array_size(series); i++) {
+        const json_t *point = json_array_get(series, i);
+        fprintf(script, "%f", member_number(point, "time"));
+        for (const char *const *member = chart->members; *member != NULL; member++)
+            fprintf(script, " %f", member_number(point, *member) / (chart->latency ? 1e3 : 1));
+        fputc('\n', script);
     }
-    if (x_max <= 0 || max <= 0)
-        return false;
-    plot->x = axis_linear(x_max);
-    plot->x.high = x_max;
-    plot->y = plot->chart->latency
-                  ? axis_logarithmic(fmin(min, plot->target), fmax(max, plot->target))
-                  : axis_linear(max);
-    return true;
+    fprintf(script, "END\nset xlabel 'measured seconds'; set %s\nplot ",
+            chart->latency ? "logscale y" : "yrange [0:*]; unset key");
+    for (size_t i = 0; chart->members[i] != NULL; i++)
+        fprintf(script, "$data using 1:%zu with linespoints pointsize 0.4 title '%s', ", i + 2,
+                chart->members[i]);
+    fputc('\n', script);
+    return script_run(script, out);
 }
 
-static void plot_axes(const struct plot *plot)
+int chart_put_trials(FILE *out, const json_t *trials, double target_us)
 {
-    FILE *out = plot->out;
-    for (int i = 0; !isnan(axis_tick(&plot->y, i)); i++) {
-        double y = axis_place(&plot->y, axis_tick(&plot->y, i), BOTTOM, TOP);
-        fprintf(out, "<line x1='%d' x2='%d' y1='%.1f' y2='%.1f'/>", LEFT, RIGHT, y, y);
-        fprintf(out, "<text x='%d' y='%.1f' text-anchor='end'>", LEFT - 8, y + 4);
-        chart_put_number(out, axis_tick(&plot->y, i));
-        fputs("</text>\n", out);
+    if (!has_positive(trials, "latency"))
+        return 0;
+    FILE *script = script_create("Latency of each trial, in ms");
+    if (script == NULL)
+        return -1;
+    fputs("$data << END\n", script);
+    for (size_t i = 0; i < json_array_size(trials); i++) {
+        const json_t *trial = json_array_get(trials, i);
+        fprintf(script, "%f %f %d\n", member_number(trial, "offered"),
+                member_number(trial, "latency") / 1e3,
+                json_is_string(json_object_get(trial, "failure")));
     }
-    for (int i = 0; !isnan(axis_tick(&plot->x, i)); i++) {
-        fprintf(out, "<text x='%.1f' y='%d' text-anchor='middle'>",
-                axis_place(&plot->x, axis_tick(&plot->x, i), LEFT, RIGHT), BOTTOM + 18);
-        chart_put_number(out, axis_tick(&plot->x, i));
-        fputs("</text>\n", out);
-    }
-    fprintf(out, "<text x='%d' y='%d' text-anchor='middle'>%s</text>\n", (LEFT + RIGHT) / 2,
-            HEIGHT - 5, plot->chart->x_title);
-}
-
-static void plot_line(const struct plot *plot, const struct line *line)
-{
-    bool gap = true;
-    fprintf(plot->out, "<path class='%s' d='", line->colour);
-    for (size_t i = 0; i < json_array_size(plot->points); i++) {
-        const json_t *point = json_array_get(plot->points, i);
-        double value = plot_value(plot, point, line->member);
-        if (!isnan(value))
-            fprintf(plot->out, "%c%.1f %.1f", gap ? 'M' : 'L',
-                    axis_place(&plot->x, member_number(point, plot->chart->x), LEFT, RIGHT),
-                    axis_place(&plot->y, value, BOTTOM, TOP));
-        gap = isnan(value);
-    }
-    fputs("'/>\n", plot->out);
-}
-
-/* Draws a circle per point, with the point's value as a tooltip. A failed trial is orange. */
-static void plot_marks(const struct plot *plot, const struct line *line, double radius)
-{
-    for (size_t i = 0; i < json_array_size(plot->points); i++) {
-        const json_t *point = json_array_get(plot->points, i);
-        double value = plot_value(plot, point, line->member);
-        if (isnan(value))
-            continue;
-        fprintf(plot->out, "<circle class='%s' cx='%.1f' cy='%.1f' r='%g'><title>",
-                json_is_string(json_object_get(point, "failure")) ? "orange" : line->colour,
-                axis_place(&plot->x, member_number(point, plot->chart->x), LEFT, RIGHT),
-                axis_place(&plot->y, value, BOTTOM, TOP), radius);
-        chart_put_number(plot->out, value);
-        fputs("</title></circle>\n", plot->out);
-    }
-}
-
-void chart_put_lines(FILE *out, const struct chart *chart, const json_t *report, double target)
-{
-    const bool trials = !isnan(target);
-    struct plot plot = {.out = out,
-                        .chart = chart,
-                        .points = json_object_get(report, chart->array),
-                        .target = target};
-    if (!plot_fit(&plot))
-        return;
-    fprintf(out, "<h2>%s%s", chart->title, plot.y.logarithmic ? ", on a logarithmic scale" : "");
-    if (trials)
-        fputs("<span class='blue'>● met</span><span class='orange'>● missed</span>"
-              "<span>╌ target</span>",
-              out);
-    for (const struct line *line = chart->lines;
-         chart->lines[1].member != NULL && line->member != NULL; line++)
-        fprintf(out, "<span class='%s'>● %s</span>", line->colour, line->member);
-    fprintf(out, "</h2>\n<figure><svg viewBox='0 0 %d %d' role='img' aria-label=\"%s\">\n", WIDTH,
-            HEIGHT, chart->title);
-    plot_axes(&plot);
-    if (trials) {
-        double y = axis_place(&plot.y, plot.target, BOTTOM, TOP);
-        fprintf(out, "<line class='target' x1='%d' x2='%d' y1='%.1f' y2='%.1f'/>\n", LEFT, RIGHT, y,
-                y);
-    }
-    for (const struct line *line = chart->lines; line->member != NULL; line++) {
-        if (!trials)
-            plot_line(&plot, line);
-        if (json_array_size(plot.points) <= MARKED_POINTS_MAX)
-            plot_marks(&plot, line, trials ? 4 : 2.5);
-    }
-    fputs("</svg></figure>\n", out);
+    fprintf(script,
+            "END\nset xlabel 'offered records per second'; set logscale y\n"
+            "plot $data using 1:($3 > 0 ? NaN : $2) title 'met', "
+            "$data using 1:($3 > 0 ? $2 : NaN) title 'missed', %f dashtype 2 title 'target'\n",
+            target_us / 1e3);
+    return script_run(script, out);
 }

@@ -1,4 +1,4 @@
-/* chart.h: draws the charts of kho-bench's reports as self-contained SVG, without scripts. */
+/* chart.h: lets gnuplot draw the charts of kho-bench's reports, as SVG without scripts. */
 #ifndef KHO_BENCH_UTIL_CHART_H
 #define KHO_BENCH_UTIL_CHART_H
 
@@ -8,22 +8,17 @@ enum { CHART_LINES_MAX = 3 };
 
 struct chart {
     const char *title;
-    /* `array` names an array in the report, and `x` the member of its elements for the x axis. */
-    const char *array, *x, *x_title;
-    bool latency; /* the values are in µs, and are shown in ms */
-    struct line {
-        const char *member, *colour; /* the JSON member to plot (NULL ends `lines`); its colour */
-    } lines[CHART_LINES_MAX + 1];
+    const char *members[CHART_LINES_MAX + 1]; /* the members of a point to plot, ended by NULL */
+    bool latency; /* the values are in µs, and are shown in ms on a logarithmic axis */
 };
 
-/* The CSS that a page needs for chart_put_lines(). */
-extern const char chart_style[];
+/* The functions return 0, or -1 after a message on stderr. They write nothing without data. */
 
-/* Writes a heading and a line chart of one array in `report`, unless it has no positive value. If
- * `target` is not NAN, it draws separate dots, and a horizontal line at that latency in ms. */
-void chart_put_lines(FILE *out, const struct chart *chart, const json_t *report, double target);
-/* chart_put_text() escapes `text` for HTML; NULL is allowed. chart_put_number() rounds `value`. */
-void chart_put_text(FILE *out, const char *text);
-void chart_put_number(FILE *out, double value);
+/* Checks before a run that gnuplot works, so that no result is lost. */
+int chart_check(void);
+/* Writes a chart of the report's array "series" over time. */
+int chart_put_series(FILE *out, const struct chart *chart, const json_t *series);
+/* Writes a chart of the report's array "trials", with a line at the latency `target_us`. */
+int chart_put_trials(FILE *out, const json_t *trials, double target_us);
 
 #endif

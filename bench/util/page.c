@@ -1,50 +1,38 @@
 /* page.c: chooses the charts of a load benchmark, and arranges them with its text and rows. Only
- * writing the file can fail. */
+ * gnuplot and writing the file can fail. */
 #include "bench/util/page.h"
 
 #include <errno.h>
-#include <math.h>
 #include <string.h>
 
 #include "bench/util/chart.h"
 #include "bench/util/message.h"
 
-#define OVER_TIME .array = "series", .x = "time", .x_title = "measured seconds"
-
-/* The charts of a page, in order. The first has a mark per trial instead of a line. */
 static const struct chart charts[] = {
-    {"Latency of each trial, in ms",
-     "trials",
-     "offered",
-     "offered records per second",
-     true,
-     {{"latency", "blue"}}},
-    {"Records per second", OVER_TIME, .lines = {{"rate", "blue"}}},
-    {"Latency of a call, in ms",
-     OVER_TIME,
-     true,
-     {{"p50", "blue"}, {"p99", "orange"}, {"max", "grey"}}},
-    {"Records that failed", OVER_TIME, .lines = {{"errors", "orange"}}},
-    {"CPU cores that all nodes use", OVER_TIME, .lines = {{"nodes_cores", "blue"}}},
-    {"Resident memory of all nodes, in MB", OVER_TIME, .lines = {{"nodes_rss", "blue"}}},
-    {"MB per second that compaction reads", OVER_TIME, .lines = {{"compaction", "blue"}}},
-    {"CPU cores that the hypervisor withheld from the clients' machine", OVER_TIME,
-     .lines = {{"steal_cores", "grey"}}},
+    {"Records per second", {"rate"}, false},
+    {"Latency of a call, in ms", {"p50", "p99", "max"}, true},
+    {"Records that failed", {"errors"}, false},
+    {"CPU cores that all nodes use", {"nodes_cores"}, false},
+    {"Resident memory of all nodes, in MB", {"nodes_rss"}, false},
+    {"MB per second that compaction reads", {"compaction"}, false},
+    {"CPU cores that the hypervisor withheld from the clients' machine", {"steal_cores"}, false},
 };
 
 static const char style[] =
-    ":root{color-scheme:light dark}\n"
     "body{font:15px/1.45 system-ui,sans-serif;max-width:900px;margin:2em auto;padding:0 1em}\n"
     "h1{font-size:1.5em;line-height:1.25}h2{font-size:1.05em;margin:1.6em 0 .4em}\n"
-    "h2 span{font-weight:400;margin-left:1em;display:inline-block}\n"
-    "figure{margin:0;overflow-x:auto}svg{min-width:40em}summary{margin:1.6em 0 "
-    ".4em;font-weight:700}\n"
+    "summary{margin:1.6em 0 .4em;font-weight:700}.orange{color:#d9730d}\n"
     "th{text-align:left;vertical-align:top;font-weight:400;opacity:.7;min-width:6em}\n"
     "td{padding:0 .4em}td.number{text-align:right}\n";
 
 static void put_escaped(FILE *out, const json_t *string)
 {
-    chart_put_text(out, json_string_value(string));
+    for (const char *at = json_string_value(string); at != NULL && *at != '\0'; at++) {
+        if (strchr("<>&", *at) != NULL)
+            fprintf(out, "&#%d;", *at);
+        else
+            fputc(*at, out);
+    }
 }
 
 static void put_lines(FILE *out, const json_t *section)
@@ -69,7 +57,12 @@ static void put_rows(FILE *out, const json_t *rows)
         fputs("<tr><th>", out);
         put_escaped(out, json_object_get(row, "name"));
         fputs("<td class='number'>", out);
-        chart_put_number(out, member_number(row, "value"));
+        char text[32];
+        double value = member_number(row, "value");
+        if (value >= 1000)
+            fputs(format_thousands(text, value), out);
+        else
+            fprintf(out, "%.4g", value);
         fputs("<td>", out);
         put_escaped(out, json_object_get(row, "unit"));
         fputc('\n', out);
@@ -77,8 +70,9 @@ static void put_rows(FILE *out, const json_t *rows)
     fputs("</table></details>\n", out);
 }
 
-/* Writes the page: the summary, the charts, the setup from the report's heading, and all rows. */
-static void put_page(FILE *out, const struct report *report, bool ok)
+/* Writes the page: the summary, the charts, the setup from the report's heading, and all rows.
+ * Returns 0, or -1 if a chart is missing. */
+static int put_page(FILE *out, const struct report *report, bool ok)
 {
     const json_t *heading = json_array_get(report->sections, 0);
     const json_t *target = json_object_get(json_object_get(report->root, "settings"), "find_rate");
@@ -87,15 +81,16 @@ static void put_page(FILE *out, const struct report *report, bool ok)
           "<meta name='viewport' content='width=device-width'>\n<title>kho-bench ",
           out);
     put_escaped(out, json_object_get(report->root, "bench"));
-    fprintf(out, "</title>\n<style>\n%s%s</style>\n<h1>", style, chart_style);
+    fprintf(out, "</title>\n<style>\n%s</style>\n<h1>", style);
     put_escaped(out, json_object_get(heading, "title"));
     fputs("</h1>\n", out);
     if (!ok)
         fputs("<p class='orange'>The run failed or was interrupted.</p>\n", out);
     put_lines(out, json_array_get(report->sections, 1));
-    for (size_t i = 0; i < sizeof charts / sizeof charts[0]; i++)
-        chart_put_lines(out, &charts[i], report->root,
-                        i == 0 ? member_number(target, "below_us") / 1e3 : NAN);
+    int rc = chart_put_trials(out, json_object_get(report->root, "trials"),
+                              member_number(target, "below_us"));
+    for (size_t i = 0; rc == 0 && i < sizeof charts / sizeof charts[0]; i++)
+        rc = chart_put_series(out, &charts[i], json_object_get(report->root, "series"));
     fputs("<h2>Setup</h2>\n", out);
     put_lines(out, heading);
     fprintf(out, "<p>kho-bench ran on %g cores (", member_number(machine, "cores"));
@@ -103,18 +98,20 @@ static void put_page(FILE *out, const struct report *report, bool ok)
     fputs(").</p>\n", out);
     put_rows(out, report->rows);
     fputs("</html>\n", out);
+    return rc;
 }
 
 int page_write(const struct report *report, bool ok, const char *path)
 {
     FILE *out = fopen(path, "we");
     bool failed = out == NULL;
+    int rc = 0;
     if (out != NULL) {
-        put_page(out, report, ok);
+        rc = put_page(out, report, ok);
         failed = ferror(out) != 0;
         failed |= fclose(out) != 0;
     }
     if (failed)
         warnx("cannot write %s: %s", path, strerror(errno));
-    return failed ? -1 : 0;
+    return failed ? -1 : rc;
 }

@@ -224,3 +224,12 @@ def test_invalid_options_are_refused_before_the_run():
     result = run(BENCH, "put", "--html", path("missing", "page.html"), expect=1)
     assert "cannot write" in result.text and not result.out, "the run does not start: %s" % result
     run(BENCH, "help", "get")
+
+
+def test_page_has_charts_and_is_refused_without_gnuplot():
+    command = BENCH, "put", "--batch", "1", "--rate", "100", *COMMON, "--interval", "0.5", "--html", path("page.html")
+    result = run("env", "PATH=" + BIN, *command, expect=1)
+    assert "needs gnuplot" in result.text and not result.out, "the run does not start: %s" % result
+    run(*command, within=120)
+    rate, latency, *_ = re.findall("<svg.*?</svg>", Path(path("page.html")).read_text(encoding="utf-8"), re.S)
+    assert "Records per second" in rate and "Latency of a call" in latency and "p99" in latency

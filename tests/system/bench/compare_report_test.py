@@ -60,12 +60,13 @@ def test_page_opens_with_the_stores_and_names_its_origin(page):
 
 
 def test_bars_of_the_summary_are_linear_and_carry_their_values(report):
-    panels = [list(group)[2:] for group in ElementTree.parse(report[1] / "summary.svg").findall("{*}g")]
-    puts, _, pauses = ([(label.text, bar.get("width"), value.text) for label, bar, value in zip(*[iter(panel)] * 3)]
-                       for panel in panels)
-    assert puts == [("kho, production", "146.2", "300"), ("kho, no TLS", "195.0", "400"), ("PostgreSQL", "48.8", "100")]
-    assert pauses == [("kho, production", "3.9", "4.00"), ("PostgreSQL, standby", "1.9", "2.00"),
-                      ("PostgreSQL, primary*", "195.0", "200")]
+    image = ElementTree.parse(report[1] / "summary.svg")
+    texts = "|".join("".join(text.itertext()) for text in image.iterfind(".//{*}text"))
+    assert re.search(r"kho, production\|kho, no TLS\|PostgreSQL\|Puts[^|]*\|[^|]*\|300\|400\|100\|", texts), texts
+    assert re.search(r"kho, production\|PostgreSQL, standby\|PostgreSQL, primary\*\|.*\|4.00\|2.00\|200$", texts), texts
+    edges = [[float(point.split(",")[0]) for point in bar.get("points").split()] for bar in image.iterfind(".//{*}polygon")]
+    widths = [max(xs) - min(xs) for xs in edges]
+    assert [width / max(widths) for width in widths] == pytest.approx([0.75, 1, 0.25, 0.5, 1, 0.75, 0.02, 0.01, 1], abs=0.002)
 
 
 def test_only_better_peers_are_listed_with_the_reason(page):
