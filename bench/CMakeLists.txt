@@ -1,5 +1,5 @@
 # kho-bench uses the library only through its exported functions and client/ops. The exception is the
-# 'engine' command (engine/ and rig/), which drives the node's core and driver directly.
+# 'engine' command, which drives the node's core and driver directly.
 
 # The simulator's seed search writes its report in the same format.
 add_library(kho_report STATIC util/report.c)
@@ -9,14 +9,14 @@ target_link_libraries(kho_report PRIVATE kho_flags PUBLIC PkgConfig::JANSSON m)
 kho_sources(KHO_BENCH_LIB data util)
 list(FILTER KHO_BENCH_LIB EXCLUDE REGEX "/util/report\\.c$")
 foreach(file driver/driver_options.c load/workload.c load/load_options.c load/timeline.c
-    engine/options.c engine/rows.c rig/record_set.c)
+    engine/options.c engine/rows.c engine/record_set.c)
   list(APPEND KHO_BENCH_LIB ${CMAKE_CURRENT_SOURCE_DIR}/${file})
 endforeach()
 add_library(kho_bench_lib STATIC ${KHO_BENCH_LIB})
 target_link_libraries(kho_bench_lib PRIVATE kho_flags PkgConfig::LZ4
   PUBLIC kho_program kho_report PkgConfig::JANSSON PkgConfig::XXHASH m)
 
-kho_sources(KHO_BENCH scenarios load engine driver rig cluster)
+kho_sources(KHO_BENCH scenarios load engine driver cluster)
 list(REMOVE_ITEM KHO_BENCH ${KHO_BENCH_LIB})
 add_executable(kho-bench main.c ${KHO_BENCH})
 target_link_libraries(kho-bench PRIVATE kho_flags kho_bench_lib kho_ops kho_node_whole

@@ -6,10 +6,10 @@
  * round, and at most as many are in flight as the engine allows commits. */
 #include <internal/base/clock.h>
 
+#include "bench/engine/baseline_cpu.h"
+#include "bench/engine/baseline_disk.h"
 #include "bench/engine/engine.h"
-#include "bench/rig/baseline_cpu.h"
-#include "bench/rig/baseline_disk.h"
-#include "bench/rig/writer.h"
+#include "bench/engine/writer.h"
 #include "bench/util/message.h"
 
 enum { MIB = 1 << 20, CITIZENS_MIN = 5000, CITIZENS_MAX = 2000000, BASELINE_MIN = 64 * MIB };

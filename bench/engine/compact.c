@@ -8,7 +8,7 @@
 #include <internal/base/clock.h>
 
 #include "bench/engine/engine.h"
-#include "bench/rig/writer.h"
+#include "bench/engine/writer.h"
 #include "bench/util/message.h"
 
 enum { RECORDS_MAX = 2000000, BATCH = 65536, SEGMENT_MIB = 32, OVERWRITES_PER_RECORD = 2 };

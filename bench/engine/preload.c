@@ -9,9 +9,9 @@
 
 #include <internal/base/clock.h>
 
+#include "bench/engine/baseline_cpu.h"
 #include "bench/engine/stored.h"
-#include "bench/rig/baseline_cpu.h"
-#include "bench/rig/writer.h"
+#include "bench/engine/writer.h"
 #include "bench/util/interrupt.h"
 #include "bench/util/message.h"
 #include "bench/util/proc_stats.h"

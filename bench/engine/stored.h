@@ -3,9 +3,9 @@
 #ifndef KHO_BENCH_ENGINE_STORED_H
 #define KHO_BENCH_ENGINE_STORED_H
 
+#include "bench/engine/baseline_disk.h"
 #include "bench/engine/engine.h"
-#include "bench/rig/baseline_disk.h"
-#include "bench/rig/shard_rig.h"
+#include "bench/engine/shard_rig.h"
 
 #include <internal/proto/wire_codec.h>
 

@@ -26,6 +26,8 @@
 #include "node/server/admin/health.h"
 #include "node/server/data/handle_blocks.h"
 #include "node/server/data/handle_changes.h"
+#include "node/server/data/handle_erase.h"
+#include "node/server/data/handle_group.h"
 #include "node/server/data/handle_large.h"
 #include "node/server/data/handle_list.h"
 #include "node/server/data/handle_probe.h"
@@ -33,8 +35,6 @@
 #include "node/server/data/handle_read.h"
 #include "node/server/data/handle_stream.h"
 #include "node/server/data/handle_write.h"
-#include "node/server/erasure/handle_erase.h"
-#include "node/server/erasure/handle_group.h"
 
 /* --- Waiting ---------------------------------------------------------------------------------- */
 

@@ -14,13 +14,13 @@
 #include "node/server/admin/handle_admin.h"
 #include "node/server/admin/health.h"
 #include "node/server/data/handle_changes.h"
+#include "node/server/data/handle_erase.h"
 #include "node/server/data/handle_list.h"
 #include "node/server/data/handle_promise.h"
 #include "node/server/data/handle_read.h"
 #include "node/server/data/handle_stream.h"
 #include "node/server/data/handle_write.h"
 #include "node/server/dispatch.h"
-#include "node/server/erasure/handle_erase.h"
 
 #include <internal/proto/value_codec.h>
 

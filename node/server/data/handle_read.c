@@ -24,7 +24,7 @@
 #include "node/rpc/auditing.h"
 #include "node/rpc/request.h"
 #include "node/server/data/attested.h"
-#include "node/server/object/summary.h"
+#include "node/server/data/summary.h"
 
 #include <errno.h>
 

@@ -9,8 +9,8 @@
 #include <stdlib.h>
 
 #include "bench/engine/options.h"
+#include "bench/engine/record_set.h"
 #include "bench/engine/rows.h"
-#include "bench/rig/record_set.h"
 
 /* The median is correct for odd and even numbers of samples. */
 static void medians(void **state)

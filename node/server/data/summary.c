@@ -1,6 +1,6 @@
 /* summary.c: see summary.h. A writer can store any bytes under any key, so only the collection's
  * setting and the key decide what is a head. Any other record gets no summary. */
-#include "node/server/object/summary.h"
+#include "node/server/data/summary.h"
 
 #include "node/rpc/access.h"
 

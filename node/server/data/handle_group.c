@@ -9,7 +9,7 @@
  * page ends after a key of the group. A record that cannot be read may belong to any group. It ends
  * the listing with an entry that has neither a fingerprint nor a version. If a read fails only for
  * lack of memory, the request fails with -ENOMEM instead. */
-#include "node/server/erasure/handle_group.h"
+#include "node/server/data/handle_group.h"
 
 #include "node/rpc/auditing.h"
 

@@ -1,7 +1,7 @@
 /* summary.h: cuts the summary (object_summary.h) out of a stored head, for KHO_READ_SUMMARY. The
  * audit log calls such a read a look-up, so it must never return an object's data (R13). */
-#ifndef KHO_NODE_SERVER_OBJECT_SUMMARY_H
-#define KHO_NODE_SERVER_OBJECT_SUMMARY_H
+#ifndef KHO_NODE_SERVER_DATA_SUMMARY_H
+#define KHO_NODE_SERVER_DATA_SUMMARY_H
 
 #include "node/rpc/context.h"
 

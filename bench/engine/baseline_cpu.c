@@ -1,6 +1,6 @@
 /* baseline_cpu.c: hashes, copies and compresses records in a loop. The results are summed so that
  * the compiler cannot remove the work. */
-#include "bench/rig/baseline_cpu.h"
+#include "bench/engine/baseline_cpu.h"
 
 #include <internal/base/clock.h>
 #include <internal/proto/block_codec.h>

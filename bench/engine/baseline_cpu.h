@@ -1,11 +1,11 @@
 /* baseline_cpu.h: the CPU baseline for small records: the minimum computation that any log must
  * do. */
-#ifndef KHO_BENCH_RIG_BASELINE_CPU_H
-#define KHO_BENCH_RIG_BASELINE_CPU_H
+#ifndef KHO_BENCH_ENGINE_BASELINE_CPU_H
+#define KHO_BENCH_ENGINE_BASELINE_CPU_H
 
 #include <stdint.h>
 
-#include "bench/rig/record_set.h"
+#include "bench/engine/record_set.h"
 
 struct pack_figures {
     double seconds;

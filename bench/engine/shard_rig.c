@@ -3,7 +3,7 @@
  * The core's warnings and errors go to stderr, as in kho-node. The benchmark ends if startup fails,
  * the engine fails or the store becomes read-only, because results from a broken node are
  * meaningless. */
-#include "bench/rig/shard_rig.h"
+#include "bench/engine/shard_rig.h"
 
 #include <assert.h>
 #include <errno.h>

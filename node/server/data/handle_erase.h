@@ -1,6 +1,6 @@
 /* handle_erase.h: the handler for ERASE, which returns the signed statements of a receipt (R14). */
-#ifndef KHO_NODE_SERVER_ERASURE_HANDLE_ERASE_H
-#define KHO_NODE_SERVER_ERASURE_HANDLE_ERASE_H
+#ifndef KHO_NODE_SERVER_DATA_HANDLE_ERASE_H
+#define KHO_NODE_SERVER_DATA_HANDLE_ERASE_H
 
 #include "node/rpc/backpressure.h"
 

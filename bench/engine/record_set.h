@@ -1,7 +1,7 @@
 /* record_set.h: records that are generated in memory before a measurement starts. Their values are
  * either citizens (see bench/data/citizen.h) or incompressible bytes. */
-#ifndef KHO_BENCH_RIG_RECORD_SET_H
-#define KHO_BENCH_RIG_RECORD_SET_H
+#ifndef KHO_BENCH_ENGINE_RECORD_SET_H
+#define KHO_BENCH_ENGINE_RECORD_SET_H
 
 #include <internal/proto/record.h>
 

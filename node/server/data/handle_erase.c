@@ -8,7 +8,7 @@
  * Nothing is signed if this shard may lack a key's tombstone, if the collection is a sealed legal
  * hold, if the request cannot be audited, or if the boundary cannot be stored. If a newer map is
  * installed during the wait, the response is KHO_EEPOCHOLD (R5). */
-#include "node/server/erasure/handle_erase.h"
+#include "node/server/data/handle_erase.h"
 
 #include "node/rpc/auditing.h"
 #include "node/server/data/attested.h"

@@ -2,8 +2,8 @@
  *
  * Like fio, it uses direct I/O on a prewritten file, registered buffers and files, one submit and
  * wait per iteration, and a fixed queue depth. Writes use RWF_DSYNC, as kho's do. */
-#ifndef KHO_BENCH_RIG_BASELINE_DISK_H
-#define KHO_BENCH_RIG_BASELINE_DISK_H
+#ifndef KHO_BENCH_ENGINE_BASELINE_DISK_H
+#define KHO_BENCH_ENGINE_BASELINE_DISK_H
 
 #include <stdbool.h>
 #include <stdint.h>

@@ -4,10 +4,10 @@
  *   shard_rig_step_begin(node);       reads the clock and delivers completions
  *   store_write(…), store_read(…)     the benchmark's work
  *   shard_rig_step_end(node, wait);   commits, submits the ops, and waits if idle */
-#ifndef KHO_BENCH_RIG_SHARD_RIG_H
-#define KHO_BENCH_RIG_SHARD_RIG_H
+#ifndef KHO_BENCH_ENGINE_SHARD_RIG_H
+#define KHO_BENCH_ENGINE_SHARD_RIG_H
 
-#include "bench/rig/record_set.h"
+#include "bench/engine/record_set.h"
 #include "node/io/datadir.h"
 #include "node/io/disk.h"
 #include "node/store/store.h"

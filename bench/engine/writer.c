@@ -4,7 +4,7 @@
  *
  * A step writes at most 256 KiB, the size of a frame, so that commits start while more records
  * arrive. */
-#include "bench/rig/writer.h"
+#include "bench/engine/writer.h"
 
 #include <internal/base/clock.h>
 

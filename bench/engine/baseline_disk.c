@@ -3,7 +3,7 @@
  * A run keeps `depth` requests in flight, each with its own buffer, and resubmits each one as soon
  * as it completes. Some kernels count registered buffers against RLIMIT_MEMLOCK, so plain buffers
  * are used if registration fails. A failed or short request ends the run. */
-#include "bench/rig/baseline_disk.h"
+#include "bench/engine/baseline_disk.h"
 
 #include <errno.h>
 #include <fcntl.h>

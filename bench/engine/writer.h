@@ -1,9 +1,9 @@
 /* writer.h: writes records to a store with a fixed number in flight, and measures the time until
  * they are durable. */
-#ifndef KHO_BENCH_RIG_WRITER_H
-#define KHO_BENCH_RIG_WRITER_H
+#ifndef KHO_BENCH_ENGINE_WRITER_H
+#define KHO_BENCH_ENGINE_WRITER_H
 
-#include "bench/rig/shard_rig.h"
+#include "bench/engine/shard_rig.h"
 #include "bench/util/histogram.h"
 
 enum { WRITER_DEPTH_MAX = 4096 };

@@ -1,6 +1,6 @@
 /* record_set.c: generates records and their hashes. The records are contiguous in memory and in the
  * order of use, as they would be in a request frame. */
-#include "bench/rig/record_set.h"
+#include "bench/engine/record_set.h"
 
 #include <errno.h>
 

@@ -1,7 +1,7 @@
 /* handle_group.h: the handler for a LIST with the mode KHO_LIST_GROUP. Its reads complete through
  * handle_list_done(). */
-#ifndef KHO_NODE_SERVER_ERASURE_HANDLE_GROUP_H
-#define KHO_NODE_SERVER_ERASURE_HANDLE_GROUP_H
+#ifndef KHO_NODE_SERVER_DATA_HANDLE_GROUP_H
+#define KHO_NODE_SERVER_DATA_HANDLE_GROUP_H
 
 #include "node/rpc/backpressure.h"
 #include "node/rpc/coroutine.h"
