@@ -25,12 +25,18 @@ def run(*command, cwd=ROOT, **variables):
 def mark_comments(header):
     """Returns a header in which the plain comments are Doxygen's."""
     def mark(match):
-        code, text = match[1], re.sub(r'[\\@<>#%&]|--|(?<=[^\s] )\*(?=\w)', r"\\\g<0>", match[2])
+        code, text = match[1], match[2].replace("--", r"\--")  # Doxygen would print a dash.
         if match.start() == 0:
             return f"/** @file\n * @brief {text.partition(': ')[2]}*/"
         return f"{code}/**{'<' if code.strip() else ''}{text}*/"
 
     header = re.sub(r"^/\* --- .*\n", "", header, flags=re.M)
+    # A line above an indented one is a term with its definition, such as an option.
+    header = re.sub(r"^ \* ([a-z].*\n \*  )", r" * @par \1", header, flags=re.M)
+    # A number that ends a sentence at the start of a line would begin a list.
+    header = re.sub(r"(?<=[^.:*])\n +\*( \d+\. )", r"\1", header)
+    # Doxygen drops the comment of a struct that has no body.
+    header = re.sub(r"(\*/\nstruct \w+);", r"\1 {};", header)
     # Functions that follow each other without a comment in between share the comment above them.
     header = re.sub(r"^(/\*(?:(?!\*/).)*\*/\n)((?:KHO_API[^;]*;\n)+)",
                     lambda match: match[2].replace("KHO_API", match[1] + "KHO_API"), header, flags=re.M | re.S)
@@ -42,6 +48,7 @@ def write_c(out):
     headers.mkdir()
     for header in ROOT.glob("include/kho/*.h"):
         (headers / header.name).write_text(mark_comments(header.read_text(encoding="utf-8")), encoding="utf-8")
+    (headers / "main.dox").write_text("/** @mainpage\n@copydetails kho.h */\n", encoding="utf-8")
     run("doxygen", HERE / "Doxyfile", cwd=out)
     shutil.rmtree(headers)
 
@@ -59,12 +66,16 @@ def write_java(out):
 def go_page():
     """Returns the output of `go doc`, with a heading for each declaration."""
     text = run("go", "doc", "-all", cwd=BINDINGS / "go", CGO_ENABLED="1")
-    opening, *declarations = re.split(r"^(?=func |type )", re.sub(r"^(FUNCTIONS|TYPES)\n", "", text, flags=re.M), flags=re.M)
-    page = f"# Go package\n\n```\n{opening.strip()}\n```\n"
-    for declaration in declarations:
-        receiver, name = re.match(r"\w+ (?:\((?:\w+ )?\*?(\w+).*?\) )?(\w+)", declaration).groups()
-        heading = f"### {receiver}.{name}" if receiver else f"## {name}"
-        page += f"\n{heading}\n\n```\n{declaration.strip()}\n```\n"
+    opening, *parts = re.split(r"^(CONSTANTS|VARIABLES|FUNCTIONS|TYPES)\n", text, flags=re.M)
+    page = "# Go package\n\n    " + re.sub(r"^# ", "## ", opening, flags=re.M)
+    for title, part in zip(parts[::2], parts[1::2]):
+        page += f"\n## {title.capitalize()}\n"
+        for declaration in re.split(r"^(?=(?:const|var|func|type) )", part, flags=re.M)[1:]:
+            if named := re.match(r"(func|type) (?:\((?:\w+ )?\*?(\w+).*?\) )?(\w+)", declaration):
+                level = "####" if title == "TYPES" and named[1] == "func" else "###"
+                page += f"\n{level} {'.'.join(filter(None, named.group(2, 3)))}\n"
+            code, *comment = declaration.split("\n    ")  # Only the comment is indented with spaces.
+            page += f"\n```go\n{code.strip()}\n```\n" + "\n".join(comment)
     return page
 
 
@@ -89,8 +100,9 @@ def write(build, out):
     write_python(out)
     write_java(out)
     pages = {"index.md": (HERE / "reference.md").read_text(encoding="utf-8"), "go.md": go_page()}
-    for source in sorted(path for top in ("bench", "client", "node") for path in ROOT.glob(f"{top}/**/*.scd")):
-        pages[source.stem + ".md"] = man_page(build / source.relative_to(ROOT).parts[0] / source.stem)
+    for component in "client", "node", "bench":
+        for source in sorted(ROOT.glob(f"{component}/**/*.scd"), key=lambda path: path.name.split(".")):
+            pages[source.stem + ".md"] = man_page(build / component / source.stem)
     for name, text in pages.items():
         (out / name).write_text(text, encoding="utf-8")
     return list(pages)
