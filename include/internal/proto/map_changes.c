@@ -1,7 +1,11 @@
 /* map_changes.c: compares two cluster maps (map_changes.h).
  *
  * Nodes are matched by name and collections by id, because their indexes change from map to map.
- * The maps need not have consecutive epochs, since a node that was down misses some. */
+ * The maps need not have consecutive epochs, since a node that was down misses some.
+ *
+ * The common changes have sentences of their own. Tables divide the header and the entries into
+ * fields without gaps, and name any other field that differs. Only a comparison of the bytes calls
+ * a map unchanged. */
 #include <internal/proto/map_changes.h>
 
 #include <stdarg.h>
@@ -46,6 +50,62 @@ __attribute__((format(printf, 2, 3))) static void add(struct changes *changes, c
 static const char *plural(uint32_t count)
 {
     return count == 1 ? "" : "s";
+}
+
+/* A field of map.h, which begins where the previous one ends. A table of them ends with a zero. */
+struct field {
+    uint8_t end;
+    const char *name; /* NULL if the field has a sentence of its own, or if every map changes it */
+};
+
+/* clang-format off */
+static const struct field header_fields[] = {
+    {8, NULL}, {24, "cluster id"}, {48, NULL}, {56, "hash seed"}, {60, "partition count"},
+    {61, NULL}, {62, "previous width"}, {63, "reserved byte"}, {64, "width"}, {68, NULL},
+    {70, "authority index"}, {72, "flags"}, {76, "last collection id"}, {92, NULL},
+    {100, "etcd id"}, {108, "etcd epoch"}, {124, NULL}, {128, "term"}, {KHO_MAP_HEADER, NULL},
+    {0, NULL}};
+static const struct field node_fields[] = {
+    {50, NULL}, {52, "shard count"}, {89, NULL}, {90, "reserved byte"}, {96, NULL},
+    {100, "first epoch"}, {112, NULL}, {KHO_MAP_NODE, "key"}, {0, NULL}};
+static const struct field collection_fields[] = {
+    {64, "stored name"}, {68, NULL}, {69, "replica count"}, {70, "object flag"}, {72, "separator"},
+    {80, "first epoch"}, {84, "retention in seconds"}, {88, "keep-deletes in seconds"},
+    {92, "epoch of accepted loss"}, {93, "expiry flag"}, {94, "unaudited flag"},
+    {95, "reserved byte"}, {96, "zstd flag"}, {104, "quota in bytes"}, {112, "data set"},
+    {120, "time of the drop"}, {121, "kind"}, {122, "state"}, {123, "inherited flag"},
+    {124, "mirrored flag"}, {125, "fenced flag"}, {126, "quarantined flag"},
+    {KHO_MAP_COLLECTION, "reserved bytes"}, {0, NULL}};
+static const struct field security_fields[] = {
+    {1, "level"}, {2, "reserved byte"}, {MAP_SECURITY_HEADER, NULL}, {0, NULL}};
+/* clang-format on */
+
+static unsigned long long number_load(const uint8_t *bytes, size_t len)
+{
+    uint8_t padded[8] = {0};
+    memcpy(padded, bytes, len);
+    return kho_load64(padded);
+}
+
+/* Reports the named fields that differ between two encodings of the `noun` called `name`. */
+static void fields_compare(struct changes *changes, const struct field *field, const uint8_t *old,
+                           const uint8_t *next, const char *noun, const char *name)
+{
+    for (size_t at = 0; field->end != 0; at = field->end, field++) {
+        size_t len = field->end - at;
+        if (field->name == NULL || memcmp(old + at, next + at, len) == 0)
+            continue;
+        if (len > sizeof(uint64_t))
+            add(changes, "%s of %s %s changed", field->name, noun, name);
+        else
+            add(changes, "%s of %s %s set to %llu (was %llu)", field->name, noun, name,
+                number_load(next + at, len), number_load(old + at, len));
+    }
+}
+
+static const uint8_t *node_entry(const struct map *map, uint32_t index)
+{
+    return map->nodes + (size_t)index * KHO_MAP_NODE;
 }
 
 static const char *state_name(uint8_t state)
@@ -184,6 +244,64 @@ static void rebalancing_compare(struct changes *changes)
         add(changes, "rebalancing ended");
     else if (old != left)
         add(changes, "rebalancing continues with %u partition%s", left, plural(left));
+}
+
+/* Some partitions, in ascending order. */
+struct partitions {
+    uint32_t count, first, last;
+};
+
+static void partitions_add(struct partitions *partitions, uint32_t partition)
+{
+    if (partitions->count > 0 && partitions->last == partition)
+        return;
+    if (partitions->count++ == 0)
+        partitions->first = partition;
+    partitions->last = partition;
+}
+
+static void partitions_describe(struct changes *changes, struct partitions partitions,
+                                const char *what)
+{
+    if (partitions.count > 0)
+        add(changes, "%s in %u partition%s from %u to %u", what, partitions.count,
+            plural(partitions.count), partitions.first, partitions.last);
+}
+
+struct placement_changes {
+    struct partitions renewed, backdated; /* the `since` of a replica has risen, or fallen */
+    struct partitions evicted;            /* a replica is in neither placement any more */
+    struct partitions moved, previous;    /* the row differs, or the previous row */
+};
+
+/* `indexes` has the new index of each old node, or -1. */
+static struct placement_changes placement_compare(const struct map *before, const struct map *after,
+                                                  const int16_t *indexes)
+{
+    struct placement_changes found = {0};
+    for (uint32_t p = 0; p < kho_min(before->partitions, after->partitions); p++) {
+        const uint8_t *old_row = map_previous(before, p), *row = map_previous(after, p);
+        for (uint32_t k = 0; k < before->width; k++) {
+            int node = indexes[map_replica(before, p, k)];
+            uint64_t since = map_node_replica_since(after, p, (uint32_t)node);
+            bool stays = map_is_replica_in_any_placement(after, p, after->width, (uint32_t)node);
+            if (stays && since != map_replica_since(before, p, k))
+                partitions_add(
+                    since > map_replica_since(before, p, k) ? &found.renewed : &found.backdated, p);
+            /* A node that has missed some maps may have missed a whole rebalance. */
+            if (!stays && after->epoch == before->epoch + 1 && !map_is_rebalancing(before, p))
+                partitions_add(&found.evicted, p);
+            if (before->width != after->width || node != map_replica(after, p, k))
+                partitions_add(&found.moved, p);
+            if (old_row == NULL && row == NULL)
+                continue;
+            if (old_row == NULL || row == NULL || before->width != after->width ||
+                indexes[map_row_replica(old_row, k)] != map_row_replica(row, k) ||
+                map_row_since(before, old_row, k) != map_row_since(after, row, k))
+                partitions_add(&found.previous, p);
+        }
+    }
+    return found;
 }
 
 /* Returns the first entry that starts with the `key_size` bytes of `key`, or NULL. */
@@ -326,8 +444,100 @@ static void features_compare(struct changes *changes)
         add(changes, "features changed, and nodes need the feature level %u", all->feature_level);
 }
 
+/* Reports the remaining fields of the nodes. `indexes` is as in placement_compare(). */
+static void node_details_compare(struct changes *changes, const int16_t *indexes)
+{
+    uint32_t witnessed = 0;
+    bool reordered = false;
+    for (uint32_t i = 0, previous = 0; i < changes->before->node_count; i++) {
+        struct map_node old;
+        if (indexes[i] < 0)
+            continue;
+        uint32_t index = (uint32_t)indexes[i];
+        map_node(changes->before, i, &old);
+        fields_compare(changes, node_fields, node_entry(changes->before, i),
+                       node_entry(changes->after, index), "node", old.name);
+        witnessed += map_node_witness(changes->after, index) > old.witness;
+        if (map_node_witness(changes->after, index) < old.witness)
+            add(changes, "the witness of node %s fell", old.name);
+        reordered |= index < previous;
+        previous = index;
+    }
+    if (reordered)
+        add(changes, "the nodes have another order");
+    if (witnessed > 0)
+        add(changes, "the nodes have new witnesses, which reveal a later rollback");
+    else if (changes->before->witnessed_ms != changes->after->witnessed_ms)
+        add(changes, "the time of the witnesses changed");
+}
+
+static void list_compare(struct changes *changes, const char *name, size_t size, const uint8_t *old,
+                         uint32_t old_count, const uint8_t *entries, uint32_t count)
+{
+    if (!kho_bytes_equal(old, old_count * size, entries, count * size))
+        add(changes, "%s changed (%u before, %u now)", name, old_count, count);
+}
+
+/* Reports each field and list that differs, whether or not a sentence has covered it. */
+static void details_compare(struct changes *changes, const int16_t *indexes)
+{
+    const struct map *before = changes->before, *after = changes->after;
+    const struct map_security *old = &before->security, *s = &after->security;
+    fields_compare(changes, header_fields, before->bytes, after->bytes, "the", "map");
+    node_details_compare(changes, indexes);
+    for (size_t i = 0; i < before->collection_count; i++) {
+        struct map_collection collection;
+        map_collection(before, (uint32_t)i, &collection);
+        int index = map_collection_by_id(after, collection.id);
+        if (index >= 0)
+            fields_compare(changes, collection_fields, before->collections + i * KHO_MAP_COLLECTION,
+                           after->collections + (size_t)index * KHO_MAP_COLLECTION, "collection",
+                           collection.name);
+    }
+    if (old->level != KHO_SECURITY_OFF && s->level != KHO_SECURITY_OFF)
+        fields_compare(changes, security_fields, old->grants - MAP_SECURITY_HEADER,
+                       s->grants - MAP_SECURITY_HEADER, "the", "policy");
+    list_compare(changes, "grants", MAP_GRANT, old->grants, old->grant_count, s->grants,
+                 s->grant_count);
+    list_compare(changes, "limits", MAP_LIMIT, old->limits, old->limit_count, s->limits,
+                 s->limit_count);
+    list_compare(changes, "revocations", MAP_REVOCATION, old->revocations, old->revocation_count,
+                 s->revocations, s->revocation_count);
+    list_compare(changes, "auditors", MAP_AUDITOR, old->auditors, old->auditor_count, s->auditors,
+                 s->auditor_count);
+    list_compare(changes, "lost directories", MAP_LOST, old->lost, old->lost_count, s->lost,
+                 s->lost_count);
+}
+
+/* Returns true if the maps have the same bytes, apart from what every change renews: the epoch, the
+ * hash, changed_ms, change_id, configured_ms and the signature. */
+static bool same_bytes(const struct map *a, const struct map *b)
+{
+    const uint32_t ranges[][2] = {{0, 24},
+                                  {48, 80},
+                                  {88, 108},
+                                  {116, 136},
+                                  {KHO_MAP_HEADER, a->length - a->security.signature_len}};
+    bool same = a->length == b->length;
+    for (size_t i = 0; same && i < KHO_COUNT_OF(ranges); i++)
+        same = memcmp(a->bytes + ranges[i][0], b->bytes + ranges[i][0],
+                      ranges[i][1] - ranges[i][0]) == 0;
+    return same;
+}
+
 static void maps_compare(struct changes *changes)
 {
+    const struct map *before = changes->before, *after = changes->after;
+    int16_t indexes[KHO_MAP_NODES_MAX] = {0};
+    for (uint32_t i = 0; i < before->node_count; i++) {
+        struct map_node node;
+        map_node(before, i, &node);
+        indexes[i] = (int16_t)map_node_by_name(after, node.name);
+    }
+    const struct placement_changes placement = placement_compare(before, after, indexes);
+    partitions_describe(changes, placement.renewed,
+                        "replicas count as new and discard their records");
+    partitions_describe(changes, placement.evicted, "replicas are removed without rebalancing");
     privacy_compare(changes);
     features_compare(changes);
     nodes_compare(changes);
@@ -335,14 +545,19 @@ static void maps_compare(struct changes *changes)
     rebalancing_compare(changes);
     collections_compare(changes);
     security_compare(changes);
-    if (changes->after->watermark != changes->before->watermark)
+    if (after->watermark != before->watermark)
         add(changes, "the purge watermark rose");
-    if (changes->len == 0 &&
-        map_latest_witness(changes->after) > map_latest_witness(changes->before))
-        add(changes, "the nodes have new witnesses, which reveal a later rollback");
+    if (changes->cb != NULL || changes->len == 0) {
+        partitions_describe(changes, placement.backdated, "replicas count as older");
+        partitions_describe(changes, placement.moved, "the placement changed");
+        partitions_describe(changes, placement.previous, "the previous placement changed");
+        details_compare(changes, indexes);
+    }
     /* Before a repair clears damage markers, it commits a map that only raises the epoch (R2). */
     if (changes->len == 0)
-        add(changes, "nodes and collections are unchanged");
+        add(changes, "%s",
+            same_bytes(before, after) ? "nodes and collections are unchanged"
+                                      : "other bytes of the map changed");
 }
 
 void map_changes_describe(const struct map *before, const struct map *after, char *ret_text)

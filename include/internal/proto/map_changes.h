@@ -8,7 +8,8 @@ enum { MAP_CHANGES_TEXT_SIZE = 800 };
 
 /* Writes a list such as "node d added at 10.0.0.4:7700 in zone 'hue' (joining); rebalancing of 12
  * partitions started" to `ret_text`, which has MAP_CHANGES_TEXT_SIZE bytes. Changes that do not fit
- * are counted at the end. If `before` is NULL, it describes `after` as the node's first map. */
+ * are counted at the end. If `before` is NULL, it describes `after` as the node's first map. Single
+ * fields and routine moves of partitions appear only if there is nothing else to say. */
 void map_changes_describe(const struct map *before, const struct map *after, char *ret_text);
 
 /* Receives a text of less than MAP_CHANGES_TEXT_SIZE bytes, which is borrowed for the call. */

@@ -254,6 +254,83 @@ static void legal_holds(void **state)
     expect("legal hold 'drafts' released; collection 'drafts' deleted");
 }
 
+/* A map that makes nodes discard records says so first, whatever else it changes. */
+static void placement(void **state)
+{
+    static const uint32_t since[] = {11};
+    static const uint16_t table[] = {2};
+    (void)state;
+    after.parts.since = since;
+    after.nodes[1].weight = 50;
+    expect("replicas count as new and discard their records in 1 partition from 0 to 0; node n1 "
+           "has weight 50 (was 100)");
+    after.parts.table = table;
+    expect("replicas are removed without rebalancing in 1 partition from 0 to 0");
+    after.nodes[0] = before.nodes[1];
+    after.nodes[1] = before.nodes[0];
+    after.parts.authority = 1;
+    expect("replicas are removed without rebalancing in 1 partition from 0 to 0");
+    after.collections[0].loss_epoch = 11;
+    expect("epoch of accepted loss of collection notes set to 11 (was 0)");
+}
+
+/* Returns true for the bytes that every change renews. */
+static bool is_stamp(const struct map *map, size_t at)
+{
+    return (at >= 24 && at < 48) || (at >= 80 && at < 88) || (at >= 108 && at < 116) ||
+           (at >= 136 && at < 144) || at >= map->length - map->security.signature_len;
+}
+
+/* Each bit of a map that has every section is flipped in turn. If the result is a valid map, the
+ * audit log names the change, and so needs no fallback that another change could suppress. */
+static void every_bit_is_described(void **state)
+{
+    static const uint8_t row[] = {0, 0, 0, 0, 1, 0, 1, 0, 0, 0};
+    uint8_t grant[MAP_GRANT], limit[MAP_LIMIT], lost[MAP_LOST];
+    uint8_t revocation[MAP_REVOCATION] = {0xAB}, auditor[MAP_AUDITOR] = "lan";
+    size_t valid = 0;
+    (void)state;
+    map_grant_encode(&(struct kho_grant){"tax", "audit", 1, KHO_RIGHT_READ, 9}, grant);
+    map_limit_encode(&(struct kho_limit){"tax", 1, 0}, limit);
+    map_lost_directory_encode(&(struct kho_lost_directory){{0xAB}, "n1", 9}, lost);
+    before.parts.security = (struct map_security){.level = KHO_SECURITY_ENFORCED,
+                                                  .grants = grant,
+                                                  .grant_count = 1,
+                                                  .limits = limit,
+                                                  .limit_count = 1,
+                                                  .revocations = revocation,
+                                                  .revocation_count = 1,
+                                                  .auditors = auditor,
+                                                  .auditor_count = 1,
+                                                  .lost = lost,
+                                                  .lost_count = 1,
+                                                  .chain = grant,
+                                                  .chain_len = 1,
+                                                  .signature_len = 1};
+    before.parts.previous = row;
+    before.parts.previous_count = 1;
+    before.parts.etcd_since = 3;
+    before.nodes[0].witness = 5;
+    before.collections[0].kind = KHO_COLLECTION_HOLD;
+    before.collections[1].state = KHO_COLLECTION_TRASHED;
+    const struct map *old = encoded(&before);
+    for (size_t bit = 0; bit < (size_t)old->length * 8; bit++) {
+        struct occurrences unchanged = {.wanted = "unchanged"}, unnamed = {.wanted = "other bytes"};
+        memcpy(after.bytes, old->bytes, old->length);
+        after.bytes[bit / 8] ^= (uint8_t)(1u << bit % 8);
+        const struct kho_id hash = map_hash(after.bytes, old->length);
+        memcpy(after.bytes + 32, hash.bytes, sizeof hash.bytes);
+        if (map_decode(after.bytes, old->length, &after.map) != 0)
+            continue;
+        valid++;
+        map_changes_describe_all(old, &after.map, count_occurrences, &unchanged);
+        map_changes_describe_all(old, &after.map, count_occurrences, &unnamed);
+        if (unchanged.count != (uint32_t)is_stamp(old, bit / 8) || unnamed.count != 0)
+            fail_msg("a change of byte %zu is described wrongly", bit / 8);
+    }
+    assert_true(valid > 3000);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -266,6 +343,8 @@ int main(void)
         cmocka_unit_test_setup(new_data_directories_are_named, reset),
         cmocka_unit_test_setup(nothing_is_left_out, reset),
         cmocka_unit_test_setup(legal_holds, reset),
+        cmocka_unit_test_setup(placement, reset),
+        cmocka_unit_test_setup(every_bit_is_described, reset),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
