@@ -4,6 +4,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
@@ -223,6 +224,20 @@ bool refuse_reserved_collection(const char *name)
     return true;
 }
 
+/* Returns false if the terminal has no input within 15 minutes. A plan becomes outdated, and that
+ * of a restore keeps old backups from being pruned. */
+static bool await_reply(void)
+{
+    enum { PATIENCE_MS = 15 * 60 * 1000, POLL_MS = 1000 };
+    struct pollfd terminal = {.fd = STDIN_FILENO, .events = POLLIN};
+    for (uint64_t due_ms = wall_clock_ms() + PATIENCE_MS; wall_clock_ms() < due_ms;)
+        if (poll(&terminal, 1, POLL_MS) > 0)
+            return true;
+    fputc('\n', stderr);
+    report_message("there was no answer within 15 minutes; run the command again");
+    return false;
+}
+
 bool confirm(const struct args *args, const char *format, ...)
 {
     char effect[OPS_MESSAGE_MAX], reply[8];
@@ -238,7 +253,8 @@ bool confirm(const struct args *args, const char *format, ...)
     }
     fflush(stdout);
     fprintf(stderr, "kho: %s.\nProceed? [y/N] ", effect);
-    if (fgets(reply, sizeof reply, stdin) != NULL && (*reply == 'y' || *reply == 'Y'))
+    if (await_reply() && fgets(reply, sizeof reply, stdin) != NULL &&
+        (*reply == 'y' || *reply == 'Y'))
         return true;
     report_message("nothing was changed");
     return false;

@@ -10,6 +10,7 @@
  * earlier point. Otherwise it discards the copy. */
 #include "client/ops/backup/restore.h"
 
+#include "client/ops/backup/backup.h"
 #include "client/ops/backup/distrust.h"
 #include "client/ops/backup/fill.h"
 #include "client/ops/cluster/reserved.h"
@@ -209,6 +210,26 @@ static int make_live(struct restore_plan *plan, struct ops_error *error)
     return rc;
 }
 
+/* Backs up the collection that a restore by time is about to replace. Services may have written to
+ * it during the confirmation and the copy, and the trash keeps those writes only for a week. */
+static void save_replaced(struct restore_plan *plan, const struct restore_item *item, uint32_t id)
+{
+    const struct restore_options *options = plan->options;
+    const struct catalog_entry *last = catalog_find(&plan->inventory.catalog, item->name, 0);
+    struct ops_error failure;
+    if (options->at_ms == 0 || options->trust_until_ms != 0 || last == NULL)
+        return;
+    const struct point *point = &inventory_point(&plan->inventory, last)->header;
+    if (id != point->collection_id ||
+        memcmp(point->cluster, plan->remote.cluster, sizeof point->cluster) != 0)
+        return;
+    if (backup_for_recovery(&plan->remote.connection->target, options->dir,
+                            (const char *const[]){item->name, NULL}, &options->keyring,
+                            options->observer, &failure) != 0)
+        ops_warn(options->observer, "warning: the latest writes to %s will be only in %s: %s",
+                 item->name, item->replaced, failure.message);
+}
+
 /* Gives a single collection its name. Only a take-over also makes it LIVE, so the check that the
  * name is still free is a step of its own. */
 static int take_name(struct restore_plan *plan, struct restore_item *item, struct ops_error *error)
@@ -220,6 +241,7 @@ static int take_name(struct restore_plan *plan, struct restore_item *item, struc
         rc = KHO_ECOLLECTIONEXISTS;
     if (rc != 0)
         return fail(item, rc, error);
+    save_replaced(plan, item, named.id);
     rc = remote_rename(&plan->remote, item->filled, item->name, true);
     if (rc == 0 ||
         (remote_find(&plan->remote, item->name, &named) == 0 && named.id == item->settings.id))

@@ -1,13 +1,17 @@
 """A restore by time gives each key its last saved state before that time, in each of its forms."""
 
+import contextlib
 import datetime
 import os
+import pty
+import subprocess
 import time
 
 import pytest
 
 from copies import check_equal, delete, load, records, refused
 from harness import KHO, Program, path, say, wait_for
+from passing_time import HOUR, Clock
 from preloading import clock_ahead
 from restore_test import DIR, KEY, ca, erase, holds, new, old, points  # noqa: F401 (fixtures)
 
@@ -71,6 +75,38 @@ def test_the_writes_between_the_last_point_and_the_time_survive(old, form):
 
     assert "warning" not in old.kho(*words, *form).text
     check_equal(records(old, "people", versions=False), expected, "the collection is as it was at that time")
+
+
+@contextlib.contextmanager
+def take_over_at_its_prompt(cluster, at):
+    """Yields the process and its keyboard."""
+    keyboard, terminal = pty.openpty()
+    with subprocess.Popen([KHO, *cluster.words("restore", DIR, "people", "--at", at, "--take-over", *KEY)],
+                          cwd=path(), stdin=terminal, stderr=subprocess.PIPE) as restore:
+        try:
+            assert any(b"would go back" in line for line in restore.stderr)
+            yield restore, keyboard
+        finally:
+            restore.kill()
+            os.close(keyboard)
+            os.close(terminal)
+
+
+def test_the_writes_during_the_prompt_are_saved(old):
+    old.back_up()
+    with take_over_at_its_prompt(old, moment()) as (restore, keyboard):
+        load(old, "people", [20], "born")
+        os.write(keyboard, b"y\n")
+        assert restore.wait(120) == 0
+    assert old.restore("people", "k/20") == {"k/20": "add"}
+
+
+def test_a_forgotten_prompt_ends(old):
+    old.back_up()
+    clock = Clock()
+    with take_over_at_its_prompt(old, moment()) as (restore, _):
+        wait_for("the end", lambda: clock.step(HOUR) or restore.poll() is not None, 60)
+        assert restore.returncode == 2 and b"no answer" in restore.stderr.read()
 
 
 def test_later_full_point_and_rename_hide_no_state_even_with_a_slow_clock(old, new):

@@ -206,12 +206,14 @@ class Backups:
 
 
 def saving_first(restore):
-    """Lets a restore take the point that it needs. That saves only its own collection, so a backup follows it."""
+    """Lets a restore take the points that it needs. That saves only its own collection, so a backup follows it."""
     def step(model, name, point, *arguments):
-        if not model.needs_point(name, point):
+        count = model.points_taken(name, point, restore.__name__ == "take_over")
+        if count == 0:
             return restore(model, name, point, *arguments)
-        model._add_point(name)
-        model._save_ledger(name)
+        for _ in range(count):
+            model._add_point(name)
+            model._save_ledger(name)
         outcome = restore(model, name, point, *arguments)
         model.back_up()
         return outcome
@@ -439,11 +441,12 @@ class Model:
         self._restore(name, point)
         return self.main.withdrawal() if self._adopt_revocations() else 0
 
-    def needs_point(self, name, point):
-        """Tells whether a restore that replaces records first takes a point, because the last one is too old."""
+    def points_taken(self, name, point, takes_over):
+        """A restore by time that replaces records takes a point if the last is too old, and one before a take-over."""
         last = self.backups.points[name][-1]
-        return (point[0] == "t" and last.saved_at < int(point[1:]) and
-                (last.site, last.identity) == (self.main.identity, self.main.collections[name].identity))
+        if point[0] != "t" or (last.site, last.identity) != (self.main.identity, self.main.collections[name].identity):
+            return 0
+        return (last.saved_at < int(point[1:])) + takes_over
 
     @saving_first
     def take_over(self, name, point):

@@ -57,7 +57,7 @@ def choices(model):
     known = {entry.name: main.ruler(entry.name) for entry in (*live.values(), *main.trash)}
     points = [(name, point) for name, saved in backups.points.items()
               for point in ("latest", *map(str, range(1, len(saved))), *times(model, name))
-              if not (name in live and model.needs_point(name, point) and model.backup_is_refused())]
+              if not (name in live and model.points_taken(name, point, True) and model.backup_is_refused())]
     writes = [(party, name, key) for name in live for party in callers(main, live[name], "write") for key in KEYS]
     # While a node is down, the erasure of a group may take a minute.
     subjects = KEYS if main.down else KEYS + GROUPS * 2

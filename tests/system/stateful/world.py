@@ -390,7 +390,7 @@ class World:
     def restore(self, name, point, *options):
         outcome = self.command("restore", "backups", name, *options, *self.key, "--yes", "--accept-erasures",
                                *self.when(point))
-        if name in self.model.main.collections and self.model.needs_point(name, point):
+        if name in self.model.main.collections and self.model.points_taken(name, point, "--take-over" in options):
             same("the backup after the restore", self.back_up(), 0)
         return outcome
 
