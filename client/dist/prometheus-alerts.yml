@@ -1,4 +1,5 @@
-# Prometheus alert rules for the metrics of `kho-agent monitor` and kho-s3. They expect scrape jobs whose names
+# Prometheus alert rules for the metrics of `kho-agent monitor`, the backup job and kho-s3.
+# They expect scrape jobs whose names
 # start with "kho" and "kho-s3". Each runbook_url points into the installed documentation; if you publish
 # that on a web server, replace the prefix.
 groups:
@@ -122,6 +123,22 @@ groups:
         annotations:
           summary: The monitor at {{ $labels.instance }} has no current data, so no other alert works.
           runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khomonitordown
+
+      # These two come from the backup job itself, so an admin of the cluster cannot silence them.
+      - alert: KhoBackupAlarm
+        expr: kho_backup_alarms > 0
+        labels: {severity: critical}
+        annotations:
+          summary: The backup job at {{ $labels.instance }} has noticed a loss of data ({{ $labels.kind }}).
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khobackupalarm
+
+      - alert: KhoBackupStalled
+        expr: time() - kho_backup_success_timestamp_seconds > 3600
+        for: 1h
+        labels: {severity: critical}
+        annotations:
+          summary: The backup job at {{ $labels.instance }} keeps failing, so it may not notice a loss.
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khobackupstalled
 
       - alert: KhoGatewayDown
         expr: up{job=~"kho-s3.*"} == 0 or kho_s3_healthy == 0

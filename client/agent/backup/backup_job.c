@@ -5,7 +5,7 @@
  * backup and skips none. During long work, and while the job waits to retry a failure, interim
  * backups keep doing all that, except for full points. At a longer interval, the job verifies the
  * directory, removes old chains, and looks for forged erasures. A restarted job continues an
- * interrupted point or check.
+ * interrupted point or check. Each round ends by checking its points for losses (loss_check.h).
  *
  * Failure: the job does not start without its keys and its directory. A later failure is logged,
  * and the job retries after a short pause. The pause doubles while the failures last. If a check
@@ -19,6 +19,8 @@
 #include <internal/base/base.h>
 #include <internal/base/clock.h>
 
+#include "client/agent/backup/backup_metrics.h"
+#include "client/ops/backup/loss_check.h"
 #include "client/ops/base/atomic_file.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
@@ -29,6 +31,7 @@
 enum { EVERY_MS = 5 * 60 * 1000, ROUNDS_PER_INTERVAL = 5, PAUSE_MIN_MS = 100 };
 enum { RETRY_MS = 5000, RETRY_MAX_MS = 30 * 60 * 1000, PRUNE_RETRY_INTERVALS = 12 };
 enum { WEEK_MS = 7 * DAY_S * 1000, KEEP_S = 30 * DAY_S, RULES_MS = 60000, RULES_MIN_MS = 1000 };
+enum { POSTPONED_MAX_MS = 3 * DAY_S * 1000 }; /* a longer restore has probably been forgotten */
 
 /* The file in the directory whose time is that of the last check. */
 #define CHECKED_FILE "checked"
@@ -45,6 +48,9 @@ struct schedule {
     bool check_unreported; /* the cluster has yet to get `check_status` */
     int check_status;
     uint64_t check_retry_ms; /* when to repeat a check that could not prune, by monotonic_ms() */
+    uint64_t postponed_ms;   /* since when no check could prune, by monotonic_ms(); or 0 */
+    struct alarms alarms;    /* those that have been logged */
+    struct backup_metrics metrics;
     struct target target;
     struct backup_options options; /* those of the current round */
     uint64_t interim_due_ms; /* when to interrupt other work for a backup, by monotonic_ms() */
@@ -63,6 +69,14 @@ json_t *backup_point_json(const struct point *point)
                   (json_int_t)point->started_ms, "ended_at_ms", (json_int_t)point->ended_ms,
                   "records", (json_int_t)point->records, "bytes", (json_int_t)point->size, "key",
                   point->encrypted ? json_sprintf("%08x", point->key_id) : json_null()));
+}
+
+json_t *backup_alarm_json(const struct alarm *alarm)
+{
+    return abort_if_null(json_pack("{s:s, s:s, s:I, s:I}", "collection", alarm->collection, "kind",
+                                   alarm_texts[alarm->kind].name, "first_point",
+                                   (json_int_t)alarm->first, "last_point",
+                                   (json_int_t)alarm->last));
 }
 
 static void done_cb(void *job, const struct point *point)
@@ -121,6 +135,46 @@ static void run_backup(struct job *job, const struct backup_options *options)
         failed_cb(job, &error);
 }
 
+static bool is_logged(const struct schedule *schedule, const struct alarm *alarm)
+{
+    for (size_t i = 0; i < schedule->alarms.count; i++) {
+        const struct alarm *logged = &schedule->alarms.items[i];
+        if (logged->kind == alarm->kind && logged->last == alarm->last &&
+            strcmp(logged->collection, alarm->collection) == 0)
+            return true;
+    }
+    return false;
+}
+
+/* Checks the new points for losses, and logs the new alarms. Returns true if there are any. */
+static bool check_losses(struct job *job, const struct backup_options *options)
+{
+    struct schedule *schedule = job->state;
+    struct alarms alarms = {0};
+    struct ops_error error;
+    bool raised = false;
+    int rc = loss_check_run(options, &error);
+    if (rc != 0 && rc != KHO_ECANCELED && rc != -EBUSY)
+        failed_cb(job, &error);
+    (void)alarms_list(options->dir, &alarms, NULL); /* the check has reported such a failure */
+    for (size_t i = 0; i < alarms.count; i++) {
+        const struct alarm *alarm = &alarms.items[i];
+        if (is_logged(schedule, alarm))
+            continue;
+        raised = true;
+        logger_event(
+            LEVEL_ERROR, "backup_alarm", OPS_EUNHEALTHY, backup_alarm_json(alarm),
+            "%s %s; the chains of its points %u to %u are kept until you run 'kho backup release'",
+            alarm->collection, alarm_texts[alarm->kind].meaning, alarm->first, alarm->last);
+    }
+    free(schedule->alarms.items);
+    schedule->alarms = alarms;
+    /* An interim backup omits work, so it cannot tell that a failure is over. */
+    if (schedule->failures == 0 && (schedule->retry_ms == 0 || !options->interim))
+        schedule->metrics.success_s = wall_clock_ms() / 1000;
+    return raised;
+}
+
 /* Supervises the job, and runs an interim backup if that is due. A long one is interrupted in turn,
  * but its lock then lets only the policy and the ledgers through. */
 static bool proceed_cb(void *job)
@@ -132,6 +186,7 @@ static bool proceed_cb(void *job)
         interim.renew_reports = !schedule->current;
         int failure = schedule->failure; /* that of the interrupted work */
         run_backup(job, &interim);
+        (void)check_losses(job, &interim);
         schedule->failure = failure;
     }
     return job_supervise(job);
@@ -248,6 +303,12 @@ static void check_if_due(struct job *job)
                 monotonic_ms() +
                 kho_min(PRUNE_RETRY_INTERVALS * schedule->every_ms, schedule->check_every_ms);
         }
+        if (rc != -EBUSY)
+            schedule->postponed_ms = 0;
+        else if (schedule->postponed_ms == 0)
+            schedule->postponed_ms = monotonic_ms();
+        else if (monotonic_ms() - schedule->postponed_ms > POSTPONED_MAX_MS)
+            failed_cb(job, &error);
         if ((rc == 0 || rc == -EBUSY) && !check_ledgers(job))
             rc = KHO_ECANCELED;
         if (rc == 0 && (rc = mark_checked(path)) != 0)
@@ -304,6 +365,11 @@ static void run_round(struct job *job)
         run_backup(job, &schedule->options);
     /* The check runs after failures too, because removing old chains may end them. */
     check_if_due(job);
+    if (check_losses(job, &schedule->options)) {
+        schedule->interim_due_ms = 0; /* an interim backup reports the alarm to the cluster */
+        (void)proceed_cb(job);
+    }
+    https_reload(schedule->metrics.http.listener.https);
     if (schedule->failures > 0)
         job_report(job, LEVEL_WARNING, "backups_behind", OPS_EFAILED, NULL,
                    "a backup, its report or the check of the directory has failed; the job will "
@@ -370,6 +436,10 @@ static int run(struct job *job, struct ops_error *error)
         job_target(job, &schedule->target, error) != 0)
         return error->status;
     int rc = backup_check_encryption(&schedule->target, &schedule->options, error);
+    bool listens = args_flag(&job->started, "listen");
+    schedule->metrics.dir = schedule->options.dir;
+    if (rc == 0 && listens)
+        rc = backup_metrics_start(&schedule->metrics, &job->started, error);
     if (rc == 0) {
         job_ready(job);
         job_report(job, LEVEL_INFO, "started", 0,
@@ -378,6 +448,9 @@ static int run(struct job *job, struct ops_error *error)
         do
             run_round(job);
         while (await_round(job));
+        if (listens)
+            listener_close(&schedule->metrics.http.listener);
+        free(schedule->alarms.items);
         logger_event(LEVEL_INFO, "stopped", 0, NULL, "the backup job has stopped");
     }
     target_fini(&schedule->target);
@@ -391,6 +464,7 @@ static const struct option_spec job_options[] = {
     {"retention", "TIME",
      "Keep the points that a restore to any time this long ago needs (default: 30d)."},
     BACKUP_OPTIONS,
+    LISTENER_OPTIONS("none"),
     JOB_OPTIONS,
     {NULL, NULL, NULL},
 };
@@ -406,7 +480,10 @@ const struct job_type backup_job = {
              "SIGHUP, the job copies a changed policy or erasure ledger, and looks for collections "
              "that are due. One without changes gets a point only every 6 hours. The job retries a "
              "failure after 5s, and then with growing pauses. If its "
-             "check finds a collection's latest chain damaged, it starts a new one.",
+             "check finds a collection's latest chain damaged, it starts a new one.\n\n"
+             "If records vanish, a collection shrinks sharply, or a collection or hold is gone, "
+             "the job raises an alarm, and keeps the chains from before until 'kho backup "
+             "release'. With --listen, it serves its alarms to Prometheus at /metrics.",
          .examples = "kho-agent backup /srv/backup --key-file backup.keys --interval 1h",
          .options = job_options},
     .state_size = sizeof(struct schedule),

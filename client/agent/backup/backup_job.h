@@ -4,6 +4,7 @@
 
 #include "client/agent/common/job.h"
 #include "client/agent/common/key_options.h"
+#include "client/ops/backup/alarm.h"
 #include "client/ops/backup/upkeep.h"
 
 #define BACKUP_OPTIONS                                                                             \
@@ -14,5 +15,7 @@ extern const struct job_type backup_job;
 
 /* Describes a point for the log or the output. The caller owns the result. */
 json_t *backup_point_json(const struct point *point);
+/* Does the same for an alarm. */
+json_t *backup_alarm_json(const struct alarm *alarm);
 
 #endif

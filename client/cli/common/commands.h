@@ -29,6 +29,8 @@
     X(command_backup_ls, NULL)                                                                     \
     X(command_backup_verify, NULL)                                                                 \
     X(command_backup_prune, NULL)                                                                  \
+    X(command_backup_status, NULL)                                                                 \
+    X(command_backup_release, NULL)                                                                \
     X(command_restore, NULL)                                                                       \
     X(command_undo, NULL)                                                                          \
     X(command_mirror_sync, NULL)                                                                   \

@@ -25,6 +25,7 @@
 #include <internal/base/clock.h>
 #include <internal/base/lineage.h>
 
+#include "client/ops/backup/alarm.h"
 #include "client/ops/backup/succession.h"
 #include "client/ops/base/atomic_file.h"
 #include "client/ops/base/directory.h"
@@ -813,6 +814,8 @@ int backup_run(const struct target *target, const struct backup_options *options
         (rc == 0 || failed))
         report_target(&backup.remote, HEALTH_TARGET_BACKUP, options->dir,
                       run_record_of(status, valid_ms_of(options->every_ms)));
+    if (watched && rc != KHO_ECANCELED && options->every_ms != 0)
+        alarms_report(&backup.remote, options->dir);
     if (watched && rc != KHO_ECANCELED)
         directory_watch(backup.remote.connection, NULL, options->dir, POINT_FILES);
     policy_fini(&backup.policy);

@@ -75,7 +75,7 @@ static void remove_partial(const char *path)
         close(fd);
 }
 
-static enum catalog_lock lock_of(const char *collection)
+enum catalog_lock catalog_lock_of(const char *collection)
 {
     bool is_ledger = strncmp(collection, LEDGER_NAME_FORMAT, strcspn(LEDGER_NAME_FORMAT, "%")) == 0;
     return is_ledger || strcmp(collection, POLICY_POINTS) == 0 ? CATALOG_RULES : CATALOG_RECORDS;
@@ -94,7 +94,7 @@ static int list_points(struct catalog *catalog, const enum catalog_lock *held,
         struct catalog_entry entry;
         char *path = ops_format("%s/%s", catalog->dir, files[i]->d_name);
         if (held != NULL && name_parse(files[i]->d_name, PART_SUFFIX, &entry) &&
-            lock_of(entry.collection) == *held)
+            catalog_lock_of(entry.collection) == *held)
             remove_partial(path);
         if (name_parse(files[i]->d_name, "", &entry) && entry.number != 0) {
             entry.path = path;
@@ -123,7 +123,8 @@ static char *lock_path(const char *dir, enum catalog_lock lock)
     static const char *const names[] = {[CATALOG_RECORDS] = "lock",
                                         [CATALOG_RULES] = "lock-rules",
                                         [CATALOG_FULL] = "lock-full",
-                                        [CATALOG_READERS] = "lock-readers"};
+                                        [CATALOG_READERS] = "lock-readers",
+                                        [CATALOG_CENSUS] = CENSUS_LOCK_FILE};
     return ops_format("%s/%s", dir, names[lock]);
 }
 
@@ -158,9 +159,22 @@ int catalog_init_pinned(struct catalog *catalog, const char *dir, const struct k
         return rc;
     catalog_fini(catalog);
     *catalog = (struct catalog){.dir = dir, .keyring = keyring, .lock = readers_open(dir)};
+    if (catalog->lock < 0)
+        catalog->lock = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    /* If the file system has no locks, nobody can prune either. */
     if (catalog->lock >= 0)
         (void)flock(catalog->lock, LOCK_SH);
     return list_points(catalog, NULL, error);
+}
+
+int catalog_exclude_readers(const char *dir, int ret_locks[2], struct ops_error *error)
+{
+    int file = ret_locks[0] = catalog_lock(dir, CATALOG_READERS, error);
+    int directory = ret_locks[1] = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (directory >= 0 && flock(directory, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK)
+        return -EBUSY;
+    /* If a full disk has no room for the lock file, no reader holds it. */
+    return file >= 0 || file == -ENOSPC || file == -EDQUOT ? 0 : file;
 }
 
 int catalog_init_locked(struct catalog *catalog, const char *dir, const struct keyring *keyring,

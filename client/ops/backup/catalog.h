@@ -17,8 +17,9 @@
 #include "client/ops/base/observer.h"
 #include "client/ops/encryption/encrypted_file.h"
 
-#define POINT_FILES   "*[0-9].@(full|incremental)" /* a pattern for directory_list() */
-#define POLICY_POINTS "kho.policy"
+#define POINT_FILES      "*[0-9].@(full|incremental)" /* a pattern for directory_list() */
+#define POLICY_POINTS    "kho.policy"
+#define CENSUS_LOCK_FILE "lock-census"
 
 struct catalog_entry {
     char collection[COLLECTION_NAME_SIZE];
@@ -42,8 +43,11 @@ int catalog_init(struct catalog *catalog, const char *dir, const struct keyring 
                  struct ops_error *error);
 /* The policy and the ledgers have a lock of their own, so that a long backup of records does not
  * delay them. While a backup reads all records of a collection, it holds only CATALOG_FULL.
- * Restores and undos share CATALOG_READERS, and whoever removes points holds it alone. */
-enum catalog_lock { CATALOG_RECORDS, CATALOG_RULES, CATALOG_FULL, CATALOG_READERS };
+ * Restores and undos share CATALOG_READERS, and whoever removes points holds it alone.
+ * CATALOG_CENSUS belongs to loss_check.h. */
+enum catalog_lock { CATALOG_RECORDS, CATALOG_RULES, CATALOG_FULL, CATALOG_READERS, CATALOG_CENSUS };
+/* Returns the lock under which the points of this name are written. */
+enum catalog_lock catalog_lock_of(const char *collection);
 /* Takes a lock. Returns a file descriptor that holds it until it is closed, -EBUSY or -errno. */
 int catalog_lock(const char *dir, enum catalog_lock lock, struct ops_error *error);
 /* Like catalog_init(), for a backup. It creates the directory if necessary, locks it against other
@@ -51,10 +55,14 @@ int catalog_lock(const char *dir, enum catalog_lock lock, struct ops_error *erro
 int catalog_init_locked(struct catalog *catalog, const char *dir, const struct keyring *keyring,
                         enum catalog_lock lock, struct ops_error *error);
 /* Like catalog_init(), but no point is pruned until catalog_fini(). It waits for a removal that is
- * under way. If the lock is not available, as on a read-only medium, it goes on without it. */
+ * under way. If it cannot open the lock file, it locks the directory itself. */
 int catalog_init_pinned(struct catalog *catalog, const char *dir, const struct keyring *keyring,
                         struct ops_error *error);
 void catalog_fini(struct catalog *catalog);
+/* Keeps catalog_init_pinned() waiting, so that points can be removed. Returns 0, -EBUSY if a
+ * catalog is pinned, or -errno if that is unknown. In any case, close the locks that are not
+ * negative. */
+int catalog_exclude_readers(const char *dir, int ret_locks[2], struct ops_error *error);
 
 /* Returns the path for a point. The caller frees it. */
 char *catalog_path(const struct catalog *catalog, const struct point *point);

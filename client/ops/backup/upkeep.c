@@ -11,6 +11,9 @@
 #include <fcntl.h>
 #include <unistd.h>
 
+#include "client/ops/backup/alarm.h"
+#include "client/ops/backup/census_file.h"
+#include "client/ops/backup/loss_check.h"
 #include "client/ops/base/directory.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/tally.h"
@@ -26,8 +29,9 @@ struct upkeep {
     struct kho_policy policy; /* that of the latest point of the policy, or else empty */
     struct kho_policy newer;  /* that of the point of the policy that was last examined */
     struct ledger kept;       /* the entries in the points of one ledger that stay */
+    bool *alarmed; /* NULL, or for each entry of the catalog, whether an alarm keeps it */
     bool canceled;
-    bool postponed; /* old points have stayed because of a restore or an undo */
+    bool postponed; /* old points have stayed because of another reader */
     /* The journal has the point_file_id() of each intact file, as a line of hexadecimal digits. If
      * lines are lost or damaged, their files are read again. */
     FILE *journal;
@@ -98,31 +102,60 @@ static bool is_unnecessary(struct upkeep *upkeep, const struct catalog_entry *en
     return unnecessary;
 }
 
+/* Notes or reports why old points must stay for now. */
+static void note_obstacle(struct upkeep *upkeep, int status, const struct ops_error *failure)
+{
+    upkeep->postponed |= status == -EBUSY;
+    upkeep->canceled |= status == KHO_ECANCELED;
+    if (status != 0 && status != -EBUSY && status != KHO_ECANCELED)
+        upkeep->backup->failed(upkeep->backup->arg, failure);
+}
+
+/* Sets upkeep->alarmed. If a job uses the directory, all points are first checked for losses, so
+ * that pruning never overtakes an alarm. After a failure, every point is kept. */
+static void consult_alarms(struct upkeep *upkeep)
+{
+    const struct catalog *catalog = &upkeep->catalog;
+    struct alarms alarms = {0};
+    struct ops_error failure;
+    int rc = 0;
+    if (upkeep->backup->every_ms != 0 || loss_check_is_used(catalog->dir))
+        rc = loss_check_run(upkeep->backup, &failure);
+    if (rc == 0)
+        rc = alarms_list(catalog->dir, &alarms, &failure);
+    note_obstacle(upkeep, rc, &failure);
+    upkeep->alarmed = abort_if_null(calloc(catalog->count, sizeof *upkeep->alarmed));
+    for (size_t i = 0; i < catalog->count; i++)
+        upkeep->alarmed[i] = rc != 0;
+    for (size_t i = 0; i < alarms.count && proceed_cb(upkeep, NULL); i++)
+        alarm_mark_kept(&alarms.items[i], catalog, upkeep->alarmed);
+    if (alarms.count > 0)
+        ops_warn(upkeep->backup->observer,
+                 "warning: alarms keep old chains in %s; see 'kho backup status'", catalog->dir);
+    free(alarms.items);
+}
+
 /* Removes points with their pieces. Returns false if that is postponed, or after reporting a
  * failure. */
 static bool remove_points(struct upkeep *upkeep, const char *const *paths, size_t count)
 {
     struct ops_error failure;
-    size_t removed;
+    size_t removed = 0;
+    int locks[2];
     if (count == 0)
         return true;
-    /* Any other error is ignored, because a full disk may have no room for the lock file. */
-    int lock = catalog_lock(upkeep->catalog.dir, CATALOG_READERS, NULL);
-    upkeep->postponed |= lock == -EBUSY;
-    if (lock == -EBUSY)
-        return false;
-    int rc = tally_unlink_all(upkeep->catalog.dir, paths, count, &removed);
+    int rc = catalog_exclude_readers(upkeep->catalog.dir, locks, &failure);
+    if (rc == 0 && (rc = tally_unlink_all(upkeep->catalog.dir, paths, count, &removed)) != 0)
+        ops_fail(&failure, rc, "cannot remove %s: %s", paths[removed], kho_strerror(rc));
     for (size_t i = 0; i < removed; i++) {
         catalog_remove_pieces(paths[i]);
         if (upkeep->options->removed != NULL)
             upkeep->options->removed(upkeep->backup->arg, paths[i]);
     }
-    if (lock >= 0)
-        close(lock);
-    if (rc != 0) {
-        ops_fail(&failure, rc, "cannot remove %s: %s", paths[removed], kho_strerror(rc));
-        upkeep->backup->failed(upkeep->backup->arg, &failure);
-    }
+    for (size_t i = 0; i < KHO_COUNT_OF(locks); i++)
+        if (locks[i] >= 0)
+            close(locks[i]);
+    note_obstacle(upkeep, rc, &failure);
     return rc == 0;
 }
 
@@ -135,11 +168,14 @@ static void prune(struct upkeep *upkeep, const struct catalog_entry *first,
     const char *batch[REMOVAL_BATCH] = {NULL};
     size_t count = 0;
     bool chain_stays = false;
+    if (upkeep->alarmed == NULL)
+        consult_alarms(upkeep);
     if (point->kind == KHO_COLLECTION_LEDGER &&
         catalog_add_to_ledger(kept, &upkeep->kept, &failure) < 0)
         kept = first;
     for (const struct catalog_entry *entry = kept; entry-- > first && proceed_cb(upkeep, NULL);) {
         chain_stays |= !is_unnecessary(upkeep, entry, point->cluster);
+        chain_stays |= upkeep->alarmed[entry - upkeep->catalog.entries];
         if (!chain_stays)
             batch[count++] = entry->path;
         chain_stays &= !entry->full;
@@ -276,6 +312,8 @@ static void check_collection(struct upkeep *upkeep, const struct catalog_entry *
         prune(upkeep, first, first + count, &point);
     else if (kept != first)
         prune(upkeep, first, kept, &kept_point);
+    if (prunes && access(first[count - 1].path, F_OK) != 0 && errno == ENOENT)
+        census_file_remove(&upkeep->catalog, first->collection);
     if (!restorable && upkeep->options->broken != NULL)
         upkeep->options->broken(backup->arg, first->collection);
 }
@@ -321,7 +359,8 @@ int upkeep_run(const struct upkeep_options *options, struct ops_error *error)
     }
     if (rc == 0 && upkeep.postponed)
         rc = ops_fail(error, -EBUSY,
-                      "old points stay in %s, because a restore or an undo is reading it; they can "
+                      "old points stay in %s, because the backup job, a restore or an undo is "
+                      "reading it; they can "
                       "be pruned once that has ended",
                       backup->dir);
     if (upkeep.journal != NULL)
@@ -329,6 +368,7 @@ int upkeep_run(const struct upkeep_options *options, struct ops_error *error)
     if (rc == 0 && options->journal != NULL)
         (void)unlink(options->journal);
     free(upkeep.verified);
+    free(upkeep.alarmed);
     policy_fini(&upkeep.policy);
     catalog_fini(&upkeep.catalog);
     return rc;

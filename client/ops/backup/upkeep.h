@@ -15,7 +15,7 @@ struct upkeep_options {
      * A point stays if it has a revocation that the latest policy lacks, or a ledger entry that
      * the remaining points lack. So does the last policy of each cluster, and the last one that
      * has a dropped collection. All points of a collection or a hold are removed once it has been
-     * gone from the trash for this long. */
+     * gone from the trash for this long. Whatever an alarm keeps (alarm.h) stays. */
     uint32_t keep_s;
     uint64_t now_ms; /* the time by which those ages are measured; 0 removes nothing */
     /* NULL, or a file that lists what an interrupted check has found intact, which is not read
@@ -33,7 +33,8 @@ int upkeep_confirm_time(struct upkeep_options *options, const struct target *tar
 
 /* Reads and verifies every point of the collections, and removes the old ones. Returns 0 if it has
  * tried them all, KHO_ENOCOLLECTION if a collection has none, KHO_ECANCELED or -errno. -EBUSY means
- * that all were checked, but that old ones have stayed because of catalog_init_pinned(). */
+ * that all were checked, but that old ones have stayed because of catalog_init_pinned() or a
+ * running loss_check_run(). */
 int upkeep_run(const struct upkeep_options *options, struct ops_error *error);
 
 #endif

@@ -7,6 +7,7 @@
  *   job/NAME     the report of a job for the whole cluster; see health/job_record.h
  *   backup/NAME  the same for the backup of the collection NAME; also mirror/NAME
  *   backup/to:N  the same for one of the backup jobs' targets; also backup/check:N and mirror/to:N
+ *   backup/alarm:N  the most serious alarm of such a target (backup/alarm.h)
  *   audit/NAME   the same for the collector of the auditor NAME; also archive/NAME
  *   directory/N  what a directory holds; also an auditor's volumes/NAME; see directory_watch.h
  *   restore/NAME how far the restore of the collection NAME has come; see backup/restore_plan.h
@@ -38,9 +39,12 @@
 /* One of health_targets follows these. The last says only that a target has found no number. */
 #define HEALTH_TARGET_BACKUP "backup/to:"
 #define HEALTH_TARGET_CHECK  "backup/check:"
+#define HEALTH_TARGET_ALARM  "backup/alarm:"
 #define HEALTH_TARGET_MIRROR "mirror/to:"
 enum { HEALTH_TARGETS_MAX = 4 };
 extern const char *const health_targets[HEALTH_TARGETS_MAX + 1];
+/* The code in an alarm's report if only whole collections or holds are gone. */
+#define HEALTH_ALARM_GONE "gone"
 /* One of health_directories follows this. */
 #define HEALTH_PREFIX_DIRECTORY "directory/"
 enum { HEALTH_DIRECTORIES_MAX = 8 };

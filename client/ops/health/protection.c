@@ -32,6 +32,7 @@ static const struct {
     {HEALTH_TARGET_BACKUP, FINDING_backup_lapsed, "backup"},
     {HEALTH_TARGET_CHECK, FINDING_check_lapsed, "backup"},
     {HEALTH_TARGET_MIRROR, FINDING_mirror_lapsed, "mirror"},
+    {HEALTH_TARGET_ALARM, FINDING_backup_alarm, NULL},
     {HEALTH_PREFIX_DIRECTORY, FINDING_directory_changed, NULL},
 };
 _Static_assert(KHO_COUNT_OF(kinds) == PROTECTION_KINDS, "each kind has a row, in the enum's order");
@@ -343,6 +344,22 @@ static void judge_directory(struct snapshot *snapshot, const struct protection *
     finding->protection = protection;
 }
 
+/* Collections are usually dropped on purpose, so that alone does not degrade the cluster. */
+static void judge_alarm(struct snapshot *snapshot, const struct protection *protection)
+{
+    const struct run_record *report = &protection->report;
+    if (report->code[0] == '\0' || report->failed_at_ms == 0 || protection->waived)
+        return;
+    bool gone = strcmp(report->code, HEALTH_ALARM_GONE) == 0;
+    struct finding *finding =
+        finding_add(snapshot, FINDING_backup_alarm, NULL,
+                    FACTS({"target", report->target}, {"key", protection->key},
+                          {"state", gone ? "a collection or a hold that is gone"
+                                         : "records that the cluster has lost"}));
+    finding->protection = protection;
+    finding->lapse |= !gone;
+}
+
 void protections_judge(struct snapshot *snapshot, bool audit_blocked)
 {
     struct reliance reliance = {.audit_blocked = audit_blocked};
@@ -373,6 +390,8 @@ void protections_judge(struct snapshot *snapshot, bool audit_blocked)
             continue;
         if (one->kind == PROTECTION_VOLUMES || one->kind == PROTECTION_DIRECTORY)
             judge_directory(snapshot, one);
+        else if (one->kind == PROTECTION_ALARM_TARGET)
+            judge_alarm(snapshot, one);
         else if (!one->waived && counts && (reliance.backups || !part_of_backup))
             judge(snapshot, one, &reliance);
     }

@@ -34,6 +34,7 @@ enum protection_kind {
     PROTECTION_BACKUP_TARGET,
     PROTECTION_CHECK_TARGET,
     PROTECTION_MIRROR_TARGET,
+    PROTECTION_ALARM_TARGET,
     PROTECTION_DIRECTORY, /* one per watched directory of backups or receipts */
     PROTECTION_KINDS
 };

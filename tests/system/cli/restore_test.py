@@ -837,7 +837,8 @@ def test_one_wrong_clock_prunes_no_recent_point(old):
     assert points() >= before, "the job's clock is fast"
 
 
-def test_pruning_spares_the_points_of_a_running_restore(old):
+@pytest.mark.parametrize("lock_opens", (True, False))
+def test_pruning_spares_the_points_of_a_running_restore(old, lock_opens):
     old.back_up()
     load(old, "people", [1], "second")
     old.back_up()
@@ -845,11 +846,16 @@ def test_pruning_spares_the_points_of_a_running_restore(old):
     load(old, "people", [1], "ruined")
     old.back_up("--full")
     prune, before = (KHO, "backup", "prune", DIR, *KEY, "--own-clock", "--retention", "30d", "--json"), points()
+    if not lock_opens:
+        os.remove(path(DIR, "lock-readers"))
+        os.symlink("nowhere", path(DIR, "lock-readers"))
     master, terminal = pty.openpty()
     with subprocess.Popen([KHO, *old.words("restore", DIR, "people", "--point", "2", "--take-over", *KEY)],
                           cwd=path(), stdin=terminal, stdout=subprocess.PIPE) as restore:
         try:
             assert b"point 2" in restore.stdout.readline(), "it has made its plan, and waits for the admin"
+            if not lock_opens:
+                os.remove(path(DIR, "lock-readers"))
             refused(run(*prune, environment=clock_ahead(days=40), expect=6), "EBUSY", "a restore or an undo")
             assert points() == before
             old.back_up()

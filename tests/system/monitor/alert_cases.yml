@@ -282,3 +282,27 @@ tests:
             exp_annotations:
               summary: The S3 gateway at g fails over 5 % of its requests.
               runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khogatewayerrors
+
+  - name: KhoBackupAlarm fires at once, and KhoBackupStalled after two hours without a success
+    interval: 1m
+    input_series:
+      - {series: 'kho_backup_alarms{instance="b", kind="vanished"}', values: 0 0 1}
+      - {series: 'kho_backup_success_timestamp_seconds{instance="b"}', values: 0+0x130}
+      - {series: 'kho_backup_success_timestamp_seconds{instance="c"}', values: 0+60x130}
+    alert_rule_test:
+      - {alertname: KhoBackupAlarm, eval_time: 1m}
+      - alertname: KhoBackupAlarm
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: b, kind: vanished}
+            exp_annotations:
+              summary: The backup job at b has noticed a loss of data (vanished).
+              runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khobackupalarm
+      - {alertname: KhoBackupStalled, eval_time: 110m}
+      - alertname: KhoBackupStalled
+        eval_time: 125m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: b}
+            exp_annotations:
+              summary: The backup job at b keeps failing, so it may not notice a loss.
+              runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khobackupstalled

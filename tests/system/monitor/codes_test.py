@@ -64,5 +64,5 @@ def test_every_row_has_its_texts_in_both_languages():
 def test_exactly_the_commands_that_connect_as_the_reader_get_its_options():
     for code, remedy in health_codes.table()["remedies"].items():
         for command in re.findall(r"[Rr]un '([^']*)'", remedy["text"][0]) + [remedy["command"] or ""]:
-            connects = re.match(r"kho (?!audit |cert issue|cert show|cluster init|local )", command)
+            connects = re.match(r"kho (?!audit |backup status|backup release|cert issue|cert show|cluster init|local )", command)
             assert command.endswith("{options}") == bool(connects), code

@@ -3,7 +3,8 @@
 Each day, services write, delete and erase. All clocks then step to the next day, and the test waits
 until the due work has finished and the cluster is healthy. Every week, all processes are restarted,
 in turn cleanly and by SIGKILL. The only thing that an admin does is to renew the certificates and
-grants once. Nothing may be lost, the last backup must restore, and the use of resources must level off.
+grants once. The backup job may raise no alarm.
+Nothing may be lost, the last backup must restore, and the use of resources must level off.
 
 Settings: days=400. In a shorter run, the first certificates and grants end earlier in proportion. The
 levels are compared only from 200 days on.
@@ -281,6 +282,9 @@ def test_a_year(clusters, settings):
     assert site.latest["trash_collections"] == 0
     for job in site.jobs.values():
         job.stop()
+    assert site.jobs["backup"].events("backup_alarm") == []
+    assert run(KHO, "backup", "status", path("backup"), "--json").json()["alarms"] == []
+    assert all(os.path.exists(path("backup", "census.%s.bin" % name)) for name in (*COLLECTIONS, hold))
     site.main.kho("audit", "verify", path("audit"), *certs("auditor", "main"), within=300)
     site.main.kho("verify", "--deep", within=300)
 

@@ -1,0 +1,46 @@
+/* backup_metrics.c: see backup_metrics.h. Each request lists the directory, so the response is
+ * current even while the job is busy.
+ *
+ * Failure: if the directory cannot be read, the request fails, and the job counts as down. */
+#include "client/agent/backup/backup_metrics.h"
+
+#include <stdlib.h>
+
+#include "client/ops/backup/alarm.h"
+
+enum { DEFAULT_PORT = 7781 };
+
+static void gauge_begin(FILE *out, const char *name, const char *help)
+{
+    fprintf(out, "# HELP %s %s\n# TYPE %s gauge\n", name, help, name);
+}
+
+static unsigned respond(const char *path, FILE *out, const char **ret_type, void *arg)
+{
+    struct backup_metrics *metrics = arg;
+    struct alarms alarms = {0};
+    size_t counts[ALARM_KINDS] = {0};
+    if (strcmp(path, "/metrics") != 0)
+        return MHD_HTTP_NOT_FOUND;
+    int rc = alarms_list(metrics->dir, &alarms, NULL);
+    for (size_t i = 0; i < alarms.count; i++)
+        counts[alarms.items[i].kind]++;
+    free(alarms.items);
+    if (rc != 0)
+        return MHD_HTTP_SERVICE_UNAVAILABLE;
+    *ret_type = "text/plain; version=0.0.4; charset=utf-8";
+    gauge_begin(out, "kho_backup_alarms", "Losses of data for which the job keeps old chains.");
+    for (enum alarm_kind kind = 0; kind < ALARM_KINDS; kind++)
+        fprintf(out, "kho_backup_alarms{kind=\"%s\"} %zu\n", alarm_texts[kind].name, counts[kind]);
+    gauge_begin(out, "kho_backup_success_timestamp_seconds",
+                "When a backup last ended without any failure, or 0.");
+    fprintf(out, "kho_backup_success_timestamp_seconds %llu\n",
+            (unsigned long long)metrics->success_s);
+    return MHD_HTTP_OK;
+}
+
+int backup_metrics_start(struct backup_metrics *metrics, const struct args *args,
+                         struct ops_error *error)
+{
+    return http_start(&metrics->http, args, "127.0.0.1", DEFAULT_PORT, respond, metrics, error);
+}

@@ -1,0 +1,81 @@
+/* alarm.c: the commands that show and release the alarms of a backup directory. */
+#include "client/agent/backup/backup_job.h"
+#include "client/cli/common/commands.h"
+#include "client/cli/common/input.h"
+#include "client/cli/output/print.h"
+#include "client/ops/backup/loss_check.h"
+
+/* Releases only the alarms that the user has seen, even if the job raises another meanwhile. */
+static int release(const struct args *args, const struct alarms *alarms)
+{
+    struct ops_error error;
+    if (alarms->count > 0 &&
+        !confirm(args, "pruning may then remove the last backups of the lost records"))
+        return EXIT_USAGE;
+    for (size_t i = 0; i < alarms->count; i++)
+        if (alarm_release(args->words[0], &alarms->items[i], &error) != 0)
+            return report_failure(&error);
+    report_message("released %zu alarm%s", alarms->count, plural(alarms->count));
+    return EXIT_OK;
+}
+
+static int alarm_command(const struct args *args)
+{
+    const char *dir = args->words[0];
+    bool json = args_flag(args, "json");
+    struct alarms all = {0}, selected = {0};
+    struct ops_error error;
+    int rc = alarms_list(dir, &all, &error);
+    if (rc == 0 && all.count == 0 && !loss_check_is_used(dir))
+        rc = ops_fail(&error, KHO_ENOCOLLECTION,
+                      "no backup job has checked %s for losses; start 'kho-agent backup'", dir);
+    if (rc != 0) {
+        free(all.items);
+        return report_failure(&error);
+    }
+    json_t *rows = abort_if_null(json_array());
+    for (size_t i = 0; i < all.count; i++) {
+        const struct alarm *alarm = &all.items[i];
+        if (!collection_names_select(args->words + 1, alarm->collection))
+            continue;
+        *ARRAY_PUSH(selected.items, selected.count) = *alarm;
+        json_array_append_new(rows, backup_alarm_json(alarm));
+        if (!json)
+            printf("%s %s. The chains of its points %u to %u are kept.\n", alarm->collection,
+                   alarm_texts[alarm->kind].meaning, alarm->first, alarm->last);
+    }
+    if (json)
+        print_json_result(json_pack("{s:O}", "alarms", rows), true);
+    int code = EXIT_OK;
+    if (args->command == &command_backup_release)
+        code = release(args, &selected);
+    else if (selected.count > 0)
+        code = report_error(OPS_EUNHEALTHY,
+                            "restore what was lost by mistake, and then run 'kho backup release'");
+    else if (!json)
+        puts("There is no alarm.");
+    json_decref(rows);
+    free(selected.items);
+    free(all.items);
+    return code;
+}
+
+const struct command command_backup_status = {
+    .words = "backup status",
+    .arguments = "DIR [COLLECTION...]",
+    .summary = "Show the losses of data that the backup job has noticed.",
+    .details = "The command needs no cluster and no key. The exit code is 8 if there is an alarm.",
+    .examples = "kho backup status /srv/backup",
+    .options = (const struct option_spec[]){{NULL, NULL, NULL}},
+    .run = alarm_command,
+};
+
+const struct command command_backup_release = {
+    .words = "backup release",
+    .arguments = "DIR [COLLECTION...]",
+    .summary = "End the backup job's alarms, so that their chains can be pruned.",
+    .details = "Run it on the machine of the backups. It needs no cluster and no key.",
+    .examples = "kho backup release /srv/backup drafts",
+    .options = (const struct option_spec[]){YES_OPTION, {NULL, NULL, NULL}},
+    .run = alarm_command,
+};

@@ -1,0 +1,127 @@
+/* alarm.c: see alarm.h.
+ *
+ * Failure: if a point cannot be read, its time is unknown, and the alarm keeps more. */
+#include "client/ops/backup/alarm.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <unistd.h>
+
+#include "client/ops/base/directory.h"
+#include "client/ops/base/memory.h"
+#include "client/ops/cluster/reserved.h"
+#include "client/ops/copy/remote.h"
+
+#define SUFFIX ".keep"
+
+const struct alarm_text alarm_texts[ALARM_KINDS] = {
+    [ALARM_VANISHED] = {"vanished", "lacks records that no deletion explains"},
+    [ALARM_SHRUNK] = {"shrunk", "has shrunk by a fifth or more"},
+    [ALARM_REPLACED] = {"replaced", "has had many of its old records replaced"},
+    [ALARM_GONE] = {HEALTH_ALARM_GONE, "is gone"}};
+
+static char *alarm_path(const char *dir, const struct alarm *alarm)
+{
+    return ops_format("%s/alarm.%s.%u.%u.%s" SUFFIX, dir, alarm_texts[alarm->kind].name,
+                      alarm->first, alarm->last, alarm->collection);
+}
+
+int alarm_raise(const char *dir, const struct alarm *alarm, struct ops_error *error)
+{
+    char *path = alarm_path(dir, alarm);
+    int fd = directory_open_file(path, O_WRONLY | O_CREAT);
+    int rc = fd >= 0 && close(fd) == 0 ? directory_sync(dir) : -errno;
+    if (rc != 0)
+        ops_fail(error, rc, "%s %s, but %s cannot be created: %s; nothing is pruned until it can",
+                 alarm->collection, alarm_texts[alarm->kind].meaning, path, kho_strerror(rc));
+    free(path);
+    return rc;
+}
+
+int alarm_release(const char *dir, const struct alarm *alarm, struct ops_error *error)
+{
+    char *path = alarm_path(dir, alarm);
+    int rc = unlink(path) == 0 ? directory_sync(dir) : -errno;
+    if (rc != 0)
+        ops_fail(error, rc, "cannot remove %s: %s", path, kho_strerror(rc));
+    free(path);
+    return rc;
+}
+
+/* Parses a path that has matched the pattern of its kind. */
+static struct alarm alarm_parse(const char *path, enum alarm_kind kind)
+{
+    struct alarm alarm = {.kind = kind};
+    char *at = strpbrk(strrchr(path, '/'), "0123456789");
+    alarm.first = (uint32_t)strtoul(at, &at, 10);
+    alarm.last = (uint32_t)strtoul(at + 1, &at, 10);
+    snprintf(alarm.collection, sizeof alarm.collection, "%.*s",
+             (int)(strlen(at + 1) - strlen(SUFFIX)), at + 1);
+    return alarm;
+}
+
+int alarms_list(const char *dir, struct alarms *alarms, struct ops_error *error)
+{
+    int rc = 0;
+    for (enum alarm_kind kind = 0; rc == 0 && kind < ALARM_KINDS; kind++) {
+        struct path_list list = {0};
+        char *pattern =
+            ops_format("alarm.%s.+([0-9]).+([0-9]).+([a-z0-9._-])" SUFFIX, alarm_texts[kind].name);
+        rc = directory_list(dir, pattern, &list);
+        for (size_t i = 0; i < list.count; i++)
+            *ARRAY_PUSH(alarms->items, alarms->count) = alarm_parse(list.paths[i], kind);
+        path_list_fini(&list);
+        free(pattern);
+    }
+    return rc == 0 ? 0
+                   : ops_fail(error, rc, "cannot read the directory %s: %s", dir, kho_strerror(rc));
+}
+
+/* Returns when a point began, or `unknown_ms` if it cannot be read. */
+static uint64_t started_ms(const struct catalog_entry *entry, uint64_t unknown_ms)
+{
+    struct point point;
+    return catalog_header(entry, &point, NULL) == 0 ? point.started_ms : unknown_ms;
+}
+
+void alarm_mark_kept(const struct alarm *alarm, const struct catalog *catalog, bool *kept)
+{
+    const struct catalog_entry *entries = catalog->entries, *first = NULL, *last = NULL;
+    for (const struct catalog_entry *entry = entries; entry < entries + catalog->count; entry++) {
+        if (strcmp(entry->collection, alarm->collection) != 0)
+            continue;
+        if (entry->full && entry->number > alarm->last)
+            break;
+        if (first == NULL || (entry->full && entry->number <= alarm->first))
+            first = entry;
+        last = entry;
+    }
+    if (first == NULL)
+        return;
+    uint64_t since_ms = started_ms(first, 0), until_ms = started_ms(last, UINT64_MAX);
+    for (const struct catalog_entry *entry = entries; entry < entries + catalog->count; entry++) {
+        bool *keeps = &kept[entry - entries];
+        *keeps |= entry >= first && entry <= last;
+        /* A point of the rules is in force until the next one. */
+        if (!*keeps && collection_is_reserved(entry->collection) &&
+            entry != catalog_find(catalog, entry->collection, 0))
+            *keeps =
+                started_ms(entry, 0) <= until_ms && started_ms(entry + 1, UINT64_MAX) > since_ms;
+    }
+}
+
+void alarms_report(struct remote *remote, const char *dir)
+{
+    struct alarms alarms = {0};
+    struct run_record record = run_record_of(0, 0); /* its new time ends a waiver */
+    char *target = directory_name(dir);
+    int rc = alarms_list(dir, &alarms, NULL);
+    if (alarms.count > 0) {
+        record.failed_at_ms = record.started_at_ms;
+        snprintf(record.code, sizeof record.code, "%s", alarm_texts[alarms.items[0].kind].name);
+    }
+    if (rc == 0)
+        remote_report_target(remote, HEALTH_TARGET_ALARM, target, record);
+    free(target);
+    free(alarms.items);
+}

@@ -1,0 +1,210 @@
+"""The backup job notices lost data, tells monitoring, and keeps the chains from before until they are released."""
+
+import concurrent.futures
+import contextlib
+import glob
+import itertools
+import os
+import re
+import shutil
+import threading
+import urllib.request
+
+import pytest
+
+from clusters import issue
+from copies import check_equal, delete, load, records
+from harness import KHO, path, run, say, wait_for
+from members import free_ports
+from passing_time import Job
+from preloading import clock_ahead
+
+PATIENCE = 120
+
+
+class Site:
+    """A cluster of one node, whose backups a service takes."""
+
+    def __init__(self, clusters):
+        self.cluster = clusters.loopback("a", options=("--busy-poll-us", "0"))
+        self.kho = self.cluster.kho
+        self.backup = (path("backup"), "--key-file", path("keys"))
+        self.address = "127.0.0.1:%d" % free_ports(1)[0]
+        self.job = Job("job", "backup", *self.backup, "--interval", "2s", "--listen", self.address,
+                       "--cluster", self.cluster.cluster, "--certs", issue("service", "backup"))
+        run(KHO, "key", "add", path("keys"))
+        self.kho("status", expect=None)
+        self.grant("kho.health", "write")
+        self.grant("records", "list")
+
+    def grant(self, name, right):
+        self.kho("grant", "add", "backup", name, right, "--purpose", "backup", "--until", "1y")
+
+    def create(self, name):
+        self.kho("collection", "create", name)
+        self.grant(name, "list")
+        load(self, name, range(100), "first")
+
+    def back_up(self, *options):
+        self.kho("backup", "create", *self.backup, *options)
+
+    @contextlib.contextmanager
+    def after_a_round(self):
+        rounds = len(self.job.events("backups_current")) if self.job.process else 0
+        self.job.start()
+        wait_for("a round", lambda: len(self.job.events("backups_current")) > rounds, PATIENCE)
+        yield
+        self.job.stop()
+
+    def prune(self):
+        """Returns the names whose first point is left after 40 days."""
+        run(KHO, "backup", "prune", *self.backup, "--own-clock", "--retention", "30d", environment=clock_ahead(days=40))
+        return {name[:-len(".000001.full")] for name in os.listdir(path("backup")) if name.endswith(".000001.full")}
+
+    def metrics(self):
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(
+                "http://%s/metrics" % self.address, timeout=PATIENCE) as page:
+            text = page.read().decode()
+        assert re.search(r"^kho_backup_success_timestamp_seconds [1-9]", text, re.M)
+        return dict(re.findall(r'kho_backup_alarms{kind="(\w+)"} ([1-9])', text))
+
+    def await_status(self, *expected):
+        def lists_with_the_alarm():
+            status = self.kho("status", "--no-probe", "--json", expect=None).json()
+            return tuple(name for name in ("problems", "warnings") for one in status[name] if one["code"] == "backup_alarm")
+        wait_for("the status", lambda: lists_with_the_alarm() == expected, PATIENCE)
+
+
+@pytest.fixture
+def site(clusters):
+    return Site(clusters)
+
+
+def alarms():
+    result = run(KHO, "backup", "status", path("backup"), "--json", expect=None)
+    found = {(one["collection"], one["kind"]) for one in result.json()["alarms"]}
+    assert result.code == (8 if found else 0)
+    return found
+
+
+def test_an_alarm_keeps_its_chains_until_it_is_released(site):
+    for name in "people", "drafts", "orders", "notes":
+        site.create(name)
+    hold = site.kho("hold", "add", "case", "orders", "k/99", "--json").json()["copy"]
+    expected = records(site, "people")
+    with site.after_a_round():
+        assert site.metrics() == {}
+
+    say("ordinary changes raise no alarm")
+    delete(site, "orders", range(15))
+    site.kho("erase", "orders", "k/20", "--receipt", path("receipts"))
+    load(site, "orders", range(30, 90), "second")
+    site.kho("collection", "rename", "notes", "memos")
+    site.back_up("orders", "--full")
+    with site.after_a_round():
+        assert alarms() == set()
+
+    say("pruning notices what a thief has done while the job was stopped")
+    delete(site, "people", range(50))
+    delete(site, "memos", range(50))
+    site.kho("collection", "rename", "memos", "hidden")
+    site.kho("hold", "release", "case", "--yes")
+    site.kho("collection", "drop", "drafts", "--yes")
+    site.kho("trash", "empty", "--yes")
+    site.back_up("--full")
+    left = site.prune()
+    assert left >= {"people", "drafts", hold, "kho.policy"} and "orders" not in left
+    assert alarms() == {("people", "shrunk"), ("memos", "shrunk"), ("drafts", "gone"), (hold, "gone")}
+    site.kho("restore", *site.backup, "people", "--point", "1", "--as", "copy")
+    check_equal(records(site, "copy"), expected, "the kept chain has the records")
+
+    with site.after_a_round():
+        assert site.metrics() == {"shrunk": "2", "gone": "2"} and len(site.job.events("backup_alarm")) == 4
+        site.await_status("problems")
+        run(KHO, "backup", "release", path("backup"), expect=2)
+        run(KHO, "backup", "release", path("backup"), "people", "memos", "--yes")
+        site.await_status("warnings")
+        run(KHO, "backup", "release", path("backup"), "--yes")
+        site.await_status()
+        assert site.metrics() == {}
+    assert not site.prune() & {"people", "drafts", hold} and alarms() == set()
+    assert not glob.glob(path("backup", "*drafts*"))
+
+
+def test_one_record_that_vanishes_is_noticed(site):
+    """The only node returns to a copy of its data, which nothing in the cluster can reveal."""
+    node, = site.cluster
+    site.create("people")
+    node.stop()
+    run("cp", "-a", "--sparse=always", node.data, path("snapshot"))
+    node.start()
+    load(site, "people", [100], "later")
+    with site.after_a_round():
+        assert alarms() == set()
+    node.stop()
+    shutil.rmtree(node.data)
+    os.rename(path("snapshot"), node.data)
+    node.start()
+    load(site, "people", range(200, 300), "more")
+    site.back_up("--full")
+    assert "people" in site.prune() and alarms() == {("people", "vanished")}
+
+
+def test_a_take_over_with_fewer_records_is_noticed_even_with_a_damaged_census(site):
+    site.create("people")
+    site.back_up()
+    load(site, "people", range(100, 110), "later")
+    site.back_up()
+    with site.after_a_round():
+        assert alarms() == set()
+    site.kho("restore", *site.backup, "people", "--point", "1", "--take-over", "--yes")
+    os.truncate(path("backup", "census.people.bin"), 500)
+    with site.after_a_round():
+        assert alarms() == {("people", "vanished")}
+    assert "people" in site.prune()
+
+
+def test_a_collection_that_is_created_again_is_gone(site):
+    site.create("people")
+    with site.after_a_round():
+        assert alarms() == set()
+    site.kho("collection", "drop", "people", "--yes")
+    site.create("people")
+    site.job.start()
+    wait_for("the alarm", lambda: alarms() == {("people", "gone")}, PATIENCE)
+
+
+@pytest.mark.slow
+def test_load_with_a_node_away_and_a_rebalance_raises_no_alarm(clusters):
+    """Records are created, overwritten and deleted while the job takes one full point after another."""
+    cluster = clusters.loopback("abcd", options=("--busy-poll-us", "0"))
+    size, step, stopping = 30000, 200, threading.Event()
+    load(cluster, "records", range(size), "first")
+    job = Job("job", "backup", path("backup"), "--unencrypted", "--interval", "1s", "--full-every", "1s",
+              "--cluster", cluster.cluster).start()
+
+    def work():
+        for first in itertools.takewhile(lambda _: not stopping.is_set(), itertools.count(0, step)):
+            load(cluster, "records", range(first + size - step, first + size + step), str(first))
+            delete(cluster, "records", range(first, first + step))
+
+    def await_full_points():
+        pattern = path("backup", "records.*.full")
+        count = len(glob.glob(pattern))
+        wait_for("full points", lambda: len(glob.glob(pattern)) >= count + 3, PATIENCE)
+
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        working = pool.submit(work)
+        try:
+            await_full_points()
+            away = list(cluster)[2]
+            away.stop()
+            await_full_points()
+            away.start()
+            cluster.kho("node", "drain", "d", within=300)
+            await_full_points()
+        finally:
+            stopping.set()
+        working.result()
+    job.stop()
+    assert alarms() == set()

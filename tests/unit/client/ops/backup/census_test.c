@@ -1,0 +1,178 @@
+/* census_test.c: a census reports each kind of loss, and no steady load. */
+#include "client/ops/backup/census.h"
+#include "tests/lib/unit.h"
+
+#include <stdlib.h>
+
+enum { DAY = 86400, DELETED = 0 };
+enum { QUIET, VANISHED = 1, SHRUNK = 2, REPLACED = 4 };
+
+static struct census census;
+static struct census_point point;
+static uint64_t start_s = 1800000000;
+
+static int reset(void **state)
+{
+    (void)state;
+    free(census.sample.entries);
+    census = (struct census){.totals.seed = 7};
+    point = (struct census_point){0};
+    return 0;
+}
+
+/* Adds the keys from `first` to before `end`, as they were written on a day. */
+static void add(uint32_t first, uint32_t end, uint32_t value, uint64_t day)
+{
+    point.time_s = start_s + day * DAY;
+    for (uint32_t key = first; key < end; key++) {
+        const struct kho_result record = {.key = &key,
+                                          .key_len = sizeof key,
+                                          .value = &value,
+                                          .value_len = sizeof value,
+                                          .deleted = value == DELETED,
+                                          .version = {point.time_s * 1000 << 20, 1}};
+        census_add(&census, &point, &record);
+        assert_true(point.sample.count <= 2 * (size_t)CENSUS_MAX);
+    }
+}
+
+/* Ends the point on a day of the backup's machine, and returns its alarms. */
+static int end_point(enum census_link link, uint64_t day)
+{
+    point.link = link;
+    point.time_s = start_s + day * DAY;
+    struct census_verdict verdict = census_apply(&census, &point);
+    free(point.sample.entries);
+    point.sample = (struct census_sample){0};
+    assert_true(census.sample.count <= CENSUS_MAX);
+    return verdict.vanished * VANISHED + verdict.shrunk * SHRUNK + verdict.replaced * REPLACED;
+}
+
+static void begin_with(uint32_t count)
+{
+    add(0, count, 1, 0);
+    assert_int_equal(end_point(CENSUS_LONG_GAP, 0), QUIET);
+}
+
+/* One missing record is found, although new ones outnumber it. So is a return to an old version. */
+static void vanished_records(void **state)
+{
+    (void)state;
+    begin_with(1000);
+    add(0, 5, DELETED, 1);
+    add(0, 5, 1, 0); /* a point can repeat a key, in any order */
+    assert_int_equal(end_point(CENSUS_CHANGES, 1), QUIET);
+    add(5, 1000, 1, 0);
+    assert_int_equal(end_point(CENSUS_COMPLETE, 2), QUIET);
+    add(6, 2000, 1, 0);
+    assert_int_equal(end_point(CENSUS_COMPLETE, 3), VANISHED);
+    add(6, 7, 2, 4);
+    assert_int_equal(end_point(CENSUS_CHANGES, 4), QUIET);
+    add(6, 2000, 1, 0);
+    assert_int_equal(end_point(CENSUS_COMPLETE, 5), VANISHED);
+}
+
+/* The longer the deletions are unknown, the more missing records they may explain. */
+static void gaps(void **state)
+{
+    (void)state;
+    begin_with(1000);
+    add(10, 1000, 1, 0);
+    assert_int_equal(end_point(CENSUS_SHORT_GAP, 0), QUIET);
+    add(50, 1000, 1, 0);
+    assert_int_equal(end_point(CENSUS_SHORT_GAP, 0), VANISHED);
+    add(150, 1000, 1, 0);
+    assert_int_equal(end_point(CENSUS_LONG_GAP, 2), QUIET);
+    add(500, 1000, 1, 0);
+    assert_int_equal(end_point(CENSUS_LONG_GAP, 4), SHRUNK);
+}
+
+/* A sample finds the loss of one record in 4,000, and becomes complete again once it can. */
+static void large_collection(void **state)
+{
+    (void)state;
+    begin_with(100000);
+    add(100000, 400000, 1, 0);
+    assert_int_equal(end_point(CENSUS_CHANGES, 0), QUIET);
+    add(0, 600000, 1, 0);
+    assert_int_equal(end_point(CENSUS_COMPLETE, 1), QUIET);
+    add(150, 600000, 1, 0);
+    assert_int_equal(end_point(CENSUS_COMPLETE, 2), VANISHED);
+    add(1150, 600000, DELETED, 3);
+    assert_int_equal(end_point(CENSUS_CHANGES, 3), SHRUNK);
+    add(150, 1150, 1, 0);
+    assert_int_equal(end_point(CENSUS_COMPLETE, 4), QUIET);
+    assert_int_equal(census.sample.count, 1000);
+}
+
+/* Deletions add up, however slow they are. */
+static void slow_deletion(void **state)
+{
+    (void)state;
+    begin_with(1000);
+    for (uint32_t day = 1; day <= 210; day++) {
+        add(day, day + 1, DELETED, day);
+        assert_int_equal(end_point(CENSUS_CHANGES, day), day == 200 ? SHRUNK : QUIET);
+    }
+}
+
+/* Expiry may empty a collection, but neither a shorter retention nor a fast clock excuses that. */
+static void expiry(void **state)
+{
+    (void)state;
+    point.settings.retention_s = 10 * DAY;
+    begin_with(1000);
+    add(0, 300, DELETED, 11);
+    assert_int_equal(end_point(CENSUS_CHANGES, 1), SHRUNK);
+    point.settings.retention_s = 1;
+    add(300, 1000, 1, 0);
+    assert_int_equal(end_point(CENSUS_COMPLETE, 2), QUIET);
+    add(300, 600, DELETED, 3);
+    assert_int_equal(end_point(CENSUS_CHANGES, 3), SHRUNK);
+    add(600, 1000, DELETED, 10);
+    assert_int_equal(end_point(CENSUS_CHANGES, 10), QUIET);
+}
+
+/* Junk is noticed under the old keys and under new ones, even if the records were touched first. */
+static void junk(void **state)
+{
+    (void)state;
+    begin_with(1000);
+    add(0, 1000, 1, 40);
+    assert_int_equal(end_point(CENSUS_CHANGES, 40), QUIET);
+    add(0, 500, 2, 41);
+    assert_int_equal(end_point(CENSUS_CHANGES, 41), REPLACED);
+    add(500, 1000, DELETED, 42);
+    add(1000, 1500, 2, 42);
+    assert_int_equal(end_point(CENSUS_CHANGES, 42), REPLACED);
+}
+
+/* A load that replaces every record once per period raises no alarm, whatever the period is. */
+static void steady_load(void **state)
+{
+    static const uint32_t periods[] = {1, 5, 20, 50};
+    for (size_t i = 0; i < sizeof periods / sizeof *periods; i++) {
+        uint32_t daily = 1000 / periods[i];
+        reset(state);
+        begin_with(1000);
+        for (uint32_t day = 1; day <= 200; day++) {
+            add((day - 1) * daily, day * daily, DELETED, day);
+            add(1000 + (day - 1) * daily, 1000 + day * daily, 1, day);
+            assert_int_equal(end_point(CENSUS_CHANGES, day), QUIET);
+        }
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup(vanished_records, reset),
+        cmocka_unit_test_setup(gaps, reset),
+        cmocka_unit_test_setup(large_collection, reset),
+        cmocka_unit_test_setup(slow_deletion, reset),
+        cmocka_unit_test_setup(expiry, reset),
+        cmocka_unit_test_setup(junk, reset),
+        cmocka_unit_test_setup(steady_load, reset),
+    };
+    return cmocka_run_group_tests(tests, NULL, reset);
+}
