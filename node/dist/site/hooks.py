@@ -73,16 +73,23 @@ def exists(target):
 
 
 def add_index_to_menu(menu):
-    """Adds a section for each heading of the index, with the pages that it links to, and returns all pages."""
+    """Adds a part for each second-level heading of the index, and in it a section for each third-level one.
+    A page goes into the first section that links to it. Returns all pages of the menu."""
     pages = {page for entry in menu for page in entry.values()}
     targets = {id(token): target for token, _, target, _ in links(INDEX) if target.endswith(".md") and exists(target)}
-    tokens, section = parse(INDEX), None
+    tokens, part, section = parse(INDEX), None, None
     for opening, inline in zip(tokens, tokens[1:]):
         if opening.type == "heading_open" and opening.tag == "h2":
-            menu.append({inline.content: (section := [])})
+            part, section = [], None
+            menu.append({inline.content: part})
+        elif opening.type == "heading_open" and opening.tag == "h3":
+            section = []
+            part.append({inline.content: section})
         elif section is not None:
-            section += [targets[id(child)] for child in inline.children or () if id(child) in targets]
-            pages.update(section)
+            for child in inline.children or ():
+                if (page := targets.get(id(child))) and page not in pages:
+                    section.append(page)
+                    pages.add(page)
     return pages
 
 
@@ -90,7 +97,7 @@ def on_files(files, config):
     """Adds the pages, and the files that they link to."""
     pages = add_index_to_menu(config["nav"])
     generated = [f"reference/{name}" for name in reference.write(pathlib.Path(os.environ["KHO_BUILD"]), source("reference/"))]
-    config["nav"].append({"Reference": generated})
+    config["nav"][-1]["Reference"].insert(0, {"Libraries and commands": generated})
     pages.update(generated)
     guides = {str(path.relative_to(ROOT)) for pattern in GUIDES for path in ROOT.glob(pattern)}
     for page in sorted(guides - pages):

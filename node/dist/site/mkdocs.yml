@@ -7,8 +7,9 @@ extra_css: [site.css]
 theme:
   name: material
   font: false # The theme would load its fonts from another server.
+  features: [navigation.sections]
 
-# hooks.py adds a section for each heading of GUIDES.md.
+# hooks.py adds the rest of the menu from the headings of GUIDES.md.
 nav:
   - Overview: README.md
-  - Guides by task: GUIDES.md
+  - All guides: GUIDES.md
