@@ -14,7 +14,7 @@ import pytest
 
 from clusters import issue
 from copies import check_equal, delete, load, records
-from harness import KHO, path, run, say, wait_for
+from harness import KHO, moment, path, run, say, wait_for
 from members import free_ports
 from passing_time import Job
 from preloading import clock_ahead
@@ -162,6 +162,22 @@ def test_a_take_over_with_fewer_records_is_noticed_even_with_a_damaged_census(si
     with site.after_a_round():
         assert alarms() == {("people", "vanished")}
     assert "people" in site.prune()
+
+
+def test_a_kept_chain_is_restored_without_the_erasures_of_a_thief(site):
+    site.create("people")
+    site.back_up()
+    site.kho("erase", "people", "k/99", "--receipt", path("receipts"))
+    site.back_up()
+    with site.after_a_round():
+        expected = records(site, "people")
+    theft = moment()
+    site.kho("erase", "people", *("k/%d" % number for number in range(30)), "--receipt", path("receipts"))
+    for _ in range(3):
+        site.back_up("--full")
+    assert "people" in site.prune() and alarms() == {("people", "shrunk")}
+    site.kho("restore", *site.backup, "people", "--point", "1", "--trust-until", theft, "--take-over", "--yes")
+    check_equal(records(site, "people"), expected, "only the earlier erasure applies")
 
 
 def test_a_collection_that_is_created_again_is_gone(site):
