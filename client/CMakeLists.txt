@@ -70,6 +70,7 @@ foreach(layer object ops http agent)
 endforeach()
 target_sources(kho_object PRIVATE "$<FILTER:$<TARGET_OBJECTS:kho_streams>,EXCLUDE,/handle[.]c>")
 add_dependencies(kho_object kho_streams)
+target_link_libraries(kho_ops PUBLIC PkgConfig::SQLITE)
 target_sources(kho_ops PRIVATE ${PROJECT_SOURCE_DIR}/include/internal/proto/map_changes.c
   ${PROJECT_SOURCE_DIR}/include/internal/base/release.c)
 

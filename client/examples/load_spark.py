@@ -5,49 +5,38 @@
 client/doc/analytics.md says how to run this example.
 """
 
-import itertools
+import subprocess
 import sys
 
 from pyspark.sql import SparkSession
 from pyspark.sql import functions as sql
 
 SEPARATOR = "/"
-# Large calls let the client group the records by shard. Lower this if a row
-# has more than 1 KB.
-BATCH = 65536
+KEY_TYPES = "string", "date", "tinyint", "smallint", "int", "bigint"
 
 
-def refuse_erasures(client, collection):
-    """Fail if the load could bring back an erased record."""
-    ledgers = {info.name: info.ledgers for info in client.collections()}
-    for ledger in ledgers.get(collection, ()):
-        if any(record for page in client.list(ledger) for record in page):
-            raise RuntimeError(f"{collection} has erasures; use 'kho import'")
+def store(collection, columns, lines):
+    """Store a part, given as JSON lines. After an error, Spark repeats the task.
 
-
-def store(collection, rows):
-    """Store a part. After an error, Spark repeats the task.
-
-    A put applies only if its key is absent. A repeated or speculative task
-    therefore never replaces what a service has written meanwhile.
+    `kho import` leaves out erased records, even if their erasure overtakes it.
+    With --if-absent, a repeated or speculative task never replaces what a
+    service has written meanwhile.
     """
-    import kho
-
-    items = (kho.Item(key, value, if_absent=True) for key, value in rows)
-    # A bulk client times out only if it makes no progress.
-    with kho.connect(bulk_rate="unlimited") as client:
-        while batch := list(itertools.islice(items, BATCH)):
-            refuse_erasures(client, collection)
-            try:
-                client.put_batch(collection, batch)
-            except kho.BatchError as error:
-                for result in error.results:
-                    if not isinstance(result, (kho.Record, kho.ChangedError)):
-                        raise result from None
+    key = SEPARATOR.join("{%s}" % name for name in columns)
+    command = ["kho", "import", collection, "-", "--format", "jsonl", "--key", key,
+               "--if-absent", "--max-rate", "unlimited"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL) as process:
+        process.stdin.writelines(line.encode() + b"\n" for line in lines)
+    if process.returncode != 0:
+        raise subprocess.CalledProcessError(process.returncode, command)
 
 
 def load(table, collection, columns):
     """Store each row as JSON, under the key that its `columns` form."""
+    for name in columns:
+        # JSON writes the other types differently, which would change the keys.
+        if dict(table.dtypes)[name] not in KEY_TYPES:
+            sys.exit(f"nothing was stored: cast the column {name} to a string")
     fields = [table[name].cast("string") for name in columns]
     key = sql.concat_ws(SEPARATOR, *fields).alias("key")
     valid = sql.lit(True)
@@ -57,8 +46,7 @@ def load(table, collection, columns):
     keys = table.groupBy(key, valid.alias("valid")).count()
     for row in keys.where("count > 1 or not valid").take(1):
         sys.exit(f"nothing was stored: the key {row.key!r} is repeated or invalid")
-    records = table.select(key, sql.to_json(sql.struct("*")))
-    records.foreachPartition(lambda rows: store(collection, rows))
+    table.toJSON().foreachPartition(lambda lines: store(collection, columns, lines))
 
 
 if __name__ == "__main__":

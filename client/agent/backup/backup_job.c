@@ -6,6 +6,7 @@
  * backups keep doing all that, except for full points. At a longer interval, the job verifies the
  * directory, removes old chains, and looks for forged erasures. A restarted job continues an
  * interrupted point or check. Each round ends by checking its points for losses (loss_check.h).
+ * The search for forged erasures also goes on between the checks (ledger_watch.h).
  *
  * Failure: the job does not start without its keys and its directory. A later failure is logged,
  * and the job retries after a short pause. The pause doubles while the failures last. If a check
@@ -20,13 +21,12 @@
 #include <internal/base/clock.h>
 
 #include "client/agent/backup/backup_metrics.h"
+#include "client/agent/backup/ledger_watch.h"
 #include "client/ops/backup/loss_check.h"
 #include "client/ops/base/atomic_file.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
-#include "client/ops/erasure/ledger.h"
 #include "client/ops/health/job_record.h"
-#include "client/ops/policy/document.h"
 
 enum { EVERY_MS = 5 * 60 * 1000, ROUNDS_PER_INTERVAL = 5, PAUSE_MIN_MS = 100 };
 enum { RETRY_MS = 5000, RETRY_MAX_MS = 30 * 60 * 1000, PRUNE_RETRY_INTERVALS = 12 };
@@ -51,6 +51,7 @@ struct schedule {
     uint64_t postponed_ms;   /* since when no check could prune, by monotonic_ms(); or 0 */
     struct alarms alarms;    /* those that have been logged */
     struct backup_metrics metrics;
+    struct ledger_watch ledgers;
     struct target target;
     struct backup_options options; /* those of the current round */
     uint64_t interim_due_ms; /* when to interrupt other work for a backup, by monotonic_ms() */
@@ -211,55 +212,10 @@ static void broken_cb(void *job, const char *collection)
         run_backup(job, &options);
 }
 
-/* Reports the live records that a restore would leave out. A large group is erased in parts, of
- * which the first writes its entry. So the records count only once their number stops falling. */
-static void check_ledger(struct job *job, struct connection *connection,
-                         const struct kho_collection_info *collection)
+static int watch_ledgers(struct job *job, bool begin)
 {
-    const struct schedule *schedule = job->state;
-    struct ledger ledger = {.proceed = proceed_cb, .arg = job};
-    struct ops_error error;
-    int rc = ledger_load(&ledger, connection, collection->dataset, &error);
-    for (uint64_t previous = UINT64_MAX, count = 0; rc == 0; previous = count, count = 0) {
-        rc = ledger_count_suppressed(&ledger, connection, collection->name, &count, &error);
-        if (rc != 0 || count == 0)
-            break;
-        if (count >= previous)
-            rc = ops_fail(&error, KHO_ERECEIPT,
-                          "the ledger of erasures suppresses live records of %s; " LEDGER_ADVICE,
-                          collection->name);
-        uint64_t due_ms = monotonic_ms() + kho_min(schedule->every_ms, EVERY_MS);
-        while (rc == 0 && monotonic_ms() < due_ms && proceed_cb(job))
-            (void)job_sleep(job, PAUSE_MIN_MS);
-    }
-    if (rc == KHO_ERECEIPT)
-        failed_cb(job, &error);
-    else if (rc != 0 && rc != KHO_ECANCELED)
-        ops_warn(&observer, "forged erasures may go unnoticed: %s", error.message);
-    ledger_fini(&ledger);
-}
-
-/* Returns false if the job was stopped before it had checked each collection with a ledger. */
-static bool check_ledgers(struct job *job)
-{
-    const struct schedule *schedule = job->state;
-    struct connection *connection;
-    bool proceeds = true;
-    if (connection_create(&schedule->target, &connection, &(struct ops_error){0}) != 0)
-        return true; /* the backups report that */
-    struct kho_policy policy = policy_of_cluster(connection);
-    for (size_t i = 0; proceeds && i < policy.collection_count; i++) {
-        const struct kho_collection_info *one = &policy.collections[i];
-        if (one->kind != KHO_COLLECTION_ORDINARY || one->state != KHO_COLLECTION_LIVE ||
-            !collection_names_select(schedule->options.names, one->name) ||
-            ledger_find(connection, one->dataset, 0) == NULL)
-            continue;
-        check_ledger(job, connection, one);
-        proceeds = job_supervise(job);
-    }
-    policy_fini(&policy);
-    connection_close(connection);
-    return proceeds;
+    struct schedule *schedule = job->state;
+    return ledger_watch_step(&schedule->ledgers, job, &schedule->target, &schedule->options, begin);
 }
 
 /* Dates the file by this machine's clock, from which that of a file server may differ. */
@@ -309,7 +265,7 @@ static void check_if_due(struct job *job)
             schedule->postponed_ms = monotonic_ms();
         else if (monotonic_ms() - schedule->postponed_ms > POSTPONED_MAX_MS)
             failed_cb(job, &error);
-        if ((rc == 0 || rc == -EBUSY) && !check_ledgers(job))
+        if ((rc == 0 || rc == -EBUSY) && watch_ledgers(job, true) == KHO_ECANCELED)
             rc = KHO_ECANCELED;
         if (rc == 0 && (rc = mark_checked(path)) != 0)
             ops_fail(&error, rc, "cannot write %s: %s", path, kho_strerror(rc));
@@ -319,6 +275,9 @@ static void check_if_due(struct job *job)
             failed_cb(job, &error);
         schedule->check_unreported = rc != KHO_ECANCELED && rc != KHO_ENOCOLLECTION;
         schedule->check_status = schedule->failure;
+    } else if (job_supervise(job) && watch_ledgers(job, false) == KHO_ERECEIPT) {
+        schedule->check_unreported = true;
+        schedule->check_status = KHO_ERECEIPT;
     }
     if (schedule->check_unreported)
         schedule->check_unreported = !backup_report_check(

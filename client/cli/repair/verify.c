@@ -13,7 +13,7 @@
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/cluster/topology.h"
 #include "client/ops/copy/collection_name.h"
-#include "client/ops/erasure/ledger.h"
+#include "client/ops/erasure/forgery.h"
 #include "client/ops/policy/document.h"
 #include "client/ops/repair/verify.h"
 
@@ -169,16 +169,16 @@ static int check_ledgers(struct verifying *verifying, struct connection *connect
     int code = EXIT_OK;
     for (size_t i = 0; i < policy.collection_count; i++) {
         const struct kho_collection_info *one = &policy.collections[i];
-        struct ledger ledger = {0};
-        uint64_t count = 0;
+        struct forgery_search search = {.connection = connection,
+                                        .observer = &terminal_observer,
+                                        .whole = verifying->deep != NULL};
         if (one->kind != KHO_COLLECTION_ORDINARY || one->state != KHO_COLLECTION_LIVE ||
             !collection_names_select(verifying->args->words, one->name) ||
             ledger_find(connection, one->dataset, 0) == NULL)
             continue;
-        if (ledger_load(&ledger, connection, one->dataset, &error) != 0 ||
-            ledger_count_suppressed(&ledger, connection, one->name, &count, &error) != 0)
+        if (forgery_check(&search, one, &error) != 0)
             code = more_serious_exit_code(code, report_failure(&error));
-        ledger_fini(&ledger);
+        uint64_t count = search.suppressed;
         if (count == 0)
             continue;
         json_object_set_new(verifying->suppressed, one->name, json_integer((json_int_t)count));
@@ -381,19 +381,21 @@ const struct command command_verify = {
     .words = "verify",
     .arguments = "[COLLECTION]",
     .summary = "Check that all replicas are equal.",
-    .details = "Compares the digests (checksums of keys and versions) of all replicas, and changes "
-               "nothing. The record counts include tombstones, which mark deleted keys. Under "
-               "load, the writes in flight show as differences.\n\n"
-               "The digests come from the nodes' memory, so they do not show corruption on a disk. "
-               "--deep finds it, and names the node and the collection. Ctrl-C prints what it has "
-               "found so far.\n\n"
-               "Nor do they show different values under one version, which a faulty or malicious "
-               "writer can store. --deep names each such key, its version and two of its nodes. "
-               "A put of the key heals it.\n\n"
-               "If a collection has erasures, its keys are listed too, to find live records that a "
-               "restore would leave out. A monitor or an auditor skips that.\n\n"
-               "The exit code is 5 if there are such records, or if replicas differ or are "
-               "damaged, and 3 if one is unreachable.",
+    .details =
+        "Compares the digests (checksums of keys and versions) of all replicas, and changes "
+        "no record. The record counts include tombstones, which mark deleted keys. Under "
+        "load, the writes in flight show as differences.\n\n"
+        "The digests come from the nodes' memory, so they do not show corruption on a disk. "
+        "--deep finds it, and names the node and the collection. Ctrl-C prints what it has "
+        "found so far.\n\n"
+        "Nor do they show different values under one version, which a faulty or malicious "
+        "writer can store. --deep names each such key, its version and two of its nodes. "
+        "A put of the key heals it.\n\n"
+        "The erasures since the last check must cover no live record, because a restore would "
+        "leave it out. If no recent deletion explains one, the keys are listed. --deep checks all "
+        "erasures against all keys. A monitor or an auditor skips that.\n\n"
+        "The exit code is 5 if there are such records, or if replicas differ or are "
+        "damaged, and 3 if one is unreachable.",
     .examples = "kho verify\n"
                 "kho verify notes --json\n"
                 "kho verify --deep --max-rate 200M",

@@ -17,36 +17,8 @@
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/cluster/rules.h"
 #include "client/ops/cluster/topology.h"
-#include "client/ops/erasure/ledger.h"
 #include "client/ops/format/format_reader.h"
 #include "client/ops/transfer/import.h"
-
-/* What the callbacks of an import use. */
-struct importing {
-    const char *collection;
-    struct ledger ledger;
-    struct record_failures failures;
-};
-
-/* A file has no versions, so any erasure of the key counts. */
-static bool is_erased_cb(void *arg, const void *key, size_t key_len)
-{
-    const struct importing *importing = arg;
-    return ledger_suppresses(&importing->ledger, key, key_len, (struct kho_version){0});
-}
-
-static int read_erasures_cb(void *arg, struct connection *connection, struct ops_error *error)
-{
-    struct importing *importing = arg;
-    uint64_t dataset = ledger_dataset_of(connection, importing->collection);
-    return dataset != 0 ? ledger_follow(&importing->ledger, connection, dataset, error) : 0;
-}
-
-static void failed_cb(void *arg, const struct ops_error *failure)
-{
-    struct importing *importing = arg;
-    record_failed_cb(&importing->failures, failure);
-}
 
 /* Fills in the options that say how to parse the file. Returns false after printing an error. */
 static bool parse_format_options(const struct args *args, struct import_options *options)
@@ -208,16 +180,15 @@ static void print_result(const struct args *args, const struct import_result *re
 }
 
 /* Reads the ledgers of the collection. Returns 0 or an error. */
-static int load_ledger(struct connection *connection, struct importing *importing,
-                       struct ops_error *error)
+static int load_ledger(struct guard *guard, struct ops_error *error)
 {
-    connection_refresh(connection);
-    int rc = read_erasures_cb(importing, connection, error);
+    connection_refresh(guard->connection);
+    int rc = guard_check(guard, NULL, 0, error);
     if (rc == KHO_EDENIED)
         ops_detail(error,
                    "nothing was imported, because erased records could return; ask an admin for "
                    "the right 'list' on '%s', or add --accept-erased if all records are new",
-                   importing->collection);
+                   guard->collection);
     return rc;
 }
 
@@ -226,12 +197,13 @@ static int import_into_cluster(const struct args *args, struct import_options *o
                                struct import_result *ret_result)
 {
     const char *name = options->collection;
-    struct importing *importing = options->arg;
     struct ops_error error;
     int code;
     struct connection *connection = connection_open(args, &code);
     if (connection == NULL)
         return code;
+    struct guard guard = {.connection = connection, .collection = name};
+    options->guard = args_flag(args, "accept-erased") ? NULL : &guard;
     options->create = connection_collection_id(connection, name) == 0;
     if (options->create && !args_flag(args, "create")) {
         code = report_error(
@@ -243,30 +215,30 @@ static int import_into_cluster(const struct args *args, struct import_options *o
                             "%s holds objects, which cannot be imported; use 'kho put', or an S3 "
                             "tool such as 'aws s3 sync'",
                             name);
-    } else if (!args_flag(args, "accept-erased") &&
-               load_ledger(connection, importing, &error) != 0) {
+    } else if (options->guard != NULL && load_ledger(&guard, &error) != 0) {
         code = report_failure(&error);
     } else {
         struct kho_map map;
         bool insecure =
             topology_map(connection->client, &map) && rules_counts(&map).level == KHO_SECURITY_OFF;
-        if (!insecure && !args_flag(args, "accept-erased")) /* only a secured cluster can erase */
-            options->read_erasures = read_erasures_cb;
+        options->erasable = !insecure || !ledger_view_is_empty(&guard.view);
         code = import_run(connection, options, ret_result, &error) == 0 ? EXIT_OK
                                                                         : report_failure(&error);
         print_result(args, ret_result);
     }
+    options->guard = NULL;
+    guard_fini(&guard);
     connection_close(connection);
     return code;
 }
 
 static int import_command(const struct args *args)
 {
-    struct importing importing = {.collection = args->words[0]};
+    struct record_failures failures = {0};
     struct import_options options = {.collection = args->words[0],
-                                     .is_erased = is_erased_cb,
-                                     .failed = failed_cb,
-                                     .arg = &importing,
+
+                                     .failed = record_failed_cb,
+                                     .arg = &failures,
                                      .observer = &terminal_observer};
     struct ops_error error;
     struct import_result result = {0};
@@ -277,6 +249,10 @@ static int import_command(const struct args *args)
         return EXIT_USAGE;
     options.store_all = args_flag(args, "no-compare");
     options.replace = args_flag(args, "yes");
+    options.if_absent = args_flag(args, "if-absent");
+    if (options.if_absent && (options.replace || options.store_all))
+        return report_error(OPS_EUSAGE,
+                            "--if-absent replaces no record, so omit --yes and --no-compare");
     options.drop_expiry = args_flag(args, "no-expiry");
     options.allow_duplicates = args_flag(args, "accept-duplicates");
     if (key_options_load(args, &options.keyring, &error) != 0)
@@ -289,10 +265,9 @@ static int import_command(const struct args *args)
         code = import_into_cluster(args, &options, &result);
     }
     free(result.layout.header);
-    ledger_fini(&importing.ledger);
     if (options.fd > STDIN_FILENO)
         close(options.fd);
-    return more_serious_exit_code(code, importing.failures.exit_code);
+    return more_serious_exit_code(code, failures.exit_code);
 }
 
 static const struct option_spec import_options_table[] = {
@@ -313,6 +288,7 @@ static const struct option_spec import_options_table[] = {
     {"rate", "N", "Import at most N records per second."},
     BULK_RATE_OPTION,
     {"yes", NULL, "Replace the records that the collection has with a different value."},
+    {"if-absent", NULL, "Skip each key that has a record, even one with a different value."},
     {"no-compare", NULL,
      "Store every record, and replace any existing one, without comparing them."},
     {"accept-erased", NULL, "Also store records whose keys have been erased from the collection."},

@@ -34,6 +34,9 @@ that cluster instead of the one that the files name.
 *KHO_CONFIG*
 	The only file to read. _/dev/null_ turns the files off.
 
+*CACHE_DIRECTORY*, *XDG_CACHE_HOME*
+	Replace _~/.cache_, whose directory _kho_ has the indexes of erasure ledgers.
+
 *XDG_CONFIG_HOME*
 	Replaces _~/.config_ in the path of the user's file.
 

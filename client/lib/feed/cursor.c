@@ -112,6 +112,8 @@ int cursor_check(const struct cursor *cursor, const struct map *map,
     if (cursor->cluster_tag != cluster_tag(map) || cursor->collection != collection->id ||
         cursor->epoch < collection->loss_epoch || cursor->position.partition >= map->partitions)
         return KHO_ECURSOR;
+    if (collection->kind == KHO_COLLECTION_LEDGER)
+        return 0; /* it has no deletions that a purge could hide (R14.11) */
     return oldest_needed(cursor) >= map->watermark || KHO_MUTATION(feed_expires) ? 0 : KHO_ECURSOR;
 }
 

@@ -120,6 +120,7 @@ static int copy(struct restore_plan *plan, struct restore_item *item, struct ops
 {
     if (item->action != RESTORE_COPY)
         return 0;
+    KHO_ASSERT(!item->ledger_partial);
     /* An erasure from before the collection's creation does not wait for this restore (R14.8). */
     int rc =
         item->settings.kind == KHO_COLLECTION_ORDINARY

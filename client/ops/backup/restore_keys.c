@@ -1,7 +1,7 @@
 /* restore_keys.c: see restore_keys.h.
  *
- * A restored record gets a new version, which no earlier erasure suppresses. The ledger is
- * therefore read again before the conditional writes, as ledger_follow() describes.
+ * A restored record gets a new version, which no earlier erasure suppresses. Each write
+ * therefore takes the steps of guard.h.
  *
  * The plan has only the heads of objects. Their chunks are written in a second pass over the chain,
  * as a new upload, because the sweep may be deleting those of the old one.
@@ -143,10 +143,28 @@ static void list_absent(struct restore_keys *keys)
 
 /* --- The live collection ---------------------------------------------------------------------- */
 
-static bool is_erased(const struct restore_keys *keys, const struct restored_key *key)
+/* Calls guard_check() or guard_admit() for those of `count` keys that are or were to be written,
+ * and gives up the erased ones. */
+static int ask_guard(struct restore_keys *keys, struct restored_key *first, size_t count,
+                     bool admit, struct ops_error *error)
 {
-    return ledger_suppresses(&item_of(keys)->ledger, key->saved.key, key->saved.key_len,
-                             key->saved.version);
+    struct guard_key **asked = NULL;
+    size_t asked_count = 0;
+    for (struct restored_key *key = first; key < first + count; key++) {
+        key->guarded.key = key->saved.key;
+        key->guarded.key_len = key->saved.key_len;
+        key->guarded.saved = key->saved.version;
+        key->guarded.reserve = key->action <= KEY_OVERWRITE;
+        if (key->action <= KEY_OVERWRITE || key->action == KEY_CHANGED)
+            *ARRAY_PUSH(asked, asked_count) = &key->guarded;
+    }
+    keys->guard.connection = remote_caught_up(&keys->plan->remote);
+    int rc = (admit ? guard_admit : guard_check)(&keys->guard, asked, asked_count, error);
+    for (struct restored_key *key = first; key < first + count; key++)
+        if (key->guarded.verdict == GUARD_ERASED)
+            key->action = KEY_ERASED;
+    free(asked);
+    return rc;
 }
 
 /* A new version would give a record whose retention has ended another full period. */
@@ -207,6 +225,7 @@ static int compare(struct restore_keys *keys, struct restored_key *key, struct o
         same &= !item_of(keys)->settings.expiry || live->expires_s == saved->expires_s;
         key->action = same ? KEY_SAME : KEY_OVERWRITE;
         key->live_version = live->version;
+        guard_observe(&key->guarded, live);
     }
     kho_completions_release(&got, 1);
     return rc == KHO_ENOTFOUND ? 0 : rc;
@@ -244,14 +263,18 @@ int restore_keys_plan(struct restore_keys *keys, struct ops_error *error)
     int rc = catalog_read_chain(&item->chain, block_cb, keys, keys->plan->options->observer, error);
     object_store_init(&keys->store, keys->plan->remote.queue, &item->settings);
     keys->store.collection = item->name;
+    keys->guard.collection = item->name;
+    ledger_add_all(&keys->guard.view.found, &item->ledger);
     list_absent(keys);
+    if (rc == 0)
+        rc = ask_guard(keys, keys->keys, keys->count, false, error);
     for (size_t i = 0; rc == 0 && i < keys->count && keys->keys[i].action != KEY_ABSENT; i++) {
         struct restored_key *key = &keys->keys[i];
         if (!item->settings.expiry)
             key->saved.expires_s = 0;
-        if (is_erased(keys, key))
-            key->action = KEY_ERASED;
-        else if (is_expired(keys, key))
+        if (key->action == KEY_ERASED)
+            continue;
+        if (is_expired(keys, key))
             key->action = KEY_EXPIRED;
         else
             rc = compare(keys, key, error);
@@ -263,23 +286,11 @@ int restore_keys_plan(struct restore_keys *keys, struct ops_error *error)
 
 /* --- Objects ---------------------------------------------------------------------------------- */
 
-/* Reads the ledger again, and gives up each record that it suppresses. */
-static int honour_erasures(struct restore_keys *keys, struct ops_error *error)
-{
-    struct restore_item *item = item_of(keys);
-    int rc = ledger_follow(&item->ledger, remote_caught_up(&keys->plan->remote),
-                           item->settings.dataset, error);
-    for (struct restored_key *key = keys->keys; key < keys->keys + keys->count; key++)
-        if ((key->action <= KEY_OVERWRITE || key->action == KEY_CHANGED) && is_erased(keys, key))
-            key->action = KEY_ERASED;
-    return rc;
-}
-
 static int chunk_permit(void *arg)
 {
     struct restore_keys *keys = arg;
     struct ops_error unused; /* write_object() describes the error */
-    int rc = honour_erasures(keys, &unused);
+    int rc = ask_guard(keys, keys->uploading, 1, false, &unused);
     return keys->uploading->action == KEY_ERASED ? KHO_ENOUPLOAD : rc;
 }
 
@@ -338,9 +349,10 @@ static int is_as_planned(const struct object *current, void *arg)
 static int write_object(struct restore_keys *keys, struct restored_key *key,
                         struct ops_error *error)
 {
-    KHO_ASSERT(key->action <= KEY_OVERWRITE && !is_erased(keys, key));
+    struct kho_item required = {0};
+    guard_condition(&key->guarded, &required);
     const struct object_write_options options = {.condition = {is_as_planned, key},
-                                                 .tombstone = key->tombstone,
+                                                 .tombstone = required.version,
                                                  .expires_s = key->saved.expires_s};
     struct object_head *head = &key->head;
     struct key_text text;
@@ -361,31 +373,27 @@ static int write_object(struct restore_keys *keys, struct restored_key *key,
 
 /* --- Writing ---------------------------------------------------------------------------------- */
 
-/* Gives an absent key a tombstone, so that the erasure of its group finds it. */
-static int reserve_key(const struct restore_keys *keys, struct restored_key *key,
-                       struct ops_error *error)
+/* Looks at an absent key again, because its tombstone may have been purged since the plan. */
+static int observe_absent(const struct restore_keys *keys, struct restored_key *key,
+                          struct ops_error *error)
 {
-    struct kho_completion deleted;
-    int rc =
-        call(keys, KHO_OP_DEL, key, (struct kho_item){.condition = KHO_IF_ABSENT}, &deleted, error);
+    struct kho_completion found;
+    int rc = call(keys, KHO_OP_STAT, key, (struct kho_item){0}, &found, error);
+    if (rc == KHO_ENOTFOUND)
+        guard_observe(&key->guarded, found.records);
     if (rc == 0)
-        key->tombstone = deleted.records->version;
-    if (rc == KHO_ECHANGED)
         key->action = KEY_CHANGED;
-    kho_completions_release(&deleted, 1);
-    return rc == KHO_ECHANGED ? 0 : rc;
+    kho_completions_release(&found, 1);
+    return rc == KHO_ENOTFOUND ? 0 : rc;
 }
 
 static int write_key(const struct restore_keys *keys, struct restored_key *key,
                      struct ops_error *error)
 {
-    KHO_ASSERT(key->action <= KEY_OVERWRITE && !is_erased(keys, key));
-    const struct kho_item item = {
-        .value = key->saved.value,
-        .value_len = key->saved.value_len,
-        .expires_s = key->saved.expires_s,
-        .condition = key->action == KEY_ADD ? KHO_IF_ABSENT : KHO_IF_VERSION,
-        .version = key->action == KEY_ADD ? key->tombstone : key->live_version};
+    struct kho_item item = {.value = key->saved.value,
+                            .value_len = key->saved.value_len,
+                            .expires_s = key->saved.expires_s};
+    guard_condition(&key->guarded, &item);
     struct kho_completion written;
     int rc = call(keys, KHO_OP_PUT, key, item, &written, error);
     if (rc == KHO_ECHANGED)
@@ -400,9 +408,9 @@ int restore_keys_write(struct restore_keys *keys, struct ops_error *error)
     remote_refresh(&keys->plan->remote);
     for (size_t i = 0; rc == 0 && i < keys->count; i++)
         if (keys->keys[i].action == KEY_ADD)
-            rc = reserve_key(keys, &keys->keys[i], error);
+            rc = observe_absent(keys, &keys->keys[i], error);
     if (rc == 0)
-        rc = honour_erasures(keys, error);
+        rc = ask_guard(keys, keys->keys, keys->count, true, error);
     if (rc == 0)
         rc = upload_all(keys, error);
     for (size_t i = 0; rc == 0 && i < keys->count; i++) {
@@ -415,7 +423,8 @@ int restore_keys_write(struct restore_keys *keys, struct ops_error *error)
     for (const struct restored_key *key = keys->keys; key < keys->keys + keys->count; key++)
         if (!key->committed && !kho_id_is_zero(&key->upload))
             (void)marker_delete(&keys->store, name_of(key), &key->upload);
-    return rc != 0 ? rc : honour_erasures(keys, error); /* an erasure may explain a change */
+    /* An erasure may explain a change. */
+    return rc != 0 ? rc : ask_guard(keys, keys->keys, keys->count, false, error);
 }
 
 void restore_keys_fini(struct restore_keys *keys)
@@ -427,4 +436,5 @@ void restore_keys_fini(struct restore_keys *keys)
     free(keys->keys);
     free(keys->selectors);
     key_set_fini(&keys->indexes);
+    guard_fini(&keys->guard);
 }

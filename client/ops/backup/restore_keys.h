@@ -7,6 +7,7 @@
 #include "client/object/head.h"
 #include "client/object/store.h"
 #include "client/ops/backup/restore_plan.h"
+#include "client/ops/erasure/guard.h"
 #include "client/ops/transfer/key_set.h"
 
 enum key_action {
@@ -26,7 +27,7 @@ struct restored_key {
     struct kho_result saved; /* the record in the backup, which owns its key and its value */
     struct kho_version live_version; /* for KEY_OVERWRITE: the record that is replaced */
     uint64_t saved_size, live_size;  /* of the values, or of the objects */
-    struct kho_version tombstone;    /* for KEY_ADD: the delete that precedes the write */
+    struct guard_key guarded;
 
     /* For an object, which is restored as a new upload. */
     struct object_head head; /* a view of `saved`, or zero */
@@ -50,7 +51,8 @@ struct restore_keys {
     struct selector *selectors; /* one per wanted key, sorted */
     struct key_set indexes;     /* has the index of each element of `keys` */
     struct object_store store;
-    const struct restored_key *uploading;
+    struct guard guard;
+    struct restored_key *uploading;
 };
 
 /* Reads the chain and the live records, and sets the action of each key. It changes nothing.

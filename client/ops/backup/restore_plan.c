@@ -22,6 +22,7 @@
 #include "client/ops/base/text.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/copy/copy.h"
+#include "client/ops/erasure/forgery.h"
 #include "client/ops/policy/policy.h"
 
 static const struct inventory_head *target_head(const struct restore_plan *plan)
@@ -490,12 +491,37 @@ static void note_related(const struct inventory *inventory, const struct point *
     }
 }
 
+/* Returns true if the item's ledger omits those that the target has for this data set. */
+static bool omits(const struct restore_item *item, uint64_t dataset)
+{
+    return item->ledger_partial && lineage_reaches(dataset, item->settings.dataset);
+}
+
 static int load_saved(struct restore_plan *plan, struct restore_item *item, uint64_t dataset,
                       struct ops_error *error)
 {
+    const struct connection *except = omits(item, dataset) ? plan->remote.connection : NULL;
     return item->trusted != NULL
                ? distrust_load_ledger(plan, item, dataset, error)
-               : inventory_load_ledger(&plan->inventory, dataset, &item->ledger, error);
+               : inventory_load_ledger(&plan->inventory, dataset, except, &item->ledger, error);
+}
+
+/* Works like ledger_count_at_stake() for the target's own entries, without loading the old ones. */
+static int count_forged(const struct restore_plan *plan, uint64_t dataset, uint64_t *count,
+                        struct ops_error *error)
+{
+    const struct kho_policy *target = &target_head(plan)->policy;
+    struct forgery_search search = {.connection = plan->remote.connection,
+                                    .observer = plan->options->observer};
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < target->collection_count; i++) {
+        const struct kho_collection_info *one = &target->collections[i];
+        if (lineage_reaches(dataset, one->dataset) && one->kind == KHO_COLLECTION_ORDINARY &&
+            one->state != KHO_COLLECTION_FILLING)
+            rc = forgery_check(&search, one, error);
+    }
+    *count += search.suppressed;
+    return rc;
 }
 
 /* Adds the data set's records to item->at_stake, if the restore adds or applies any entry. */
@@ -506,7 +532,14 @@ static int count_at_stake(struct restore_plan *plan, struct restore_item *item, 
     int adds = ledger_adds_to(&item->ledger, connection, dataset, error);
     if (adds < 0 || (adds == 0 && !restore_creates(item)))
         return adds;
-    int rc = ledger_count_at_stake(&item->ledger, connection, dataset, &item->at_stake, error);
+    int rc = item->ledger_partial && adds > 0
+                 ? ledger_load(&item->ledger, connection, dataset, error)
+                 : 0;
+    item->ledger_partial &= adds == 0;
+    if (item->ledger_partial)
+        rc = count_forged(plan, dataset, &item->at_stake, error);
+    else if (rc == 0)
+        rc = ledger_count_at_stake(&item->ledger, connection, dataset, &item->at_stake, error);
     if (rc == 0 || adds > 0)
         return rc;
     /* The damage that prevents a listing may be the reason for the restore. */
@@ -533,8 +566,15 @@ static int judge_ledger(struct restore_plan *plan, struct restore_item *item,
     if (original == NULL && item->at_stake == 0)
         item->at_stake = inventory_count_at_stake(inventory, source, item->settings.objects);
     /* A copy beside its original destroys nothing, so a warning is enough. */
-    if (original != NULL && source != own && source != named)
-        (void)ledger_count_suppressed(&item->ledger, connection, original->name, &left_out, error);
+    if (original != NULL && source != own && source != named) {
+        struct forgery_search search = {.connection = connection};
+        if (item->ledger_partial)
+            (void)forgery_check(&search, original, error);
+        else
+            (void)ledger_count_suppressed(&item->ledger, connection, original->name,
+                                          &search.suppressed, error);
+        left_out = search.suppressed;
+    }
     if (left_out > 0)
         ops_warn(plan->options->observer,
                  "warning: the ledger keeps %" PRIu64
@@ -556,14 +596,19 @@ static int load_ledgers(struct restore_plan *plan, struct restore_item *item,
     struct connection *connection = plan->remote.connection;
     uint64_t *datasets = NULL;
     size_t count = 0;
+    uint64_t named = ledger_dataset_of(connection, item->name);
+    item->ledger_partial = (plan->options->plan_only || plan->options->keys_only) &&
+                           item->trusted == NULL && (named == 0 || named == item->settings.dataset);
     note_dataset(&datasets, &count, item->settings.dataset);
     if (item->chain.last != NULL) {
-        note_dataset(&datasets, &count, ledger_dataset_of(connection, item->name));
+        note_dataset(&datasets, &count, named);
         note_related(inventory, &item->chain.point, &datasets, &count);
     }
     int rc = 0;
     for (size_t i = 0; rc == 0 && i < count; i++) {
-        if (item->trusted == NULL || !lineage_same_family(datasets[i], item->settings.dataset))
+        bool distrusted =
+            item->trusted != NULL && lineage_same_family(datasets[i], item->settings.dataset);
+        if (!distrusted && !omits(item, datasets[i]))
             rc = ledger_load(&item->ledger, connection, datasets[i], error);
         if (rc == 0)
             rc = load_saved(plan, item, datasets[i], error);

@@ -67,6 +67,7 @@ struct restore_item {
     uint64_t unsaved_since_ms;      /* if not 0, the chain lacks the writes from then to `at_ms` */
     struct restore_position copied; /* what the journal has */
     struct ledger ledger;           /* the union of its ledgers; empty for a hold */
+    bool ledger_partial; /* it omits those in the target, because no collection will be filled */
     uint64_t
         at_stake; /* the records that `ledger` suppresses, although no erasure has deleted them */
     /* If erasures are distrusted: the point whose map lists the ledgers to keep. Else NULL. */

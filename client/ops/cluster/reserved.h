@@ -5,6 +5,7 @@
  *   nodes/down   since when each node is down; see health/downtime.h
  *   recompaction present while a node has missed the one for a ledger; see erasure/ledger.h
  *   job/NAME     the report of a job for the whole cluster; see health/job_record.h
+ *   job/check/X  how far the ledgers have been checked; see erasure/forgery.h
  *   backup/NAME  the same for the backup of the collection NAME; also mirror/NAME
  *   backup/to:N  the same for one of the backup jobs' targets; also backup/check:N and mirror/to:N
  *   backup/alarm:N  the most serious alarm of such a target (backup/alarm.h)
@@ -27,6 +28,8 @@
 #define HEALTH_KEY_LEDGERS      "job/ledgers"
 #define HEALTH_KEY_HOLDS        "job/holds"
 #define HEALTH_KEY_CHECK        "job/check"
+#define HEALTH_KEY_ROTATION     "job/check/rotation"
+#define HEALTH_PREFIX_CHECKED   "job/check/"
 #define HEALTH_KEY_RECEIPTS     "job/receipts"
 #define HEALTH_KEY_SCRUB        "job/scrub"
 #define HEALTH_PREFIX_AUDIT     "audit/"

@@ -1,7 +1,8 @@
 /* ledger.c: owns the union of ledgers in memory, and moves it to and from a cluster (ledger.h).
  *
  * The union is a hash table with one slot per key or group, which keeps the highest version. An
- * entry has only a hash of its key, so applying a ledger tests each key of the collection.
+ * entry has only a hash of its key, so applying a ledger tests each key of the collection, unless
+ * recent deletions reveal the keys.
  *
  * The first error ends an operation. A record that cannot be read is an error too, because it may
  * be an entry, or a record that is erased. */
@@ -11,6 +12,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include <internal/api/feed_cursor.h>
 #include <internal/base/clock.h>
 #include <internal/base/lineage.h>
 
@@ -20,19 +22,27 @@
 #include "client/ops/erasure/receipt_call.h"
 #include "client/ops/policy/document.h"
 
-enum { PAGE_RECORDS = 4096, BATCH_RECORDS = 1024, NOTED_MAX = 16384 };
-
-/* How far an entry has been applied to the collection. */
-enum slot_state {
-    SLOT_NEW,
-    SLOT_DELETED, /* its records are deleted, but some node has not accepted the recompaction */
-    SLOT_APPLIED
-};
+enum { BATCH_RECORDS = 1024 };
 
 struct ledger_slot {
     struct ledger_entry entry; /* its counter is 0 if the slot is free */
-    enum slot_state state;
+    bool located;              /* ledger->located has its key, or a key of its group */
+    bool applied;              /* its records are deleted, and all nodes will recompact */
 };
+
+static struct kho_item *items_add(struct ledger_items *list, const void *key, size_t key_len)
+{
+    struct kho_item *item = ARRAY_PUSH(list->items, list->count);
+    *item = (struct kho_item){.key = ops_copy(key, key_len), .key_len = key_len};
+    return item;
+}
+
+static void items_fini(struct ledger_items *list)
+{
+    for (size_t i = 0; i < list->count; i++)
+        free((void *)list->items[i].key);
+    free(list->items);
+}
 
 /* --- The union -------------------------------------------------------------------------------- */
 
@@ -73,7 +83,7 @@ static bool ledger_implies(const struct ledger *ledger, const struct ledger_entr
            version_compare(slot_find(ledger, entry)->entry.version, entry->version) >= 0;
 }
 
-static bool add_entry(struct ledger *ledger, struct ledger_entry entry)
+bool ledger_add_entry(struct ledger *ledger, struct ledger_entry entry)
 {
     if (ledger_implies(ledger, &entry))
         return false;
@@ -83,7 +93,8 @@ static bool add_entry(struct ledger *ledger, struct ledger_entry entry)
     /* An erasure is never forgotten or narrowed. */
     KHO_ASSERT(version_compare(entry.version, slot->entry.version) > 0);
     ledger->count += !slot_is_used(slot);
-    *slot = (struct ledger_slot){.entry = entry};
+    *slot = (struct ledger_slot){.entry = entry, .located = slot->located};
+    ledger->located_only = false;
     ledger->newest = kho_max(ledger->newest, entry.version.counter);
     bool known = entry.separator == KHO_NO_SEPARATOR;
     for (size_t i = 0; i < ledger->separator_count; i++)
@@ -93,11 +104,18 @@ static bool add_entry(struct ledger *ledger, struct ledger_entry entry)
     return true;
 }
 
+void ledger_add_all(struct ledger *ledger, const struct ledger *other)
+{
+    for (size_t i = 0; i < other->capacity; i++)
+        if (slot_is_used(&other->slots[i]))
+            ledger_add_entry(ledger, other->slots[i].entry);
+}
+
 static bool add_up_to(struct ledger *ledger, const void *key, size_t key_len, uint64_t counter_max)
 {
     struct ledger_entry entry;
     if (ledger_entry_decode(key, key_len, &entry) && entry.version.counter <= counter_max)
-        return add_entry(ledger, entry);
+        return ledger_add_entry(ledger, entry);
     ledger->refused++;
     return false;
 }
@@ -107,7 +125,7 @@ void ledger_add_object(struct ledger *ledger, const void *name, size_t name_len,
 {
     const struct version below = {version.counter, version.writer};
     if (below.counter != 0)
-        add_entry(ledger, ledger_entry_of(LEDGER_OBJECT, name, name_len, below));
+        ledger_add_entry(ledger, ledger_entry_of(LEDGER_OBJECT, name, name_len, below));
 }
 
 bool ledger_add(struct ledger *ledger, const void *key, size_t key_len)
@@ -155,58 +173,19 @@ size_t ledger_count_beyond(const struct ledger *ledger, const struct ledger *oth
 
 void ledger_fini(struct ledger *ledger)
 {
-    for (size_t i = 0; ledger->noted != NULL && i < NOTED_MAX; i++)
-        free((void *)ledger->noted[i].key);
-    free(ledger->noted);
-    free(ledger->cursors);
+    items_fini(&ledger->located);
     free(ledger->slots);
     *ledger = (struct ledger){0};
 }
 
 /* --- Calls ------------------------------------------------------------------------------------ */
 
-struct listing {
-    void (*visit)(void *arg, const struct kho_result *record);
-    void *arg;
-    bool (*proceed)(void *arg); /* may be NULL */
-    void *proceed_arg;
-    struct kho_cursor cursor;
-    bool complete;
-    struct waited_status waited;
-    struct ops_progress progress;
-};
-
-static void page_cb(struct kho *client, int status, const struct kho_result *results, size_t count,
-                    const struct kho_cursor *next, int done, void *arg)
+/* Returns a walk that the ledger's owner can cancel. */
+static struct walk walk_for(const struct ledger *ledger,
+                            void (*visit)(void *arg, const struct kho_result *record), void *arg)
 {
-    struct listing *listing = arg;
-    for (size_t i = 0; i < count && status == 0; i++) {
-        status = results[i].status;
-        if (status == 0)
-            listing->visit(listing->arg, &results[i]);
-    }
-    if (status == 0)
-        listing->cursor = *next;
-    listing->complete = done != 0;
-    listing->progress.records += count;
-    waited_status_cb(client, status, &listing->waited);
-}
-
-/* Calls `visit` for each record of the collection. Returns 0 or an error of kho_list(). */
-static int list_all(struct connection *connection, const char *name, struct listing listing,
-                    const struct ops_observer *observer)
-{
-    int status = 0;
-    while (status == 0 && !listing.complete) {
-        status = kho_list(connection->client, name, &listing.cursor, PAGE_RECORDS, 0, 0, page_cb,
-                          &listing, NULL);
-        status = connection_await(connection, status, &listing.waited);
-        ops_progress(observer, &listing.progress);
-        if (listing.proceed != NULL && !listing.proceed(listing.proceed_arg))
-            status = KHO_ECANCELED;
-    }
-    ops_progress(observer, NULL);
-    return status;
+    return (struct walk){
+        .visit = visit, .arg = arg, .proceed = ledger->proceed, .proceed_arg = ledger->arg};
 }
 
 static void written_cb(struct kho *client, const struct kho_result *results, size_t count,
@@ -218,29 +197,9 @@ static void written_cb(struct kho *client, const struct kho_result *results, siz
     waited_status_cb(client, status, waited);
 }
 
-/* A list of items that own their keys. */
-struct items {
-    struct kho_item *items;
-    size_t count;
-};
-
-static struct kho_item *items_add(struct items *list, const void *key, size_t key_len)
-{
-    struct kho_item *item = ARRAY_PUSH(list->items, list->count);
-    *item = (struct kho_item){.key = ops_copy(key, key_len), .key_len = key_len};
-    return item;
-}
-
-static void items_fini(struct items *list)
-{
-    for (size_t i = 0; i < list->count; i++)
-        free((void *)list->items[i].key);
-    free(list->items);
-}
-
 /* Puts or deletes the items in batches. Returns 0, or the first error other than KHO_ECHANGED. */
-static int items_write(const struct items *list, struct connection *connection, const char *name,
-                       bool deletes)
+static int items_write(const struct ledger_items *list, struct connection *connection,
+                       const char *name, bool deletes)
 {
     struct waited_status waited = {0};
     int status = 0;
@@ -329,6 +288,12 @@ static void load_entry(void *ledger, const struct kho_result *record)
     add_up_to(ledger, record->key, record->key_len, KHO_COUNTER_MAX);
 }
 
+static int fail_to_read(const char *name, int status, struct ops_error *error)
+{
+    return ops_fail(error, status, "cannot read the ledger of erasures '%s': %s", name,
+                    ops_strerror(status));
+}
+
 int ledger_load(struct ledger *ledger, struct connection *connection, uint64_t dataset,
                 struct ops_error *error)
 {
@@ -337,73 +302,58 @@ int ledger_load(struct ledger *ledger, struct connection *connection, uint64_t d
     for (size_t i = 0; (found = ledger_find(connection, dataset, i)) != NULL; i++) {
         char name[KHO_NAME_MAX + 1];
         snprintf(name, sizeof name, "%s", found->name);
-        int status =
-            list_all(connection, name, (struct listing){.visit = load_entry, .arg = ledger}, NULL);
+        struct walk walk = walk_for(ledger, load_entry, ledger);
+        int status = walk_list(&walk, connection, name);
         if (status != 0)
-            return ops_fail(error, status, "cannot read the ledger of erasures '%s': %s", name,
-                            ops_strerror(status));
+            return fail_to_read(name, status, error);
     }
     return 0;
 }
 
-struct following {
-    struct ledger *ledger;
-    struct kho_feed_cursor cursor;
-    bool caught_up;
-    struct waited_status waited;
-};
-
-static void changes_cb(struct kho *client, int status, const struct kho_result *results,
-                       size_t count, const struct kho_feed_cursor *cursor, int caught_up, void *arg)
-{
-    struct following *following = arg;
-    for (size_t i = 0; i < count; i++)
-        load_entry(following->ledger, &results[i]);
-    if (status == 0)
-        following->cursor = *cursor;
-    following->caught_up = caught_up != 0;
-    waited_status_cb(client, status, &following->waited);
-}
-
-/* Reads one round of a ledger's feed. After a failure, the cursor is that of a first round. */
-static int follow_one(struct ledger *ledger, struct connection *connection, const char *name,
-                      struct kho_feed_cursor *cursor)
-{
-    struct following following = {.ledger = ledger};
-    struct kho_feed *feed = NULL;
-    int status = kho_feed_open(connection->client, name, cursor, NULL, &feed);
-    while (status == 0 && !following.caught_up) {
-        status = kho_feed_next(connection->client, feed, 0, changes_cb, &following, NULL);
-        status = connection_await(connection, status, &following.waited);
-    }
-    kho_feed_close(connection->client, feed);
-    *cursor = status == 0 ? following.cursor : (struct kho_feed_cursor){{0}};
-    return status;
-}
-
-int ledger_follow(struct ledger *ledger, struct connection *connection, uint64_t dataset,
-                  struct ops_error *error)
+uint64_t ledger_identity(const struct connection *connection, uint64_t dataset)
 {
     const struct kho_collection_info *found;
-    for (size_t i = 0; (found = ledger_find(connection, dataset, i)) != NULL; i++) {
-        char name[KHO_NAME_MAX + 1];
-        snprintf(name, sizeof name, "%s", found->name);
-        if (i == ledger->cursor_count)
-            (void)ARRAY_PUSH(ledger->cursors, ledger->cursor_count);
-        int status = follow_one(ledger, connection, name, &ledger->cursors[i]);
-        if (status == KHO_ECURSOR || status == KHO_EDEADLINE)
-            status = follow_one(ledger, connection, name, &ledger->cursors[i]);
-        if (status != 0)
-            return ops_fail(error, status, "cannot read the ledger of erasures '%s': %s", name,
-                            ops_strerror(status));
-    }
+    uint64_t identity = 0;
+    for (size_t i = 0; (found = ledger_find(connection, dataset, i)) != NULL; i++)
+        identity ^= kho_feed_identity(connection->client, found->name);
+    return identity;
+}
+
+int ledger_walk_since(struct walk walk, struct connection *connection, uint64_t dataset,
+                      struct ledger_mark *mark, struct ops_error *error)
+{
+    const struct kho_collection_info *found;
+    char name[KHO_NAME_MAX + 1];
+    struct ledger_mark next;
+    int status;
+    do {
+        next = (struct ledger_mark){.identity = ledger_identity(connection, dataset)};
+        status = 0;
+        for (size_t i = 0; status == 0 && (found = ledger_find(connection, dataset, i)) != NULL;
+             i++) {
+            uint64_t time_ms = mark->identity == next.identity ? mark->until_ms : 0;
+            snprintf(name, sizeof name, "%s", found->name);
+            status = walk_changes(walk, connection, name, NULL, &time_ms);
+            next.until_ms = i == 0 ? time_ms : kho_min(next.until_ms, time_ms);
+        }
+    } while (next.identity != ledger_identity(connection, dataset));
+    if (status != 0)
+        return fail_to_read(name, status, error);
+    *mark = next;
     return 0;
+}
+
+int ledger_load_since(struct ledger *ledger, struct connection *connection, uint64_t dataset,
+                      struct ledger_mark *mark, struct ops_error *error)
+{
+    return ledger_walk_since(walk_for(ledger, load_entry, ledger), connection, dataset, mark,
+                             error);
 }
 
 int ledger_put_placeholders(struct connection *connection, const char *name, struct kho_item *items,
                             size_t count)
 {
-    return items_write(&(struct items){items, count}, connection, name, true);
+    return items_write(&(struct ledger_items){items, count}, connection, name, true);
 }
 
 void ledger_name_after(struct ledger *ledger, const void *map, size_t len, uint64_t dataset)
@@ -448,46 +398,185 @@ static int ledger_prepare(struct connection *connection, uint64_t dataset, const
     return 0;
 }
 
+/* Looks up a batch of entries from the slot *at on, and adds those that the data set lacks to
+ * `missing`. Its cost thus does not depend on how many others the data set has. */
+static int find_missing(const struct ledger *ledger, struct connection *connection,
+                        uint64_t dataset, size_t *at, struct ledger_items *missing,
+                        struct ops_error *error)
+{
+    const struct kho_collection_info *found;
+    struct ledger_items batch = {0};
+    struct ledger stored = {0};
+    int status = 0;
+    if (*at == 0)
+        connection_refresh(connection);
+    for (; *at < ledger->capacity && batch.count < BATCH_RECORDS; ++*at) {
+        uint8_t key[LEDGER_ENTRY_SIZE];
+        ledger_entry_encode(&ledger->slots[*at].entry, key);
+        if (slot_is_used(&ledger->slots[*at]))
+            items_add(&batch, key, sizeof key);
+    }
+    for (size_t i = 0; status == 0 && (found = ledger_find(connection, dataset, i)) != NULL; i++) {
+        char name[KHO_NAME_MAX + 1];
+        snprintf(name, sizeof name, "%s", found->name);
+        status = walk_keys(walk_for(ledger, load_entry, &stored), connection, name, batch.items,
+                           batch.count);
+        if (status != 0)
+            fail_to_read(name, status, error);
+    }
+    for (size_t i = 0; status == 0 && i < batch.count; i++)
+        if (add_up_to(&stored, batch.items[i].key, LEDGER_ENTRY_SIZE, KHO_COUNTER_MAX))
+            items_add(missing, batch.items[i].key, LEDGER_ENTRY_SIZE);
+    ledger_fini(&stored);
+    items_fini(&batch);
+    return status;
+}
+
 int ledger_store(const struct ledger *ledger, struct connection *connection, uint64_t dataset,
                  struct ops_error *error)
 {
-    struct ledger stored = {0};
-    struct items missing = {0};
     char name[KHO_NAME_MAX + 1];
-    int status = ledger->count > 0 ? ledger_load(&stored, connection, dataset, error) : 0;
-    for (size_t i = 0; i < ledger->capacity && status == 0; i++) {
-        uint8_t key[LEDGER_ENTRY_SIZE];
-        ledger_entry_encode(&ledger->slots[i].entry, key);
-        if (slot_is_used(&ledger->slots[i]) && !ledger_implies(&stored, &ledger->slots[i].entry))
-            items_add(&missing, key, sizeof key);
-    }
-    if (missing.count > 0) {
+    int status = 0;
+    for (size_t at = 0; at < ledger->capacity && status == 0;) {
+        struct ledger_items missing = {0};
+        status = find_missing(ledger, connection, dataset, &at, &missing, error);
+        if (missing.count == 0)
+            continue;
         status = ledger_prepare(connection, dataset, ledger->name, name);
         if (status == 0)
             status = items_write(&missing, connection, name, false);
         if (status != 0)
             ops_fail(error, status, "cannot write the ledger of erasures '%s': %s", name,
                      ops_strerror(status));
+        items_fini(&missing);
     }
-    items_fini(&missing);
-    ledger_fini(&stored);
     return status;
 }
-
-/* --- Counting --------------------------------------------------------------------------------- */
 
 int ledger_adds_to(const struct ledger *ledger, struct connection *connection, uint64_t dataset,
                    struct ops_error *error)
 {
-    struct ledger stored = {0};
-    bool adds = false;
-    int status = ledger->count > 0 ? ledger_load(&stored, connection, dataset, error) : 0;
-    for (size_t i = 0; i < ledger->capacity; i++)
-        adds |=
-            slot_is_used(&ledger->slots[i]) && !ledger_implies(&stored, &ledger->slots[i].entry);
-    ledger_fini(&stored);
+    struct ledger_items missing = {0};
+    int status = 0;
+    for (size_t at = 0; at < ledger->capacity && status == 0 && missing.count == 0;)
+        status = find_missing(ledger, connection, dataset, &at, &missing, error);
+    bool adds = missing.count > 0;
+    items_fini(&missing);
     return status != 0 ? status : adds;
 }
+
+/* --- Locating --------------------------------------------------------------------------------- */
+
+/* Returns true if the slot has an entry that was not located before. */
+static bool slot_locate(struct ledger_slot *slot)
+{
+    bool is_new = slot_is_used(slot) && !slot->located;
+    slot->located |= is_new;
+    return is_new;
+}
+
+static void locate_visit(void *arg, const struct kho_result *change)
+{
+    struct ledger *ledger = arg;
+    bool needed = slot_locate(slot_of_key(ledger, KHO_NO_SEPARATOR, change->key, change->key_len));
+    for (size_t i = 0; i < ledger->separator_count; i++)
+        needed |=
+            slot_locate(slot_of_key(ledger, ledger->separators[i], change->key, change->key_len));
+    if (needed)
+        items_add(&ledger->located, change->key, change->key_len);
+}
+
+static struct ledger_unlocated count_unlocated(const struct ledger *ledger, uint64_t *ret_oldest_ms)
+{
+    struct ledger_unlocated unlocated = {0};
+    *ret_oldest_ms = UINT64_MAX;
+    for (size_t i = 0; i < ledger->capacity; i++) {
+        const struct ledger_entry *entry = &ledger->slots[i].entry;
+        if (!slot_is_used(&ledger->slots[i]) || ledger->slots[i].located)
+            continue;
+        unlocated.keys += entry->separator == KHO_NO_SEPARATOR;
+        unlocated.groups += entry->separator != KHO_NO_SEPARATOR;
+        *ret_oldest_ms = kho_min(*ret_oldest_ms, entry->version.counter >> KHO_COUNTER_TIME_BITS);
+    }
+    return unlocated;
+}
+
+struct ledger_unlocated ledger_locate(struct ledger *ledger, struct connection *connection,
+                                      const char *name)
+{
+    /* The first pass reads little but tombstones. The second also finds a key that was written
+     * again, or whose deletion was copied from a cluster whose clocks are ahead. */
+    static const struct {
+        struct kho_feed_options options;
+        uint32_t margin_ms;
+    } passes[] = {{{.headers_only = 1, .value_len_max = 1}, 1},
+                  {{.headers_only = 1}, LEDGER_AHEAD_MS}};
+    uint64_t oldest_ms;
+    struct ledger_unlocated unlocated = count_unlocated(ledger, &oldest_ms);
+    for (size_t i = 0;
+         i < KHO_COUNT_OF(passes) && (unlocated.keys > 0 || (i == 0 && unlocated.groups > 0));
+         i++) {
+        uint64_t time_ms = oldest_ms > passes[i].margin_ms ? oldest_ms - passes[i].margin_ms : 1;
+        (void)walk_changes(walk_for(ledger, locate_visit, ledger), connection, name,
+                           &passes[i].options, &time_ms);
+        unlocated = count_unlocated(ledger, &oldest_ms);
+    }
+    return unlocated;
+}
+
+static bool has_group_entry(const struct ledger *ledger, const struct kho_item *item)
+{
+    for (size_t i = 0; i < ledger->separator_count; i++)
+        if (slot_is_used(slot_of_key(ledger, ledger->separators[i], item->key, item->key_len)))
+            return true;
+    return false;
+}
+
+/* Visits the records of the located groups and keys, each of them once. */
+static int walk_located(const struct ledger *ledger, struct walk walk,
+                        struct connection *connection, const char *name, uint16_t separator)
+{
+    const struct kho_item *keys = ledger->located.items;
+    const struct version any = {1, 0};
+    struct ledger listed = {0}; /* serves as a set of groups */
+    struct ledger_items others = {0};
+    int status = 0;
+    for (size_t i = 0; i < ledger->located.count && status == 0; i++) {
+        struct walk of_group = walk;
+        of_group.group = &keys[i];
+        if (has_group_entry(ledger, &keys[i]) &&
+            ledger_add_entry(&listed,
+                             ledger_entry_of(separator, keys[i].key, keys[i].key_len, any)))
+            status = walk_list(&of_group, connection, name);
+    }
+    for (size_t i = 0; i < ledger->located.count; i++)
+        if (!ledger_suppresses(&listed, keys[i].key, keys[i].key_len, (struct kho_version){0}))
+            items_add(&others, keys[i].key, keys[i].key_len);
+    if (status == 0)
+        status = walk_keys(walk, connection, name, others.items, others.count);
+    items_fini(&others);
+    ledger_fini(&listed);
+    return status;
+}
+
+/* Visits at least the records of the collection that the ledger may suppress. */
+static int walk_candidates(const struct ledger *ledger, struct walk walk,
+                           struct connection *connection, const char *name)
+{
+    const struct kho_collection_info *collection = connection_collection(connection, name);
+    bool located = ledger->located_only && collection != NULL;
+    if (ledger->count == 0)
+        return 0;
+    /* The records under an entry with another separator may be in any of the collection's groups.
+     */
+    for (size_t i = 0; located && i < ledger->separator_count; i++)
+        located = ledger->separators[i] == collection->separator ||
+                  (ledger->separators[i] == LEDGER_OBJECT && collection->objects);
+    return located ? walk_located(ledger, walk, connection, name, (uint16_t)collection->separator)
+                   : walk_list(&walk, connection, name);
+}
+
+/* --- Counting --------------------------------------------------------------------------------- */
 
 struct counting {
     const struct ledger *ledger;
@@ -505,11 +594,8 @@ int ledger_count_suppressed(const struct ledger *ledger, struct connection *conn
                             const char *name, uint64_t *count, struct ops_error *error)
 {
     struct counting counting = {.ledger = ledger};
-    const struct listing listing = {.visit = counting_visit,
-                                    .arg = &counting,
-                                    .proceed = ledger->proceed,
-                                    .proceed_arg = ledger->arg};
-    int status = ledger->count > 0 ? list_all(connection, name, listing, NULL) : 0;
+    int status =
+        walk_candidates(ledger, walk_for(ledger, counting_visit, &counting), connection, name);
     *count += counting.count;
     return status == 0
                ? 0
@@ -535,7 +621,8 @@ int ledger_count_at_stake(const struct ledger *ledger, struct connection *connec
 
 struct applying {
     struct ledger *ledger;
-    struct items keys; /* the keys to erase, each on the condition that its record is older */
+    struct ledger_items
+        keys;          /* the keys to erase, each on the condition that its record is older */
     bool node_missing; /* some node has not accepted a recompaction */
 };
 
@@ -569,7 +656,7 @@ static int applying_receipt(int status, const struct kho_receipt *receipt, void 
 static int applying_erase(struct applying *applying, struct connection *connection,
                           const char *name)
 {
-    const struct items *keys = &applying->keys;
+    const struct ledger_items *keys = &applying->keys;
     struct kho_erasure erasure = {.collection = name};
     int status = 0;
     if (keys->count == 0) {
@@ -586,28 +673,22 @@ static int applying_erase(struct applying *applying, struct connection *connecti
     return status == KHO_EUNSIGNED ? items_write(keys, connection, name, true) : status;
 }
 
-/* Moves all entries that have not reached `state` to it. */
-static void slots_advance(struct ledger *ledger, enum slot_state state)
-{
-    for (size_t i = 0; i < ledger->capacity; i++)
-        if (ledger->slots[i].state < state)
-            ledger->slots[i].state = state;
-}
-
 void ledger_mark_applied(struct ledger *ledger)
 {
-    slots_advance(ledger, SLOT_APPLIED);
+    for (size_t i = 0; i < ledger->capacity; i++)
+        ledger->slots[i].applied = true;
 }
 
-/* Erases the collected keys and frees them. With `list`, it first adds the keys of all suppressed
- * records. With `recompaction`, the nodes recompact their files even if there is no key. */
+/* Erases the collected keys and those of all suppressed records, and frees them. With
+ * `recompaction`, the nodes recompact their files even if there is no key. */
 static int applying_run(struct applying *applying, struct connection *connection, const char *name,
-                        bool list, bool recompaction, const struct ops_observer *observer,
-                        uint64_t *erased, struct ops_error *error)
+                        bool recompaction, const struct ops_observer *observer, uint64_t *erased,
+                        struct ops_error *error)
 {
-    struct listing listing = {.visit = applying_visit, .arg = applying, .progress.what = "ledger"};
-    size_t noted = applying->keys.count;
-    int status = list ? list_all(connection, name, listing, observer) : 0;
+    struct walk walk = walk_for(applying->ledger, applying_visit, applying);
+    size_t located = applying->keys.count;
+    walk.observer = observer;
+    int status = walk_candidates(applying->ledger, walk, connection, name);
     /* A kill could come between the deletes and the recompaction, so first tell ledger_catch_up().
      */
     if (status == 0 && !recompaction && applying->keys.count > 0)
@@ -621,12 +702,13 @@ static int applying_run(struct applying *applying, struct connection *connection
         status = status != 0 ? status : stored;
     }
     if (status == 0 && erased != NULL)
-        *erased += applying->keys.count - noted;
+        *erased += applying->keys.count - located;
     items_fini(&applying->keys);
     if (status != 0)
         return ops_fail(error, status, "cannot apply the ledger of erasures to '%s': %s", name,
                         ops_strerror(status));
-    slots_advance(applying->ledger, applying->node_missing ? SLOT_DELETED : SLOT_APPLIED);
+    if (!applying->node_missing)
+        ledger_mark_applied(applying->ledger);
     return 0;
 }
 
@@ -634,8 +716,7 @@ int ledger_apply(struct ledger *ledger, struct connection *connection, const cha
                  const struct ops_observer *observer, uint64_t *erased, struct ops_error *error)
 {
     struct applying applying = {.ledger = ledger};
-    int status = applying_run(&applying, connection, name, ledger->count > 0, false, observer,
-                              erased, error);
+    int status = applying_run(&applying, connection, name, false, observer, erased, error);
     if (status == 0 && applying.node_missing)
         ops_warn(observer,
                  "warning: erased records of '%s' are deleted, but a node that is away or behind "
@@ -662,24 +743,20 @@ int ledger_apply_to_copies(struct ledger *ledger, struct connection *connection,
     return status;
 }
 
-static void request_found_cb(struct kho *client, const struct kho_result *results, size_t count,
-                             void *arg)
+static void request_visit(void *version, const struct kho_result *record)
 {
-    struct listing *lookup = arg;
-    ((struct kho_item *)lookup->arg)->version = results->version;
-    written_cb(client, results, count, &lookup->waited);
+    *(struct kho_version *)version = record->version;
 }
 
 void ledger_catch_up(struct connection *connection, struct kho_version *seen)
 {
     struct kho_item request = reserved_item(HEALTH_KEY_RECOMPACTION, NULL);
-    struct listing lookup = {.arg = &request};
+    const struct walk lookup = {.visit = request_visit, .arg = &request.version};
     struct applying applying = {.ledger = NULL};
     if (!connection_has_collection(connection, HEALTH_COLLECTION))
         return;
-    int status = kho_stat(connection->client, HEALTH_COLLECTION, &request, 1, 0, request_found_cb,
-                          &lookup, NULL);
-    if (connection_await(connection, status, &lookup.waited) != 0)
+    if (walk_keys(lookup, connection, HEALTH_COLLECTION, &request, 1) != 0 ||
+        request.version.counter == 0)
         return;
     /* Only a repair that began after the request has certainly delivered its tombstones. */
     bool repaired = seen->counter == request.version.counter;
@@ -688,51 +765,35 @@ void ledger_catch_up(struct connection *connection, struct kho_version *seen)
     /* An erasure in one of kho's own collections recompacts all collections (proto/erasure.h). */
     if (repaired && applying_erase(&applying, connection, HEALTH_COLLECTION) == 0 &&
         !applying.node_missing)
-        (void)items_write(&(struct items){&request, 1}, connection, HEALTH_COLLECTION, true);
-}
-
-void ledger_note_deletion(struct ledger *ledger, const void *key, size_t key_len)
-{
-    if (ledger->noted == NULL)
-        ledger->noted = abort_if_null(calloc(NOTED_MAX, sizeof *ledger->noted));
-    struct kho_item *item = &ledger->noted[ledger->noted_count++ % NOTED_MAX];
-    free((void *)item->key);
-    *item = (struct kho_item){.key = ops_copy(key, key_len), .key_len = key_len};
-}
-
-/* Returns true if some entry is below `state`. With `keys_only`, those of groups do not count. */
-static bool some_slot_below(const struct ledger *ledger, enum slot_state state, bool keys_only)
-{
-    for (size_t i = 0; i < ledger->capacity; i++)
-        if (slot_is_used(&ledger->slots[i]) && ledger->slots[i].state < state &&
-            (!keys_only || ledger->slots[i].entry.separator == KHO_NO_SEPARATOR))
-            return true;
-    return false;
+        (void)items_write(&(struct ledger_items){&request, 1}, connection, HEALTH_COLLECTION, true);
 }
 
 bool ledger_has_new(const struct ledger *ledger)
 {
-    return some_slot_below(ledger, SLOT_APPLIED, false);
+    for (size_t i = 0; i < ledger->capacity; i++)
+        if (slot_is_used(&ledger->slots[i]) && !ledger->slots[i].applied)
+            return true;
+    return false;
 }
 
 int ledger_apply_new(struct ledger *ledger, struct connection *connection, const char *name,
-                     const struct ops_observer *observer, uint64_t *erased, struct ops_error *error)
+                     bool deletions_copied, const struct ops_observer *observer, uint64_t *erased,
+                     struct ops_error *error)
 {
     struct applying applying = {.ledger = ledger};
     if (!ledger_has_new(ledger))
         return 0;
-    for (size_t i = 0; i < kho_min(ledger->noted_count, NOTED_MAX); i++) {
-        const struct kho_item *noted = &ledger->noted[i];
-        struct ledger_slot *slot =
-            slot_of_key(ledger, KHO_NO_SEPARATOR, noted->key, noted->key_len);
-        if (!slot_is_used(slot) || slot->state == SLOT_APPLIED)
-            continue;
-        slot->state = SLOT_DELETED;
-        applying_add(&applying, noted->key, noted->key_len);
-    }
-    /* The erasure of a group also has an entry for each key that it has deleted. But a copy may
-     * have chunks that its source had swept before the erasure. */
-    const struct kho_collection_info *copy = connection_collection(connection, name);
-    bool list = some_slot_below(ledger, SLOT_DELETED, copy == NULL || !copy->objects);
-    return applying_run(&applying, connection, name, list, true, observer, erased, error);
+    const struct ledger_unlocated unlocated = ledger_locate(ledger, connection, name);
+    for (size_t i = 0; i < ledger->located.count; i++)
+        applying_add(&applying, ledger->located.items[i].key, ledger->located.items[i].key_len);
+    /* The erasure of a group also has an entry for each key that it has deleted. A copy of objects
+     * gets no deletions of chunks, so there the entries of the objects and groups decide. */
+    bool all = unlocated.keys + unlocated.groups == 0;
+    bool enough = connection_has_objects(connection, name)
+                      ? unlocated.groups == 0 && ledger->separator_count > 0
+                      : unlocated.keys == 0;
+    ledger->located_only = all || (deletions_copied && enough);
+    int status = applying_run(&applying, connection, name, true, observer, erased, error);
+    ledger->located_only = all; /* another collection may have the remaining ones */
+    return status;
 }

@@ -4,19 +4,34 @@
  * that are older than an erasure of their key or group. Whoever makes old contents live fills it
  * from all ledgers within reach, and then leaves out or erases what it suppresses.
  *
+ * A data set's ledgers grow for ever. Routine work therefore loads only the entries since a *mark*,
+ * or looks up single keys (ledger_view.h). Several threads may read a ledger that none changes.
+ *
  * The functions with a connection block. They return 0, or a negative status with `error` filled
  * in, and are safe to repeat. They also work in an insecure cluster. */
 #ifndef KHO_CLIENT_OPS_ERASURE_LEDGER_H
 #define KHO_CLIENT_OPS_ERASURE_LEDGER_H
 
 #include <internal/proto/erasure.h>
-#include <kho/feed.h>
 
-#include "client/ops/cluster/connection.h"
+#include "client/ops/erasure/walk.h"
 
 /* The end of a message about live records that a ledger suppresses. */
 #define LEDGER_ADVICE                                                                              \
     "unless receipts explain that, follow 'An eraser's key is stolen' in the runbook"
+
+/* How far a data set's ledgers in one cluster have been read. A zeroed mark is their start, and so
+ * is one with another identity. */
+struct ledger_mark {
+    uint64_t identity; /* of ledger_identity() */
+    uint64_t until_ms; /* by the nodes' clocks */
+};
+
+/* A list of items that own their keys. */
+struct ledger_items {
+    struct kho_item *items;
+    size_t count;
+};
 
 /* A zeroed struct is empty. */
 struct ledger {
@@ -24,10 +39,13 @@ struct ledger {
     size_t refused; /* records that ledger_add() has ignored; the caller should warn of them */
     char name[KHO_NAME_MAX + 1]; /* set by ledger_name_after(); otherwise empty */
     uint64_t date_ms;            /* the cluster's time if the caller has set it, for ledger_add() */
-    /* If this is set, a count calls it between pages, and is cancelled if it returns false. */
+    /* If this is set, it is called between pages, and returns false to cancel. */
     bool (*proceed)(void *arg);
     void *arg;
     bool after_loss; /* ledger_apply() recompacts at once, and receipts fail until then (R16.6) */
+    /* Counting and applying read only the keys and groups that ledger_locate() has found, instead
+     * of listing the collection. A new entry clears this. */
+    bool located_only;
 
     /* Private state. */
     struct ledger_slot *slots; /* a hash table with `capacity` slots */
@@ -35,10 +53,7 @@ struct ledger {
     uint64_t newest;          /* the highest counter; later records need no lookup */
     uint16_t separators[257]; /* the distinct separators in the entries of groups and objects */
     size_t separator_count;
-    struct kho_item *noted; /* a ring of the latest keys from ledger_note_deletion(), or NULL */
-    size_t noted_count;
-    struct kho_feed_cursor *cursors; /* of ledger_follow(), in the order of ledger_find() */
-    size_t cursor_count;
+    struct ledger_items located; /* the keys that ledger_locate() has found */
 };
 
 /* Frees the ledger's memory, and leaves it empty. */
@@ -49,6 +64,9 @@ void ledger_fini(struct ledger *ledger);
  * machine's clock and `date_ms`, is only counted in `refused`. Such an entry could suppress a
  * record that is yet to be written. */
 bool ledger_add(struct ledger *ledger, const void *key, size_t key_len);
+/* Adds an entry whose version the nodes have bounded. Returns true if the union has changed. */
+bool ledger_add_entry(struct ledger *ledger, struct ledger_entry entry);
+void ledger_add_all(struct ledger *ledger, const struct ledger *other);
 /* Makes the ledger suppress the head and the uploads of an object below `version`. */
 void ledger_add_object(struct ledger *ledger, const void *name, size_t name_len,
                        struct kho_version version);
@@ -75,14 +93,16 @@ int ledger_check_name(const struct connection *connection, uint64_t dataset, con
  * the right `list` on the data set's collection. */
 int ledger_load(struct ledger *ledger, struct connection *connection, uint64_t dataset,
                 struct ops_error *error);
-/* Adds the entries that the ledgers in the client's map have got since the previous call.
- *
- * This lets a writer store an old value under a new version, which no entry suppresses (R14.11). It
- * first learns the version of the key's record or tombstone, and writes a tombstone if the erasure
- * of a group could not find the key. It then calls this function, and writes on the condition of
- * that version. An erasure whose entries come later deletes the value, or fails the condition. */
-int ledger_follow(struct ledger *ledger, struct connection *connection, uint64_t dataset,
-                  struct ops_error *error);
+/* Returns a number that changes if the data set gains or loses a ledger in the client's map, or if
+ * one of them loses data. It is 0 if there is no ledger. */
+uint64_t ledger_identity(const struct connection *connection, uint64_t dataset);
+/* Visits the entries that the ledgers in the client's map have got since the mark, and perhaps some
+ * earlier ones. On success, it advances the mark. */
+int ledger_walk_since(struct walk walk, struct connection *connection, uint64_t dataset,
+                      struct ledger_mark *mark, struct ops_error *error);
+/* Does the same, and adds those entries to the ledger. */
+int ledger_load_since(struct ledger *ledger, struct connection *connection, uint64_t dataset,
+                      struct ledger_mark *mark, struct ops_error *error);
 /* Performs the deletes that store placeholders. Returns 0 or a status, and fills in no error. */
 int ledger_put_placeholders(struct connection *connection, const char *name, struct kho_item *items,
                             size_t count);
@@ -96,10 +116,20 @@ int ledger_store(const struct ledger *ledger, struct connection *connection, uin
 /* Returns 1 if ledger_store() would add an entry to the data set, else 0 or an error. */
 int ledger_adds_to(const struct ledger *ledger, struct connection *connection, uint64_t dataset,
                    struct ops_error *error);
+
+/* The numbers of entries whose keys are unknown. Those of objects count as groups. */
+struct ledger_unlocated {
+    size_t keys, groups;
+};
+/* Finds the keys behind the entries' hashes among the changes of the collection since the oldest
+ * entry, because an erasure deletes before it writes its entries. An entry stays unlocated if it is
+ * forged, if its group was empty, if its tombstones were purged, or if the feed fails. */
+struct ledger_unlocated ledger_locate(struct ledger *ledger, struct connection *connection,
+                                      const char *name);
 /* Adds to *count the records of the collection `name` that the ledger suppresses. An erasure
  * deletes before it writes its entries, so there are none unless an entry is forged, comes from
  * another cluster, or is that of a group whose erasure has further parts. It lists all keys, unless
- * the ledger is empty. */
+ * the ledger is empty or `located_only`. */
 int ledger_count_suppressed(const struct ledger *ledger, struct connection *connection,
                             const char *name, uint64_t *count, struct ops_error *error);
 /* Does the same for the data set's collections and copies, in use or in the trash. It needs an
@@ -110,7 +140,7 @@ int ledger_count_at_stake(const struct ledger *ledger, struct connection *connec
 /* Erases the records of the ordinary collection `name` that the ledger suppresses: it deletes them
  * with KHO_IF_NEWER, and makes the nodes recompact their files. The same records are erased in the
  * data set's trash, but never in another live collection. It lists all keys of the collection,
- * unless the ledger is empty. It adds the number of erased records to *erased, and reports progress
+ * like a count. It adds the number of erased records to *erased, and reports progress
  * to the observer; both may be NULL. It needs an admin. */
 int ledger_apply(struct ledger *ledger, struct connection *connection, const char *name,
                  const struct ops_observer *observer, uint64_t *erased, struct ops_error *error);
@@ -126,20 +156,19 @@ void ledger_catch_up(struct connection *connection, struct kho_version *seen);
 /* --- For a copy that follows its source --------------------------------------------------------
  */
 
-/* Remembers the key of a deletion that was copied. The latest 16,384 keys are kept. */
-void ledger_note_deletion(struct ledger *ledger, const void *key, size_t key_len);
 /* Declares that the present entries have been applied, for example by an earlier process. */
 void ledger_mark_applied(struct ledger *ledger);
 /* Returns true if some entry has not been applied yet. */
 bool ledger_has_new(const struct ledger *ledger);
-/* Works like ledger_apply(), for the entries that have not been applied yet. It also erases the
- * values that copied deletions have already hidden. Call it after a round of the source's feed that
- * began after the entries were added. The noted deletions then normally supply all keys, so that no
- * listing is needed. It contacts no node if there is no new entry. If a node has not accepted the
- * recompaction, the entries stay new, and the next call asks again. *erased counts only
- * the records that no noted deletion explains. */
+/* Works like ledger_apply() if some entry has not been applied yet. It also erases the values that
+ * copied deletions have already hidden. Those normally locate all entries, so that no listing is
+ * needed. Set `deletions_copied` if the copy has had a round of the source's feed since each entry
+ * was read from that source. A group without a deletion is then known to be empty.
+ *
+ * If a node has not accepted the recompaction, the entries stay new, and the next call asks again.
+ * *erased counts only the records that were still live. */
 int ledger_apply_new(struct ledger *ledger, struct connection *connection, const char *name,
-                     const struct ops_observer *observer, uint64_t *erased,
+                     bool deletions_copied, const struct ops_observer *observer, uint64_t *erased,
                      struct ops_error *error);
 
 #endif

@@ -42,9 +42,19 @@ static char *state_encode(const struct mirror_state *state, const char *holder)
         (json_int_t)state->copy_id, "copied_until_ms", (json_int_t)state->copied_until_ms,
         "staging_id", (json_int_t)state->staging_id, "hold_id", (json_int_t)state->hold_id,
         "hold_cursor", hold_cursor, "dataset", (json_int_t)state->dataset));
+    json_object_set_new(
+        json, "ledgers",
+        json_pack("[I, I, I, I, I]", (json_int_t)state->applied.identity,
+                  (json_int_t)state->applied.until_ms, (json_int_t)state->stored.identity,
+                  (json_int_t)state->stored.until_ms, (json_int_t)state->stored_in));
     char *text = abort_if_null(json_dumps(json, JSON_COMPACT));
     json_decref(json);
     return text;
+}
+
+static uint64_t ledgers_number(const json_t *json, size_t index)
+{
+    return (uint64_t)json_integer_value(json_array_get(json_object_get(json, "ledgers"), index));
 }
 
 static int state_decode(const struct kho_result *record, struct mirror_state *ret_state)
@@ -73,6 +83,9 @@ static int state_decode(const struct kho_result *record, struct mirror_state *re
         state.copied_until_ms = (uint64_t)copied_until_ms;
         state.staging_id = (uint32_t)staging_id;
         state.hold_id = (uint32_t)hold_id;
+        state.applied = (struct ledger_mark){ledgers_number(json, 0), ledgers_number(json, 1)};
+        state.stored = (struct ledger_mark){ledgers_number(json, 2), ledgers_number(json, 3)};
+        state.stored_in = ledgers_number(json, 4);
         *ret_state = state;
     }
     json_decref(json);

@@ -11,6 +11,7 @@
 #define KHO_CLIENT_OPS_MIRROR_MIRROR_STATE_H
 
 #include "client/ops/copy/remote.h"
+#include "client/ops/erasure/ledger.h"
 #include "client/ops/policy/trust.h"
 
 enum { MIRROR_HEARTBEAT_MS = 1000, MIRROR_HOLDER_SIZE = 96 };
@@ -29,6 +30,10 @@ struct mirror_state {
     uint32_t hold_id; /* the id of the hold's copy that was last being filled, or 0 */
     struct kho_feed_cursor hold_cursor; /* how far that has come */
     int erasing;                        /* 1 if the target's ledgers may have unapplied entries */
+    /* A stored state may lack these, which are then zero. */
+    struct ledger_mark applied; /* while `erasing`, the target's entries up to here are applied */
+    struct ledger_mark stored;  /* the target has the source's entries up to here */
+    uint64_t stored_in;         /* the ledger_identity() of the target's ledgers that have them */
 };
 
 /* A process that holds states. */

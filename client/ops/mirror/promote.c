@@ -389,10 +389,11 @@ static int secure_copy(struct promotion *promotion, struct promotion_copy *copy,
     if (!copy->claim.state.erasing)
         return 0;
     remote_refresh(remote);
-    rc = ledger_load(&ledger, remote->connection, copy->claim.dataset, error);
+    struct ledger_mark mark = copy->claim.state.applied;
+    rc = ledger_load_since(&ledger, remote->connection, copy->claim.dataset, &mark, error);
     if (rc == 0)
-        rc = ledger_apply_new(&ledger, remote->connection, copy->name, promotion->options->observer,
-                              NULL, error);
+        rc = ledger_apply_new(&ledger, remote->connection, copy->name, false,
+                              promotion->options->observer, NULL, error);
     ledger_fini(&ledger);
     return rc;
 }

@@ -283,6 +283,7 @@ static int supersede_family(struct track *track, const struct kho_collection_inf
 {
     struct mirror *mirror = track->mirror;
     track->claim.state.erasing = 1;
+    track->claim.state.applied = (struct ledger_mark){0};
     int rc = session_save(track);
     for (size_t i = 0; rc == 0 && i < mirror->target.policy.collection_count; i++) {
         const struct kho_collection_info *copy = &mirror->target.policy.collections[i];
@@ -311,9 +312,9 @@ int protection_match_dataset(struct track *track)
     if (model->dataset == track->claim.dataset)
         return 0;
     track->claim.dataset = model->dataset;
-    ledger_fini(&track->ledger);
-    for (size_t i = 0; i < track->ledger_count; i++)
-        track->ledger_cursors[i] = (struct kho_feed_cursor){{0}};
+    protection_forget_ledgers(track);
+    ledger_view_fini(&track->erased);
+    track->erased_current = false;
     track->ledger_read_s = 0;
     return protection_load_ledgers(track, model->dataset);
 }
@@ -330,89 +331,150 @@ int protection_match_quarantine(struct track *track)
     return differs ? set_like(mirror, own, model, KHO_SET_QUARANTINED) : 0;
 }
 
+static bool heartbeat_cb(void *arg)
+{
+    struct mirror *mirror = arg;
+    (void)session_heartbeat(mirror); /* the next step notices a failure too */
+    return mirror->stopped == 0;
+}
+
+/* Keeps the heartbeat going during long work on a ledger, and returns that. */
+static struct ledger *with_heartbeat(struct ledger *ledger, struct mirror *mirror)
+{
+    ledger->proceed = heartbeat_cb;
+    ledger->arg = mirror;
+    return ledger;
+}
+
 int protection_load_ledgers(struct track *track, uint64_t dataset)
 {
-    return ledger_load(&track->ledger, session_target(track->mirror), dataset,
-                       track->mirror->error);
+    struct mirror *mirror = track->mirror;
+    int rc = ledger_load(with_heartbeat(&track->ledger, mirror), session_target(mirror), dataset,
+                         mirror->error);
+    track->ledger_whole |= rc == 0 && dataset == track->claim.dataset;
+    return rc;
 }
 
-static int add_entries(struct track *track, const struct page *page)
+int protection_load_unapplied(struct track *track)
 {
-    size_t refused = track->ledger.refused;
-    for (size_t i = 0; i < page->completion.count; i++) {
-        const struct kho_result *entry = &page->completion.records[i];
-        track->ledger_unstored |= ledger_add(&track->ledger, entry->key, entry->key_len);
+    struct mirror *mirror = track->mirror;
+    struct ledger_mark mark = track->claim.state.applied;
+    return ledger_load_since(with_heartbeat(&track->ledger, mirror), session_target(mirror),
+                             track->claim.dataset, &mark, mirror->error);
+}
+
+void protection_forget_ledgers(struct track *track)
+{
+    ledger_fini(&track->ledger);
+    track->ledger_whole = false;
+}
+
+static int update_view(struct track *track)
+{
+    struct mirror *mirror = track->mirror;
+    track->erased.lasting = true;
+    with_heartbeat(&track->erased.found, mirror);
+    int rc = ledger_view_update(&track->erased, session_target(mirror), track->claim.dataset,
+                                mirror->error);
+    track->erased_current = rc == 0;
+    return rc;
+}
+
+int protection_write_page(struct track *track, const struct page *page)
+{
+    const struct kho_result *records = page->completion.records;
+    if (track->ledger_whole || page->completion.count == 0)
+        return stream_write(track->mirror, &track->records, page, &track->ledger);
+    do {
+        int rc = track->erased_current ? 0 : update_view(track);
+        if (rc != 0)
+            return rc;
+        for (size_t i = 0; i < page->completion.count; i++)
+            if (!records[i].deleted) /* this adds the record's entries to `found` */
+                (void)ledger_view_suppresses(&track->erased, records[i].key, records[i].key_len,
+                                             records[i].version);
+        track->erased_current = !ledger_view_has_failed(&track->erased);
+    } while (!track->erased_current);
+    return stream_write(track->mirror, &track->records, page, &track->erased.found);
+}
+
+static void entry_visit(void *ledger, const struct kho_result *entry)
+{
+    (void)ledger_add(ledger, entry->key, entry->key_len);
+}
+
+/* Stores entries of the source in the target, after the state says that they must be applied. */
+static int store_entries(struct track *track, struct ledger *entries)
+{
+    struct mirror *mirror = track->mirror;
+    struct mirror_state *state = &track->claim.state;
+    uint64_t dataset = track->claim.dataset;
+    /* A feed repeats its latest entries. But those of a copy may be stored by its original's track.
+     */
+    int rc = lineage_is_root(dataset)
+                 ? ledger_adds_to(entries, session_target(mirror), dataset, mirror->error)
+                 : 1;
+    if (rc <= 0)
+        return rc;
+    if (!state->erasing) {
+        rc = update_view(track);
+        if (rc != 0)
+            return rc;
+        state->applied = lineage_is_root(dataset) ? track->erased.mark : (struct ledger_mark){0};
     }
-    if (track->ledger.refused == refused)
-        return 0;
-    return ops_fail(track->mirror->error, KHO_ETOOFAR,
-                    "an erasure in the source is dated in the future; check this machine's clock");
-}
-
-/* Reads a ledger of the source up to the end of a round. */
-static int read_ledger(struct track *track, const struct kho_collection_info *ledger,
-                       struct kho_feed_cursor *cursor)
-{
-    struct stream stream = {.from_id = 0};
-    int rc = 0;
-    stream_open(track->mirror, &stream, ledger, NULL, cursor);
-    while (rc == 0)
-        rc = stream_read(track, &stream, add_entries);
-    if (rc > 0)
-        *cursor = stream.pages.cursor;
-    stream_close(&stream);
-    if (rc != KHO_ECURSOR)
-        return rc < 0 ? rc : 0;
-    *cursor = (struct kho_feed_cursor){{0}};
-    return SESSION_AGAIN;
+    if (policy_current(&mirror->source.policy, dataset) == NULL)
+        ledger_name_after(entries, mirror->source.map, mirror->source.map_len, dataset);
+    ledger_add_all(&track->ledger, entries);
+    track->erased_current = false;
+    state->erasing = 1;
+    rc = session_save(track);
+    return rc == 0 ? ledger_store(entries, session_target(mirror), dataset, mirror->error) : rc;
 }
 
 int protection_copy_ledgers(struct track *track)
 {
     struct mirror *mirror = track->mirror;
-    const struct kho_collection_info *ledger;
-    int rc = 0;
-    for (size_t i = 0; rc == 0 && (ledger = ledger_find(mirror->source.remote.connection,
-                                                        track->claim.dataset, i)) != NULL;
-         i++) {
-        if (i == track->ledger_count)
-            (void)ARRAY_PUSH(track->ledger_cursors, track->ledger_count);
-        rc = read_ledger(track, ledger, &track->ledger_cursors[i]);
-    }
-    if (rc != 0 || !track->ledger_unstored)
+    struct mirror_state *state = &track->claim.state;
+    struct ledger entries = {0};
+    const struct walk walk = {
+        .visit = entry_visit, .arg = &entries, .proceed = heartbeat_cb, .proceed_arg = mirror};
+    uint64_t identity = ledger_identity(mirror->target.remote.connection, track->claim.dataset);
+    struct ledger_mark mark =
+        state->stored_in == identity ? state->stored : (struct ledger_mark){0};
+    uv_update_time(&mirror->source.remote.connection->loop);
+    int rc = ledger_walk_since(walk, mirror->source.remote.connection, track->claim.dataset, &mark,
+                               NULL);
+    session_fail(mirror, &mirror->source, rc);
+    if (rc == 0 && entries.refused > 0)
+        rc =
+            ops_fail(mirror->error, KHO_ETOOFAR,
+                     "an erasure in the source is dated in the future; check this machine's clock");
+    if (rc == 0 && entries.count > 0)
+        rc = store_entries(track, with_heartbeat(&entries, mirror));
+    ledger_fini(&entries);
+    if (rc != 0)
         return rc;
-    if (policy_current(&mirror->source.policy, track->claim.dataset) == NULL)
-        ledger_name_after(&track->ledger, mirror->source.map, mirror->source.map_len,
-                          track->claim.dataset);
-    track->claim.state.erasing = 1;
-    rc = session_save(track);
-    if (rc == 0)
-        rc = ledger_store(&track->ledger, session_target(mirror), track->claim.dataset,
-                          mirror->error);
-    track->ledger_unstored = rc != 0;
-    return rc;
-}
-
-static void heartbeat_cb(void *mirror, const struct ops_progress *progress)
-{
-    (void)progress;
-    (void)session_heartbeat(mirror); /* the next step notices a failure too */
+    state->stored = mark;
+    state->stored_in =
+        identity != 0 ? identity
+                      : ledger_identity(mirror->target.remote.connection, track->claim.dataset);
+    return 0;
 }
 
 int protection_erase(struct track *track, const char *name)
 {
     struct mirror *mirror = track->mirror;
-    const struct ops_observer observer = {.progress = heartbeat_cb, .arg = mirror};
     struct connection *connection = session_target(mirror);
     uint64_t undeleted = 0;
-    int rc =
-        ledger_apply_new(&track->ledger, connection, name, &observer, &undeleted, mirror->error);
+    bool deletions_copied = !track->ledger_whole && !track->trash_unerased;
+    int rc = ledger_apply_new(with_heartbeat(&track->ledger, mirror), connection, name,
+                              deletions_copied, NULL, &undeleted, mirror->error);
     /* A copy in the trash gets no deletions. */
     if (track->records.from_id != 0)
         session_warn_suppressed(mirror, track->name, undeleted);
     /* A replaced collection can have erased keys that the copy never had. */
     if (rc == 0)
-        rc = ledger_apply_to_copies(&track->ledger, connection, track->claim.dataset, &observer,
+        rc = ledger_apply_to_copies(&track->ledger, connection, track->claim.dataset, NULL,
                                     mirror->error);
     track->trash_unerased &= rc != 0;
     return rc;

@@ -19,6 +19,12 @@ int protection_match_dataset(struct track *track);
 int protection_match_quarantine(struct track *track);
 /* Adds the target's ledgers of a data set to track->ledger. */
 int protection_load_ledgers(struct track *track, uint64_t dataset);
+/* Does the same with only the entries that an earlier process has left unapplied. */
+int protection_load_unapplied(struct track *track);
+/* Frees the track's entries, which the target has stored. */
+void protection_forget_ledgers(struct track *track);
+/* Writes a page of the collection to its copy, without the records that any entry suppresses. */
+int protection_write_page(struct track *track, const struct page *page);
 /* Adds the new entries of the source's ledgers to track->ledger, and stores them in the target. */
 int protection_copy_ledgers(struct track *track);
 /* Erases what track->ledger suppresses in the target's collection `name`, and in the trash. Call it

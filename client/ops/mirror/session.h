@@ -6,7 +6,7 @@
 #define KHO_CLIENT_OPS_MIRROR_SESSION_H
 
 #include "client/ops/copy/pages.h"
-#include "client/ops/erasure/ledger.h"
+#include "client/ops/erasure/ledger_view.h"
 #include "client/ops/mirror/mirror.h"
 #include "client/ops/mirror/mirror_state.h"
 #include "client/ops/policy/document.h"
@@ -62,11 +62,12 @@ struct track {
     uint64_t filling_since_ms, hold_since_ms;
     struct stream hold; /* open while a hold is being copied */
 
-    struct ledger ledger;                   /* the union of both clusters' ledgers */
-    struct kho_feed_cursor *ledger_cursors; /* one per ledger of the source, in the map's order */
-    size_t ledger_count;
-    bool ledger_unstored; /* the target lacks some entries */
-    bool trash_unerased;  /* a replaced collection may hold records that the ledger suppresses */
+    /* The entries that have yet to be applied. For a new copy, that is all of them. */
+    struct ledger ledger;
+    bool ledger_whole;         /* it has all entries of the target */
+    struct ledger_view erased; /* of the target's ledgers, for the changes of a complete copy */
+    bool erased_current;       /* that covers all that this track has stored */
+    bool trash_unerased; /* a replaced collection may hold records that the ledger suppresses */
     double ledger_read_s, erased_s;
     uint64_t denied_serial; /* mirror->maps_serial when the source last refused its ledger */
 };

@@ -24,6 +24,9 @@
 
 /* The intervals at which the ledgers are read and applied. Applying them may list all keys. */
 enum { LEDGER_READ_S = 1, ERASE_S = 60 };
+/* While a node is away, the mirror repeats at most this many entries. It leaves the recompaction
+ * for more to the repair daemon (ledger_catch_up()). */
+enum { REPEATED_MAX = 16384 };
 
 /* The collections that concern a track. Each may be NULL. */
 struct view {
@@ -119,8 +122,6 @@ static int claim(struct track *track)
         return mirror_claim_fail(&track->claim, rc, mirror->error);
     struct view view = view_take(track);
     rc = check_rights(track, &view);
-    if (rc == 0)
-        rc = protection_load_ledgers(track, track->claim.dataset);
     if (rc != 0)
         return rc;
     if (!follows_source(track))
@@ -129,11 +130,14 @@ static int claim(struct track *track)
     if (state->name[0] == '\0' || collection_names_select(mirror->options->names, track->name))
         memcpy(state->name, track->name, sizeof state->name);
     /* The original's track may have stored entries that this copy has yet to apply. */
-    if (view.owned && !lineage_is_root(track->claim.dataset) && track->ledger.count > 0)
+    if (view.owned && !lineage_is_root(track->claim.dataset)) {
         state->erasing = 1;
+        state->applied = (struct ledger_mark){0};
+    }
     track->trash_unerased = state->erasing;
-    if ((view.owned || view.source == NULL) && state->staging_id == 0 && !state->erasing)
-        ledger_mark_applied(&track->ledger);
+    rc = state->erasing ? protection_load_unapplied(track) : 0;
+    if (rc != 0)
+        return rc;
     /* Ignore failures: reports are optional, and `kho status` also creates kho.health. */
     (void)remote_prepare(&mirror->source.remote, HEALTH_COLLECTION);
     (void)remote_prepare(&mirror->target.remote, HEALTH_COLLECTION);
@@ -208,6 +212,7 @@ static int publish(struct track *track, const struct view *view)
     if (rc != 0)
         return rc;
     track->claim.state.erasing = 1;
+    track->claim.state.applied = (struct ledger_mark){0};
     rc = session_save(track);
     if (rc != 0)
         return rc;
@@ -322,12 +327,9 @@ static int write_page(struct track *track, const struct page *page)
     const struct kho_completion *read = &page->completion;
     struct mirror_state *state = &track->claim.state;
     track->staging_new &= read->count == 0;
-    int rc = stream_write(track->mirror, &track->records, page, &track->ledger);
+    int rc = protection_write_page(track, page);
     if (rc != 0)
         return rc;
-    for (size_t i = 0; i < read->count; i++)
-        if (read->records[i].deleted)
-            ledger_note_deletion(&track->ledger, read->records[i].key, read->records[i].key_len);
     if (read->count == 0 && pages_cursor_is_due(&state->cursor, read->feed_cursor))
         track->mirror->saved_s = 0; /* the heartbeat then stores it before the next write */
     state->cursor = *read->feed_cursor;
@@ -355,13 +357,19 @@ static int erase(struct track *track, const char *name)
     if (!track->claim.state.erasing || (!urgent && copy_now_s() - track->erased_s < ERASE_S))
         return 1;
     /* A replaced collection may have got further entries just before the switch. */
-    int rc = track->trash_unerased ? protection_load_ledgers(track, track->claim.dataset) : 0;
+    int rc = track->trash_unerased ? protection_load_unapplied(track) : 0;
+    /* After a failback, the trash of a dropped collection may never have had the older entries. */
+    if (rc == 0 && track->records.from_id == 0)
+        rc = protection_load_ledgers(track, track->claim.dataset);
     if (rc == 0)
         rc = protection_erase(track, name);
     if (rc != 0)
         return rc;
     track->erased_s = track->ledger.count > 0 ? copy_now_s() : 0;
-    track->claim.state.erasing = ledger_has_new(&track->ledger);
+    track->claim.state.erasing =
+        ledger_has_new(&track->ledger) && track->ledger.count <= REPEATED_MAX;
+    if (!track->claim.state.erasing)
+        protection_forget_ledgers(track);
     return 1;
 }
 
@@ -369,8 +377,10 @@ static int erase(struct track *track, const char *name)
 static int follow(struct track *track)
 {
     int rc = track->in_round ? 0 : copy_ledgers(track);
+    if (rc == 0 && track->claim.state.staging_id != 0 && !track->ledger_whole)
+        rc = protection_load_ledgers(track, track->claim.dataset);
     if (rc != 0)
-        return rc == SESSION_AGAIN ? 0 : rc;
+        return rc;
     rc = stream_read(track, &track->records, write_page);
     track->in_round = rc <= 0;
     track->cursor_lost |= rc == KHO_ECURSOR;
@@ -402,7 +412,7 @@ static int follow_trash(struct track *track)
         return 1;
     }
     if (rc != 0)
-        return rc == SESSION_AGAIN ? 0 : rc;
+        return rc;
     return name[0] != '\0' ? erase(track, name) : 1;
 }
 
@@ -432,6 +442,6 @@ void track_destroy(struct track *track)
     stream_close(&track->records);
     stream_close(&track->hold);
     ledger_fini(&track->ledger);
-    free(track->ledger_cursors);
+    ledger_view_fini(&track->erased);
     free(track);
 }

@@ -216,6 +216,7 @@ static void batch_continue(struct batch *batch)
         batch_finish(batch);
         return;
     }
+    KHO_ASSERT(!batch->guarded || !batch_writes(batch) || batch->checked);
     struct kho *client = im->connection->client;
     int rc = (batch_writes(batch)        ? kho_put
               : batch->step == BATCH_GET ? kho_get
@@ -240,32 +241,16 @@ static void batch_continue(struct batch *batch)
     batch_continue(batch);
 }
 
-static void taken_back_cb(struct kho *client, const struct kho_result *results, size_t count,
-                          void *waited)
-{
-    (void)count;
-    waited_status_cb(client, results[0].status, waited);
-}
-
 /* Deletes and reports a stored record of an erased key, unless the erasure has deleted it. */
-static void take_back(struct import *im, const struct batch *batch, const struct slot *slot)
+static void take_back(struct import *im, const struct slot *slot)
 {
-    const struct kho_item item = {.key = batch->bytes + slot->key,
-                                  .key_len = slot->key_len,
-                                  .condition = KHO_IF_VERSION,
-                                  .version = slot->stored};
-    struct waited_status waited = {0};
     struct ops_error failure;
     struct key_text key;
-    int rc;
-    while ((rc = kho_del(im->connection->client, im->options->collection, &item, 1,
-                         im->connection->deadline_ms, taken_back_cb, &waited, NULL)) == KHO_EBUSY)
-        uv_run(&im->connection->loop, UV_RUN_ONCE);
-    rc = connection_await(im->connection, rc, &waited);
+    int rc = guard_take_back(im->options->guard, &slot->guarded, slot->stored);
     if (rc == KHO_ECHANGED)
         return;
     ops_fail(&failure, OPS_EUNHEALTHY, "%s was stored during its erasure, and %s; erase it again",
-             key_escape(item.key, item.key_len, &key),
+             key_escape(slot->guarded.key, slot->guarded.key_len, &key),
              rc == 0 ? "is now deleted without a receipt" : "could not be deleted");
     im->options->failed(im->options->arg, &failure);
 }
@@ -274,14 +259,13 @@ static void take_back(struct import *im, const struct batch *batch, const struct
 static void check_stored(struct import *im, struct batch *batch)
 {
     for (const struct slot *slot = batch->slots; slot < batch->slots + batch->count; slot++)
-        if (slot->state == SLOT_STORED &&
-            im->options->is_erased(im->options->arg, batch->bytes + slot->key, slot->key_len))
-            take_back(im, batch, slot);
+        if (slot->state == SLOT_STORED && slot->guarded.verdict == GUARD_ERASED)
+            take_back(im, slot);
     batch_finish(batch);
 }
 
 /* Lets a batch write what is not erased. `status` is that of reading the ledger. */
-static void check_waiting(struct import *im, struct batch *batch, int status)
+static void check_waiting(struct batch *batch, int status)
 {
     for (struct slot *slot = batch->slots; slot < batch->slots + batch->count; slot++) {
         if (slot->state != SLOT_WAITING)
@@ -289,21 +273,37 @@ static void check_waiting(struct import *im, struct batch *batch, int status)
         slot->status = status;
         if (status != 0)
             slot->state = SLOT_FAILED;
-        else if (im->options->is_erased(im->options->arg, batch->bytes + slot->key, slot->key_len))
+        else if (slot->guarded.verdict == GUARD_ERASED)
             slot->state = SLOT_ERASED;
     }
     batch->checked = true;
     batch_continue(batch);
 }
 
+/* Gets the guard's verdict on what a list of batches is about to write, or has written. */
+static int ask_guard(struct import *im, struct batch *batches, struct ops_error *error)
+{
+    struct guard_key **keys = NULL;
+    size_t count = 0;
+    for (struct batch *batch = batches; batch != NULL; batch = batch->next)
+        for (struct slot *slot = batch->slots; slot < batch->slots + batch->count; slot++) {
+            slot->guarded.key = batch->bytes + slot->key;
+            slot->guarded.key_len = slot->key_len;
+            if (slot->state == SLOT_WAITING || slot->state == SLOT_STORED)
+                *ARRAY_PUSH(keys, count) = &slot->guarded;
+        }
+    int rc = guard_admit(im->options->guard, keys, count, error);
+    free(keys);
+    return rc;
+}
+
 /* Reads the ledger once for all batches that wait for it. It blocks, so no callback may call it. */
 static void check_erasures(struct import *im)
 {
-    const struct import_options *options = im->options;
     struct batch *next = im->unchecked;
     struct ops_error failure;
     im->unchecked = NULL;
-    int rc = options->read_erasures(options->arg, im->connection, &failure);
+    int rc = ask_guard(im, next, &failure);
     if (rc != 0 && !im->stopping) {
         ops_detail(&failure, "the import stops here; run it again to continue");
         fail_import(im, &failure);
@@ -314,7 +314,7 @@ static void check_erasures(struct import *im)
         if (batch->item_count == 0)
             check_stored(im, batch);
         else
-            check_waiting(im, batch, rc);
+            check_waiting(batch, rc);
     }
     advance(im);
 }
@@ -328,7 +328,8 @@ static void send_current(struct import *im)
     im->in_flight++;
     im->records_in_flight += batch->count;
     im->bytes_in_flight += batch->used;
-    batch->guarded = im->options->read_erasures != NULL;
+    batch->guarded = im->options->guard != NULL && im->options->erasable;
+    batch->if_absent = im->options->if_absent;
     batch->store_all = im->options->store_all;
     batch->step = batch->has_erased                     ? BATCH_STAT
                   : batch->store_all && !batch->guarded ? BATCH_PUT
@@ -426,8 +427,10 @@ static size_t batch_capacity(const struct import *im)
 static bool add_to_batch(struct import *im)
 {
     uint64_t repeated = im->counts.repeated;
-    bool erased = im->options->is_erased != NULL &&
-                  im->options->is_erased(im->options->arg, im->record.key, im->record.key_len);
+    /* A file has no versions, so any erasure of the key counts. */
+    bool erased = im->options->guard != NULL &&
+                  guard_knows_erased(im->options->guard, im->record.key, im->record.key_len,
+                                     (struct kho_version){0});
     int decision = erased ? 1 : resolve_duplicate(im);
     if (decision < 0) {
         im->waits_for_batches = true;

@@ -7,6 +7,7 @@
 #include <stdint.h>
 
 #include "client/ops/encryption/encrypted_file.h"
+#include "client/ops/erasure/guard.h"
 #include "client/ops/transfer/csv_layout.h"
 
 struct import_options {
@@ -21,12 +22,10 @@ struct import_options {
     bool drop_expiry; /* store the records without their expiry times */
     bool allow_duplicates; /* a repeated key is not an error */
     bool create;           /* create the collection if it is missing */
-    /* Returns true for a record that was erased and must be left out; NULL is allowed. */
-    bool (*is_erased)(void *arg, const void *key, size_t key_len);
-    /* Brings `is_erased` up to date around each write (R14.11), and returns 0 or an error. It may
-     * run the connection's loop. If it is NULL, the import can undo an erasure that overtakes it.
-     */
-    int (*read_erasures)(void *arg, struct connection *connection, struct ops_error *error);
+    bool if_absent;        /* skip each key that has a record, whatever its value */
+    /* It leaves out the erased keys, and has had a guard_check(). NULL is allowed. */
+    struct guard *guard;
+    bool erasable; /* the collection has or can get erasures, so `guard` must admit each write */
     /* Is called for each failure that does not end the import. failure->status is OPS_EFAILED for
      * an invalid record or a repeated key, OPS_EUNHEALTHY for a record that was stored
      * despite its erasure, and otherwise the error from writing the record. */

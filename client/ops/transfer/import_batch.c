@@ -7,7 +7,6 @@
 #include <string.h>
 
 #include <internal/base/hash.h>
-#include <internal/base/placeholder.h>
 
 #include "client/ops/base/memory.h"
 
@@ -56,7 +55,6 @@ void batch_add(struct batch *batch, const struct format_record *record, uint64_t
                           .value_len = record->value_len,
                           .expires_s = record->expires_s,
                           .line = record->line,
-                          .condition = KHO_IF_ABSENT,
                           .state = SLOT_WAITING};
     slot->key = append_bytes(batch, record->key, record->key_len);
     slot->value = append_bytes(batch, record->value, record->value_len);
@@ -66,15 +64,6 @@ void batch_add(struct batch *batch, const struct format_record *record, uint64_t
 bool batch_full(const struct batch *batch)
 {
     return batch->count == batch->capacity || batch->used >= BATCH_BYTES_MAX;
-}
-
-/* Makes the item require that its key is still as the batch has seen it. */
-static void require_seen(struct kho_item *item, const struct slot *slot)
-{
-    item->condition = slot->condition;
-    item->version = slot->seen;
-    if (slot->condition == KHO_IF_ABSENT && slot->seen.counter == 0)
-        item->version.counter = PLACEHOLDER_COUNTER; /* zero would accept any tombstone */
 }
 
 size_t batch_collect_waiting(struct batch *batch)
@@ -97,8 +86,8 @@ size_t batch_collect_waiting(struct batch *batch)
                 batch->step == BATCH_CREATE && !slot->has_token ? KHO_IF_ABSENT : KHO_ALWAYS,
             .expires_s = batch_writes(batch) ? slot->expires_s : 0, /* must be 0 in a read */
         };
-        if (batch->guarded && batch_writes(batch) && !slot->has_token)
-            require_seen(&batch->items[batch->item_count - 1], slot);
+        if (batch->guarded && batch->checked && batch_writes(batch) && !slot->has_token)
+            guard_condition(&slot->guarded, &batch->items[batch->item_count - 1]);
     }
     return batch->item_count;
 }
@@ -122,8 +111,8 @@ void batch_apply_read_results(struct batch *batch, const struct kho_result *resu
     for (size_t i = 0; i < count && i < batch->item_count; i++) {
         struct slot *slot = &batch->slots[batch->slot_of[i]];
         int status = results[i].status;
-        if (status != 0 && status != KHO_ENOTFOUND && status != KHO_EDAMAGED &&
-            status != KHO_EUNKNOWN) {
+        bool replaceable = (status == KHO_EDAMAGED || status == KHO_EUNKNOWN) && !batch->if_absent;
+        if (status != 0 && status != KHO_ENOTFOUND && !replaceable) {
             slot->state = SLOT_FAILED;
             slot->status = status;
             continue;
@@ -136,12 +125,11 @@ void batch_apply_read_results(struct batch *batch, const struct kho_result *resu
         /* A record that is absent, different or damaged keeps waiting for the put. */
         slot->state = SLOT_WAITING;
         batch->found_keys |= status == 0;
-        slot->condition = status == 0               ? KHO_IF_VERSION
-                          : status == KHO_ENOTFOUND ? KHO_IF_ABSENT
-                                                    : KHO_ALWAYS;
-        slot->seen = slot->condition != KHO_ALWAYS ? results[i].version : (struct kho_version){0};
-        if (status == 0 && !batch->store_all && results[i].expires_s == slot->expires_s &&
-            same_value(batch, slot, &results[i])) {
+        guard_observe(&slot->guarded, &results[i]);
+        if (status == 0 && batch->if_absent) {
+            slot->state = SLOT_SKIPPED;
+        } else if (status == 0 && !batch->store_all && results[i].expires_s == slot->expires_s &&
+                   same_value(batch, slot, &results[i])) {
             slot->state = batch->step == BATCH_GET ? SLOT_SKIPPED : SLOT_SAME_HASH;
         } else if (status == 0 && !slot->may_replace && !batch->store_all) {
             slot->state = SLOT_FAILED;
@@ -149,7 +137,7 @@ void batch_apply_read_results(struct batch *batch, const struct kho_result *resu
         }
         needs_get |= slot->state == SLOT_SAME_HASH;
     }
-    batch->step = needs_get ? BATCH_GET : BATCH_PUT;
+    batch->step = needs_get ? BATCH_GET : batch->if_absent ? BATCH_CREATE : BATCH_PUT;
     batch->checked = false;
 }
 

@@ -5,9 +5,7 @@
  * If the keys are expected to be new, a put with KHO_IF_ABSENT comes first, which saves a round
  * trip. Only the records that it has not stored take the other steps.
  *
- * A *guarded* batch cannot revive an erased record (R14.11). Its puts require the versions that it
- * has seen before its owner's latest look at the ledger. The erasure of a group cannot find a key
- * that is new, so the owner looks at the ledger again after the puts. */
+ * A *guarded* batch takes the steps of guard.h, without placeholders. */
 #ifndef KHO_CLIENT_OPS_TRANSFER_IMPORT_BATCH_H
 #define KHO_CLIENT_OPS_TRANSFER_IMPORT_BATCH_H
 
@@ -17,6 +15,7 @@
 
 #include <kho/kho.h>
 
+#include "client/ops/erasure/guard.h"
 #include "client/ops/format/format.h"
 
 enum { BATCH_BYTES_MAX = 1 << 20, BATCH_TRIES_MAX = 4, BATCH_CONFLICTS_MAX = 16 };
@@ -41,12 +40,11 @@ struct slot {
     uint64_t line;
     enum slot_state state;
     int status;
-    bool may_replace;             /* the record may replace a different one */
-    enum kho_condition condition; /* of a guarded put; KHO_ALWAYS if the key is unreadable */
-    struct kho_version seen;      /* the key's record or tombstone, or zero */
-    struct kho_version stored;    /* the version of its put, in SLOT_STORED */
-    bool erased;                  /* it gets only a stat */
-    bool survives;                /* it is erased, but the stat has found its value */
+    bool may_replace; /* the record may replace a different one */
+    struct guard_key guarded;
+    struct kho_version stored; /* the version of its put, in SLOT_STORED */
+    bool erased;               /* it gets only a stat */
+    bool survives;             /* it is erased, but the stat has found its value */
     bool has_token;
     struct kho_token token;
 };
@@ -68,7 +66,8 @@ struct batch {
     bool resolving;  /* the writes in doubt are settled first, and a stat follows */
     bool guarded;    /* see above */
     bool store_all;  /* equal records are written too */
-    bool checked;    /* the owner has read the ledger since the latest stat */
+    bool if_absent;  /* a key that has any record is skipped */
+    bool checked;    /* the guard has admitted its keys since the latest stat */
     bool has_stored; /* a put has succeeded */
     bool has_erased; /* a slot is `erased`, so the first step must be a stat */
     bool found_keys; /* the cluster already had one of the keys */

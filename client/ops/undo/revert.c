@@ -4,8 +4,8 @@
  * and then written on condition that they are still so. An object's chunks precede its head. They
  * go to a new upload, because the sweep may have deleted those of the old one.
  *
- * A reverted value has a new version, which no earlier erasure suppresses. The ledger is therefore
- * read between each look-up and its write, as ledger_follow() describes.
+ * A reverted value has a new version, which no earlier erasure suppresses. Each write therefore
+ * takes the steps of guard.h.
  *
  * Failure: a batch is repeated after a transient error, and its look-up then finds the writes that
  * were in doubt. Any other error ends the writes. */
@@ -22,8 +22,6 @@
 
 enum { BATCH_KEYS = 512, BATCH_BYTES = 8 << 20 };
 
-static const struct kho_version placeholder = {PLACEHOLDER_COUNTER, 0};
-
 /* One request, with the key and the intended outcome of each item. */
 struct batch {
     struct kho_item items[BATCH_KEYS];
@@ -34,10 +32,11 @@ struct batch {
 
 struct revert {
     struct history *history;
-    struct ledger *ledger;
+    struct guard *guard;
     struct ops_error *error;
     uint64_t now_ms;
-    struct batch saved; /* its items own their values */
+    struct batch saved;                   /* its items own their values */
+    struct guard_key guarded[BATCH_KEYS]; /* parallel to `saved` */
     size_t saved_bytes;
     struct batch look_ups, puts, deletes;
     struct changed_key *committing; /* the object that is being written */
@@ -72,7 +71,7 @@ static bool is_erased(const struct revert *revert, const struct changed_key *key
                       struct key_state state)
 {
     return state.has_value &&
-           ledger_suppresses(revert->ledger, key->bytes, key->len, state.version);
+           guard_knows_erased(revert->guard, key->bytes, key->len, state.version);
 }
 
 /* Returns when the saved value expires, by its expiry time or the retention, or UINT32_MAX. */
@@ -183,18 +182,24 @@ static int batch_write(struct revert *revert, struct batch *batch, enum kho_oper
     return rc;
 }
 
-static int ledger_refresh(struct revert *revert)
+/* Returns the guard, whose client then has the map of the earlier requests. Its errors need no
+ * description, because the caller may retry, and describes a lasting one. */
+static struct guard *guard_of(const struct revert *revert)
 {
-    const struct history *history = revert->history;
-    struct ops_error unused; /* the caller may retry, and describes a lasting error */
-    return ledger_follow(revert->ledger, remote_caught_up(history->remote),
-                         history->settings.dataset, &unused);
+    (void)kho_set_actor(remote_caught_up(revert->history->remote)->client, revert->history->actor);
+    return revert->guard;
+}
+
+static struct guard_key guard_key_of(const struct changed_key *key)
+{
+    return (struct guard_key){.key = key->bytes, .key_len = key->len, .saved = key->saved.version};
 }
 
 static int chunk_permit(void *arg)
 {
     struct revert *revert = arg;
-    int rc = ledger_refresh(revert);
+    struct guard_key object = guard_key_of(revert->committing);
+    int rc = guard_check(guard_of(revert), (struct guard_key *[]){&object}, 1, NULL);
     return rc == 0 && goal_of(revert, revert->committing) == UNDO_ERASED ? KHO_ENOUPLOAD : rc;
 }
 
@@ -248,15 +253,14 @@ static int head_write(struct revert *revert, struct changed_key *key, const stru
     return 0;
 }
 
-/* Sets the key's outcome, or adds its write to a request. `item` has its saved value. */
-static int key_settle(struct revert *revert, struct changed_key *key, struct kho_item item,
-                      const struct kho_result *live)
+/* Sets the outcome of the queued key with this index, or adds its write to a request. */
+static int key_settle(struct revert *revert, size_t index, const struct kho_result *live)
 {
+    struct changed_key *key = revert->saved.keys[index];
+    struct kho_item item = revert->saved.items[index];
     const struct history *history = revert->history;
     const enum undo_outcome goal = goal_of(revert, key);
     const enum undo_outcome outcome = live->status == 0 ? goal : UNDO_UNDELETED;
-    item.condition = live->status == 0 ? KHO_IF_VERSION : KHO_IF_ABSENT;
-    item.version = live->version.counter != 0 ? live->version : placeholder;
     key->outcome = judge(revert, key, live);
     if (key->outcome == UNDO_PENDING && history->options->plan)
         key->outcome = outcome;
@@ -264,9 +268,11 @@ static int key_settle(struct revert *revert, struct changed_key *key, struct kho
         return 0;
     if (goal != UNDO_REVERTED) {
         batch_add(&revert->deletes, key,
-                  (struct kho_item){.condition = item.condition, .version = item.version}, outcome);
+                  (struct kho_item){.condition = KHO_IF_VERSION, .version = live->version},
+                  outcome);
         return 0;
     }
+    guard_condition(&revert->guarded[index], &item);
     /* The end of the retention must not become an expiry time. That would outlast a later update of
      * the record or a longer retention, and so delete a current record. */
     if (history->settings.expiry)
@@ -279,25 +285,19 @@ static int key_settle(struct revert *revert, struct changed_key *key, struct kho
 
 /* --- Batches ---------------------------------------------------------------------------------- */
 
-/* Stores placeholders for the purged keys that may return, and then reads the ledger. */
+/* Passes the look-ups to the guard. Only the keys that may return get placeholders. */
 static int batch_guard(struct revert *revert, const struct kho_completion *found)
 {
-    struct batch *batch = &revert->deletes;
-    batch->count = 0;
+    struct guard_key *keys[BATCH_KEYS] = {NULL};
     for (size_t i = 0; i < found->count; i++) {
-        struct changed_key *key = revert->saved.keys[i];
-        const struct kho_result *live = &found->records[i];
-        if (live->status == KHO_ENOTFOUND && live->version.counter == 0 &&
-            judge(revert, key, live) == UNDO_PENDING)
-            batch_add(batch, key,
-                      (struct kho_item){.condition = KHO_IF_NEWER, .version = placeholder},
-                      UNDO_PENDING);
+        const struct changed_key *key = revert->saved.keys[i];
+        keys[i] = &revert->guarded[i];
+        *keys[i] = guard_key_of(key);
+        keys[i]->reserve = judge(revert, key, &found->records[i]) == UNDO_PENDING;
+        guard_observe(keys[i], &found->records[i]);
     }
-    struct connection *connection = revert->history->remote->connection;
-    (void)kho_set_actor(connection->client, revert->history->actor);
-    int rc = ledger_put_placeholders(connection, revert->history->settings.name, batch->items,
-                                     batch->count);
-    return rc != 0 ? rc : ledger_refresh(revert);
+    return (revert->history->options->plan ? guard_check : guard_admit)(guard_of(revert), keys,
+                                                                        found->count, NULL);
 }
 
 static int batch_attempt(struct revert *revert)
@@ -312,14 +312,14 @@ static int batch_attempt(struct revert *revert)
         return rc != 0 ? rc : KHO_ECOLLECTIONGONE;
     (void)object_call(&history->store, request, &found);
     rc = found.status < 0 ? found.status : 0;
-    if (rc == 0 && !history->options->plan)
+    if (rc == 0)
         rc = batch_guard(revert, &found);
     revert->puts.count = revert->deletes.count = 0;
     for (size_t i = 0; rc == 0 && i < found.count; i++) {
         const struct kho_result *live = &found.records[i];
         rc = live->status == KHO_ENOTFOUND ? 0 : live->status;
         if (rc == 0 && revert->saved.keys[i]->outcome == UNDO_PENDING)
-            rc = key_settle(revert, revert->saved.keys[i], revert->saved.items[i], live);
+            rc = key_settle(revert, i, live);
     }
     kho_completions_release(&found, 1);
     if (rc == 0)
@@ -394,7 +394,7 @@ static int keys_revert(struct revert *revert)
 {
     const struct history *history = revert->history;
     bool needs_values = false;
-    int rc = describe(revert, ledger_refresh(revert));
+    int rc = describe(revert, guard_check(guard_of(revert), NULL, 0, NULL));
     for (struct changed_key *key = history->keys; rc == 0 && key != NULL; key = key->next) {
         if (!key->affected && !key->undated)
             continue;
@@ -425,11 +425,11 @@ static void uploads_abandon(struct history *history)
     }
 }
 
-int revert_part(struct history *history, struct ledger *ledger, struct ops_error *error)
+int revert_part(struct history *history, struct guard *guard, struct ops_error *error)
 {
     struct revert *revert = abort_if_null(calloc(1, sizeof *revert));
     revert->history = history;
-    revert->ledger = ledger;
+    revert->guard = guard;
     revert->error = error;
     revert->now_ms = connection_time_ms(history->remote->connection);
     int rc = revert->now_ms != 0 ? keys_revert(revert) : describe(revert, KHO_EUNAVAILABLE);

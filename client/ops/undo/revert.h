@@ -2,12 +2,11 @@
 #ifndef KHO_CLIENT_OPS_UNDO_REVERT_H
 #define KHO_CLIENT_OPS_UNDO_REVERT_H
 
+#include "client/ops/erasure/guard.h"
 #include "client/ops/undo/history.h"
 
-/* Sets the outcome of each affected or undated key, and writes unless the undo is a plan. It adds
- * the cluster's entries to `ledger`. Returns like undo_run(). After a failure, some keys are
- * pending.
- */
-int revert_part(struct history *history, struct ledger *ledger, struct ops_error *error);
+/* Sets the outcome of each affected or undated key, and writes unless the undo is a plan.
+ * Returns like undo_run(). After a failure, some keys are pending. */
+int revert_part(struct history *history, struct guard *guard, struct ops_error *error);
 
 #endif

@@ -66,14 +66,18 @@ static int collection_undo(struct history *history, struct ops_error *error)
 {
     const struct undo_options *options = history->options;
     const struct kho_collection_info *settings = &history->settings;
-    struct ledger ledger = {.date_ms = connection_date_ms(history->remote->connection)};
+    struct connection *connection = history->remote->connection;
+    struct guard guard = {.connection = connection,
+                          .collection = settings->name,
+                          .view.found.date_ms = connection_date_ms(connection)};
     if (settings->retention_s != 0)
         ops_warn(options->observer,
                  "the retention of the reverted records in %s starts again, as after any write",
                  settings->name);
-    int rc = inventory_load_ledger(history->inventory, settings->dataset, &ledger, error);
+    int rc = inventory_load_ledger(history->inventory, settings->dataset, connection,
+                                   &guard.view.found, error);
     while (rc == 0 && (rc = history_next_part(history, error)) > 0) {
-        rc = revert_part(history, &ledger, error);
+        rc = revert_part(history, &guard, error);
         for (const struct changed_key *key = history->keys; key != NULL; key = key->next) {
             KHO_ASSERT(key->affected || key->undated || key->outcome == UNDO_PENDING);
             if (key->outcome == UNDO_PENDING || (!key->affected && key->outcome != UNDO_UNDATED))
@@ -84,7 +88,7 @@ static int collection_undo(struct history *history, struct ops_error *error)
     }
     if (rc != 0 && !options->plan)
         ops_detail(error, "the undo is unfinished; run the same command again to continue");
-    ledger_fini(&ledger);
+    guard_fini(&guard);
     return rc;
 }
 

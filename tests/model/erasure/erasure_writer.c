@@ -7,7 +7,7 @@
  * replicas. No tombstone is purged meanwhile. An import stores no placeholders, so the scenario
  * "absent" does not apply to it.
  *
- * The implementation is in client/lib/erasure/, and in the callers of ledger_follow(). */
+ * The implementation is in client/lib/erasure/, and in client/ops/erasure/guard.c. */
 #include "tests/model/engine/models.h"
 
 #include <internal/base/base.h>

@@ -4,6 +4,7 @@ job needs no right to erase."""
 import glob
 import os
 import runpy
+import subprocess
 import sys
 from unittest import mock
 
@@ -370,15 +371,16 @@ def test_a_node_that_has_just_restarted_gets_the_deletion_without_a_repair(clust
     wait_for("complete receipts", lambda: cluster.kho("receipt", "advance", "receipts", "--now", expect=None).code == 0)
 
 
-def test_a_task_of_the_spark_loader_refuses_a_collection_with_erasures(kho, cluster, monkeypatch):
+def test_a_task_of_the_spark_loader_leaves_out_erased_records_and_replaces_none(cluster, monkeypatch):
     for module in "pyspark", "pyspark.sql":
         monkeypatch.setitem(sys.modules, module, mock.Mock())
     monkeypatch.setenv("KHO_CLUSTER", cluster.seeds())
     monkeypatch.setenv("KHO_CERTS", certs("tax")[1])
     store = runpy.run_path(f"{ROOT}/client/examples/load_spark.py")["store"]
-    store("people", [("5/name", "value")])
-    assert "5/name" in records(cluster, "people")
-    erase(cluster, "5/name")
-    with pytest.raises(RuntimeError, match="has erasures"):
-        store("people", [("5/name", "value")])
-    assert records(cluster, "people").keys() == KEYS
+    monkeypatch.setenv("PATH", BIN, prepend=os.pathsep)
+    erase(cluster, "4", "--group")
+    store("people", ["citizen", "kind"], ('{"citizen": %d, "kind": "name"}' % number for number in (3, 4, 5)))
+    assert records(cluster, "people").keys() == KEYS - {"4/name"} | {"5/name"}
+    assert cluster.kho("get", "people", "3/name").out == b"value"
+    with pytest.raises(subprocess.CalledProcessError):
+        store("people", ["citizen", "kind"], ['{"citizen": 6}'])

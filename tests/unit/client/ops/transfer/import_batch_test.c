@@ -38,6 +38,7 @@ static void test_guard(void **state)
     (void)state;
     struct batch *batch = batch_of_one(BATCH_CREATE);
     batch->guarded = batch->checked = true;
+    batch->slots[0].guarded.verdict = GUARD_ADMITTED;
     assert_int_equal(batch_collect_waiting(batch), 1);
     assert_int_equal(batch->items[0].version.counter, 1);
     batch_apply_put_results(batch, &(struct kho_result){.status = KHO_ECHANGED}, 1);
@@ -45,6 +46,9 @@ static void test_guard(void **state)
     batch_apply_read_results(batch,
                              &(struct kho_result){.status = KHO_ENOTFOUND, .version = {9, 0}}, 1);
     assert_false(batch->checked);
+    assert_int_equal(batch->slots[0].guarded.verdict, GUARD_UNCHECKED);
+    batch->checked = true;
+    batch->slots[0].guarded.verdict = GUARD_ADMITTED;
     assert_int_equal(batch_collect_waiting(batch), 1);
     assert_int_equal(batch->items[0].version.counter, 9);
     batch_destroy(batch);

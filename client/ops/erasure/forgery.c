@@ -1,0 +1,186 @@
+/* forgery.c: see forgery.h.
+ *
+ * A mark is stored as a run_record. Its `started_at_ms` is the mark's time, and its `point` is a
+ * hash of the identities of the collection and its ledgers. In the record of the rotation,
+ * `point` is the collection's id, and `target` is the cursor.
+ *
+ * Failure: a mark that is missing, malformed, foreign or dated in the future counts as the start.
+ */
+#include "client/ops/erasure/forgery.h"
+
+#include <internal/api/feed_cursor.h>
+#include <internal/base/clock.h>
+
+#include "client/ops/base/escape.h"
+#include "client/ops/cluster/collection.h"
+#include "client/ops/cluster/reserved.h"
+#include "client/ops/erasure/ledger_view.h"
+#include "client/ops/health/job_record.h"
+#include "client/ops/policy/document.h"
+
+enum { LISTED_AT_ONCE_MAX = 4000000 }; /* so many keys take about ten seconds */
+
+/* --- The records in kho.health ---------------------------------------------------------------- */
+
+struct reading {
+    struct run_record record;
+    bool valid;
+    struct waited_status waited;
+};
+
+static void read_cb(struct kho *client, const struct kho_result *results, size_t count, void *arg)
+{
+    struct reading *reading = arg;
+    reading->valid = count == 1 && results->status == 0 &&
+                     run_record_decode(results->value, results->value_len, &reading->record);
+    waited_status_cb(client, 0, &reading->waited);
+}
+
+static struct run_record record_load(struct connection *connection, const char *key)
+{
+    const struct kho_item item = reserved_item(key, NULL);
+    struct reading reading = {.valid = false};
+    if (connection_has_collection(connection, HEALTH_COLLECTION)) {
+        int rc =
+            kho_get(connection->client, HEALTH_COLLECTION, &item, 1, 0, read_cb, &reading, NULL);
+        (void)connection_await(connection, rc, &reading.waited);
+    }
+    return reading.valid ? reading.record : (struct run_record){.point = 0};
+}
+
+static bool record_store(struct connection *connection, const char *key, struct run_record record)
+{
+    char *text = run_record_encode(&record);
+    bool stored = connection_has_collection(connection, HEALTH_COLLECTION) &&
+                  reserved_store(connection, key, text) == 0;
+    free(text);
+    return stored;
+}
+
+struct forgery_position forgery_position_load(struct connection *connection)
+{
+    const struct run_record record = record_load(connection, HEALTH_KEY_ROTATION);
+    struct forgery_position position = {.begun_at_ms = record.started_at_ms,
+                                        .id = (uint32_t)record.point};
+    bool valid = position.begun_at_ms != 0 &&
+                 hex_decode(record.target, position.cursor.bytes, sizeof position.cursor);
+    return valid ? position : (struct forgery_position){0};
+}
+
+void forgery_position_store(struct connection *connection, struct forgery_position position)
+{
+    struct run_record record = {.point = position.id, .started_at_ms = position.begun_at_ms};
+    hex_encode(position.cursor.bytes, sizeof position.cursor, record.target);
+    (void)record_store(connection, HEALTH_KEY_ROTATION, record);
+}
+
+/* Returns true if one service's key could forge both an entry and the mark that hides it. */
+static bool eraser_can_mark(const struct connection *connection)
+{
+    struct kho_policy policy = policy_of_cluster(connection);
+    bool can = false;
+    for (size_t i = 0; i < policy.grant_count; i++) {
+        const struct kho_policy_grant *one = &policy.grants[i];
+        if (strcmp(one->collection, HEALTH_COLLECTION) != 0 ||
+            (one->grant.rights & KHO_RIGHT_WRITE) == 0)
+            continue;
+        for (size_t k = 0; k < policy.grant_count; k++)
+            can |= (policy.grants[k].grant.rights & KHO_RIGHT_ERASE) != 0 &&
+                   strcmp(policy.grants[k].grant.service, one->grant.service) == 0;
+    }
+    policy_fini(&policy);
+    return can;
+}
+
+/* --- The check -------------------------------------------------------------------------------- */
+
+/* Spares the count a listing if it can. Returns false if the mark must not pass these entries. */
+static bool narrow(const struct forgery_search *search, struct ledger *ledger, const char *name)
+{
+    const struct ledger_unlocated unlocated = ledger_locate(ledger, search->connection, name);
+    ledger->located_only =
+        unlocated.keys == 0 &&
+        (unlocated.groups == 0 ||
+         collection_measure(search->connection, name).records > LISTED_AT_ONCE_MAX);
+    if (!ledger->located_only || unlocated.groups == 0 || search->rotates)
+        return true;
+    ops_warn(search->observer,
+             "warning: the erasures of %zu group%s of %s have deleted nothing; the backup job's "
+             "rotation or 'kho verify --deep' finds out if any is forged",
+             unlocated.groups, plural(unlocated.groups), name);
+    return false;
+}
+
+int forgery_check(struct forgery_search *search, const struct kho_collection_info *collection,
+                  struct ops_error *error)
+{
+    struct connection *connection = search->connection;
+    struct ledger ledger = {.proceed = search->proceed, .arg = search->arg};
+    struct ledger_mark mark = {.identity = ledger_identity(connection, collection->dataset)};
+    if (mark.identity == 0)
+        return 0;
+    char key[HEALTH_KEY_SIZE];
+    snprintf(key, sizeof key, HEALTH_PREFIX_CHECKED "%u", collection->id);
+    const uint64_t hash =
+        (mark.identity ^ kho_feed_identity(connection->client, collection->name)) >> 1;
+    const struct run_record last = record_load(connection, key);
+    const bool trusted = !eraser_can_mark(connection);
+    if (trusted && !search->whole && last.point == hash &&
+        last.started_at_ms <= wall_clock_ms() + LEDGER_AHEAD_MS)
+        mark.until_ms = last.started_at_ms;
+
+    uint64_t count = 0;
+    bool from_start = mark.until_ms == 0;
+    int rc = ledger_load_since(&ledger, connection, collection->dataset, &mark, error);
+    bool examined = rc == 0 && (from_start || narrow(search, &ledger, collection->name));
+    if (rc == 0)
+        rc = ledger_count_suppressed(&ledger, connection, collection->name, &count, error);
+    const struct run_record next = {.point = hash, .started_at_ms = mark.until_ms};
+    if (count > 0 && from_start) /* a stored mark would hide the finding from later checks */
+        (void)record_store(connection, key, (struct run_record){.point = 0});
+    else if (rc == 0 && count == 0 && examined && (from_start || ledger.count > 0))
+        search->unmarked |= !trusted || !record_store(connection, key, next);
+    search->suppressed += count;
+    ledger_fini(&ledger);
+    return rc;
+}
+
+/* --- The rotation ----------------------------------------------------------------------------- */
+
+struct rotating {
+    struct ledger_view view;
+    uint64_t suppressed;
+};
+
+static void rotating_visit(void *arg, const struct kho_result *record)
+{
+    struct rotating *rotating = arg;
+    rotating->suppressed +=
+        ledger_view_suppresses(&rotating->view, record->key, record->key_len, record->version);
+}
+
+int forgery_rotate(struct forgery_search *search, const struct kho_collection_info *collection,
+                   struct forgery_position *position, uint64_t listed_max, struct ops_error *error)
+{
+    KHO_ASSERT(position->id <= collection->id && search->listed < listed_max);
+    struct rotating rotating = {.view.found = {.proceed = search->proceed, .arg = search->arg}};
+    struct walk walk = {.visit = rotating_visit,
+                        .arg = &rotating,
+                        .proceed = search->proceed,
+                        .proceed_arg = search->arg,
+                        .records_max = listed_max - search->listed};
+    if (position->id == collection->id)
+        walk.cursor = position->cursor;
+    int rc = ledger_view_update(&rotating.view, search->connection, collection->dataset, error);
+    walk.complete = rc == 0 && ledger_view_is_empty(&rotating.view);
+    if (rc == 0 && (rc = walk_list(&walk, search->connection, collection->name)) != 0)
+        ops_fail(error, rc, "cannot list '%s': %s", collection->name, ops_strerror(rc));
+    if (!ledger_view_has_failed(&rotating.view)) { /* otherwise the next step repeats this one */
+        position->id = collection->id + walk.complete;
+        position->cursor = walk.complete ? (struct kho_cursor){{0}} : walk.cursor;
+    }
+    search->listed += walk.records;
+    search->suppressed += rotating.suppressed;
+    ledger_view_fini(&rotating.view);
+    return rc;
+}

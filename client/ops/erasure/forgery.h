@@ -1,0 +1,51 @@
+/* forgery.h: looks for live records that a collection's ledgers suppress. A genuine erasure deletes
+ * before it writes its entries, so such a record shows a forged entry (R14.16).
+ *
+ * A *check* examines the entries since the last one that found nothing, whose mark is in
+ * kho.health. The *rotation* relies on no mark, and compares all keys with all entries in small
+ * steps.
+ *
+ * The functions block, and need the right `list`. They return 0, or a negative status with `error`
+ * filled in. */
+#ifndef KHO_CLIENT_OPS_ERASURE_FORGERY_H
+#define KHO_CLIENT_OPS_ERASURE_FORGERY_H
+
+#include "client/ops/erasure/ledger.h"
+
+struct forgery_search {
+    /* The caller sets these, and zeroes the rest. */
+    struct connection *connection;
+    const struct ops_observer *observer;
+    bool (*proceed)(void *arg); /* as in struct ledger */
+    void *arg;
+    bool whole;   /* a check examines all entries, and lists all keys */
+    bool rotates; /* the caller runs the rotation, and so takes over what a check leaves to it */
+
+    uint64_t suppressed; /* the live records that the calls have found */
+    uint64_t listed;     /* the keys that the rotation has compared */
+    bool unmarked;       /* the next check must repeat some work, because no mark could be stored */
+};
+
+/* Checks a collection, whose description must outlast a change of the map. It lists all keys only
+ * if no recent deletion explains some entry. But that is normal after the erasure of an empty
+ * group. In a collection of millions, it therefore leaves such groups to the rotation, with a
+ * warning. */
+int forgery_check(struct forgery_search *search, const struct kho_collection_info *collection,
+                  struct ops_error *error);
+
+/* How far the rotation has come. It is zero between rotations. */
+struct forgery_position {
+    uint64_t begun_at_ms;
+    uint32_t id; /* of the current collection */
+    struct kho_cursor cursor;
+};
+
+/* Continues the rotation in a collection whose id is at least position->id, until search->listed
+ * reaches `listed_max`. At the collection's end, position->id is above its id. */
+int forgery_rotate(struct forgery_search *search, const struct kho_collection_info *collection,
+                   struct forgery_position *position, uint64_t listed_max, struct ops_error *error);
+/* These keep the rotation's position in kho.health, if they can. */
+struct forgery_position forgery_position_load(struct connection *connection);
+void forgery_position_store(struct connection *connection, struct forgery_position position);
+
+#endif

@@ -1,0 +1,53 @@
+/* ledger_view.c: see ledger_view.h. */
+#include "client/ops/erasure/ledger_view.h"
+
+/* A lookup costs about as much as loading an entry. Loading this many takes about 200 MB. */
+enum { LOOKUPS_MIN = 10000, LOADED_MAX = 1000000 };
+
+int ledger_view_update(struct ledger_view *view, struct connection *connection, uint64_t dataset,
+                       struct ops_error *error)
+{
+    uint64_t count = view->index.summary.count;
+    bool worth_loading =
+        !view->lasting && view->lookups > kho_max(count, LOOKUPS_MIN) && count <= LOADED_MAX;
+    if (!view->in_memory && !worth_loading) {
+        int rc = ledger_index_update(&view->index, &view->found, connection, dataset, error);
+        view->mark = view->index.mark;
+        if (!view->index.failed)
+            return rc;
+    }
+    if (!view->in_memory) {
+        ledger_index_close(&view->index);
+        view->mark = (struct ledger_mark){0};
+        view->in_memory = true;
+    }
+    return ledger_load_since(&view->found, connection, dataset, &view->mark, error);
+}
+
+bool ledger_view_suppresses(struct ledger_view *view, const void *key, size_t key_len,
+                            struct kho_version version)
+{
+    const struct ledger_index_summary *summary = &view->index.summary;
+    if (summary->count > 0 && version.counter <= summary->newest && key_len <= KHO_KEY_MAX) {
+        view->lookups++;
+        ledger_index_fetch(&view->index, key, key_len, &view->found);
+    }
+    return ledger_suppresses(&view->found, key, key_len, version);
+}
+
+bool ledger_view_has_failed(const struct ledger_view *view)
+{
+    return view->index.failed;
+}
+
+bool ledger_view_is_empty(const struct ledger_view *view)
+{
+    return view->index.summary.count + view->found.count == 0;
+}
+
+void ledger_view_fini(struct ledger_view *view)
+{
+    ledger_index_close(&view->index);
+    ledger_fini(&view->found);
+    *view = (struct ledger_view){0};
+}

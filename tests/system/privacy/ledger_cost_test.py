@@ -1,0 +1,150 @@
+"""Routine work reads neither the earlier erasures nor unrelated records, and still finds forged entries (R14.16)."""
+
+import contextlib
+import hashlib
+import json
+import os
+import sqlite3
+import struct
+import time
+from pathlib import Path
+
+import pytest
+
+import raw_objects
+from copies import forge_entry, records
+from harness import AGENT, KHO, STATUS, Program, path, run, wait_for
+
+pytestmark = pytest.mark.unsanitized
+
+KEY = "--key-file", "backup.keys"
+ERASED = 1000  # records; twice as many remain
+
+
+def load(cluster, keys, *options):
+    lines = "".join('{"id": "%s"}\n' % key for key in keys).encode()
+    return cluster.kho("import", "people", "-", "--format", "jsonl", "--json", *options, stdin=lines).json()
+
+
+def erase(cluster, *groups):
+    """Also waits until a feed's fence has passed the entries."""
+    cluster.kho("erase", "people", "--group", *map(str, groups), "--receipt", "receipts")
+    time.sleep(0.5)
+
+
+@pytest.fixture
+def cluster(clusters):
+    cluster = clusters.local(None, service=False)
+    run(KHO, "key", "add", KEY[1])
+    cluster.kho("collection", "create", "people", "--separator", "/")
+    cluster.kho("status", expect=None)  # This creates kho.health.
+    load(cluster, [f"{group}/{n}" for group in ("old", "kept", "other") for n in range(ERASED)] +
+         [f"{group}/{n}" for group in range(5) for n in "ab"])
+    erase(cluster, "old")
+    return cluster
+
+
+@contextlib.contextmanager
+def few_reads(*clusters):
+    def reads():
+        return sum(node["stats"]["reads"] for cluster in clusters
+                   for node in cluster.kho(*STATUS, "--json", expect=None).json()["nodes"])
+
+    before = reads()
+    yield
+    assert reads() - before < ERASED
+
+
+def forge(cluster, key, group=False):
+    with raw_objects.connect(cluster, cluster.admin) as client:
+        if not group:
+            return forge_entry(client, "people", key, client.stat("people", key).version)
+        version = client.delete("people", key + "/decoy").version  # The entry seems to have its deletion.
+        ledger, = next(info.ledgers for info in client.collections() if info.name == "people")
+        subject = hashlib.sha256(b"kho erased/\0" + key.encode()).digest()
+        client.put(ledger, subject + b"/\0" + struct.pack("<QI", version.counter, 0), b"")
+
+
+def test_commands_examine_only_new_erasures_and_find_the_forged_ones(cluster):
+    def findings(code):
+        plan = cluster.kho("restore", "backup", "people", "--take-over", "--plan", "--json", *KEY).json()
+        result = cluster.kho("verify", "--json", expect=code).json()
+        return plan["collections"][0]["records_at_stake"], result["suppressed"].get("people", 0)
+
+    cluster.kho("backup", "create", "backup", *KEY)
+    assert findings(0) == (0, 0) and load(cluster, ["old/1"])["erased"] == 1
+    erase(cluster, 0)
+    with few_reads(cluster):
+        assert findings(0) == (0, 0)
+        assert load(cluster, ["old/new", "0/a", "new/a"])["erased"] == 2
+        assert "was erased" in cluster.kho("restore", "backup", "people", "0/a", *KEY, expect=1).text
+    forge(cluster, "1", group=True)
+    with few_reads(cluster):
+        assert findings(5) == (2, 2)
+    forge(cluster, "2/a")
+    assert findings(5) == (3, 3)
+
+
+def test_no_damage_to_the_index_lets_an_erased_record_return(cluster):
+    def index():
+        assert load(cluster, ["old/new"])["erased"] == 1
+        return next(Path(os.environ["CACHE_DIRECTORY"], "kho").glob("ledger-*"), None)
+
+    of_group = "WHERE substr(id, 33) = x'2f00'"
+    for damage in (f"DELETE FROM entries {of_group}", f"UPDATE entries SET body = zeroblob(80) {of_group}",
+                   "DELETE FROM entries WHERE length(id) = 0"):
+        with contextlib.closing(sqlite3.connect(index(), isolation_level=None)) as db:
+            assert db.execute(damage).rowcount == 1
+        index()
+    index().write_bytes(b"junk" * 4096)
+    assert index() is None
+    os.chmod(Path(os.environ["CACHE_DIRECTORY"], "kho"), 0o777)
+    os.environ.update(HOME="", XDG_CACHE_HOME="")
+    assert index() is None, "a directory that others can write is not used"
+
+
+def test_the_rotation_and_a_deep_verification_find_what_a_forged_mark_hides(cluster):
+    def hide():
+        with raw_objects.connect(cluster, cluster.admin) as client:
+            client.put("kho.health", key, json.dumps({**mark, "started_at_ms": int(time.time() * 1000) + 20000}))
+        cluster.kho("verify")
+
+    cluster.kho("verify")
+    key, = (key for key in records(cluster, "kho.health") if key.startswith("job/check/"))
+    mark = cluster.kho("get", "kho.health", key).json()
+    forge(cluster, "1/a")
+    hide()
+    cluster.kho("verify", "--deep", expect=5)
+    cluster.kho("verify", expect=5)
+    hide()
+    load(cluster, (f"{n}/more" for n in range(10, 8000)))  # The rotation needs several steps.
+    Program(AGENT, "backup", path("backup"), *KEY, "--interval", "100ms", "--cluster", cluster.seeds(),
+            "--certs", cluster.admin)
+    wait_for("the finding", lambda: "live records" in cluster.kho(*STATUS, "--json", expect=None).text, within=90)
+    cluster.kho("verify", expect=5)
+
+
+def test_a_mirror_and_a_failover_apply_only_new_erasures(cluster, clusters):
+    def state():
+        key, = (key for key in records(spare, "kho.mirror") if key.startswith("state/"))
+        return spare.kho("get", "kho.mirror", key).json()
+
+    spare = clusters.local(None, "spare", service=False)
+    to = "--to", spare.seeds(), "--to-certs", spare.admin
+    cluster.kho("mirror", "sync", *to)
+    erase(cluster, 0)
+    cluster.kho("mirror", "sync", *to)  # This builds the index.
+    erase(cluster, 1)
+    with few_reads(cluster, spare):
+        cluster.kho("mirror", "sync", *to)
+
+    spare.stop("c")  # The entries stay new while a node has not accepted the recompaction.
+    erase(cluster, 2)
+    cluster.kho("mirror", "sync", *to)
+    spare.start("c")
+    spare.kho("repair")
+    assert state()["erasing"]
+    forge(spare, "3", group=True)  # as if the deletions had not all arrived
+    with few_reads(spare):
+        spare.kho("mirror", "promote", "--no-rules", "--yes")
+    assert {key for key in records(spare, "people") if key[0].isdigit()} == {"4/a", "4/b"}
