@@ -83,16 +83,17 @@ static void supervise(struct lanes *lanes)
         lanes->stopping = true;
 }
 
-/* Waits for at most SUPERVISE_NS. Returns true if all threads have ended. */
-static bool await_threads(struct lanes *lanes)
+bool lanes_poll(struct lanes *lanes, bool wait)
 {
     uint64_t due_ns = clock_read_ns(CLOCK_MONOTONIC) + SUPERVISE_NS;
     const struct timespec due = {(time_t)(due_ns / SECOND_NS), (long)(due_ns % SECOND_NS)};
     pthread_mutex_lock(&lanes->mutex);
-    if (lanes->threads_running > 0)
+    if (wait && lanes->threads_running > 0)
         (void)pthread_cond_clockwait(&lanes->thread_ended, &lanes->mutex, CLOCK_MONOTONIC, &due);
     bool ended = lanes->threads_running == 0;
     pthread_mutex_unlock(&lanes->mutex);
+    if (!ended)
+        supervise(lanes);
     return ended;
 }
 
@@ -145,7 +146,7 @@ static void *thread_main(void *arg)
 
 bool lane_proceeds(struct lane *lane)
 {
-    if (lane->lanes->threads == 1)
+    if (lane->lanes->on_caller)
         supervise(lane->lanes);
     return !lane->lanes->stopping;
 }
@@ -159,11 +160,32 @@ struct target lane_target(const struct lane *lane, const struct target *target)
     return own;
 }
 
+static bool borrows_connection(const struct lane *lane)
+{
+    return lane->lanes->on_caller && lane->lanes->count == 1;
+}
+
+int lane_connect(const struct lane *lane, struct connection *job,
+                 struct connection **ret_connection, struct ops_error *error)
+{
+    const struct target target = lane_target(lane, &job->target);
+    if (borrows_connection(lane)) {
+        *ret_connection = job;
+        return 0;
+    }
+    return connection_create(&target, ret_connection, error);
+}
+
+void lane_disconnect(const struct lane *lane, struct connection *connection)
+{
+    if (!borrows_connection(lane))
+        connection_close(connection);
+}
+
 /* --- Running ---------------------------------------------------------------------------------- */
 
-static void run_threads(struct lanes *lanes)
+static void spawn_threads(struct lanes *lanes)
 {
-    pthread_t threads[LANES_MAX];
     struct ops_error error;
     sigset_t all, previous;
     unsigned count = 0;
@@ -171,7 +193,7 @@ static void run_threads(struct lanes *lanes)
     sigfillset(&all); /* signals are for the supervisor */
     pthread_sigmask(SIG_SETMASK, &all, &previous);
     while (count < lanes->threads &&
-           (rc = -pthread_create(&threads[count], NULL, thread_main, lanes)) == 0)
+           (rc = -pthread_create(&lanes->spawned[count], NULL, thread_main, lanes)) == 0)
         count++;
     pthread_sigmask(SIG_SETMASK, &previous, NULL);
     if (rc != 0) {
@@ -179,13 +201,13 @@ static void run_threads(struct lanes *lanes)
                  kho_strerror(rc));
         fail(lanes, rc, &error);
     }
-    while (rc == 0 && !await_threads(lanes))
-        supervise(lanes);
-    while (count > 0)
-        pthread_join(threads[--count], NULL);
+    lanes->spawned_count = count;
+    pthread_mutex_lock(&lanes->mutex);
+    lanes->threads_running -= lanes->threads - count;
+    pthread_mutex_unlock(&lanes->mutex);
 }
 
-int lanes_run(struct lanes *lanes, struct ops_error *error)
+void lanes_start(struct lanes *lanes, struct ops_error *error)
 {
     KHO_ASSERT(lanes->count >= 1 && lanes->count <= LANES_MAX && lanes->started == 0);
     if (lanes->threads == 0 || lanes->threads > lanes->count)
@@ -195,18 +217,45 @@ int lanes_run(struct lanes *lanes, struct ops_error *error)
     pthread_mutex_init(&lanes->job_mutex, NULL);
     pthread_mutex_init(&lanes->mutex, NULL);
     pthread_cond_init(&lanes->thread_ended, NULL);
-    if (lanes->threads == 1)
+    if (lanes->on_caller)
         thread_main(lanes);
     else
-        run_threads(lanes);
+        spawn_threads(lanes);
+}
+
+int lanes_finish(struct lanes *lanes)
+{
+    while (!lanes_poll(lanes, true))
+        continue;
+    while (lanes->spawned_count > 0)
+        pthread_join(lanes->spawned[--lanes->spawned_count], NULL);
     report(lanes);
     ops_progress(lanes->observer, NULL);
     pthread_cond_destroy(&lanes->thread_ended);
     pthread_mutex_destroy(&lanes->mutex);
     pthread_mutex_destroy(&lanes->job_mutex);
     if (lanes->status == 0 && lanes->started < lanes->count)
-        return ops_fail(error, KHO_ECANCELED, "the operation was cancelled");
+        return ops_fail(lanes->error, KHO_ECANCELED, "the operation was cancelled");
     return lanes->status;
+}
+
+int lanes_run(struct lanes *lanes, struct ops_error *error)
+{
+    lanes->on_caller = lanes->count == 1 || lanes->threads == 1;
+    lanes_start(lanes, error);
+    return lanes_finish(lanes);
+}
+
+void lanes_stop(struct lanes *lanes)
+{
+    lanes->stopping = true;
+}
+
+uint64_t lanes_share_rate(const struct lanes *lanes, uint64_t bytes_per_second)
+{
+    uint64_t rate = bytes_per_second != 0 ? bytes_per_second : KHO_RATE_DEFAULT;
+    unsigned threads = lanes->threads != 0 ? lanes->threads : lanes->count;
+    return rate == KHO_RATE_UNLIMITED ? rate : kho_max(rate / threads, 1);
 }
 
 void lanes_lock(struct lanes *lanes)

@@ -39,6 +39,9 @@ struct lanes {
 
     /* Private state. `mutex` guards the members after it. */
     atomic_bool stopping;
+    bool on_caller; /* the lanes run on the supervisor's thread */
+    pthread_t spawned[LANES_MAX];
+    unsigned spawned_count;
     pthread_mutex_t job_mutex, mutex;
     pthread_cond_t thread_ended;
     struct lane all[LANES_MAX];
@@ -60,6 +63,17 @@ unsigned lanes_choose(const struct connection *connection, uint64_t lane_bytes);
  * returns false, and no further lane starts. Returns 0 if every lane has returned 0, and otherwise
  * the first error, or KHO_ECANCELED. The struct can be used only once. */
 int lanes_run(struct lanes *lanes, struct ops_error *error);
+/* A supervisor that has other work calls these three instead of lanes_run(). Even a single lane
+ * then gets a thread. lanes_poll() supervises once, after waiting up to 50 ms if `wait` is set, and
+ * returns true if all lanes have ended. lanes_finish() waits for that, and returns like
+ * lanes_run(). */
+void lanes_start(struct lanes *lanes, struct ops_error *error);
+bool lanes_poll(struct lanes *lanes, bool wait);
+int lanes_finish(struct lanes *lanes);
+/* Cancels the run. Any thread may call it. */
+void lanes_stop(struct lanes *lanes);
+/* Returns one lane's share of a rate, which is given as in struct kho_repair_options. */
+uint64_t lanes_share_rate(const struct lanes *lanes, uint64_t bytes_per_second);
 /* Guard the job's shared state during the run. Do not wait for the network, or call
  * lane_proceeds(), with the lock. */
 void lanes_lock(struct lanes *lanes);
@@ -71,5 +85,10 @@ bool lane_proceeds(struct lane *lane);
  * the rate limit with the other lanes. All their feeds and scans, of whichever collection, return
  * only the lane's partitions. */
 struct target lane_target(const struct lane *lane, const struct target *target);
+/* Connects to lane_target() of the job's connection, and returns like connection_create(). The only
+ * lane of lanes_run() borrows `job` instead. Pass the result to lane_disconnect(). */
+int lane_connect(const struct lane *lane, struct connection *job,
+                 struct connection **ret_connection, struct ops_error *error);
+void lane_disconnect(const struct lane *lane, struct connection *connection);
 
 #endif
