@@ -374,6 +374,8 @@ static int verify_run(const struct args *args)
 static const struct option_spec verify_options[] = {
     {"deep", NULL, "Also read every record from every replica's disk, check it and compare it."},
     {"max-rate", "SIZE", "With --deep: bytes read per second, or 'unlimited' (default: 64M)."},
+    {"lanes", "N",
+     "With --deep: work in this many parallel lanes (default: by cores, memory and shards)."},
     {NULL, NULL, NULL},
 };
 

@@ -100,9 +100,10 @@ static const struct option_spec export_options[] = {
     {"accept-ragged", NULL, "CSV: accept rows with more columns than the header."},
     {"no-header", NULL, "CSV: write no header row. Import the file with --no-header."},
     BULK_RATE_OPTION,
+    LANES_OPTION,
     {"memory", "SIZE",
-     "Memory limit (default: 1G). The export slows down if this is less than 10 bytes times the "
-     "number of records in one shard of a node."},
+     "Memory limit for all lanes (default: 1G each). Without --lanes, it selects one lane. A lane "
+     "slows down if it has less than 10 bytes for each record in one shard of a node."},
     {"yes", NULL, "Overwrite an existing FILE without asking."},
     KEY_OPTIONS("Encrypt the output with the first of"),
     {NULL, NULL, NULL},

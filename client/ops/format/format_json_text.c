@@ -4,6 +4,7 @@
 
 #include <ctype.h>
 #include <errno.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -110,12 +111,12 @@ static bool skip_name(struct json_text *text, struct json_text *ret_name)
     return valid && skip_punctuation(text, ':');
 }
 
-/* Skips a value of any depth. Returns NULL, or a description of the error. */
-static const char *skip_value(struct json_text *text)
+static const char too_deep[] = "too many nested brackets";
+
+/* Works like skip_value(), but may return `too_deep`. `objects` is a stack of `size` bytes, with
+ * one bit per open bracket: 1 for an object, 0 for an array. */
+static const char *skip_nested(struct json_text *text, uint8_t *objects, size_t size)
 {
-    /* A stack with one bit per open bracket: 1 for an object, 0 for an array. The kernel allocates
-     * memory only for the part that is used. */
-    static uint8_t objects[KHO_VALUE_MAX / 8 + 1];
     size_t depth = 0;
     bool in_object = false;
     for (;;) {
@@ -126,6 +127,8 @@ static const char *skip_value(struct json_text *text)
         uint8_t first = peek(text);
         if (skip_byte(text, '{') || skip_byte(text, '[')) {
             if (!skip_punctuation(text, first == '{' ? '}' : ']')) {
+                if (depth / 8 == size)
+                    return too_deep;
                 unsigned bit = 1u << depth % 8;
                 in_object = first == '{';
                 objects[depth / 8] = (uint8_t)((objects[depth / 8] & ~bit) | (in_object ? bit : 0));
@@ -147,6 +150,25 @@ static const char *skip_value(struct json_text *text)
     }
 }
 
+/* Skips a value of any depth. Returns NULL, or a description of the error. */
+static const char *skip_value(struct json_text *text)
+{
+    /* Deep values are rare, so all threads share one stack for them. The kernel allocates memory
+     * only for the part that is used. */
+    static uint8_t deep[KHO_VALUE_MAX / 8 + 1];
+    static pthread_mutex_t deep_mutex = PTHREAD_MUTEX_INITIALIZER;
+    uint8_t shallow[16] = {0};
+    const struct json_text whole = *text;
+    const char *error = skip_nested(text, shallow, sizeof shallow);
+    if (error != too_deep)
+        return error;
+    *text = whole;
+    pthread_mutex_lock(&deep_mutex);
+    error = skip_nested(text, deep, sizeof deep);
+    pthread_mutex_unlock(&deep_mutex);
+    return error;
+}
+
 const char *json_text_check(struct json_text text, size_t *ret_offset)
 {
     const uint8_t *first = text.begin;
@@ -160,7 +182,7 @@ const char *json_text_check(struct json_text text, size_t *ret_offset)
 }
 
 /* jansson may report a failed allocation as a syntax error, so such failures are recorded here. */
-static bool out_of_memory;
+static _Thread_local bool out_of_memory;
 
 static void *json_allocate(size_t size)
 {
@@ -174,13 +196,19 @@ static void json_release(void *memory)
     free(memory);
 }
 
+static void json_watch_allocations(void)
+{
+    json_set_alloc_funcs(json_allocate, json_release);
+}
+
 ssize_t json_text_decode(struct json_text string, uint8_t *to, size_t space)
 {
     const void *bytes = string.begin + 1;
     size_t len = (size_t)(string.end - string.begin) - 2;
     json_t *json = NULL;
     if (memchr(bytes, '\\', len) != NULL) {
-        json_set_alloc_funcs(json_allocate, json_release);
+        static pthread_once_t once = PTHREAD_ONCE_INIT;
+        pthread_once(&once, json_watch_allocations);
         out_of_memory = false;
         json =
             json_loadb((const char *)string.begin, len + 2, JSON_ALLOW_NUL | JSON_DECODE_ANY, NULL);

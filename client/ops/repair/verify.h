@@ -15,12 +15,13 @@ struct verify_run {
     /* Private state. */
     struct waited_status waited;
     uint64_t records_expected;
-    kho_call_id call;
+    const struct kho_verify_deep_options *options;
+    bool cancelled;
 };
 
 /* Counts the records, so that the progress of verify_run_deep() has a total. This is optional. */
 void verify_run_estimate(struct verify_run *run, const char *collection);
-/* Returns the status of kho_verify_deep(). Call it at most once. */
+/* Runs kho_verify_deep() in lanes, and returns its status. Call it at most once. */
 int verify_run_deep(struct verify_run *run, const struct kho_verify_deep_options *options);
 /* Makes the running verification return KHO_ECANCELED. Pass it to connection_on_interrupt(). */
 void verify_run_cancel(void *run);

@@ -1,4 +1,5 @@
 /* export.c: see export.h. Each value is parsed as an import would parse it, and then written.
+ * Each lane formats a page in memory, and appends it to the output under the lock.
  *
  * Failure: a record that is unreadable or not valid in the format is reported and omitted, and the
  * export continues. */
@@ -11,6 +12,7 @@
 #include "client/ops/base/atomic_file.h"
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
+#include "client/ops/cluster/lanes.h"
 #include "client/ops/format/format_json_text.h"
 
 enum { FILE_BUFFER = 256 << 10 /* holds a typical page of records */ };
@@ -18,16 +20,27 @@ enum { FILE_BUFFER = 256 << 10 /* holds a typical page of records */ };
 struct exporting {
     const struct export_options *options;
     const struct format *format;
-    struct splitter validator; /* parses each value as an import would, to check it */
-    struct csv_layout layout;  /* what to write for csv and tsv */
+    struct connection *connection;
+    struct splitter_options validation;
+    struct csv_layout layout; /* what to write for csv and tsv */
+    int status;               /* the first error of a page */
+    /* While the lanes run, their lock guards these members. */
     FILE *out;
-    struct kho_scan *scan;
     struct export_counts counts;
-    bool header_due; /* the CSV header has yet to be written */
+    uint32_t collection; /* the id of the collection that the lanes read, or 0 */
+    bool header_due;     /* the CSV header has yet to be written */
+    int write_error;     /* 0 or -errno */
+};
+
+struct export_lane {
+    struct exporting *ex;
+    struct lanes *lanes;
+    struct splitter validator; /* parses each value as an import would, to check it */
     struct waited_status page;
     bool end;
-    int status;      /* the status of the latest page */
-    int write_error; /* 0 or -errno */
+    char *text; /* the formatted records of the current page */
+    size_t len, capacity;
+    struct export_counts counts; /* of the current page */
 };
 
 static void write_out(struct exporting *ex, const void *bytes, size_t len)
@@ -36,9 +49,21 @@ static void write_out(struct exporting *ex, const void *bytes, size_t len)
         ex->write_error = errno != 0 ? -errno : -EIO;
 }
 
-static void write_text(struct exporting *ex, const char *text)
+static void append(struct export_lane *own, const void *bytes, size_t len)
 {
-    write_out(ex, text, strlen(text));
+    if (len == 0)
+        return;
+    if (len > own->capacity - own->len) {
+        own->capacity = 2 * own->len + len;
+        own->text = abort_if_null(realloc(own->text, own->capacity));
+    }
+    memcpy(own->text + own->len, bytes, len);
+    own->len += len;
+}
+
+static void append_text(struct export_lane *own, const char *text)
+{
+    append(own, text, strlen(text));
 }
 
 /* Writes the header row of csv or tsv. If the names of the columns are not known, it writes
@@ -59,24 +84,28 @@ static void write_header(struct exporting *ex, size_t columns)
     ex->header_due = false;
 }
 
-/* Writes valid JSON without its line breaks and the indentation that follows them. */
-static void write_json_line(struct exporting *ex, const uint8_t *at, const uint8_t *end)
+/* Appends valid JSON without its line breaks and the indentation that follows them. */
+static void append_json_line(struct export_lane *own, const uint8_t *at, const uint8_t *end)
 {
     while (at < end) {
         const uint8_t *line_end = format_find_line_end(at, end);
-        write_out(ex, at, (size_t)(line_end - at));
+        append(own, at, (size_t)(line_end - at));
         for (at = line_end; at < end && json_text_is_space(*at);)
             at++;
     }
 }
 
-static void report_record(struct exporting *ex, const struct kho_result *result, const char *cause)
+static void report_record(struct export_lane *own, const struct kho_result *result,
+                          const char *cause)
 {
+    const struct exporting *ex = own->ex;
     struct key_text key;
     struct ops_error failure;
     ops_fail(&failure, result->status != 0 ? result->status : OPS_EFAILED, "%s/%s: %s",
              ex->options->collection, key_escape(result->key, result->key_len, &key), cause);
+    lanes_lock(own->lanes);
     ex->options->failed(ex->options->arg, &failure);
+    lanes_unlock(own->lanes);
 }
 
 static bool is_json(const struct format_record *record)
@@ -87,42 +116,44 @@ static bool is_json(const struct format_record *record)
                            &offset) == NULL;
 }
 
-/* Writes the start of a record's envelope (format.h). */
-static void write_envelope(struct exporting *ex, const struct format_record *record)
+/* Appends the start of a record's envelope (format.h). */
+static void append_envelope(struct export_lane *own, const struct format_record *record)
 {
     struct key_text text;
-    write_text(ex, "{\"" JSON_ENVELOPE_KEY "\": \"");
+    append_text(own, "{\"" JSON_ENVELOPE_KEY "\": \"");
     /* The escaped key has no control characters, so only these two need a backslash. */
     for (const char *at = key_escape(record->key, record->key_len, &text); *at != '\0'; at++) {
-        write_out(ex, "\\", *at == '"' || *at == '\\');
-        write_out(ex, at, 1);
+        append(own, "\\", *at == '"' || *at == '\\');
+        append(own, at, 1);
     }
-    write_text(ex, "\", \"" JSON_ENVELOPE_VALUE "\": ");
-    ex->counts.enveloped++;
+    append_text(own, "\", \"" JSON_ENVELOPE_VALUE "\": ");
+    own->counts.enveloped++;
 }
 
 /* Reports a record that the format cannot hold. `json` tells whether its value is valid JSON. */
-static void omit_record(struct exporting *ex, const struct kho_result *result, bool json)
+static void omit_record(struct export_lane *own, const struct kho_result *result, bool json)
 {
+    const struct exporting *ex = own->ex;
     char cause[FORMAT_MESSAGE_MAX + 80];
-    ex->counts.invalid++;
+    own->counts.invalid++;
     if (json == format_is_json(ex->format))
         snprintf(cause, sizeof cause,
                  "omitted, because it is not a valid %s record: %s; try another --format",
-                 ex->format->name, ex->validator.message);
+                 ex->format->name, own->validator.message);
     else
         snprintf(cause, sizeof cause,
                  "omitted, because its value is %sJSON, and an export does not convert values; use "
                  "--format %s, or --format records for any values",
                  json ? "" : "not ", json ? "jsonl" : "csv for CSV rows");
-    report_record(ex, result, cause);
+    report_record(own, result, cause);
 }
 
-static void export_record(struct exporting *ex, const struct kho_result *result)
+static void export_record(struct export_lane *own, const struct kho_result *result)
 {
+    const struct exporting *ex = own->ex;
     if (result->status != 0) {
-        ex->counts.failed++;
-        report_record(ex, result, kho_strerror(result->status));
+        own->counts.failed++;
+        report_record(own, result, kho_strerror(result->status));
         return;
     }
     struct format_record record = {.key = result->key,
@@ -135,7 +166,7 @@ static void export_record(struct exporting *ex, const struct kho_result *result)
            format_is_line_end(record.value[record.value_len - 1]))
         record.value_len--;
     enum format_fit fit = ex->format == &format_records ? FORMAT_FITS /* it can hold any bytes */
-                                                        : format_fit(&ex->validator, &record);
+                                                        : format_fit(&own->validator, &record);
     bool json = fit != FORMAT_FITS && is_json(&record);
     /* With its envelope, the record must still be small enough for an import. */
     bool enveloped = json && format_is_json(ex->format) && ex->options->key_field == NULL &&
@@ -144,40 +175,110 @@ static void export_record(struct exporting *ex, const struct kho_result *result)
     if (json && format_is_csv(ex->format) && (*record.value == '{' || *record.value == '['))
         fit = FORMAT_INVALID;
     if (fit == FORMAT_INVALID && !enveloped) {
-        omit_record(ex, result, json);
+        omit_record(own, result, json);
         return;
     }
-    ex->counts.other_keys += fit == FORMAT_OTHER_KEY && !enveloped;
-    if (ex->header_due)
-        write_header(ex, ex->validator.csv.columns);
+    own->counts.other_keys += fit == FORMAT_OTHER_KEY && !enveloped;
     if (ex->format == &format_json)
-        write_out(ex, ex->counts.records == 0 ? "[\n" : ",\n", 2);
+        append_text(own, ",\n");
     uint8_t prefix[FORMAT_PREFIX_MAX];
     if (ex->format->write_prefix != NULL)
-        write_out(ex, prefix, ex->format->write_prefix(&record, prefix));
+        append(own, prefix, ex->format->write_prefix(&record, prefix));
     if (enveloped)
-        write_envelope(ex, &record);
+        append_envelope(own, &record);
     if (ex->format == &format_jsonl)
-        write_json_line(ex, record.value, record.value + record.value_len);
+        append_json_line(own, record.value, record.value + record.value_len);
     else
-        write_out(ex, record.value, record.value_len);
-    write_out(ex, "}", enveloped);
-    write_text(ex, ex->format->separator);
-    ex->counts.records++;
-    ex->counts.bytes += result->value_len;
+        append(own, record.value, record.value_len);
+    append(own, "}", enveloped);
+    append_text(own, ex->format->separator);
+    own->counts.records++;
+    own->counts.bytes += result->value_len;
 }
 
 static void page_cb(struct kho *client, int status, const struct kho_result *results, size_t count,
                     int done, void *arg)
 {
-    struct exporting *ex = arg;
-    waited_status_cb(client, status, &ex->page);
+    struct export_lane *own = arg;
+    waited_status_cb(client, status, &own->page);
     for (size_t i = 0; status == 0 && i < count; i++)
-        export_record(ex, &results[i]);
-    ex->end = done != 0;
+        export_record(own, &results[i]);
+    own->end = done != 0;
+}
+
+/* Moves a lane's page to the output. Call it with the lock. Returns 0 or the error of a write. */
+static int write_page(struct exporting *ex, struct export_lane *own)
+{
+    if (own->counts.records > 0 && ex->header_due)
+        write_header(ex, own->validator.csv.columns);
+    if (own->counts.records > 0 && ex->counts.records == 0 && ex->format == &format_json)
+        own->text[0] = '['; /* instead of the comma before the first record */
+    write_out(ex, own->text, own->len);
+    if (ex->out == ex->options->stream && ex->write_error == 0 && fflush(ex->out) != 0)
+        ex->write_error = -errno;
+    ex->counts.records += own->counts.records;
+    ex->counts.bytes += own->counts.bytes;
+    ex->counts.invalid += own->counts.invalid;
+    ex->counts.failed += own->counts.failed;
+    ex->counts.enveloped += own->counts.enveloped;
+    ex->counts.other_keys += own->counts.other_keys;
+    own->counts = (struct export_counts){0};
+    own->len = 0;
     const struct ops_progress progress = {
         .what = "export", .records = ex->counts.records, .bytes = ex->counts.bytes};
     ops_progress(ex->options->observer, &progress);
+    return ex->write_error;
+}
+
+/* Returns false if the name has passed to another collection between the starts of two lanes. Call
+ * it with the lock, when the lane's scan has ended. */
+static bool is_same_collection(struct exporting *ex, const struct connection *connection)
+{
+    const struct kho_collection_info *read =
+        connection_collection(connection, ex->options->collection);
+    if (read != NULL && ex->collection == 0)
+        ex->collection = read->id;
+    return read == NULL || read->id == ex->collection;
+}
+
+static int lane_work(struct lane *lane, void *arg, struct ops_error *error)
+{
+    struct exporting *ex = arg;
+    struct export_lane own = {.ex = ex, .lanes = lane->lanes};
+    struct connection *connection;
+    struct kho_scan *scan = NULL;
+    uint64_t memory = (ex->options->memory + own.lanes->count - 1) / own.lanes->count;
+    int rc = lane_connect(lane, ex->connection, &connection, error);
+    if (rc != 0)
+        return rc;
+    splitter_init(&own.validator, &ex->validation);
+    rc = kho_scan_open(connection->client, ex->options->collection, memory, &scan);
+    while (rc == 0 && !own.end && lane_proceeds(lane)) {
+        rc = kho_scan_next(connection->client, scan, connection->deadline_ms, page_cb, &own, NULL);
+        rc = connection_await(connection, rc, &own.page);
+        lanes_lock(own.lanes);
+        if (write_page(ex, &own) != 0)
+            lanes_stop(own.lanes);
+        if (own.end && !is_same_collection(ex, connection))
+            rc = KHO_ECOLLECTIONGONE;
+        lanes_unlock(own.lanes);
+    }
+    kho_scan_close(connection->client, scan);
+    lane_disconnect(lane, connection);
+    splitter_fini(&own.validator);
+    free(own.text);
+    return rc;
+}
+
+static unsigned count_lanes(const struct exporting *ex)
+{
+    /* Without a header, the first row determines the columns of all others. */
+    if (format_is_csv(ex->format) && ex->validation.csv.columns == 0)
+        return 1;
+    /* A scan with a share of the memory might read its logs several times. */
+    if (ex->options->memory != 0 && ex->connection->target.lanes == 0)
+        return 1;
+    return lanes_choose(ex->connection, LANE_SCAN_BYTES);
 }
 
 static bool is_complete(const struct exporting *ex)
@@ -187,18 +288,10 @@ static bool is_complete(const struct exporting *ex)
 
 /* Fetches the collection one page (batch of records) at a time, and writes it to ex->out. Returns 0
  * or the error of a page or a write. */
-static int export_pages(struct exporting *ex, struct connection *connection)
+static int export_pages(struct exporting *ex)
 {
-    ex->status =
-        kho_scan_open(connection->client, ex->options->collection, ex->options->memory, &ex->scan);
-    while (ex->status == 0 && !ex->end && ex->write_error == 0) {
-        int rc =
-            kho_scan_next(connection->client, ex->scan, connection->deadline_ms, page_cb, ex, NULL);
-        ex->status = connection_await(connection, rc, &ex->page);
-        if (ex->out == ex->options->stream && ex->write_error == 0 && fflush(ex->out) != 0)
-            ex->write_error = -errno;
-    }
-    kho_scan_close(connection->client, ex->scan);
+    struct lanes lanes = {.count = count_lanes(ex), .work = lane_work, .arg = ex};
+    ex->status = lanes_run(&lanes, NULL);
     /* An incomplete export gets no closing bracket or trailer, so that nobody mistakes it for a
      * complete one. */
     if (is_complete(ex) && ex->format == &format_json)
@@ -216,21 +309,21 @@ static int export_pages(struct exporting *ex, struct connection *connection)
 }
 
 /* Like export_pages(), but it encrypts the output if there is a master key. */
-static int export_to_stream(struct exporting *ex, struct connection *connection, FILE *out)
+static int export_to_stream(struct exporting *ex, FILE *out)
 {
     struct encrypted_writer *writer;
     ex->out = out;
     if (ex->options->keyring.count == 0)
-        return export_pages(ex, connection);
+        return export_pages(ex);
     int rc = encrypted_writer_create(&ex->options->keyring, out, ENCRYPTED_SEQUENTIAL, &writer);
     if (rc != 0)
         return rc;
     ex->out = encrypted_writer_stream(writer);
-    return encrypted_writer_destroy(writer, export_pages(ex, connection));
+    return encrypted_writer_destroy(writer, export_pages(ex));
 }
 
 /* Like export_to_stream(). It returns OPS_EFAILED if all records were omitted. */
-static int export_to_file(struct exporting *ex, struct connection *connection, const char *file)
+static int export_to_file(struct exporting *ex, const char *file)
 {
     struct atomic_file atomic;
     int rc = atomic_file_open(&atomic, file);
@@ -238,7 +331,7 @@ static int export_to_file(struct exporting *ex, struct connection *connection, c
         return rc;
     char *buffer = abort_if_null(malloc(FILE_BUFFER));
     setvbuf(atomic.out, buffer, _IOFBF, FILE_BUFFER);
-    rc = export_to_stream(ex, connection, atomic.out);
+    rc = export_to_stream(ex, atomic.out);
     if (rc != 0 || is_complete(ex) || atomic.part == NULL) {
         rc = atomic_file_close(&atomic, rc);
     } else if (ex->counts.records > 0) {
@@ -253,12 +346,10 @@ static int export_to_file(struct exporting *ex, struct connection *connection, c
     return rc;
 }
 
-static int export_records(struct exporting *ex, struct connection *connection,
-                          struct ops_error *error)
+static int export_records(struct exporting *ex, struct ops_error *error)
 {
     const char *file = ex->options->file;
-    int rc = file != NULL ? export_to_file(ex, connection, file)
-                          : export_to_stream(ex, connection, ex->options->stream);
+    int rc = file != NULL ? export_to_file(ex, file) : export_to_stream(ex, ex->options->stream);
     if (rc == 0)
         return 0;
     if (rc == ex->status)
@@ -307,14 +398,14 @@ static int parse_header(struct exporting *ex, const char *key_field, struct ops_
 /* Determines the CSV layout (delimiter, header and key column) to export. It starts from the layout
  * that an import has stored for the collection, and applies the export's options. It also fills in
  * `validator`, the options of the parser that checks each exported row. */
-static int prepare_csv(struct exporting *ex, struct connection *connection,
-                       struct splitter_options *validator, struct ops_error *error)
+static int prepare_csv(struct exporting *ex, struct splitter_options *validator,
+                       struct ops_error *error)
 {
     struct csv_layout *layout = &ex->layout;
     const char *collection = ex->options->collection, *header = ex->options->header;
     uint8_t wanted = ex->options->delimiter;
     char name[2];
-    int rc = csv_layout_load(connection, collection, layout, error);
+    int rc = csv_layout_load(ex->connection, collection, layout, error);
     /* If the options determine the header, the export can do without the stored layout. */
     if (rc != 0 && header == NULL && !ex->options->no_header)
         return rc;
@@ -359,23 +450,21 @@ static int prepare_csv(struct exporting *ex, struct connection *connection,
 int export_run(struct connection *connection, const struct export_options *options,
                struct export_counts *ret_counts, struct ops_error *error)
 {
-    struct exporting ex = {.options = options, .format = options->format};
-    struct splitter_options validator = {.format =
-                                             ex.format == &format_json ? &format_jsonl : ex.format,
-                                         .key_field = options->key_field,
-                                         .no_header = true};
+    struct exporting ex = {.options = options, .format = options->format, .connection = connection};
+    ex.validation =
+        (struct splitter_options){.format = ex.format == &format_json ? &format_jsonl : ex.format,
+                                  .key_field = options->key_field,
+                                  .no_header = true};
     if (connection_has_objects(connection, options->collection))
         return ops_fail(error, OPS_EUSAGE,
                         "%s holds objects, which cannot be exported; use 'kho get', or an S3 tool "
                         "such as 'aws s3 sync'",
                         options->collection);
-    int rc = format_is_csv(ex.format) ? prepare_csv(&ex, connection, &validator, error) : 0;
-    splitter_init(&ex.validator, &validator);
+    int rc = format_is_csv(ex.format) ? prepare_csv(&ex, &ex.validation, error) : 0;
     if (rc == 0)
-        rc = export_records(&ex, connection, error);
+        rc = export_records(&ex, error);
     if (rc == 0)
         *ret_counts = ex.counts;
-    splitter_fini(&ex.validator);
     free(ex.layout.header);
     return rc;
 }

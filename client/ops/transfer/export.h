@@ -15,10 +15,11 @@ struct export_options {
     const char *header;    /* csv: replaces the header row that an import has stored; may be NULL */
     uint8_t delimiter;     /* csv: the delimiter of the stored rows, or 0 */
     bool allow_ragged, no_header; /* these apply only to csv */
-    uint64_t memory;              /* the memory limit of the scan; 0 for the default */
+    uint64_t memory;              /* the memory limit of all scans; 0 for the default */
     struct keyring keyring;       /* if it is not empty, the output is encrypted */
     /* Is called for each omitted record. failure->status is OPS_EFAILED if the format cannot hold
-     * the value, and otherwise the error from reading the record. */
+     * the value, and otherwise the error from reading the record. This and the observer may
+     * run on any thread, but never at the same time. */
     void (*failed)(void *arg, const struct ops_error *failure);
     void *arg;
     const struct ops_observer *observer;

@@ -238,9 +238,16 @@ static void reader_list_frame(struct client *client, struct request *request,
 static int reader_list(struct client *client, struct reader *reader, struct kho_now now)
 {
     const struct deep *deep = reader->deep;
+    /* If other lanes share the shard, their partitions are skipped. The first request must still
+     * begin at partition 0, which tells the shard to distrust its cache. */
+    bool shared = client->endpoints[reader->node]->shards % kho_max(client->lane.count, 1) != 0;
+    if (shared && reader->next.partition < deep->partition &&
+        position_compare(reader->next, (struct position){0}) > 0)
+        reader->next = (struct position){.partition = deep->partition};
     reader->announced = reader->next;
-    reader->partition_to =
-        deep->kept_bytes > DEEP_KEPT_BYTES_MAX ? deep->partition + 1 : client->map.partitions;
+    reader->partition_to = shared || deep->kept_bytes > DEEP_KEPT_BYTES_MAX
+                               ? deep->partition + 1
+                               : client->map.partitions;
     reader->request = (struct request){.type = WIRE_LIST,
                                        .count = 1,
                                        .body = reader->body,
@@ -482,7 +489,7 @@ static bool deep_check_collection(struct client *client, struct deep *deep, uint
     uint32_t unfinished = 0;
     deep->step++;
     for (uint32_t p = 0; p < client->map.partitions && unfinished < DEEP_WINDOW; p++) {
-        if (deep->checked[p])
+        if (deep->checked[p] || !kho_lane_has(client->lane, p))
             continue;
         deep->partition = p;
         deep->checked[p] = deep_check_partition(client, deep, replicas, now);
