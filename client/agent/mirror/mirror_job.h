@@ -9,7 +9,7 @@
     {"to", "ADDRESSES", "Seed nodes of the target cluster, as HOST:PORT,..."},                     \
         {"to-certs", "DIR", "Certificate directory for the target (default: that of --certs)."},   \
         {"to-etcd", "URL,...", "The etcd that is the target's map authority, if it has one."},     \
-        BULK_RATE_OPTION
+        BULK_RATE_OPTION, LANES_OPTION
 
 /* Returns the arguments as a list that ends with NULL, even if there are none. */
 const char *const *mirror_names(const struct args *args);

@@ -15,6 +15,7 @@
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/cluster/unused_copy.h"
 #include "client/ops/copy/copy.h"
+#include "client/ops/mirror/first_copy.h"
 #include "client/ops/mirror/track.h"
 
 enum { IDLE_MS = 100, PAUSE_MS = 250, PAUSES_MAX = 12, ONCE_PATIENCE_S = 30 };
@@ -152,6 +153,8 @@ static bool step_tracks(struct mirror *mirror, struct ops_error *result)
             else if (failed)
                 ops_fail(result, rc, "%s: %s", track->name, mirror->error->message);
             track->ended = failed || (once && rc > 0);
+            if (track->ended)
+                first_copy_stop(track);
             idle &= rc != 0;
         }
         ended &= track->ended;
@@ -213,6 +216,7 @@ static int finish(struct mirror *mirror, int status)
     ops_progress(mirror->options->observer, NULL);
     for (size_t i = 0; i < mirror->track_count; i++) {
         struct track *track = mirror->tracks[i];
+        first_copy_stop(track);
         if (track->holding && reachable) {
             int rc = mirror_claim_release(&track->claim);
             reachable = rc == 0 || rc == -EBUSY;

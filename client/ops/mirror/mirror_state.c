@@ -27,6 +27,25 @@ enum { STATE_FORMAT = 6, WATCH_MS = 100, HOST_SIZE = 65 };
 
 /* --- The records ------------------------------------------------------------------------------ */
 
+static void lanes_encode(const struct mirror_state *state, json_t *json)
+{
+    char text[2 * sizeof state->lane_cursors + 1];
+    hex_encode((const uint8_t *)state->lane_cursors, state->lane_count * sizeof state->cursor,
+               text);
+    if (state->lane_count > 0)
+        json_object_set_new(json, "lane_cursors", json_string(text));
+}
+
+/* The member is optional, so an invalid one is ignored. */
+static void lanes_decode(const json_t *json, struct mirror_state *state)
+{
+    const char *text = json_string_value(json_object_get(json, "lane_cursors"));
+    size_t count = text != NULL ? strlen(text) / (2 * sizeof state->cursor) : 0;
+    if (count > 0 && count <= LANES_MAX &&
+        hex_decode(text, (uint8_t *)state->lane_cursors, count * sizeof state->cursor))
+        state->lane_count = (unsigned)count;
+}
+
 /* Returns the state as JSON text, with `holder` as its holder. The caller frees the text. */
 static char *state_encode(const struct mirror_state *state, const char *holder)
 {
@@ -47,6 +66,7 @@ static char *state_encode(const struct mirror_state *state, const char *holder)
         json_pack("[I, I, I, I, I]", (json_int_t)state->applied.identity,
                   (json_int_t)state->applied.until_ms, (json_int_t)state->stored.identity,
                   (json_int_t)state->stored.until_ms, (json_int_t)state->stored_in));
+    lanes_encode(state, json);
     char *text = abort_if_null(json_dumps(json, JSON_COMPACT));
     json_decref(json);
     return text;
@@ -86,6 +106,7 @@ static int state_decode(const struct kho_result *record, struct mirror_state *re
         state.applied = (struct ledger_mark){ledgers_number(json, 0), ledgers_number(json, 1)};
         state.stored = (struct ledger_mark){ledgers_number(json, 2), ledgers_number(json, 3)};
         state.stored_in = ledgers_number(json, 4);
+        lanes_decode(json, &state);
         *ret_state = state;
     }
     json_decref(json);

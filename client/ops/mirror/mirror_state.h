@@ -10,6 +10,7 @@
 #ifndef KHO_CLIENT_OPS_MIRROR_MIRROR_STATE_H
 #define KHO_CLIENT_OPS_MIRROR_MIRROR_STATE_H
 
+#include "client/ops/cluster/lanes.h"
 #include "client/ops/copy/remote.h"
 #include "client/ops/erasure/ledger.h"
 #include "client/ops/policy/trust.h"
@@ -27,6 +28,10 @@ struct mirror_state {
     uint64_t copied_until_ms;        /* that copy has every write from before this time */
     uint32_t staging_id;             /* the id of a new copy that is being filled, or 0 */
     struct kho_feed_cursor cursor;   /* how far the new copy, or else the complete one, has come */
+    /* If lanes fill the new copy, how far each has come. `cursor` is then behind all of them, so a
+     * release that ignores these members skips nothing. */
+    unsigned lane_count;
+    struct kho_feed_cursor lane_cursors[LANES_MAX];
     uint32_t hold_id; /* the id of the hold's copy that was last being filled, or 0 */
     struct kho_feed_cursor hold_cursor; /* how far that has come */
     int erasing;                        /* 1 if the target's ledgers may have unapplied entries */

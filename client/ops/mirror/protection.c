@@ -14,6 +14,7 @@
 #include "client/ops/cluster/collection.h"
 #include "client/ops/cluster/trash.h"
 #include "client/ops/copy/copy.h"
+#include "client/ops/mirror/first_copy.h"
 #include "client/ops/policy/plan.h"
 #include "client/ops/policy/policy.h"
 
@@ -311,6 +312,7 @@ int protection_match_dataset(struct track *track)
         return supersede_family(track, own, model);
     if (model->dataset == track->claim.dataset)
         return 0;
+    first_copy_stop(track);
     track->claim.dataset = model->dataset;
     protection_forget_ledgers(track);
     ledger_view_fini(&track->erased);

@@ -34,13 +34,39 @@ void session_announce(const struct track *track, enum mirror_event_kind kind)
     options->event(options->arg, &(struct mirror_event){.kind = kind, .collection = track->name});
 }
 
-void session_warn_suppressed(const struct mirror *mirror, const char *name, uint64_t count)
+static void warn_suppressed(const struct ops_observer *observer, const char *name, uint64_t count)
 {
     if (count > 0)
-        ops_warn(mirror->options->observer,
+        ops_warn(observer,
                  "warning: the ledger keeps %llu record%s of %s out of the copy, although no "
                  "deletion has arrived; run 'kho verify' in the source",
                  (unsigned long long)count, plural(count), name);
+}
+
+void session_warn_suppressed(const struct mirror *mirror, const char *name, uint64_t count)
+{
+    warn_suppressed(mirror->options->observer, name, count);
+}
+
+struct kho_result *session_filter(const struct page *page, const struct ledger *ledger,
+                                  const struct ops_observer *observer, const char *name,
+                                  size_t *ret_count)
+{
+    const struct kho_completion *read = &page->completion;
+    struct kho_result *records = ops_copy(read->records, read->count * sizeof *records);
+    *ret_count = 0;
+    for (const struct kho_result *one = read->records; one < read->records + read->count; one++)
+        if (one->deleted || !ledger_suppresses(ledger, one->key, one->key_len, one->version))
+            records[(*ret_count)++] = *one;
+    warn_suppressed(observer, name, read->count - *ret_count);
+    return records;
+}
+
+void session_count(const struct page *page, struct ops_progress *progress)
+{
+    progress->records += page->completion.count;
+    for (size_t i = 0; i < page->completion.count; i++)
+        progress->bytes += page->completion.records[i].value_len;
 }
 
 int session_fail(struct mirror *mirror, const struct side *side, int status)
@@ -248,6 +274,7 @@ void stream_open(struct mirror *mirror, struct stream *stream,
     snprintf(stream->from, sizeof stream->from, "%s", from->name);
     stream->from_id = from->id;
     stream->to_id = to_id;
+    stream->pages_read = 0;
     struct kho_collection_info source = *from;
     source.name = stream->from;
     pages_init(&stream->pages, &mirror->source.remote, &source, cursor);
@@ -296,6 +323,8 @@ int stream_read(struct track *track, struct stream *stream,
                 return rc;
             rc = rc == 0 ? page->completion.done != 0 : rc;
             pages_release(&stream->pages, page);
+            if (++stream->pages_read == STREAM_FEW_PAGES)
+                break;
         }
     }
     if (rc < 0)
@@ -310,17 +339,11 @@ int stream_write(struct mirror *mirror, const struct stream *stream, const struc
     int rc = stream_check(mirror, stream);
     if (rc != 0 || (rc = session_heartbeat(mirror)) != 0 || read->count == 0)
         return rc;
-    struct kho_result *records = ops_copy(read->records, read->count * sizeof *records);
-    struct copy copy = {.remote = &mirror->target.remote,
-                        .collection = stream->to,
-                        .records = records,
-                        .read_s = page->requested_s};
-    for (const struct kho_result *one = read->records; one < read->records + read->count; one++) {
-        if (one->deleted || !ledger_suppresses(ledger, one->key, one->key_len, one->version))
-            records[copy.count++] = *one;
-        mirror->progress.bytes += one->value_len;
-    }
-    session_warn_suppressed(mirror, stream->from, read->count - copy.count);
+    struct copy copy = {
+        .remote = &mirror->target.remote, .collection = stream->to, .read_s = page->requested_s};
+    struct kho_result *records =
+        session_filter(page, ledger, mirror->options->observer, stream->from, &copy.count);
+    copy.records = records;
     copy_start(&copy);
     while (!copy_poll(&copy, POLL_MS))
         if (session_heartbeat(mirror) != 0 && mirror->stopped != 0)
@@ -330,7 +353,7 @@ int stream_write(struct mirror *mirror, const struct stream *stream, const struc
         return mirror->stopped;
     if (copy.status != 0)
         return session_fail(mirror, &mirror->target, copy.status);
-    mirror->progress.records += read->count;
+    session_count(page, &mirror->progress);
     ops_progress(mirror->options->observer, &mirror->progress);
     return stream_check(mirror, stream);
 }

@@ -32,7 +32,11 @@ struct stream {
     /* A page whose write has failed temporarily, or zero. It is kept, because a feed that resumes
      * from its cursor may repeat a whole pass of a scan. */
     struct page unwritten;
+    uint64_t pages_read; /* since the stream was opened */
 };
+
+/* stream_read() returns after this many pages, because lanes are then worth their connections. */
+enum { STREAM_FEW_PAGES = 8 };
 
 /* A run of failed steps. */
 struct failure {
@@ -80,13 +84,21 @@ struct mirror {
     struct mirror_holder holder;
     struct track **tracks;
     size_t track_count;
-    double saved_s, reported_s; /* when the heartbeat last stored the states, and the lag */
-    double target_due_s;        /* when to report about the target as a whole */
-    int stopped;                /* KHO_ECANCELED or -EBUSY once the mirror must end */
+    struct first_copy *first_copy; /* the lanes of one track (first_copy.h), or NULL */
+    double saved_s, reported_s;    /* when the heartbeat last stored the states, and the lag */
+    double target_due_s;           /* when to report about the target as a whole */
+    int stopped;                   /* KHO_ECANCELED or -EBUSY once the mirror must end */
     struct ops_progress progress;
 };
 
 void session_announce(const struct track *track, enum mirror_event_kind kind);
+/* Returns the records of a page of the collection `name` that the ledger allows, for the caller to
+ * free, and warns of the others. Any thread may call it. */
+struct kho_result *session_filter(const struct page *page, const struct ledger *ledger,
+                                  const struct ops_observer *observer, const char *name,
+                                  size_t *ret_count);
+/* Adds a page that has been written to `progress`. */
+void session_count(const struct page *page, struct ops_progress *progress);
 /* Warns that the ledger keeps `count` records of the source's collection out of the copy, unless
  * that is 0. */
 void session_warn_suppressed(const struct mirror *mirror, const char *name, uint64_t count);

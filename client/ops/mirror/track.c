@@ -20,6 +20,7 @@
 
 #include "client/ops/cluster/collection.h"
 #include "client/ops/copy/copy.h"
+#include "client/ops/mirror/first_copy.h"
 #include "client/ops/mirror/protection.h"
 
 /* The intervals at which the ledgers are read and applied. Applying them may list all keys. */
@@ -171,6 +172,7 @@ static int match_trash(struct track *track)
 static int match_drop(struct track *track, const struct view *view)
 {
     struct mirror *mirror = track->mirror;
+    first_copy_stop(track);
     stream_close(&track->records);
     track->records.to_id = 0;
     if (view->staging != NULL)
@@ -233,6 +235,7 @@ static int restart(struct track *track, const struct view *view)
 {
     struct mirror *mirror = track->mirror;
     struct mirror_state *state = &track->claim.state;
+    first_copy_stop(track);
     if (view->staging != NULL)
         return session_delete(mirror, view->staging_name);
     int rc = session_create_collection(mirror, view->staging_name, *view->source);
@@ -248,6 +251,7 @@ static int restart(struct track *track, const struct view *view)
     state->source_id = view->source->id;
     state->dataset = view->source->dataset;
     state->cursor = (struct kho_feed_cursor){{0}};
+    state->lane_count = 0;
     track->staging_new = true;
     track->cursor_lost = track->staging_full = track->in_round = false;
     return SESSION_AGAIN;
@@ -381,7 +385,8 @@ static int follow(struct track *track)
         rc = protection_load_ledgers(track, track->claim.dataset);
     if (rc != 0)
         return rc;
-    rc = stream_read(track, &track->records, write_page);
+    rc = first_copy_needs_lanes(track) ? first_copy_step(track)
+                                       : stream_read(track, &track->records, write_page);
     track->in_round = rc <= 0;
     track->cursor_lost |= rc == KHO_ECURSOR;
     if (rc <= 0)
@@ -429,6 +434,8 @@ int track_step(struct track *track)
     /* After an error, streams may be closed, and the next comparison of the maps reopens them. */
     if (rc < 0)
         track->maps_serial = 0;
+    if (rc < 0 && !copy_is_transient(rc))
+        first_copy_stop(track);
     if (rc == KHO_EDENIED &&
         policy_current(&track->mirror->source.policy, track->claim.dataset) != NULL)
         ops_fail(track->mirror->error, rc,
