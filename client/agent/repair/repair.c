@@ -101,7 +101,7 @@ struct repaird {
     uint64_t replace_after_ms; /* replace a node that is unreachable for this long; 0: never */
     struct rebalance rebalance;
     /* Expiry and the sweep. */
-    struct expiry expiry;
+    struct expiry_lanes expiry;
     uint64_t next_expiry_ms; /* when the next pass starts */
     struct sweeper sweeper;
     /* The trash. */
@@ -123,7 +123,7 @@ static void cancel_work(struct repaird *repaird)
     repaird->rebalance.stop = true;
     kho_cancel(client, repaird->call);
     kho_cancel(client, repaird->rebalance.call);
-    expiry_cancel(&repaird->expiry);
+    expiry_lanes_cancel(&repaird->expiry);
     sweeper_cancel(&repaird->sweeper);
 }
 
@@ -169,7 +169,7 @@ static bool configure(struct job *job, const struct args *args)
     if (repaird->call != 0 && repaird->options.bytes_per_second != max_rate)
         kho_cancel(repaird->connection->client, repaird->call);
     repaird->options.bytes_per_second = repaird->rebalance.max_rate = max_rate;
-    repaird->expiry.bytes_per_second = max_rate;
+    repaird->expiry.sum.bytes_per_second = max_rate;
     repaird->sweeper.wanted.bytes_per_second = max_rate;
     repaird->sweeper.wanted.grace_ms = grace_ms;
     repaird->sweeper.wanted.upload_grace_ms = SWEEP_UPLOAD_GRACE_MS;
@@ -226,12 +226,12 @@ static bool passes_allowed(const struct repaird *repaird)
 static void start_expiry(struct repaird *repaird)
 {
     struct repair_record *counts = &repaird->record.counts;
-    if (!passes_allowed(repaird) || !repaird->expiry.idle ||
+    if (!passes_allowed(repaird) || !repaird->expiry.sum.idle ||
         now_ms(repaird) < repaird->next_expiry_ms)
         return;
-    repaird->expiry.position =
+    repaird->expiry.sum.position =
         (struct expiry_position){counts->expiry.unit, counts->expiry.cursor[0]};
-    int rc = expiry_start(&repaird->expiry);
+    int rc = expiry_lanes_start(&repaird->expiry);
     if (rc == 0) {
         repaird->next_expiry_ms = now_ms(repaird) + EXPIRY_INTERVAL_MS;
     } else if (rc == -ENOENT) {
@@ -341,7 +341,7 @@ static void advance_passes(struct repaird *repaird)
 {
     /* A pass skips what it cannot read, so it pauses during an outage. */
     if (!repaird->available) {
-        expiry_cancel(&repaird->expiry);
+        expiry_lanes_cancel(&repaird->expiry);
         sweeper_cancel(&repaird->sweeper);
     }
     sweeper_poll(&repaird->sweeper, repaird->connection, passes_allowed(repaird), &repaird->record);
@@ -664,12 +664,13 @@ static void start_watching(struct repaird *repaird)
     snprintf(repaird->name, sizeof repaird->name, "%s:%d", host, (int)getpid());
     struct kho_cluster_info info;
     struct small_text time;
-    repaird->expiry.only = repaird->sweeper.wanted.only = repaird->options.collection;
-    repaird->expiry.retries = repaird->sweeper.wanted.retries = PAGE_RETRIES;
-    repaird->expiry.report = on_expiry;
+    repaird->expiry.sum.only = repaird->sweeper.wanted.only = repaird->options.collection;
+    repaird->expiry.sum.retries = repaird->sweeper.wanted.retries = PAGE_RETRIES;
+    repaird->expiry.sum.repeats = true;
+    repaird->expiry.sum.report = on_expiry;
     repaird->authority.record = &repaird->record;
-    repaird->expiry.owner = repaird;
-    expiry_init(&repaird->expiry, repaird->connection);
+    repaird->expiry.sum.owner = repaird;
+    expiry_init(&repaird->expiry.sum, repaird->connection);
     start_timer(repaird, &repaird->supervision, on_supervision, SUPERVISION_MS);
     start_timer(repaird, &repaird->tick, on_tick, TICK_MS);
     repaird->log.connection = repaird->connection;
@@ -722,7 +723,7 @@ static void work_until_stopped(struct repaird *repaird)
         else if (!repaird->stopping)
             run_repair(repaird);
     }
-    expiry_fini(&repaird->expiry);
+    expiry_lanes_fini(&repaird->expiry);
     sweeper_fini(&repaird->sweeper, &repaird->record);
     repaird->record.written = false; /* the next daemon needs the latest positions */
     publish_record(repaird);
@@ -765,6 +766,8 @@ static const struct option_spec options[] = {
     {"grace", "TIME",
      "How long a replaced or deleted object stays, so that its downloads can finish "
      "(default: 1h)."},
+    {"lanes", "N",
+     "Expire records in this many parallel lanes (default: by cores, memory and shards)."},
     JOB_OPTIONS,
     {NULL, NULL, NULL},
 };

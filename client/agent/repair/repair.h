@@ -3,7 +3,7 @@
 #define KHO_CLIENT_AGENT_REPAIR_REPAIR_H
 
 #include "client/agent/common/job.h"
-#include "client/ops/repair/expiry.h"
+#include "client/ops/repair/expiry_lanes.h"
 
 extern const struct job_type repair_job;
 

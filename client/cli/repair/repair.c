@@ -96,33 +96,32 @@ static void expire_print(const struct args *args, const struct expiry *expiry)
 
 static int expire_command(const struct args *args)
 {
-    struct expiry expiry = {.only = args->word_count > 0 ? args->words[0] : NULL,
-                            .dry_run = args_flag(args, "plan"),
-                            .report = expire_progress};
+    struct expiry_lanes lanes = {.sum = {.only = args->word_count > 0 ? args->words[0] : NULL,
+                                         .dry_run = args_flag(args, "plan"),
+                                         .report = expire_progress}};
+    struct expiry *expiry = &lanes.sum;
     struct ops_error error;
     int code;
-    if (!parse_max_rate(args, &expiry.bytes_per_second))
+    if (!parse_max_rate(args, &expiry->bytes_per_second))
         return EXIT_USAGE;
     if (role_check(args, "certs", ROLES_ADMIN, &error) != 0)
         return report_failure(&error);
     struct connection *connection = connection_open_admin(args, &code);
     if (connection == NULL)
         return code;
-    expiry_init(&expiry, connection);
-    int rc = expiry_run(&expiry);
-    expiry_fini(&expiry);
+    int rc = expiry_lanes_run(&lanes, connection);
     connection_close(connection);
     if (rc == KHO_ENOCOLLECTION)
-        return report_no_collection(expiry.only);
+        return report_no_collection(expiry->only);
     if (rc == -ENOENT)
         report_message("no record can expire, because that needs a retention or expiry times; "
                        "see 'kho help collection set'");
     else if (rc != 0)
         return report_error(rc, "cannot get the time from a majority of the nodes: %s",
                             kho_strerror(rc));
-    expire_print(args, &expiry);
-    rc = expiry.result.status;
-    return rc != 0 ? report_error(rc, "%s: %s", expiry.result.collection, kho_strerror(rc))
+    expire_print(args, expiry);
+    rc = expiry->result.status;
+    return rc != 0 ? report_error(rc, "%s: %s", expiry->result.collection, kho_strerror(rc))
                    : EXIT_OK;
 }
 
@@ -131,6 +130,7 @@ static const struct option_spec expire_options[] = {
     {"max-rate", "SIZE",
      "Bytes read per second, or 'unlimited' (default: 64M). Unless it is unlimited, the command "
      "also pauses for most of the time."},
+    LANES_OPTION,
     {NULL, NULL, NULL},
 };
 
@@ -141,7 +141,9 @@ const struct command command_expire = {
     .details = "A record has expired if its own expiry time has passed, or if it is older than its "
                "collection's retention. The clocks of a majority of the nodes decide. A record "
                "that is written again meanwhile is not deleted. The command is safe to interrupt "
-               "and to repeat. 'kho-agent repair' does the same once per hour.",
+               "and to repeat. 'kho-agent repair' does the same once per hour.\n\n"
+               "If an earlier pass has shown that nothing is due yet, the command reads and counts "
+               "only the records that were written since. --plan always reads all.",
     .examples = "kho expire\n"
                 "kho expire permits --plan",
     .options = expire_options,

@@ -12,6 +12,7 @@
  *   audit/NAME   the same for the collector of the auditor NAME; also archive/NAME
  *   directory/N  what a directory holds; also an auditor's volumes/NAME; see directory_watch.h
  *   restore/NAME how far the restore of the collection NAME has come; see backup/restore_plan.h
+ *   expiry/NAME/ the schedule of each lane for the collection NAME; see repair/expiry_schedule.h
  *   waived/KEY   the waiver of one of these reports; see health/protection.h
  *
  * node/rpc/access.c says who may write each. A reader must tolerate a missing or malformed one. */
@@ -37,6 +38,7 @@
 #define HEALTH_PREFIX_VOLUMES   "volumes/"
 #define HEALTH_PREFIX_WAIVER    "waived/"
 #define HEALTH_PREFIX_BACKUP    "backup/"
+#define HEALTH_PREFIX_EXPIRY    "expiry/"
 #define HEALTH_PREFIX_RESTORE   "restore/"
 #define HEALTH_PREFIX_MIRROR    "mirror/"
 /* One of health_targets follows these. The last says only that a target has found no number. */

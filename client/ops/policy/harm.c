@@ -5,10 +5,10 @@
 
 #include "client/ops/base/text.h"
 #include "client/ops/cluster/collection.h"
-#include "client/ops/repair/expiry.h"
+#include "client/ops/repair/expiry_lanes.h"
 
 struct preview {
-    struct expiry expiry;
+    struct expiry_lanes expiry;
     const struct ops_observer *observer;
 };
 
@@ -24,19 +24,17 @@ static bool harm_of_expiry(struct connection *connection, const char *name,
                            const struct kho_collection_info *assumed,
                            const struct ops_observer *observer, char ret_text[HARM_TEXT_SIZE])
 {
-    struct preview preview = {.expiry = {.only = name,
-                                         .bytes_per_second = KHO_RATE_UNLIMITED,
-                                         .dry_run = true,
-                                         .assumed = assumed,
-                                         .report = preview_progress,
-                                         .owner = &preview},
+    struct preview preview = {.expiry.sum = {.only = name,
+                                             .bytes_per_second = KHO_RATE_UNLIMITED,
+                                             .dry_run = true,
+                                             .assumed = assumed,
+                                             .report = preview_progress,
+                                             .owner = &preview},
                               .observer = observer};
-    const struct expiry_result *result = &preview.expiry.result;
+    const struct expiry_result *result = &preview.expiry.sum.result;
     struct small_text period, expired, records;
     char cause[80] = "the records' own expiry times";
-    expiry_init(&preview.expiry, connection);
-    int rc = expiry_run(&preview.expiry);
-    expiry_fini(&preview.expiry);
+    int rc = expiry_lanes_run(&preview.expiry, connection);
     rc = rc != 0 ? rc : result->status;
     if (assumed->retention_s != 0)
         snprintf(cause, sizeof cause, "a retention of %s",

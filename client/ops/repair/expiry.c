@@ -1,9 +1,22 @@
 /* expiry.c: runs a pass that deletes expired records (expiry.h).
  *
- * The pass scans one collection at a time. It deletes the expired records of a page in one call,
+ * The pass reads one collection at a time. It deletes the expired records of a page in one call,
  * pauses, and fetches the next page. The pause is proportional to the time that the page took, so
  * the pass slows down when the nodes are busy. The collection's settings are read again for each
  * page, so that an admin can stop a mistaken retention. Legal holds are skipped.
+ *
+ * The stages of a collection depend on its schedule (expiry_schedule.h):
+ *   LOAD     Read the stored schedule, unless the one in memory covers the present.
+ * With a schedule that does:
+ *   CHANGES  Read the headers of the records that were written since its cursor. A restored or
+ *            rewritten record has a new ballot, so the feed delivers it however old it is.
+ *   DUE      Read the headers of the entries that are due.
+ * Without one, or if CHANGES fails or would cost more than a scan:
+ *   MARK     Take the feed's present cursor for a new schedule.
+ *   ALL      Read all records. This is the only stage of a dry run.
+ * In both cases:
+ *   STORE    Store the schedule, if it is complete.
+ * A schedule advances only at the end of a stage that has missed nothing.
  *
  * Of objects, only the heads expire, and the sweep then deletes the chunks. The pass reads them
  * through a feed, which unlike a scan can skip the chunks. The age of a head is that of its
@@ -13,10 +26,10 @@
  * reads that collection in parts, each through a feed, and remembers which parts are done.
  *
  * Failure: a record that cannot be read or deleted is counted, and is left for the next pass. If a
- * page fails despite its retries, the pass continues with the next part or collection. */
+ * page fails despite its retries, the pass continues with the next part or collection. Only DUE
+ * and ALL report a failed page, because ALL makes up for the other stages. */
 #include "client/ops/repair/expiry.h"
 
-#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -27,13 +40,16 @@
 
 #include "client/object/head.h"
 #include "client/ops/base/memory.h"
+#include "client/ops/cluster/reserved.h"
 
 enum {
-    SCAN_MEMORY_MAX = 128 << 20,
-    PAUSE_FACTOR = 4, /* ratio of the pause after a page to the time that the page took */
+    SCHEDULES_BYTES = 256 << 20, /* for the entries of all collections */
+    DUE_PAGE_KEYS = 1024,
+    CHANGE_COST = 8,      /* reading one change costs as much as scanning this many records */
+    CHANGES_FREE = 16384, /* up to this many changes are never a reason for a scan */
+    PAUSE_FACTOR = 4,     /* ratio of the pause after a page to the time that the page took */
     BUSY_PAUSE_MAX_MS = 5000,
-    RESUMED_PARTS = 64,
-    COUNTER_TIME_SHIFT = 20 /* see struct kho_version */
+    RESUMED_PARTS = 64
 };
 
 static uint64_t now_ms(const struct expiry *expiry)
@@ -72,23 +88,66 @@ static const struct kho_collection_info *find_collection(struct expiry *expiry, 
     return NULL;
 }
 
-static bool is_expired(const struct kho_collection_info *settings, const struct kho_result *record,
-                       uint64_t time_ms)
+/* Returns the current collection. Returns NULL if it has been dropped or renamed, or if its expiry
+ * has been turned off. */
+static const struct kho_collection_info *current_collection(struct expiry *expiry)
 {
-    uint64_t written_ms = record->version.counter >> COUNTER_TIME_SHIFT;
-    if (settings->expiry && record->expires_s != 0 && record->expires_s * UINT64_C(1000) < time_ms)
-        return true;
-    return settings->retention_s != 0 &&
-           written_ms + settings->retention_s * UINT64_C(1000) < time_ms;
+    const struct kho_collection_info *found = find_collection(expiry, expiry->position.collection);
+    bool same = found != NULL && found->id == expiry->position.collection &&
+                strcmp(found->name, expiry->name) == 0;
+    return same ? found : NULL;
+}
+
+/* --- The schedules ---------------------------------------------------------------------------- */
+
+/* Returns the collection's schedule, which may be zeroed. Frees those that have become useless. */
+static struct expiry_schedule *schedule_find(struct expiry *expiry, uint32_t collection)
+{
+    struct expiry_schedules *all = &expiry->schedules;
+    struct expiry_schedule *found = NULL;
+    for (size_t i = 0; i < all->count; i++) {
+        struct expiry_schedule *one = &all->items[i];
+        const struct kho_collection_info *settings = find_collection(expiry, one->collection);
+        if (settings == NULL || !expiry_schedule_matches(one, settings))
+            expiry_schedule_fini(one);
+        if (one->collection == collection || (one->collection == 0 && found == NULL))
+            found = one;
+    }
+    return found != NULL ? found : ARRAY_PUSH(all->items, all->count);
+}
+
+/* Limits the current schedule to half of the memory that the others leave. */
+static void schedule_trim(struct expiry *expiry)
+{
+    size_t left = expiry->repeats ? SCHEDULES_BYTES : 0;
+    for (size_t i = 0; i < expiry->schedules.count; i++)
+        if (&expiry->schedules.items[i] != expiry->schedule)
+            left -= kho_min(left, expiry->schedules.items[i].bytes);
+    expiry_schedule_trim(expiry->schedule, left / 2);
+}
+
+void expiry_schedules_fini(struct expiry_schedules *schedules)
+{
+    while (schedules->count > 0)
+        expiry_schedule_fini(&schedules->items[--schedules->count]);
+    free(schedules->items);
+    schedules->items = NULL;
 }
 
 /* --- One page --------------------------------------------------------------------------------- */
 
 static void on_timer(uv_timer_t *timer);
 
+static bool stage_reads_records(const struct expiry *expiry)
+{
+    return expiry->stage == EXPIRY_CHANGES || expiry->stage == EXPIRY_DUE ||
+           expiry->stage == EXPIRY_ALL;
+}
+
 static uint64_t pause_ms(const struct expiry *expiry)
 {
-    if (expiry->cancelled || expiry->bytes_per_second == KHO_RATE_UNLIMITED)
+    if (expiry->cancelled || !stage_reads_records(expiry) ||
+        expiry->bytes_per_second == KHO_RATE_UNLIMITED)
         return 0;
     uint64_t rate = expiry->bytes_per_second != 0 ? expiry->bytes_per_second : KHO_RATE_DEFAULT;
     uint64_t took_ms = now_ms(expiry) - expiry->page_begun_ms;
@@ -96,14 +155,14 @@ static uint64_t pause_ms(const struct expiry *expiry)
                    expiry->page_bytes * 1000 / rate);
 }
 
-/* Finishes a page of the scan. After an error, the rest of the part is skipped. */
+/* Finishes a page. After an error, the rest of the stage is skipped. */
 static void page_end(struct expiry *expiry, int status)
 {
     expiry->call = 0;
-    if (status != 0) {
+    if (status != 0)
+        expiry->stage_ended = expiry->missed = true;
+    if (status != 0 && (expiry->stage == EXPIRY_DUE || expiry->stage == EXPIRY_ALL))
         note_error(expiry, status);
-        expiry->scan_ended = true;
-    }
     expiry->result.bytes += expiry->page_bytes;
     uv_timer_start(&expiry->timer, on_timer, pause_ms(expiry), 0);
     expiry->report(expiry);
@@ -121,10 +180,15 @@ static bool page_retry(struct expiry *expiry, int status)
     return true;
 }
 
-static void count_failure(struct expiry *expiry, int status)
+/* Counts a record that could not be read or deleted, and makes the next pass try it again. */
+static void count_failure(struct expiry *expiry, const struct kho_result *record)
 {
     expiry->result.failed++;
-    note_error(expiry, status);
+    note_error(expiry, record->status);
+    if (record->key != NULL)
+        expiry_schedule_add(expiry->schedule, record, 0);
+    else
+        expiry->missed = true;
 }
 
 static void on_deleted(struct kho *client, const struct kho_result *results, size_t count,
@@ -138,12 +202,12 @@ static void on_deleted(struct kho *client, const struct kho_result *results, siz
         else if (results[i].status == KHO_ECHANGED)
             expiry->result.changed++;
         else
-            count_failure(expiry, results[i].status);
+            count_failure(expiry, &results[i]);
     }
     page_end(expiry, 0);
 }
 
-/* Deletes the expired records among `results`, and then ends the page. */
+/* Deletes the expired records among `results`, schedules the others, and then ends the page. */
 static void delete_expired(struct expiry *expiry, const struct kho_collection_info *settings,
                            const struct kho_result *results, size_t count)
 {
@@ -152,15 +216,18 @@ static void delete_expired(struct expiry *expiry, const struct kho_collection_in
     for (size_t i = 0; i < count; i++) {
         const struct kho_result *record = &results[i];
         expiry->page_bytes += record->key_len + record->value_len;
-        if (record->status == 0 &&
-            (record->deleted ||
-             (settings->objects && !object_key_is_head(record->key, record->key_len))))
+        if (record->status == KHO_ENOTFOUND || record->deleted ||
+            (record->status == 0 && settings->objects &&
+             !object_key_is_head(record->key, record->key_len)))
             continue;
+        uint64_t due_ms =
+            expiry_due_ms(expiry->assumed != NULL ? expiry->assumed : settings, record);
         expiry->result.records++;
         if (record->status != 0)
-            count_failure(expiry, record->status);
-        else if (is_expired(expiry->assumed != NULL ? expiry->assumed : settings, record,
-                            expiry->time_ms))
+            count_failure(expiry, record);
+        else if (due_ms >= expiry->time_ms)
+            expiry_schedule_add(expiry->schedule, record, due_ms);
+        else
             items[expired++] = (struct kho_item){.key = record->key,
                                                  .key_len = record->key_len,
                                                  .condition = KHO_IF_VERSION,
@@ -183,26 +250,187 @@ static void on_page(struct kho *client, int status, const struct kho_result *res
                     int done, void *arg)
 {
     struct expiry *expiry = arg;
-    const struct kho_collection_info *settings =
-        find_collection(expiry, expiry->position.collection);
+    const struct kho_collection_info *settings = current_collection(expiry);
     (void)client;
-    /* The collection may have been dropped or renamed, or its expiry may have been turned off. */
-    bool wanted = settings != NULL && settings->id == expiry->position.collection &&
-                  strcmp(settings->name, expiry->name) == 0;
-    if (wanted && page_retry(expiry, status))
+    if (settings != NULL && page_retry(expiry, status))
         return;
-    expiry->scan_ended = done != 0 || !wanted;
-    if (wanted && status == 0 && !expiry->cancelled)
+    expiry->stage_records += count;
+    expiry->stage_ended = done != 0 || settings == NULL;
+    expiry->missed |= settings == NULL || !expiry_schedule_matches(expiry->schedule, settings);
+    if (expiry->stage == EXPIRY_CHANGES && !done &&
+        expiry->stage_records > CHANGES_FREE + expiry->schedule->records / CHANGE_COST)
+        expiry->stage_ended = expiry->missed = true;
+    if (settings != NULL && status == 0 && !expiry->cancelled)
         delete_expired(expiry, settings, results, count);
     else
-        page_end(expiry, wanted ? status : 0);
+        page_end(expiry, settings != NULL ? status : 0);
 }
 
 static void on_changes(struct kho *client, int status, const struct kho_result *results,
                        size_t count, const struct kho_feed_cursor *cursor, int caught_up, void *arg)
 {
-    (void)cursor;
+    struct expiry *expiry = arg;
+    if (cursor != NULL)
+        expiry->cursor = *cursor;
     on_page(client, status, results, count, caught_up, arg);
+}
+
+static void on_due(struct kho *client, const struct kho_result *results, size_t count, void *arg)
+{
+    const struct expiry *expiry = arg;
+    on_page(client, 0, results, count, expiry->stage_records + count == expiry->due_count, arg);
+}
+
+static int request_due(struct expiry *expiry)
+{
+    const struct expiry_entry *entries = expiry->schedule->entries + expiry->stage_records;
+    size_t count = kho_min(expiry->due_count - expiry->stage_records, DUE_PAGE_KEYS);
+    struct kho_item *items = abort_if_null(calloc(count, sizeof *items));
+    for (size_t i = 0; i < count; i++)
+        items[i] = (struct kho_item){.key = entries[i].key, .key_len = entries[i].key_len};
+    int status = kho_stat(expiry->connection->client, expiry->name, items, count,
+                          expiry->connection->deadline_ms, on_due, expiry, &expiry->call);
+    free(items);
+    return status;
+}
+
+static void on_schedule(struct kho *client, const struct kho_result *result, size_t count,
+                        void *arg)
+{
+    struct expiry *expiry = arg;
+    (void)client, (void)count;
+    if (expiry->stage == EXPIRY_LOAD && result->status == 0)
+        expiry_schedule_decode(expiry->schedule, result);
+    expiry->stage_ended = true;
+    page_end(expiry, 0);
+}
+
+/* Starts to load or to store the schedule. */
+static int request_schedule(struct expiry *expiry)
+{
+    const struct connection *connection = expiry->connection;
+    const struct kho_lane lane = connection->target.lane;
+    if (!connection_has_collection(connection, HEALTH_COLLECTION))
+        return KHO_ENOCOLLECTION;
+    char *key = ops_format(HEALTH_PREFIX_EXPIRY "%s/%u:%u", expiry->name, lane.index, lane.count);
+    char *value = expiry->stage == EXPIRY_STORE ? expiry_schedule_encode(expiry->schedule) : NULL;
+    const struct kho_item item = reserved_item(key, value);
+    int status = (value != NULL ? kho_put : kho_get)(connection->client, HEALTH_COLLECTION, &item,
+                                                     1, connection->deadline_ms, on_schedule,
+                                                     expiry, &expiry->call);
+    free(value);
+    free(key);
+    return status;
+}
+
+static int request_page(struct expiry *expiry)
+{
+    const struct connection *connection = expiry->connection;
+    if (expiry->stage == EXPIRY_LOAD || expiry->stage == EXPIRY_STORE)
+        return request_schedule(expiry);
+    if (expiry->stage == EXPIRY_DUE)
+        return request_due(expiry);
+    if (expiry->feed != NULL)
+        return kho_feed_next(connection->client, expiry->feed, connection->deadline_ms, on_changes,
+                             expiry, &expiry->call);
+    return kho_scan_next(connection->client, expiry->scan, connection->deadline_ms, on_page, expiry,
+                         &expiry->call);
+}
+
+/* --- The stages ------------------------------------------------------------------------------- */
+
+/* Prepares the stage for its first page. */
+static int stage_open(struct expiry *expiry)
+{
+    const struct kho_collection_info *settings = current_collection(expiry);
+    KHO_ASSERT(settings != NULL);
+    struct kho *client = expiry->connection->client;
+    const struct kho_feed_options options = {.headers_only = expiry->stage != EXPIRY_ALL,
+                                             .disk_order = 1,
+                                             .value_len_max =
+                                                 settings->objects ? OBJECT_HEAD_MAX : 0};
+    struct kho_feed_cursor from = expiry->schedule->cursor;
+    expiry->stage_ended = false;
+    expiry->stage_records = 0;
+    expiry->missed &= expiry->stage == EXPIRY_ALL; /* a new schedule needs MARK and every part */
+    if (expiry->stage == EXPIRY_LOAD || expiry->stage == EXPIRY_MARK)
+        expiry_schedule_reset(expiry->schedule, settings, expiry->time_ms);
+    if (expiry->stage == EXPIRY_ALL && !settings->objects && expiry->parts == 1)
+        return kho_scan_open(client, expiry->name, 0, &expiry->scan);
+    if (expiry->stage == EXPIRY_ALL)
+        kho_feed_cursor_init(KHO_FEED_FROM_START, expiry->position.part, expiry->parts, &from);
+    else if (expiry->stage == EXPIRY_MARK)
+        kho_feed_cursor_init(KHO_FEED_FROM_NOW, 0, 1, &from);
+    else if (expiry->stage != EXPIRY_CHANGES)
+        return 0;
+    return kho_feed_open(client, expiry->name, &from, &options, &expiry->feed);
+}
+
+/* Applies the stage that has ended to the schedule, and returns the collection's next one. */
+static enum expiry_stage stage_conclude(struct expiry *expiry)
+{
+    struct expiry_schedule *schedule = expiry->schedule;
+    switch (expiry->stage) {
+    case EXPIRY_LOAD:
+        return expiry_schedule_covers(schedule, expiry->time_ms) ? EXPIRY_CHANGES : EXPIRY_MARK;
+    case EXPIRY_CHANGES:
+        if (expiry->missed || !expiry_schedule_covers(schedule, expiry->time_ms))
+            return EXPIRY_MARK;
+        schedule->cursor = expiry->cursor;
+        expiry->due_count = expiry_schedule_select(schedule, expiry->time_ms);
+        return expiry->due_count > 0 ? EXPIRY_DUE : EXPIRY_STORE;
+    case EXPIRY_DUE:
+        expiry_schedule_remove(schedule, expiry->missed ? 0 : expiry->due_count);
+        return EXPIRY_STORE;
+    case EXPIRY_MARK:
+        schedule->cursor = expiry->cursor;
+        expiry->missed |= expiry->position.part > 0; /* an earlier pass has read the first parts */
+        return EXPIRY_ALL;
+    case EXPIRY_ALL:
+        schedule->records += expiry->stage_records;
+        if (expiry->position.part + 1u < expiry->parts) {
+            expiry->position.part++;
+            return EXPIRY_ALL;
+        }
+        schedule->complete = !expiry->missed && !expiry->dry_run;
+        return schedule->complete ? EXPIRY_STORE : EXPIRY_NONE;
+    default:
+        return EXPIRY_NONE;
+    }
+}
+
+/* Moves to the first collection with an id >= `id`. Returns its first stage, or EXPIRY_NONE. */
+static enum expiry_stage collection_begin(struct expiry *expiry, uint32_t id)
+{
+    const struct kho_collection_info *settings = find_collection(expiry, id);
+    if (settings == NULL)
+        return EXPIRY_NONE;
+    if (settings->id != expiry->position.collection) {
+        expiry->position = (struct expiry_position){.collection = settings->id};
+        expiry->parts = 1;
+    }
+    snprintf(expiry->name, sizeof expiry->name, "%s", settings->name);
+    expiry->result.collections += expiry->position.part == 0;
+    expiry->schedule = schedule_find(expiry, expiry->position.collection);
+    if (expiry->dry_run)
+        return EXPIRY_ALL;
+    return expiry_schedule_covers(expiry->schedule, expiry->time_ms) ? EXPIRY_CHANGES : EXPIRY_LOAD;
+}
+
+/* Closes the current stage, if there is one. Returns the next, or EXPIRY_NONE if the pass ends. */
+static enum expiry_stage stage_close(struct expiry *expiry)
+{
+    kho_scan_close(expiry->connection->client, expiry->scan);
+    kho_feed_close(expiry->connection->client, expiry->feed);
+    expiry->scan = NULL;
+    expiry->feed = NULL;
+    if (expiry->cancelled)
+        return EXPIRY_NONE;
+    /* The pass may be new, and a collection that was renamed begins again. */
+    if (expiry->stage == EXPIRY_NONE || current_collection(expiry) == NULL)
+        return collection_begin(expiry, expiry->position.collection);
+    enum expiry_stage next = stage_conclude(expiry);
+    return next != EXPIRY_NONE ? next : collection_begin(expiry, expiry->position.collection + 1);
 }
 
 /* --- The pass --------------------------------------------------------------------------------- */
@@ -218,65 +446,25 @@ static void pass_end(struct expiry *expiry)
     expiry->report(expiry);
 }
 
-/* Starts to read at the position, or else at the start of the later collection `settings`. */
-static int part_open(struct expiry *expiry, const struct kho_collection_info *settings)
-{
-    struct kho *client = expiry->connection->client;
-    const struct kho_feed_options options = {
-        .disk_order = 1, .value_len_max = settings->objects ? OBJECT_HEAD_MAX : 0};
-    struct kho_feed_cursor start;
-    if (settings->id != expiry->position.collection) {
-        expiry->position = (struct expiry_position){.collection = settings->id};
-        expiry->parts = 1;
-    }
-    snprintf(expiry->name, sizeof expiry->name, "%s", settings->name);
-    expiry->is_open = true;
-    expiry->scan_ended = false;
-    expiry->result.collections += expiry->position.part == 0;
-    kho_feed_cursor_init(KHO_FEED_FROM_START, expiry->position.part, expiry->parts, &start);
-    kho_set_actor(client, KHO_ACTOR_EXPIRY);
-    int status = settings->objects || expiry->parts > 1
-                     ? kho_feed_open(client, expiry->name, &start, &options, &expiry->feed)
-                     : kho_scan_open(client, expiry->name, SCAN_MEMORY_MAX, &expiry->scan);
-    kho_set_actor(client, NULL);
-    return status;
-}
-
-/* Ends the current part, if there is one. Returns the lowest id of a collection with work left. */
-static uint32_t part_close(struct expiry *expiry)
-{
-    kho_scan_close(expiry->connection->client, expiry->scan);
-    kho_feed_close(expiry->connection->client, expiry->feed);
-    expiry->scan = NULL;
-    expiry->feed = NULL;
-    if (expiry->is_open && !expiry->cancelled)
-        expiry->position.part++;
-    expiry->is_open = false;
-    return expiry->position.collection + (expiry->position.part == expiry->parts);
-}
-
-/* Fetches the next page, of this collection or of the next one. */
+/* Fetches the next page, of this stage or of the next one. */
 static void on_timer(uv_timer_t *timer)
 {
     struct expiry *expiry = timer->data;
-    struct connection *connection = expiry->connection;
-    int status = 0;
-    if (expiry->scan_ended || expiry->cancelled) {
-        const struct kho_collection_info *next = find_collection(expiry, part_close(expiry));
-        if (next == NULL || expiry->cancelled) {
-            pass_end(expiry);
-            return;
-        }
-        status = part_open(expiry, next);
+    if (expiry->stage == EXPIRY_CHANGES || expiry->stage == EXPIRY_ALL)
+        schedule_trim(expiry); /* DUE relies on the order of the entries */
+    if (expiry->stage_ended || expiry->cancelled)
+        expiry->stage = stage_close(expiry);
+    if (expiry->stage == EXPIRY_NONE) {
+        pass_end(expiry);
+        return;
     }
     expiry->page_begun_ms = now_ms(expiry);
     expiry->page_bytes = 0;
-    if (status == 0 && expiry->feed != NULL)
-        status = kho_feed_next(connection->client, expiry->feed, connection->deadline_ms,
-                               on_changes, expiry, &expiry->call);
-    else if (status == 0)
-        status = kho_scan_next(connection->client, expiry->scan, connection->deadline_ms, on_page,
-                               expiry, &expiry->call);
+    kho_set_actor(expiry->connection->client, KHO_ACTOR_EXPIRY);
+    int status = expiry->stage_ended ? stage_open(expiry) : 0;
+    if (status == 0)
+        status = request_page(expiry);
+    kho_set_actor(expiry->connection->client, NULL);
     if (status != 0)
         page_end(expiry, status);
 }
@@ -297,46 +485,23 @@ void expiry_fini(struct expiry *expiry)
     connection_sleep(expiry->connection, 0); /* the loop uses the timer until it has closed it */
 }
 
-int expiry_start(struct expiry *expiry)
+bool expiry_has_work(struct expiry *expiry)
+{
+    return find_collection(expiry, 0) != NULL;
+}
+
+void expiry_start(struct expiry *expiry, uint64_t time_ms)
 {
     KHO_ASSERT(expiry->idle && (expiry->assumed == NULL || expiry->dry_run));
-    if (find_collection(expiry, 0) == NULL)
-        return -ENOENT;
-    int status = kho_cluster_time(expiry->connection->client, &expiry->time_ms);
-    if (status != 0)
-        return status;
+    expiry->time_ms = time_ms;
     expiry->result = (struct expiry_result){.status = 0};
     expiry->idle = expiry->cancelled = false;
     expiry->begun_ms = now_ms(expiry);
     expiry->retried = 0;
     expiry->parts = RESUMED_PARTS;
     expiry->position.part %= RESUMED_PARTS;
-    expiry->scan_ended = true;
+    expiry->stage_ended = true;
     uv_timer_start(&expiry->timer, on_timer, 0, 0);
-    return 0;
-}
-
-static void on_status(struct kho *client, int status, const struct kho_node_status *nodes,
-                      size_t count, void *arg)
-{
-    (void)nodes;
-    (void)count;
-    waited_status_cb(client, status, arg);
-}
-
-int expiry_run(struct expiry *expiry)
-{
-    struct connection *connection = expiry->connection;
-    struct waited_status waited = {.done = false};
-    if (expiry->only != NULL && !connection_has_collection(connection, expiry->only))
-        return KHO_ENOCOLLECTION;
-    int rc = kho_status(connection->client, connection->deadline_ms, on_status, &waited);
-    if (rc != 0)
-        return rc;
-    (void)connection_await(connection, rc, &waited);
-    rc = expiry_start(expiry);
-    connection_wait(connection, &expiry->idle);
-    return rc;
 }
 
 void expiry_cancel(struct expiry *expiry)

@@ -8,6 +8,7 @@
 #define KHO_CLIENT_OPS_REPAIR_EXPIRY_H
 
 #include "client/ops/cluster/connection.h"
+#include "client/ops/repair/expiry_schedule.h"
 
 struct expiry_result {
     int status;           /* 0, or the first error */
@@ -28,12 +29,29 @@ struct expiry_position {
     uint8_t part;        /* its first unfinished part (kho_feed_cursor_init()) */
 };
 
+struct expiry_schedules {
+    struct expiry_schedule *items;
+    size_t count;
+};
+
+/* The stages of the work on one collection. expiry.c describes their order. */
+enum expiry_stage {
+    EXPIRY_NONE,
+    EXPIRY_LOAD,
+    EXPIRY_CHANGES,
+    EXPIRY_DUE,
+    EXPIRY_MARK,
+    EXPIRY_ALL,
+    EXPIRY_STORE
+};
+
 struct expiry {
     /* The owner sets these members. It may change `bytes_per_second` at any time. */
     const char *only;          /* the one collection to examine, or NULL for all; borrowed */
     uint64_t bytes_per_second; /* as in struct kho_repair_options */
     unsigned retries;          /* of a page that fails transiently; retry N waits N - 1 seconds */
     bool dry_run;              /* count the expired records, but delete none */
+    bool repeats;              /* further passes will follow, so keep the keys that are due next */
     /* NULL, or for a dry run of `only`, the settings to assume instead of its own; borrowed. */
     const struct kho_collection_info *assumed;
     /* Is called after each page, and once more when the pass has ended and `idle` is true. */
@@ -42,11 +60,13 @@ struct expiry {
     /* How far the running or cancelled pass has come, or zero. The next pass continues there. While
      * none runs, the owner may set the position of another process. */
     struct expiry_position position;
+    /* What the earlier passes have learnt. The owner calls expiry_schedules_fini() in the end. */
+    struct expiry_schedules schedules;
 
     bool idle;                   /* no pass is running */
     struct expiry_result result; /* the result of the running pass, or else of the last one */
 
-    /* Private to expiry.c. */
+    /* Private to expiry.c and expiry_lanes.c. */
     struct connection *connection;
     uv_timer_t timer; /* starts the next page */
     uint64_t time_ms; /* the cluster time when the pass began */
@@ -56,7 +76,13 @@ struct expiry {
     char name[65];
     struct kho_scan *scan; /* one of these two reads the current collection */
     struct kho_feed *feed;
-    bool is_open, scan_ended, cancelled;
+    enum expiry_stage stage;
+    struct expiry_schedule *schedule; /* that of the current collection */
+    struct kho_feed_cursor cursor;    /* after the feed's latest page */
+    uint64_t stage_records;           /* how many records or changes the stage has read */
+    size_t due_count;                 /* the entries that EXPIRY_DUE must read */
+    bool missed;                      /* a record may have escaped the schedule */
+    bool stage_ended, cancelled;
     kho_call_id call;
 };
 
@@ -64,13 +90,12 @@ struct expiry {
 void expiry_init(struct expiry *expiry, struct connection *connection);
 /* Cancels a running pass, and waits for its end. */
 void expiry_fini(struct expiry *expiry);
+void expiry_schedules_fini(struct expiry_schedules *schedules);
 
-/* Starts a pass. The nodes must have responded recently (kho_cluster_time()). Returns 0, -ENOENT if
- * no collection has records that can expire, or an error of kho_cluster_time(). */
-int expiry_start(struct expiry *expiry);
-/* Queries the nodes for their time, runs a pass and waits for its end. It returns like
- * expiry_start(), or KHO_ENOCOLLECTION if `only` does not exist. */
-int expiry_run(struct expiry *expiry);
+/* Returns true if some collection has records that can expire. */
+bool expiry_has_work(struct expiry *expiry);
+/* Starts a pass. `time_ms` is a result of kho_cluster_time(). */
+void expiry_start(struct expiry *expiry, uint64_t time_ms);
 /* Makes a running pass end soon, with KHO_ECANCELED. */
 void expiry_cancel(struct expiry *expiry);
 

@@ -1,5 +1,5 @@
 /* expiry_test.c: tests which records an expiry pass deletes. This file stands in for the library:
- * every collection has the same two pages of records, and the nodes' time is NOW_S. */
+ * every collection has the same two pages of records, no changes, and no stored schedule. */
 #include "client/ops/repair/expiry.h"
 #include "tests/lib/unit.h"
 
@@ -32,6 +32,11 @@ static struct library {
     unsigned pages;
     kho_scan_cb scan_cb;   /* set while a page is in flight */
     kho_records_cb del_cb; /* set while a delete is in flight */
+    kho_records_cb stat_cb;
+    kho_feed_cb feed_cb;
+    int feed_status;
+    struct kho_result record; /* the last one that a call has named */
+    uint64_t elapsed_ms;      /* since NOW_S */
     size_t del_count;
     bool first_collection;
     const char *actor;
@@ -47,10 +52,44 @@ int kho_cluster(struct kho *client, struct kho_cluster_info *ret_info)
     return 0;
 }
 
-int kho_cluster_time(struct kho *client, uint64_t *ret_ms)
+bool connection_has_collection(const struct connection *connection, const char *collection)
 {
-    (void)client;
-    *ret_ms = NOW_S * UINT64_C(1000);
+    (void)connection, (void)collection;
+    return false;
+}
+
+int kho_feed_open(struct kho *client, const char *collection, const struct kho_feed_cursor *from,
+                  const struct kho_feed_options *options, struct kho_feed **ret_feed)
+{
+    (void)client, (void)collection, (void)from;
+    assert_true(options->headers_only);
+    *ret_feed = (struct kho_feed *)&library;
+    return 0;
+}
+
+int kho_feed_next(struct kho *client, struct kho_feed *feed, uint32_t deadline_ms, kho_feed_cb cb,
+                  void *arg, kho_call_id *ret_call)
+{
+    (void)client, (void)feed, (void)deadline_ms, (void)arg;
+    library.feed_cb = cb;
+    *ret_call = 3;
+    return 0;
+}
+
+void kho_feed_close(struct kho *client, struct kho_feed *feed)
+{
+    (void)client, (void)feed;
+}
+
+int kho_stat(struct kho *client, const char *collection, const struct kho_item *items, size_t count,
+             uint32_t deadline_ms, kho_records_cb cb, void *arg, kho_call_id *ret_call)
+{
+    (void)client, (void)collection, (void)deadline_ms, (void)arg;
+    assert_string_equal(library.actor, KHO_ACTOR_EXPIRY);
+    assert_int_equal(count, 1);
+    library.record = page[*(const char *)items->key - 'a'];
+    library.stat_cb = cb;
+    *ret_call = 4;
     return 0;
 }
 
@@ -96,6 +135,7 @@ int kho_del(struct kho *client, const char *collection, const struct kho_item *i
         assert_int_equal(items[i].condition, KHO_IF_VERSION);
         assert_int_equal(items[i].version.counter, page[*key - 'a'].version.counter);
         library.deleted[strlen(library.deleted)] = *key;
+        library.record = page[*key - 'a'];
     }
     library.del_cb = cb;
     library.del_count = count;
@@ -113,11 +153,17 @@ void connection_wait(struct connection *connection, const bool *done)
 {
     while (!*done) {
         const struct library calls = library;
-        const struct kho_result results[] = {{.status = library.del_status},
-                                             {.status = library.del_status}};
+        const struct kho_result deleted = {
+            .status = calls.del_status, .key = calls.record.key, .key_len = 1};
+        const struct kho_result results[] = {deleted, deleted};
         library.scan_cb = NULL;
-        library.del_cb = NULL;
-        if (calls.scan_cb != NULL && library.flaky && library.requests++ % 2 == 0) {
+        library.feed_cb = NULL;
+        library.del_cb = library.stat_cb = NULL;
+        if (calls.feed_cb != NULL) {
+            calls.feed_cb(NULL, calls.feed_status, NULL, 0, NULL, calls.feed_status == 0, &expiry);
+        } else if (calls.stat_cb != NULL) {
+            calls.stat_cb(NULL, &calls.record, 1, &expiry);
+        } else if (calls.scan_cb != NULL && library.flaky && library.requests++ % 2 == 0) {
             calls.scan_cb(NULL, KHO_EDEADLINE, NULL, 0, 0, &expiry);
         } else if (calls.scan_cb != NULL) {
             int status = library.first_collection ? library.page_status : 0;
@@ -151,8 +197,11 @@ static int reset(void **state)
     library =
         (struct library){.collections = {{.name = "first", .id = 3, .retention_s = RETENTION_S},
                                          {.name = "second", .id = 8, .expiry = 1}}};
-    expiry = (struct expiry){
-        .bytes_per_second = KHO_RATE_UNLIMITED, .retries = 1, .report = ignore_report};
+    expiry_schedules_fini(&expiry.schedules);
+    expiry = (struct expiry){.repeats = true,
+                             .bytes_per_second = KHO_RATE_UNLIMITED,
+                             .retries = 1,
+                             .report = ignore_report};
     return 0;
 }
 
@@ -161,7 +210,8 @@ static void run_pass(void)
     struct connection connection = {.deadline_ms = 0};
     assert_int_equal(uv_loop_init(&connection.loop), 0);
     expiry_init(&expiry, &connection);
-    assert_int_equal(expiry_start(&expiry), 0);
+    memset(library.deleted, 0, sizeof library.deleted);
+    expiry_start(&expiry, NOW_S * UINT64_C(1000) + library.elapsed_ms);
     connection_wait(&connection, &expiry.idle);
     assert_null(library.actor);
     expiry_fini(&expiry);
@@ -240,6 +290,50 @@ static void test_cancel(void **state)
     assert_int_equal(expiry.result.status, KHO_ECANCELED);
 }
 
+static void expect_pass(uint64_t records, const char *deleted)
+{
+    run_pass();
+    assert_int_equal(expiry.result.records, records);
+    assert_string_equal(library.deleted, deleted);
+}
+
+/* Later passes read only the records that have become due, or whose delete has failed. */
+static void test_schedule(void **state)
+{
+    (void)state;
+    library.del_status = KHO_EINDOUBT;
+    expect_pass(16, "aabb");
+    expect_pass(2, "ab");
+    library.del_status = 0;
+    expect_pass(2, "ab");
+    expect_pass(0, "");
+    library.elapsed_ms = 1;
+    expect_pass(2, "cd");
+    expect_pass(0, "");
+}
+
+/* All records are read again after a failed page, a cancellation, a failed feed or a new setting.
+ */
+static void test_schedule_lost(void **state)
+{
+    (void)state;
+    library.page_status = KHO_EUNAVAILABLE;
+    expect_pass(8, "bb");
+    library.page_status = 0;
+    library.after_del = cancel;
+    expect_pass(4, "a");
+    library.after_del = NULL;
+    expiry.position = (struct expiry_position){0};
+    expect_pass(8, "aa");
+    library.feed_status = KHO_ENOSPACE;
+    expect_pass(16, "aabb");
+    assert_int_equal(expiry.result.status, 0);
+    library.feed_status = 0;
+    expect_pass(16, "aabb");
+    library.collections[0].retention_s--;
+    expect_pass(8, "acac");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -249,6 +343,8 @@ int main(void)
         cmocka_unit_test_setup(test_retried_pages, reset),
         cmocka_unit_test_setup(test_policy_ends, reset),
         cmocka_unit_test_setup(test_cancel, reset),
+        cmocka_unit_test_setup(test_schedule, reset),
+        cmocka_unit_test_setup(test_schedule_lost, reset),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
