@@ -5,7 +5,7 @@
 #include "tests/sim/check/access_check.h"
 #include "tests/sim/workload/actions/calls.h"
 
-enum { PAGE_MAX = 24, SCAN_FAILURES_MAX = 3, SCAN_SMALL_MEMORY_BYTES = 1000 };
+enum { PAGE_MAX = 24, SCAN_FAILURES_MAX = 3, SCAN_SMALL_MEMORY_BYTES = 333 };
 
 static struct listed *listed_of(struct listing *listing, uint32_t key)
 {
