@@ -3,7 +3,7 @@
 #   cmake -S . -B build && cmake --build build -j2
 #
 # Programs are written to build/bin, and libraries to build/lib. Options:
-#   KHO_NODE      OFF builds only libkho and the command line, which do not need liburing or zstd
+#   KHO_NODE      OFF builds only libkho and the command line, which do not need liburing
 #   KHO_SANITIZE  the sanitizers to use: address,undefined or thread
 #   KHO_FUZZ      ON builds the libFuzzer targets of tests/fuzz (clang only)
 #   KHO_COVERAGE  ON measures line and branch coverage (gcc only); tests/coverage uses it
@@ -46,7 +46,6 @@ find_package(PkgConfig REQUIRED)
 find_package(Threads REQUIRED)
 if(KHO_NODE)
   pkg_check_modules(URING REQUIRED IMPORTED_TARGET liburing)
-  pkg_check_modules(ZSTD REQUIRED IMPORTED_TARGET libzstd)
 elseif(KHO_TESTS)
   message(FATAL_ERROR "The tests need the node; set KHO_NODE=ON or KHO_TESTS=OFF")
 endif()
@@ -58,6 +57,7 @@ pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 pkg_check_modules(MICROHTTPD REQUIRED IMPORTED_TARGET libmicrohttpd>=0.9.72)
 pkg_check_modules(GNUTLS REQUIRED IMPORTED_TARGET gnutls>=3.6.3) # the TLS of libmicrohttpd
 pkg_check_modules(EXPAT REQUIRED IMPORTED_TARGET expat)
+pkg_check_modules(ZSTD REQUIRED IMPORTED_TARGET libzstd)
 pkg_check_modules(SQLITE REQUIRED IMPORTED_TARGET sqlite3)
 pkg_check_modules(ISAL REQUIRED IMPORTED_TARGET libisal)
 pkg_check_modules(OPENSSL REQUIRED IMPORTED_TARGET libssl>=3.0 libcrypto>=3.0)

@@ -57,7 +57,7 @@ target_include_directories(kho_static PUBLIC ${KHO_INCLUDES})
 
 # The layers between libkho and the programs. Each is a static library that links the one below.
 set(below kho_program kho_static kho_security PkgConfig::UV PkgConfig::JANSSON PkgConfig::XXHASH PkgConfig::LZ4
-  PkgConfig::ZLIB PkgConfig::MICROHTTPD PkgConfig::GNUTLS Threads::Threads m)
+  PkgConfig::ZLIB PkgConfig::ZSTD PkgConfig::MICROHTTPD PkgConfig::GNUTLS Threads::Threads m)
 foreach(layer object ops http agent)
   kho_sources(sources ${layer})
   list(FILTER sources EXCLUDE REGEX "/main\\.c$")

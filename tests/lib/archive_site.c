@@ -6,6 +6,8 @@
 
 #include <internal/proto/map_signature.h>
 
+#include "client/ops/audit/archive/seal.h"
+
 #define SITE_SEED 42u
 
 static const struct kho_id cluster = {{7}};
@@ -69,15 +71,23 @@ void site_fini(struct site *site)
     writer_close(&site->writer);
 }
 
+static int site_seal(const struct site *site)
+{
+    struct sealing sealing;
+    sealing_init(&sealing, &site->writer);
+    return sealing_run(&sealing);
+}
+
 int site_reopen(struct site *site)
 {
     writer_close(&site->writer);
-    return writer_open(&site->writer, &cluster);
+    int status = writer_open(&site->writer, &cluster);
+    return status == 0 ? site_seal(site) : status;
 }
 
 void site_commit(struct site *site)
 {
-    KHO_ASSERT(writer_commit(&site->writer) == 0);
+    KHO_ASSERT(writer_commit(&site->writer) == 0 && site_seal(site) == 0);
 }
 
 void site_map(struct site *site)
@@ -103,6 +113,8 @@ void site_map(struct site *site)
                               .since = since,
                               .security = {.level = KHO_SECURITY_ENFORCED}};
     struct map map;
+    static uint8_t additions[UINT16_MAX];
+    KHO_ASSERT(!site->compact || feature_turn_on(&parts.additions, FEATURE_ARCHIVE, additions));
     map_parts_set_signer(&parts, site->parties.admin);
     size_t len = map_size(&parts);
     uint8_t *bytes = malloc(len);
@@ -238,6 +250,6 @@ struct item site_sign(struct site *site)
 uint16_t site_end(struct site *site)
 {
     struct item item = site_sign(site);
-    KHO_ASSERT(writer_add_block(&site->writer, site->node, &item) == 0);
+    KHO_ASSERT(writer_add_blocks(&site->writer, site->node, &item, 1) == 0);
     return item.flaws;
 }

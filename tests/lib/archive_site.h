@@ -33,6 +33,7 @@ struct site {
     struct map_collection collections[SITE_COLLECTIONS];
     uint16_t collection_count;
     uint64_t epoch;
+    bool compact; /* FEATURE_ARCHIVE */
 
     /* The header of each node's next block, which a test may change. */
     struct audit_header headers[SITE_NODES];
@@ -50,6 +51,7 @@ void site_init(struct site *site, const char *dir, const struct site_parties *pa
 void site_fini(struct site *site);
 /* Discards what has not been committed, as a restart does. Returns the result of writer_open(). */
 int site_reopen(struct site *site);
+/* Commits, and seals the volumes that have ended. */
 void site_commit(struct site *site);
 /* Signs the next map, and gives it to the writer. */
 void site_map(struct site *site);

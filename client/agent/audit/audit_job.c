@@ -5,10 +5,9 @@
  * options are wrong, if the archive cannot be continued, or if the certificate is replaced by that
  * of another auditor.
  *
- * As a daemon, it also verifies the archive when it starts and then at an interval. Every minute
- * it reports that result, and that it is collecting, for `kho status`. The report also has
- * the position of a running verification, which the next process continues. Admins could forge that
- * position, so a verification from the start follows at once. */
+ * As a daemon, it also verifies the new volumes and some old ones (rotation.h), when it starts and
+ * then at an interval. Every minute it reports that result, and that it is collecting, for
+ * `kho status`. The rotation's position is kept in the archive, where admins cannot forge it. */
 #include "client/agent/audit/audit_job.h"
 
 #include <internal/base/clock.h>
@@ -22,6 +21,8 @@
 #include "client/ops/watch/directory_watch.h"
 
 enum { RETRY_MS = 1000, SKIP_AFTER_S = 600, VERIFY_EVERY_MS = 7 * DAY_S * 1000 };
+/* Verifying a full volume takes over a second, so the old ones take at most half a core. */
+enum { OLD_VOLUME_MS = 4000, OLD_VOLUMES_MIN = 4 };
 
 json_t *gap_json(const struct gap *gap)
 {
@@ -59,9 +60,11 @@ static void check_thread(void *arg)
         struct verification result = {.dir = check->dir,
                                       .crypto = credentials_crypto(credentials),
                                       .stop = &check->stop,
-                                      .intact_volume = &check->intact_volume};
+                                      .rotation = &check->rotation};
         check->status = verification_run(&result);
         check->flaws = result.change_count + archive_breaks(&result.head);
+        check->rotation_ms = rotation_duration_ms(&check->rotation, result.head.volume + 1 -
+                                                                        result.head.first_volume);
         if (check->status == 0 && check->flaws > 0)
             check->status = KHO_ECHECKSUM;
         verification_fini(&result);
@@ -81,21 +84,21 @@ static void check_step(struct audit_state *state)
     struct archive_check *check = &state->check;
     if (!check->running && clock_ms() >= check->due_ms) {
         check->done = false;
-        check->intact_volume = state->verified.next.unit;
-        state->resumed = check->intact_volume != 0;
         check->running = uv_thread_create(&check->thread, check_thread, check) == 0;
+        check->due_ms = clock_ms() + (check->running ? check->every_ms : RETRY_MS);
     } else if (check->running && check->done) {
         uv_thread_join(&check->thread);
         check->running = false;
-        check->due_ms = state->resumed ? 0 : clock_ms() + check->every_ms;
         uint64_t intact_ms = state->verified.started_at_ms;
         state->verified = run_record_of(check->status, check_valid_ms(check));
         if (check->status != 0)
             state->verified.started_at_ms = intact_ms;
         state->verified.point = check->flaws;
+        state->verified.rotation_ms = check->rotation_ms;
         state->report_due_ms = 0;
         if (check->status == 0)
-            logger_event(LEVEL_INFO, "archive_verified", 0, NULL, "%s is intact", check->dir);
+            logger_event(LEVEL_INFO, "archive_verified", 0, NULL,
+                         "the checked volumes of %s are intact", check->dir);
         else
             logger_event(LEVEL_ERROR, "verification_failed", check->status, NULL,
                          "the archive has flaws or cannot be read; see 'kho audit verify %s'",
@@ -106,7 +109,9 @@ static void check_step(struct audit_state *state)
 static void watch_archive(const struct collector *collector, struct connection *connection)
 {
     const char *auditor = credentials_crypto(collector->credentials)->self.name;
-    directory_watch(connection, auditor, collector->dir, "+([0-9]).log");
+    int count = archive_count_volumes(collector->dir);
+    if (count >= 0)
+        directory_watch_counted(connection, auditor, collector->dir, (uint64_t)count);
 }
 
 /* Runs the collector. The archive is compared first, or a new volume could hide a lost one. */
@@ -128,12 +133,6 @@ static void report_step(struct audit_state *state)
     const struct run_record alive = run_record_of(0, HEALTH_JOB_SILENT_MS);
     int rc = reserved_put(connection, health_key(HEALTH_PREFIX_AUDIT, name, key),
                           run_record_encode(&alive));
-    if (state->check.running && state->check.intact_volume != 0) {
-        if (state->verified.next.begun_at_ms == 0)
-            state->verified.next.begun_at_ms = alive.started_at_ms;
-        state->verified.next.unit = state->check.intact_volume;
-        state->verified.valid_ms = check_valid_ms(&state->check);
-    }
     if (state->verified.valid_ms != 0)
         (void)reserved_put(connection, health_key(HEALTH_PREFIX_ARCHIVE, name, key),
                            run_record_encode(&state->verified));
@@ -221,12 +220,18 @@ static int audit_run(struct job *job, struct ops_error *error)
     int status = collector_init(&state->collector, error);
     if (status != 0)
         return status;
+    state->check.rotation = (struct rotation){.dir = state->check.dir,
+                                              .interval_ms = state->check.every_ms,
+                                              .unit_ms = OLD_VOLUME_MS,
+                                              .quota_min = OLD_VOLUMES_MIN};
+    rotation_load(&state->check.rotation);
     job_ready(job);
     status = state->collector.once ? collect_once(job, &connection, error)
                                    : collect_until_stopped(job, &connection, error);
     state->check.stop = true;
     if (state->check.running)
         uv_thread_join(&state->check.thread);
+    rotation_fini(&state->check.rotation);
     connection_close(connection);
     collector_fini(&state->collector);
     return status;
@@ -258,7 +263,7 @@ static bool audit_configure(struct job *job, const struct args *args)
 
 static const struct option_spec audit_options[] = {
     AUDIT_OPTIONS,
-    {"verify-every", "TIME", "Verify the whole archive at the start and this often (default: 7d)."},
+    {"verify-every", "TIME", "Verify new and some old volumes this often (default: 7d)."},
     {"ca", "FILE", "The CAs for that, including retired ones (default: those of --certs)."},
     JOB_OPTIONS,
     {NULL, NULL, NULL},

@@ -4,6 +4,7 @@
 
 #include "client/agent/common/job.h"
 #include "client/ops/audit/collector.h"
+#include "client/ops/base/rotation.h"
 #include "client/ops/health/job_record.h"
 
 /* The verification of the archive, which has its own thread so that it does not delay collecting.
@@ -14,16 +15,16 @@ struct archive_check {
     uv_thread_t thread;
     bool running;
     _Atomic bool done, stop;
-    _Atomic uint32_t intact_volume; /* as in struct verification */
+    struct rotation rotation;
     int status;
     uint64_t flaws; /* the changed files and the broken chains */
+    uint64_t rotation_ms;
 };
 
 struct audit_state {
     struct collector collector;
     struct archive_check check;
     struct run_record verified; /* the result of the last verification; see job_last_report() */
-    bool resumed;               /* the running verification continues that of an earlier process */
     uint64_t report_due_ms;
     bool failing;    /* a failure has been reported, and nothing has been collected since */
     bool has_result; /* a run with `once` has ended, and the collector has its totals */

@@ -247,6 +247,12 @@ static void fill_jobs(json_t *json, const struct snapshot *snapshot)
     LIST_EACH (protection, snapshot->protections)
         if (protection->waived)
             add(list, NULL, text(protection->key));
+    list = add(json, "rotations", json_array());
+    LIST_EACH (protection, snapshot->protections)
+        if (protection->report.rotation_ms != 0)
+            add(list, NULL,
+                json_pack("{s:o, s:o}", "key", text(protection->key), "seconds",
+                          count(protection->report.rotation_ms / 1000)));
     list = add(json, "backups", json_array());
     LIST_EACH (copy, snapshot->backups) {
         json_t *one = add(list, NULL, json_pack("{s:s}", "collection", copy->collection));

@@ -1,15 +1,18 @@
 /* receipts_job.c: at an interval, verifies the receipts in a directory, advances the open ones, and
  * reports the result for `kho status`. A receipt that fails does not stop the others.
  *
- * The directory only grows, so a round holds one receipt at a time. It begins with the newest, so
- * that the open ones advance even if every round is interrupted. */
+ * The directory only grows, so a round reads the new, the open and the invalid receipts, and the
+ * others in rotation (selection.h). It holds one at a time, and begins with the newest, so that the
+ * open ones advance even if every round is interrupted. */
 #include "client/agent/receipts/receipts_job.h"
 
+#include <errno.h>
 #include <stdlib.h>
 
 #include <internal/base/base.h>
 #include <internal/base/clock.h>
 
+#include "client/agent/receipts/selection.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/erasure/erase.h"
 #include "client/ops/health/job_record.h"
@@ -17,6 +20,8 @@
 
 /* The nodes have 72 hours for an erasure, so a receipt should be complete a day after that. */
 enum { EVERY_MS = 3600 * 1000, RETRY_MS = 60000, OVERDUE_MS = 96 * 3600 * 1000 };
+/* A receipt of 24 nodes takes 0.1 s to verify, so the old ones take 1 % of a core. */
+enum { OLD_RECEIPT_MS = 10000, OLD_RECEIPTS_MIN = 32 };
 
 /* Returns true if a node has refused a new boundary or a deletion, which need the right `erase`. */
 static bool needs_officer(const struct kho_receipt *receipt)
@@ -48,36 +53,64 @@ static int advance(struct connection *connection, const struct receipt_file *fil
     return rc;
 }
 
-/* Returns 0, or the status of the last failure. */
-static int run_round(struct job *job, struct connection *connection, const char *ca)
+/* Reads the selected receipts, and advances the rotation past them unless the job is stopped.
+ * Returns 0, or the status of the last failure. */
+static int advance_all(struct job *job, struct connection *connection,
+                       const struct selection *selection, struct rotation *rotation,
+                       struct ops_error *error)
 {
-    struct path_list list = {0};
-    struct ops_error error;
-    connection_refresh(connection);
-    directory_watch(connection, NULL, job->started.words[0], "*.receipt");
-    int status = receipt_files_list(job->started.words[0], &list, &error);
-    for (size_t i = list.count; i-- > 0 && job_supervise(job);) {
+    const char *ca = args_text(&job->started, args_flag(&job->started, "ca") ? "ca" : "certs");
+    int status = 0;
+    rotation->pending_count = 0;
+    for (size_t i = selection->count; i-- > 0 && job_supervise(job);) {
         struct receipt_files one = {0};
-        if (receipt_files_require(&one, list.paths[i], ca, &error) != 0 ||
-            advance(connection, one.files, &error) != 0) {
-            status = error.status;
-            logger_event(LEVEL_ERROR, "receipt_failed", status, NULL, "%s", error.message);
+        bool failed = receipt_files_require(&one, selection->files[i].path, ca, error) != 0 ||
+                      advance(connection, one.files, error) != 0;
+        if (failed) {
+            status = error->status;
+            logger_event(LEVEL_ERROR, "receipt_failed", status, NULL, "%s", error->message);
         }
+        if (failed || one.files->receipt->state != KHO_RECEIPT_COMPLETE)
+            rotation_add_pending(rotation, selection->files[i].unit);
         receipt_files_fini(&one);
     }
+    rotation->mark = selection->mark;
+    rotation->cursor = selection->cursor;
+    if (job_supervise(job))
+        rotation_store(rotation);
+    return status;
+}
+
+/* Returns 0, or the status of the last failure. Sets *ret_total to the number of receipts. */
+static int run_round(struct job *job, struct connection *connection, struct rotation *rotation,
+                     uint64_t *ret_total)
+{
+    struct selection selection;
+    struct ops_error error;
+    uint64_t now_ms = wall_clock_ms();
+    connection_refresh(connection);
+    int status = selection_init(&selection, rotation, rotation_begin(rotation, now_ms), &error);
+    rotation->time_ms = now_ms;
+    if (status == 0 || status == -ENOENT)
+        directory_watch_counted(connection, NULL, rotation->dir, selection.total);
+    if (status == 0)
+        status = advance_all(job, connection, &selection, rotation, &error);
     if (status != 0)
         job_report(job, LEVEL_WARNING, "receipts_behind", status, NULL, "%s", error.message);
     else if (job->failure != 0)
         job_report(job, LEVEL_INFO, "receipts_current", 0, NULL, "no receipt is overdue");
-    path_list_fini(&list);
+    *ret_total = selection.total;
+    selection_fini(&selection);
     return status;
 }
 
 static int run(struct job *job, struct ops_error *error)
 {
     const uint64_t *every_ms = job->state;
-    const char *ca = args_text(&job->started, args_flag(&job->started, "ca") ? "ca" : "certs");
+    struct rotation rotation = {
+        .dir = job->started.words[0], .unit_ms = OLD_RECEIPT_MS, .quota_min = OLD_RECEIPTS_MIN};
     struct connection *connection = NULL;
+    rotation_load(&rotation);
     job_ready(job);
     job_report(job, LEVEL_INFO, "started", 0, json_pack("{s:s}", "version", kho_version_string()),
                "completing the receipts in %s", job->started.words[0]);
@@ -85,11 +118,14 @@ static int run(struct job *job, struct ops_error *error)
     uint64_t worked_ms =
         rc == 0 ? job_last_report(connection, HEALTH_KEY_RECEIPTS).started_at_ms : 0;
     while (rc == 0 && job_supervise(job)) {
-        int status = run_round(job, connection, ca);
+        uint64_t total;
+        rotation.interval_ms = *every_ms;
+        int status = run_round(job, connection, &rotation, &total);
         if (!job_supervise(job))
             break; /* an interrupted round is not a success */
         struct run_record record = run_record_of(status, 2 * *every_ms + HEALTH_JOB_SILENT_MS);
         record.started_at_ms = worked_ms = status == 0 ? record.started_at_ms : worked_ms;
+        record.rotation_ms = rotation_duration_ms(&rotation, total);
         char *text = run_record_encode(&record);
         int reported = reserved_store(connection, HEALTH_KEY_RECEIPTS, text);
         free(text);
@@ -102,6 +138,7 @@ static int run(struct job *job, struct ops_error *error)
         bool retries = status != 0 && status != OPS_EOPEN && status != KHO_EDENIED;
         job_sleep(job, retries ? kho_min(*every_ms, RETRY_MS) : *every_ms);
     }
+    rotation_fini(&rotation);
     connection_close(connection);
     return rc == KHO_ECANCELED ? 0 : rc;
 }
@@ -126,7 +163,8 @@ const struct job_type receipts_job = {
     .command = {.words = "receipts",
                 .arguments = "DIR",
                 .summary = "Complete the open receipts of erasures in a directory.",
-                .details = "Does what 'kho receipt advance DIR' does. It needs the right "
+                .details = "Does what 'kho receipt advance DIR' does, but verifies complete and "
+                           "unchanged receipts only in rotation. It needs the right "
                            "'write' on kho.health for the purpose 'receipts', and no other. 'kho "
                            "status' shows if a receipt is invalid, is still open after 4 days, or "
                            "waits for an officer with the right 'erase'.",

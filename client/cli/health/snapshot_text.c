@@ -340,6 +340,16 @@ static void print_repair_job(const struct snapshot *snapshot)
                   job->seconds_left > 0 ? human_seconds((double)job->seconds_left, &left) : "");
 }
 
+static void print_rotations(const struct snapshot *snapshot)
+{
+    struct small_text time;
+    size_t lines = 0;
+    LIST_EACH (one, snapshot->protections)
+        if (one->report.rotation_ms != 0)
+            PRINT_ROW(lines++ > 0 ? "" : "Rotation", "%s checks all old files in %s", one->key,
+                      human_seconds((double)one->report.rotation_ms / 1000, &time));
+}
+
 static void print_waivers(const struct snapshot *snapshot)
 {
     size_t lines = 0;
@@ -608,6 +618,7 @@ void snapshot_print(const struct snapshot *snapshot, bool details)
     print_repair_job(snapshot);
     print_backups(snapshot);
     print_mirrors(snapshot, details);
+    print_rotations(snapshot);
     print_waivers(snapshot);
     if (snapshot->security.enforced)
         print_security(snapshot, details);

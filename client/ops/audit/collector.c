@@ -1,8 +1,8 @@
 /* collector.c: owns the requests that copy each shard's audit log into the archive (collector.h).
  *
  * Each shard is polled separately, so a slow node delays no other. Its blocks are appended as they
- * arrive, and the archive is committed a few times per second. A request acknowledges only the
- * blocks that a commit has covered.
+ * arrive, and the archive is committed as often as a shard is polled. A request acknowledges only
+ * the blocks that a commit has covered. A second thread seals the volumes that have ended.
  *
  * A shard that fails is retried. A flawed block is reported and archived, and collection goes on,
  * because a shard whose log is not collected eventually refuses all audited requests. For the same
@@ -12,6 +12,7 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <math.h>
 #include <stdarg.h>
 #include <unistd.h>
 
@@ -24,11 +25,12 @@
 #include "client/ops/base/text.h"
 #include "client/ops/policy/policy.h"
 
-enum { STEP_MS = 25, EXPIRE_S = 60, REMIND_S = 3600 };
-#define POLL_S        0.2
-#define RETRY_S       1.0
-#define COMMIT_S      0.2
-#define IDLE_COMMIT_S 5.0 /* without new blocks, a commit only updates the chains' collected_ms */
+enum { STEP_MS = 25, STEPS_PER_POLL = 8, EXPIRE_S = 60, REMIND_S = 3600 };
+#define POLL_MIN_S       0.2
+#define POLL_MAX_S       2.0
+#define POLL_PER_SHARD_S 0.08
+#define RETRY_S          1.0
+#define IDLE_COMMIT_S    5.0 /* without new blocks, a commit only updates the chains' collected_ms */
 
 /* The state of collecting from one shard. */
 struct source {
@@ -56,6 +58,13 @@ const char *collector_strerror(int status)
         return "the node cannot write or read a block of its audit log; check its disk, and see "
                "--skip-after in 'kho help audit collect'";
     return kho_strerror(status);
+}
+
+/* A response costs the check of one signature, however many blocks it has. The more shards there
+ * are, the less often each is therefore polled. */
+static double poll_s(const struct collector *collector)
+{
+    return fmin(fmax(collector->source_count * POLL_PER_SHARD_S, POLL_MIN_S), POLL_MAX_S);
 }
 
 static struct chain *chain_of(const struct source *source)
@@ -135,24 +144,25 @@ static void gap_notify(const struct collector *collector, const struct item *ite
 static void blocks_add(struct source *source, const struct kho_audit_result *result)
 {
     struct collector *collector = source->collector;
-    struct item item;
+    struct item *items = abort_if_null(calloc(result->count, sizeof *items));
     uint16_t logged = 0; /* flaws already logged, so that a hostile node cannot flood the log */
-    for (size_t at = 0; at < result->len; at += item.header.length) {
-        item.block = result->blocks + at;
-        int status = audit_header_decode(item.block, result->len - at, &item.header);
+    for (size_t i = 0, at = 0; i < result->count; at += items[i++].header.length) {
+        items[i].block = result->blocks + at;
+        int status = audit_header_decode(items[i].block, result->len - at, &items[i].header);
         KHO_ASSERT(status == 0);
-        collector->error = writer_add_block(&collector->writer, source->chain, &item);
-        if (collector->error != 0)
-            return;
-        if ((item.flaws & ~logged) != 0)
-            gap_notify(collector, &item);
-        logged |= item.flaws;
+    }
+    collector->error = writer_add_blocks(&collector->writer, source->chain, items, result->count);
+    for (struct item *item = items; collector->error == 0 && item < items + result->count; item++) {
+        if ((item->flaws & ~logged) != 0)
+            gap_notify(collector, item);
+        logged |= item->flaws;
         collector->blocks++;
-        collector->bytes += item.header.length;
-        source->cursor = item.header.sequence + 1;
+        collector->bytes += item->header.length;
+        source->cursor = item->header.sequence + 1;
         source->rewound = false;
         source->unreadable = 0;
     }
+    free(items);
 }
 
 /* Restarts at the shard's oldest block. A shard that has lost the end of its log reuses sequence
@@ -215,7 +225,8 @@ static void source_advanced(struct source *source, const struct kho_audit_result
     }
     /* Lower the goal if the shard has lost unwritten blocks in a crash. */
     source->goal = kho_min(source->goal, result->next);
-    source->due_s = seconds_now() + (progressed && source->cursor < result->next ? 0 : POLL_S);
+    source->due_s = seconds_now() +
+                    (progressed && source->cursor < result->next ? 0 : poll_s(source->collector));
     /* Compare the last archived block with the goal. The cursor also counts skipped blocks. */
     if (chain->sequence + 1 >= source->goal && !source->rewound) {
         chain->collected_ms = source->goal_ms;
@@ -295,7 +306,7 @@ static void collector_step(struct collector *collector)
 {
     map_follow(collector);
     if (seconds_now() - collector->committed_s >=
-        (collector->writer.dirty ? COMMIT_S : IDLE_COMMIT_S))
+        (collector->writer.dirty ? poll_s(collector) : IDLE_COMMIT_S))
         collector_commit(collector);
     double now_s = seconds_now();
     for (uint32_t i = 0; i < collector->source_count && collector->error == 0; i++) {
@@ -305,7 +316,8 @@ static void collector_step(struct collector *collector)
             source_ask(source);
     }
     collector->writer.now_ms = wall_clock_ms();
-    connection_sleep(collector->connection, STEP_MS);
+    uint32_t idle_ms = (uint32_t)(poll_s(collector) * 1000 / STEPS_PER_POLL);
+    connection_sleep(collector->connection, collector->in_flight > 0 ? STEP_MS : idle_ms);
 }
 
 /* Returns true if `once` is set, and each shard has been collected or has failed. */
@@ -391,6 +403,42 @@ static bool certs_reload(struct collector *collector, struct ops_error *error)
     return !collector->other_auditor;
 }
 
+/* --- Sealing ---------------------------------------------------------------------------------- */
+
+static void sealer_thread(void *arg)
+{
+    struct sealer *sealer = arg;
+    sealer->status = sealing_run(&sealer->sealing);
+    sealer->done = true;
+}
+
+static void sealer_start(struct collector *collector)
+{
+    struct sealer *sealer = &collector->sealer;
+    KHO_ASSERT(!sealer->running);
+    if (collector->error != 0) /* the end of the last volume may not be committed */
+        return;
+    sealing_init(&sealer->sealing, &collector->writer);
+    sealer->done = false;
+    sealer->running = uv_thread_create(&sealer->thread, sealer_thread, sealer) == 0;
+}
+
+/* Waits for the thread, if it runs. A search needs no index, so collection goes on after an error.
+ */
+static void sealer_join(struct collector *collector)
+{
+    struct sealer *sealer = &collector->sealer;
+    if (!sealer->running)
+        return;
+    uv_thread_join(&sealer->thread);
+    sealer->running = false;
+    if (sealer->status != 0)
+        notify(collector, event_of(NULL, COLLECTOR_WARNING, "sealing_failed", sealer->status),
+               "%s: cannot compress or index a volume: %s; check the disk, because searches are "
+               "slow until a retry succeeds",
+               collector->dir, kho_strerror(sealer->status));
+}
+
 /* --- The archive ------------------------------------------------------------------------------ */
 
 static void breaks_remind(struct collector *collector)
@@ -433,6 +481,7 @@ static int volumes_expire(struct collector *collector)
 static int archive_fill(struct collector *collector, struct ops_error *error)
 {
     struct ops_progress progress = {.what = "collect"};
+    struct sealer *sealer = &collector->sealer;
     double expire_s = 0, reload_s = 0;
     collector->blocks = collector->bytes = collector->map_hash = 0;
     collector->error = collector->shard_error = 0;
@@ -443,9 +492,15 @@ static int archive_fill(struct collector *collector, struct ops_error *error)
                 break;
             breaks_remind(collector);
         }
-        if (seconds_now() >= expire_s) {
-            expire_s = seconds_now() + EXPIRE_S;
-            collector->error = volumes_expire(collector);
+        if (sealer->done)
+            sealer_join(collector);
+        bool volume_ended = sealer->sealing.head.volume != collector->writer.head.volume;
+        if (!sealer->running && (volume_ended || seconds_now() >= expire_s)) {
+            if (seconds_now() >= expire_s) {
+                expire_s = seconds_now() + EXPIRE_S;
+                collector->error = volumes_expire(collector);
+            }
+            sealer_start(collector);
         }
         collector_step(collector);
         progress.records = collector->blocks;
@@ -456,7 +511,15 @@ static int archive_fill(struct collector *collector, struct ops_error *error)
              collector->may_continue(collector->arg));
     ops_progress(collector->observer, NULL);
     collector->breaks = archive_breaks(&collector->writer.head);
-    return collector_finish(collector);
+    bool complete = collector->error == 0 && collector_done(collector);
+    int status = collector_finish(collector);
+    sealer->sealing.stop = true;
+    sealer_join(collector);
+    if (complete) {
+        sealer_start(collector);
+        sealer_join(collector);
+    }
+    return status;
 }
 
 /* Returns true if an error of writer_open() is permanent, because the files have been changed or

@@ -2,7 +2,7 @@
 #ifndef KHO_CLIENT_OPS_AUDIT_COLLECTOR_H
 #define KHO_CLIENT_OPS_AUDIT_COLLECTOR_H
 
-#include "client/ops/audit/archive/writer.h"
+#include "client/ops/audit/archive/seal.h"
 #include "client/ops/base/observer.h"
 #include "client/ops/cluster/connection.h"
 
@@ -47,6 +47,13 @@ struct collector {
     uint64_t map_hash;
     double committed_s, remind_s;
     bool finishing;
+    struct sealer {
+        struct sealing sealing;
+        uv_thread_t thread;
+        bool running;
+        _Atomic bool done;
+        int status; /* valid once `done` is set */
+    } sealer;
 };
 
 /* Loads the auditor's certificate, and locks the archive. Returns 0, KHO_EDENIED for another role,

@@ -44,7 +44,7 @@ int tally_take(const char *dir, const char *pattern, struct tally *ret_tally)
         return fd;
     if (kho_load64(bytes) == 0)
         rc = getentropy(bytes, TALLY_REMOVED) == 0 ? tally_store(fd, bytes) : -errno;
-    if (rc == 0)
+    if (rc == 0 && pattern != NULL)
         rc = directory_list(dir, pattern, &list);
     if (rc == 0)
         rc = directory_sync(dir); /* a power cut must not undo what was counted */

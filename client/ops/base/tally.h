@@ -14,7 +14,8 @@ struct tally {
     uint64_t files;
 };
 
-/* Counts the files that match a shell pattern. It gives the directory an id if it has none. */
+/* Counts the files that match a shell pattern, or only the removed ones if that is NULL. It gives
+ * the directory an id if it has none. */
 int tally_take(const char *dir, const char *pattern, struct tally *ret_tally);
 /* Removes the counted file `path`, which is in `dir`, without lowering the count. */
 int tally_unlink(const char *dir, const char *path);

@@ -50,7 +50,8 @@ static void add_file(struct receipt_files *files, const char *path, const char *
     free(bytes);
 }
 
-int receipt_files_list(const char *path, struct path_list *list, struct ops_error *error)
+/* Appends `path` if it is a file, or else the sorted paths of the receipts in that directory. */
+static int paths_list(const char *path, struct path_list *list, struct ops_error *error)
 {
     int status = directory_list(path, "?*" SUFFIX, list);
     if (status == -ENOTDIR)
@@ -65,7 +66,7 @@ int receipt_files_load(struct receipt_files *files, const char *path, const char
                        struct ops_error *error)
 {
     struct path_list list = {0};
-    int status = receipt_files_list(path, &list, error);
+    int status = paths_list(path, &list, error);
     for (size_t i = 0; i < list.count; i++)
         add_file(files, list.paths[i], ca_file);
     path_list_fini(&list);

@@ -20,9 +20,6 @@ struct receipt_files {
     size_t count;
 };
 
-/* Appends `path` if it is a file, or else the sorted paths of the receipts in that directory.
- * Returns 0, or -errno if `path` cannot be listed. */
-int receipt_files_list(const char *path, struct path_list *list, struct ops_error *error);
 /* Adds the receipt in the file `path`, or those in the directory `path`, to `files`, which starts
  * zeroed. They are verified unless `ca_file` is NULL. The caller must check the status of each
  * file. Returns 0, or -errno if `path` cannot be listed. */

@@ -163,9 +163,10 @@ bool run_record_is_waived(const struct run_record *record, const void *waiver, s
 
 char *run_record_encode(const struct run_record *record)
 {
-    return encode(json_pack("{s:s, s:s, s:o*, s:I}", "code", printable(record->code), "target",
-                            printable(record->target), "next", progress_encode(&record->next),
-                            "volume_percent", (json_int_t)record->volume_percent),
+    return encode(json_pack("{s:s, s:s, s:I, s:I}", "code", printable(record->code), "target",
+                            printable(record->target), "rotation_ms",
+                            (json_int_t)record->rotation_ms, "volume_percent",
+                            (json_int_t)record->volume_percent),
                   run_numbers, record);
 }
 
@@ -179,7 +180,8 @@ bool run_record_decode(const void *bytes, size_t len, struct run_record *ret_rec
     snprintf(ret_record->target, sizeof ret_record->target, "%s", printable(target));
     json_int_t percent = json_integer_value(json_object_get(json, "volume_percent"));
     ret_record->volume_percent = percent >= 0 && percent <= 100 ? (uint64_t)percent : 0;
-    ret_record->next = progress_decode(json, "next");
+    json_int_t rotation_ms = json_integer_value(json_object_get(json, "rotation_ms"));
+    ret_record->rotation_ms = rotation_ms > 0 ? (uint64_t)rotation_ms : 0;
     json_decref(json);
     return valid;
 }

@@ -24,7 +24,7 @@ extern const char *const job_state_names[JOB_STATES];
  * pass is unfinished, and is then not stored. */
 struct pass_progress {
     uint64_t begun_at_ms;
-    uint32_t unit;      /* the id of the current collection, or the number of the current volume */
+    uint32_t unit;      /* the id of the current collection */
     uint8_t cursor[16]; /* the position within that, as the job defines it */
 };
 
@@ -61,7 +61,7 @@ struct run_record {
     uint64_t volume_percent;    /* how full its file system is; 0 if the stored record lacks it */
     char code[JOB_TEXT_SIZE];   /* status_code_name() of that failure, or "" */
     char target[JOB_TEXT_SIZE]; /* "", or a job's target, whose hash is then `point` */
-    struct pass_progress next;  /* the following run, if it has begun */
+    uint64_t rotation_ms;       /* how long the job takes to check all old files again, or 0 */
 };
 /* The codes of a watched directory. The first ends when the expected directory is back. Only a
  * waiver ends the second, because new files soon make up for the number of the lost ones. */

@@ -114,8 +114,8 @@ static uint64_t volume_percent(const char *dir)
                    stat_percent(inodes, volume.f_files));
 }
 
-void directory_watch(struct connection *connection, const char *auditor, const char *dir,
-                     const char *pattern)
+static void watch(struct connection *connection, const char *auditor, const char *dir,
+                  const char *pattern, uint64_t counted)
 {
     struct reports reports;
     struct tally tally = {0};
@@ -126,6 +126,7 @@ void directory_watch(struct connection *connection, const char *auditor, const c
     name_of(dir, record.target);
     const struct report *last = report_choose(&reports, record.target);
     int rc = tally_take(dir, pattern, &tally);
+    tally.files += counted;
     if (last == NULL || (rc != 0 && rc != -ENOENT))
         return;
     const char *failure = failure_of(last, tally);
@@ -140,4 +141,16 @@ void directory_watch(struct connection *connection, const char *auditor, const c
     char *text = run_record_encode(&record);
     (void)reserved_store(connection, last->key, text);
     free(text);
+}
+
+void directory_watch(struct connection *connection, const char *auditor, const char *dir,
+                     const char *pattern)
+{
+    watch(connection, auditor, dir, pattern, 0);
+}
+
+void directory_watch_counted(struct connection *connection, const char *auditor, const char *dir,
+                             uint64_t files)
+{
+    watch(connection, auditor, dir, NULL, files);
 }

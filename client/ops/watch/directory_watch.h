@@ -19,5 +19,9 @@
  * directory cannot be read, it does nothing, because the job's own report then lapses. */
 void directory_watch(struct connection *connection, const char *auditor, const char *dir,
                      const char *pattern);
+/* Does the same for a large directory, whose `files` the caller has counted. No other process may
+ * report this directory. */
+void directory_watch_counted(struct connection *connection, const char *auditor, const char *dir,
+                             uint64_t files);
 
 #endif

@@ -8,7 +8,8 @@
 
 /* The numbers of the features. They never change. */
 enum {
-    FEATURE_GRANTS = 1 /* the right `group`, and over 64 KiB of grants (proto/map_grants.h) */
+    FEATURE_GRANTS = 1, /* the right `group`, and over 64 KiB of grants (proto/map_grants.h) */
+    FEATURE_ARCHIVE = 2 /* compressed audit archives (client/ops/audit/archive/format.h) */
 };
 
 struct feature {

@@ -206,20 +206,22 @@ def test_mirror_continues_a_hold(clusters, cluster):
 
 @pytest.mark.unsanitized
 def test_check_of_the_archive_continues(clock, cluster):
-    """The test stores the position of an interrupted check. Damage shows which volumes are read after that."""
+    """Each process checks a few old volumes, and a later one reaches the oldest."""
+    def check(name):
+        job = start(cluster, name, "audit", *options, "--verify-every", "16s")
+        wait_for("the check", lambda: job.events("archive_verified") or job.events("verification_failed"), PATIENCE)
+        job.stop()
+        return bool(job.events("archive_verified"))
+
     cluster.kho("auditor", "add", "main")
-    report = {"code": "", "point": 0, "directory": 0, "started_at_ms": 1, "valid_ms": 1, "failed_at_ms": 0,
-              "next": {"begun_at_ms": 1, "unit": 2, "cursor": "00" * 16}}
-    connect(cluster, os.environ["KHO_CERTS"]).put("kho.health", "archive/main", json.dumps(report).encode())
     options = (path("audit"), "--certs", issue("auditor", "main"))
-    for _ in range(3):
+    for _ in range(7):
         clock.step(25 * HOUR)
         cluster.kho("put", "records", "k", "v")
         cluster.kho("audit", "collect", *options)
+    assert check("first")
     os.truncate(path("audit", "0000000001.log"), 10)
-    job = start(cluster, "audit", "audit", *options)
-    first_event(job, "verification_failed")
-    assert job.events("archive_verified"), "the interrupted check ends before the next one begins"
+    assert [check(name) for name in ("second", "third", "fourth")] == [True, False, False]
 
 
 def test_receipts_advance_although_no_round_ends(cluster):

@@ -293,6 +293,8 @@ def test_audit_job_verifies_its_archive_again_and_again(cluster):
     collector = job(cluster, "audit", path("audit"), "--verify-every", "1s", "--certs", issue("auditor", "main"))
     await_report(cluster, "archive/main")
     await_problems(cluster)
+    assert snapshot(cluster)["jobs"]["rotations"] == [{"key": "archive/main", "seconds": 1}]
+    assert "archive/main checks all old files in" in cluster.kho("status").text
     with open(path("audit", "maps"), "r+b") as file:
         file.seek(100)
         byte = file.read(1)[0]
@@ -340,6 +342,7 @@ def test_receipts_job_completes_a_receipt_and_reports_an_invalid_one(cluster):
     wait_for("a complete receipt", lambda: cluster.kho(*check, expect=None).code == 0, 60)
     await_report(cluster, "job/receipts")
     await_problems(cluster)
+    assert [one["key"] for one in snapshot(cluster)["jobs"]["rotations"]] == ["job/receipts"]
     with open(path("receipts", "forged.receipt"), "wb") as file:
         file.write(b"forged")
     await_problems(cluster, "receipts_lapsed job/receipts")

@@ -1,35 +1,25 @@
-/* audit_bench.c: fills an audit archive through the collector's own code, with real signatures, and
- * times `kho audit` on it.
+/* audit_bench.c: fills an audit archive for bench/jobs, through the collector's own code and with
+ * real signatures. A real cluster would need days for that.
  *
- *   audit_bench DIR ENTRIES [KEYS_PER_REQUEST]
+ *   audit_bench DIR DAYS GETS_PER_DAY KEYS_PER_REQUEST [--uncompressed]
  *
- * It creates DIR/archive and DIR/certs, and leaves them. The workload is gets of random keys of ten
- * million groups, each logged as a read on one node and a probe on another. */
-#include <fcntl.h>
+ * It creates DIR/archive and DIR/certs. The days begin with 2026. The gets are for random keys of a
+ * hundred million groups, and each is logged as a read on one node and a probe on another. The key
+ * "0/id" is read once per day. Each block also has a page of a mirror's feed. */
 #include <inttypes.h>
-#include <libgen.h>
-#include <spawn.h>
 #include <sys/stat.h>
-#include <sys/wait.h>
-#include <time.h>
-#include <unistd.h>
 
 #include <internal/base/units.h>
 
 #include "tests/lib/archive_site.h"
 #include "tests/lib/certs.h"
 
-enum { GROUPS = 10000000, BLOCK_KEYS = 4096, KEYS_PER_REQUEST_MAX = 2048, COMMIT_ENTRIES = 200000 };
+/* A block of the national cluster has about this many requests, and a response this many blocks. */
+enum { BLOCK_REQUESTS = 13, RESPONSE_BLOCKS = 40 };
+enum { GROUPS = 100000000, KEYS_PER_REQUEST_MAX = 512, DAY_MS = 86400000 };
 
 static struct site site;
 static struct credentials *credentials[2 + SITE_NODES];
-
-static double seconds(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (double)now.tv_sec + (double)now.tv_nsec / 1e9;
-}
 
 static struct site_parties parties_make(const char *certs)
 {
@@ -52,118 +42,89 @@ static struct site_parties parties_make(const char *certs)
     return parties;
 }
 
-/* Archives a block with these keys, and returns the seconds that the writer has taken. */
-static double block_add(uint32_t node, uint8_t action, const struct audit_key *keys,
-                        uint32_t per_request)
+static void request_add(uint16_t client, uint8_t action, uint32_t per_request,
+                        struct kho_random *random)
 {
-    static uint8_t body[KEYS_PER_REQUEST_MAX * AUDIT_KEY_SIZE];
-    site_begin(&site, node);
-    uint16_t client = site_client(&site, "tax", "assessment");
-    for (uint32_t first = 0; first < BLOCK_KEYS; first += per_request) {
-        size_t count = kho_min(per_request, BLOCK_KEYS - first);
-        for (size_t i = 0; i < count; i++) {
-            struct audit_key key = keys[first + i];
-            key.group = action == AUDIT_ACTION_PROBE ? 0 : key.group;
-            audit_key_encode(&key, body + i * AUDIT_KEY_SIZE);
-        }
-        site_entry(&site, &(struct audit_entry){.kind = AUDIT_KEYS,
-                                                .action = action,
-                                                .client = client,
-                                                .collection = SITE_PEOPLE,
-                                                .body = body,
-                                                .body_len = (uint16_t)(count * AUDIT_KEY_SIZE)});
+    uint8_t body[KEYS_PER_REQUEST_MAX * AUDIT_KEY_SIZE];
+    uint32_t call = (uint32_t)kho_random_below(random, 1 << 16) + 1;
+    for (size_t i = 0; i < per_request; i++) {
+        char text[32];
+        snprintf(text, sizeof text, "%" PRIu64 "/id", kho_random_below(random, GROUPS));
+        struct audit_key key = site_locate(&site, SITE_PEOPLE, text);
+        key.group = action == AUDIT_ACTION_PROBE ? 0 : key.group;
+        key.call = call;
+        audit_key_encode(&key, body + i * AUDIT_KEY_SIZE);
     }
-    struct item item = site_sign(&site);
-    double start = seconds();
-    KHO_ASSERT(writer_add_block(&site.writer, node, &item) == 0 && item.flaws == 0);
-    return seconds() - start;
+    site_entry(&site, &(struct audit_entry){.kind = AUDIT_KEYS,
+                                            .action = action,
+                                            .client = client,
+                                            .collection = SITE_PEOPLE,
+                                            .after_ms = (int32_t)kho_random_below(random, 50),
+                                            .body = body,
+                                            .body_len = (uint16_t)(per_request * AUDIT_KEY_SIZE)});
 }
 
-/* The group 0 is read once per commit, so that each volume has accesses to find. */
-static void archive_fill(uint64_t entries, uint32_t per_request)
+/* Archives one response of a node. The same seed gives the same keys. */
+static void response_add(uint32_t node, uint8_t action, uint32_t per_request, uint64_t seed)
 {
-    static struct audit_key keys[BLOCK_KEYS];
+    static uint8_t blocks[RESPONSE_BLOCKS][AUDIT_BLOCK_MAX];
+    const struct audit_key end = {.partition = SITE_PARTITIONS - 1,
+                                  .fingerprint = {UINT64_MAX, UINT8_MAX}};
+    struct item items[RESPONSE_BLOCKS];
     struct kho_random random;
-    uint64_t done = 0, committed = 0;
-    double busy = 0;
-    kho_random_init(&random, 1);
-    for (uint32_t round = 0; done < entries; round++) {
-        for (size_t i = 0; i < BLOCK_KEYS; i++) {
-            char key[32];
-            uint64_t group = i == 0 && done == committed ? 0 : kho_random_below(&random, GROUPS);
-            snprintf(key, sizeof key, "%" PRIu64 "/id", group);
-            keys[i] = site_locate(&site, SITE_PEOPLE, key);
-        }
-        site.writer.now_ms += 8;
-        busy += block_add(round % SITE_NODES, AUDIT_ACTION_READ, keys, per_request);
-        busy += block_add((round + 1) % SITE_NODES, AUDIT_ACTION_PROBE, keys, per_request);
-        done += UINT64_C(2) * BLOCK_KEYS;
-        if (done - committed >= COMMIT_ENTRIES || done >= entries) {
-            double start = seconds();
-            site_commit(&site);
-            busy += seconds() - start;
-            committed = done;
-        }
+    kho_random_init(&random, seed);
+    for (size_t i = 0; i < RESPONSE_BLOCKS; i++) {
+        site.writer.now_ms++;
+        site_begin(&site, node);
+        uint16_t client = site_client(&site, "tax", "assessment");
+        for (int k = 0; k < BLOCK_REQUESTS; k++)
+            request_add(client, action, per_request, &random);
+        site_range(&site, site_client(&site, "mirror", "mirror"), AUDIT_ACTION_CHANGES, SITE_PEOPLE,
+                   (struct audit_key){0}, end);
+        items[i] = site_sign(&site);
+        items[i].block = memcpy(blocks[i], site.block, items[i].header.length);
     }
-    printf("archived %" PRIu64 " entries in %" PRIu32 " volumes: %.2f s, %.2f million per second\n",
-           done, site.writer.head.volume, busy, (double)done / busy / 1e6);
+    KHO_ASSERT(writer_add_blocks(&site.writer, node, items, RESPONSE_BLOCKS) == 0);
 }
 
-static void cache_drop(const char *path)
+/* As in a large cluster, a read and its probe are too far apart to be compressed together. */
+static void day_add(uint64_t day, uint64_t gets, uint32_t per_request)
 {
-    int fd = open(path, O_RDONLY);
-    if (fd >= 0) {
-        (void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
-        close(fd);
-    }
-}
-
-/* Runs a command, first without the archive in the page cache and then with it. */
-static void command_time(const char *label, const char *const *argv)
-{
-    struct path path;
-    posix_spawn_file_actions_t actions;
-    posix_spawn_file_actions_init(&actions);
-    posix_spawn_file_actions_addopen(&actions, STDOUT_FILENO, "/dev/null", O_WRONLY, 0);
-    for (uint32_t number = 1; number <= site.writer.head.volume; number++) {
-        cache_drop(volume_path(site.writer.dir, number, &path));
-        cache_drop(index_path(site.writer.dir, number, &path));
-    }
-    printf("%-12s", label);
-    for (int run = 0; run < 2; run++) {
-        pid_t pid;
-        int status;
-        double start = seconds();
-        KHO_ASSERT(posix_spawn(&pid, argv[0], &actions, NULL, (char *const *)argv, environ) == 0);
-        KHO_ASSERT(waitpid(pid, &status, 0) == pid && status == 0);
-        printf(run == 0 ? "%.3f s from disk, " : "%.3f s from the page cache\n", seconds() - start);
-    }
-    fflush(stdout);
-    posix_spawn_file_actions_destroy(&actions);
+    uint64_t responses = kho_max(gets / per_request / BLOCK_REQUESTS / RESPONSE_BLOCKS, 1);
+    site_begin(&site, 0);
+    site_key(&site, site_client(&site, "tax", "assessment"), AUDIT_ACTION_READ, SITE_PEOPLE,
+             "0/id");
+    site_end(&site);
+    for (uint32_t i = 0; i < responses; i++)
+        response_add(i % SITE_NODES, AUDIT_ACTION_READ, per_request, day << 32 | i);
+    for (uint32_t i = 0; i < responses; i++)
+        response_add((i + 1) % SITE_NODES, AUDIT_ACTION_PROBE, per_request, day << 32 | i);
+    site.writer.now_ms = SITE_START_MS + (day + 1) * DAY_MS;
+    KHO_ASSERT(writer_expire(&site.writer, 0, 0) == 0);
+    site_commit(&site);
 }
 
 int main(int argc, char **argv)
 {
-    struct path archive, certs, program;
-    uint64_t entries, per_request = 256;
-    if (argc < 3 || argc > 4 || !units_parse_count(argv[2], &entries) || entries == 0 ||
-        (argc == 4 && !units_parse_count(argv[3], &per_request)) || per_request == 0 ||
-        per_request > KEYS_PER_REQUEST_MAX || mkdir(argv[1], 0700) != 0) {
-        fputs("usage: audit_bench DIR ENTRIES [KEYS_PER_REQUEST], where DIR does not exist\n",
+    struct path archive, certs;
+    uint64_t days, gets, per_request;
+    bool uncompressed = argc == 6 && strcmp(argv[5], "--uncompressed") == 0;
+    if (argc != 5 + uncompressed || !units_parse_count(argv[2], &days) ||
+        !units_parse_count(argv[3], &gets) || !units_parse_count(argv[4], &per_request) ||
+        per_request == 0 || per_request > KEYS_PER_REQUEST_MAX || mkdir(argv[1], 0700) != 0) {
+        fputs("usage: audit_bench NEW_DIR DAYS GETS_PER_DAY KEYS_PER_REQUEST [--uncompressed]\n",
               stderr);
         return 2;
     }
-    const char *kho = archive_path(dirname(argv[0]), "kho", &program);
     const char *dir = archive_path(argv[1], "archive", &archive);
     struct site_parties parties = parties_make(archive_path(argv[1], "certs", &certs));
     KHO_ASSERT(mkdir(dir, 0700) == 0);
     site_init(&site, dir, &parties);
-    archive_fill(entries, (uint32_t)per_request);
-    command_time("who", (const char *[]){kho, "audit", "who", dir, "people", "0/id", NULL});
-    command_time("who --group",
-                 (const char *[]){kho, "audit", "who", dir, "people", "--group", "0", NULL});
-    command_time("verify",
-                 (const char *[]){kho, "audit", "verify", dir, "--certs", certs.text, NULL});
+    site.compact = !uncompressed;
+    site.call = 1;
+    site_map(&site);
+    for (uint64_t day = 0; day < days; day++)
+        day_add(day, gets, (uint32_t)per_request);
     site_fini(&site);
     for (size_t i = 0; i < KHO_COUNT_OF(credentials); i++)
         credentials_unref(credentials[i]);

@@ -269,6 +269,19 @@ def test_archive_stays_complete_through_full_logs_and_cluster_changes(clusters, 
     assert "No gap" not in text and "up to date" not in text, "the text does not call it complete: " + text
 
 
+def test_volume_that_has_ended_is_compressed_and_gives_the_same_answer(site):
+    site.kho("put", "people", KEY, VALUE, certs="pki/service/civil")
+    collect(site)
+    before, size = who()["accesses"], os.path.getsize(path("audit", "0000000001.log"))
+    running = Program(AGENT, "--cluster", site.seeds, "audit", "audit", "--certs", AUDITOR,
+                      environment=clock_ahead(days=1))
+    wait_for("the index", lambda: os.path.exists(path("audit", "0000000001.idx")))
+    running.stop()
+    assert os.path.getsize(path("audit", "0000000001.log")) < size / 2
+    assert who()["accesses"] == before != []
+    assert verify()["changes"] == []
+
+
 def test_old_directory_of_a_replaced_node_has_left_but_not_the_node(site):
     site.kho("collection", "create", "plain")
     collect(site)

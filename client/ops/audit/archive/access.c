@@ -159,26 +159,32 @@ static int by_call(const void *left, const void *right)
     return order != 0 ? order : by_time(left, right);
 }
 
+static uint64_t pause_max_ms(const struct access *listing)
+{
+    return listing->call != 0 ? LISTING_PAUSE_MS : PASS_PAUSE_MS;
+}
+
 /* Returns how many of the `count` entries, which are sorted by call, form the first access. */
 static size_t call_length(const struct access *entries, size_t count)
 {
     const struct access *first = entries, *targeted = NULL;
     bool lists = false;
     size_t length = 0;
+    uint64_t until_ms = first->until_ms;
     if (first->call == 0 && first->kind != AUDIT_EVENT && !is_by_admin(first))
         return 1;
     for (; length < count && call_compare(first, &entries[length]) == 0; length++) {
         const struct access *entry = &entries[length];
-        uint64_t pause_ms = length > 0 ? entry->time_ms - entry[-1].time_ms : 0;
         uint64_t span_ms = entry->time_ms - first->time_ms;
         lists |= entry->kind == AUDIT_RANGE;
         if (targeted == NULL && is_targeted(entry))
             targeted = entry;
-        bool late = lists ? pause_ms > (first->call != 0 ? LISTING_PAUSE_MS : PASS_PAUSE_MS)
+        bool late = lists ? entry->time_ms > until_ms + pause_max_ms(first)
                           : span_ms > (first->kind == AUDIT_EVENT ? EVENT_SPAN_MS : KEYS_SPAN_MS);
         if (late || (targeted != NULL && is_targeted(entry) &&
                      entry->time_ms - targeted->time_ms > KEYS_SPAN_MS))
             break;
+        until_ms = kho_max(until_ms, entry->until_ms);
     }
     return length;
 }
@@ -198,6 +204,11 @@ static int by_step(const void *left, const void *right)
                                  {a->version.writer, b->version.writer},
                                  {a->sources[0], b->sources[0]}};
     return pairs_compare(pairs, KHO_COUNT_OF(pairs));
+}
+
+static uint32_t times_add(uint32_t a, uint32_t b)
+{
+    return (uint32_t)kho_min((uint64_t)a + b, UINT32_MAX);
 }
 
 /* Returns how often the step of `entry` has been taken, given that `previous` (which may be NULL)
@@ -223,7 +234,8 @@ static uint32_t step_count(const struct access *entry, const struct access *prev
     if (same && action_stores(entry->action))
         return count + (previous->version.counter != entry->version.counter ||
                         previous->version.writer != entry->version.writer);
-    return same && previous->sources[0] == entry->sources[0] ? count + 1 : 1;
+    uint32_t times = entry->uncertain ? 1 : entry->times;
+    return same && previous->sources[0] == entry->sources[0] ? times_add(count, times) : times;
 }
 
 /* Sets `verbs` and `times`, from all verbs of the entries and the count of each. */
@@ -263,20 +275,28 @@ static enum access_section section_of(const struct access *access, uint32_t verb
     return broad ? SECTION_BULK : SECTION_DIRECT;
 }
 
+/* Adds the sources, the times and the number of an entry. */
+static void entry_count(struct access *access, const struct access *entry)
+{
+    for (size_t i = 0; i < entry->source_count && access->source_count < ACCESS_SOURCES_MAX; i++) {
+        size_t known = 0;
+        while (known < access->source_count && access->sources[known] != entry->sources[i])
+            known++;
+        if (known == access->source_count)
+            access->sources[access->source_count++] = entry->sources[i];
+    }
+    access->time_ms = kho_min(access->time_ms, entry->time_ms);
+    access->until_ms = kho_max(access->until_ms, entry->until_ms);
+    access->entries += entry->entries;
+}
+
 static void entry_absorb(struct access *access, const struct access *entry)
 {
-    size_t known = 0;
-    while (known < access->source_count && access->sources[known] != entry->sources[0])
-        known++;
-    if (known == access->source_count && known < ACCESS_SOURCES_MAX)
-        access->sources[access->source_count++] = entry->sources[0];
-    access->time_ms = kho_min(access->time_ms, entry->time_ms);
-    access->until_ms = kho_max(access->until_ms, entry->time_ms);
+    entry_count(access, entry);
     access->uncertain &= entry->uncertain;
     access->saw_metadata |= shows_metadata(entry);
     access->chunks += verb_of(entry) == VERB_READ && (entry->flags & AUDIT_ENTRY_CHUNK) != 0;
-    access->batches += is_stream_page(entry);
-    access->entries++;
+    access->batches += is_stream_page(entry) ? entry->entries : 0;
 }
 
 /* Sets `upload` if the call has accessed only records of an upload, and then names their object.
@@ -312,6 +332,7 @@ static struct access call_merge(struct access *entries, size_t length)
     bool targeted = false, fetched = false, changed = false, repeated = false;
     array_sort(entries, length, sizeof *entries, by_step);
     struct access access = entries[0];
+    access.entries = 0;
     for (const struct access *entry = entries; entry < entries + length; entry++) {
         const struct access *previous = entry > entries ? entry - 1 : NULL;
         enum verb verb = verb_of(entry);
@@ -346,6 +367,60 @@ static struct access call_merge(struct access *entries, size_t length)
         access.uncertain = (certain_verbs & VERB(READ)) == 0;
     upload_recognise(&access, entries, length);
     return access;
+}
+
+/* --- Folding ---------------------------------------------------------------------------------- */
+
+/* Returns a number that is equal for the pages of one call that may be folded, or 0 for an entry
+ * that must stay apart. */
+static uint32_t page_class(const struct access *entry)
+{
+    bool only_counted = entry->elsewhere || is_stream_page(entry) ||
+                        entry->action == AUDIT_ACTION_LIST || entry->action == AUDIT_ACTION_CHANGES;
+    if (entry->kind != AUDIT_RANGE || !only_counted || is_targeted(entry))
+        return 0;
+    const uint8_t traits[] = {entry->action, entry->flags, entry->outcome,
+                              (uint8_t)(2 * entry->elsewhere + entry->uncertain)};
+    return kho_load32(traits);
+}
+
+static int by_page_class(const void *left, const void *right)
+{
+    int order = compare_numbers(page_class(left), page_class(right));
+    return order != 0 ? order : by_call(left, right);
+}
+
+/* Returns one entry for all pages. It continues the count of the shard that has logged the most. */
+static struct access pages_fold(struct access *pages, size_t length)
+{
+    array_sort(pages, length, sizeof *pages, by_step);
+    struct access folded = pages[0];
+    for (struct access *page = pages + 1; page < pages + length; page++) {
+        if (page->sources[0] == page[-1].sources[0])
+            page->times = times_add(page->times, page[-1].times);
+        if (page->times > folded.times)
+            folded = *page;
+    }
+    folded.entries = 0;
+    for (size_t i = 0; i < length; i++) {
+        entry_count(&folded, &pages[i]);
+        folded.witnesses |= pages[i].witnesses;
+    }
+    return folded;
+}
+
+size_t accesses_fold(struct access *accesses, size_t count)
+{
+    size_t kept = 0;
+    array_sort(accesses, count, sizeof *accesses, by_page_class);
+    for (size_t at = 0, class_end = 0, length; at < count; at += length) {
+        uint32_t class = page_class(&accesses[at]);
+        while (class_end < count && page_class(&accesses[class_end]) == class)
+            class_end++;
+        length = class != 0 ? call_length(accesses + at, class_end - at) : 1;
+        accesses[kept++] = pages_fold(accesses + at, length);
+    }
+    return kept;
 }
 
 /* --- The calls of one transfer ---------------------------------------------------------------- */

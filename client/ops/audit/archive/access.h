@@ -59,7 +59,8 @@ struct access {
     struct key_fingerprint from, to;    /* the bounds of an EXPORT in the searched partition */
     struct kho_version version;         /* zero unless the action stores a record */
 
-    /* accesses_merge() sets these. */
+    /* accesses_merge() sets these. Before that, `entries` and `times` are 1, unless this stands for
+     * several pages of a listing. `times` then counts those that sources[0] has logged. */
     uint64_t entries;
     uint32_t verbs;      /* a bit for each enum verb; 0 for an event */
     uint32_t times;      /* how often one record was sent or stored, or a shard repeated a step */
@@ -89,6 +90,11 @@ static inline bool access_lasted(const struct access *access)
     return access->until_ms - access->time_ms >= 5000;
 }
 
+/* Combines the pages of each listing, feed or stream in place, so that their number takes no
+ * memory. Returns the new count. The result is an input for this function or for accesses_merge().
+ * Only the `times` of a listing without values can become lower, because one shard's count is
+ * continued. */
+size_t accesses_fold(struct access *accesses, size_t count);
 /* Merges single entries in place, and sorts the result by time. Returns the new count. */
 size_t accesses_merge(struct access *accesses, size_t count);
 /* Combines merged accesses of the same service, purpose and official, in place. Direct accesses are

@@ -2,33 +2,54 @@
  *
  * A block must be signed with a node key that an admin's map lists for its data directory, must
  * have the next sequence, and must name the hash of its predecessor. A block that breaks a rule
- * still becomes the end of the chain, so that one flaw does not hide all later blocks. */
+ * still becomes the end of the chain, so that one flaw does not hide all later blocks.
+ *
+ * A signature also covers the earlier blocks, through their hashes. With FEATURE_ARCHIVE, only the
+ * last of a shard's adjacent blocks therefore needs the costly check of its signature. */
 #include "client/ops/audit/archive/chain.h"
 
 #include <errno.h>
 #include <inttypes.h>
 
-/* Stores the block's hash. Returns 0, KHO_ESIGNATURE or -ENOMEM. */
-static int block_authenticate(const struct crypto *crypto, const struct kho_id *cluster,
-                              const struct maps *maps, const struct item *item,
-                              uint8_t ret_hash[CRYPTO_DIGEST_SIZE])
+/* Returns true if the same shard has signed the item's hash in `next`, with the same key. */
+static bool is_covered_by(const struct item *item, const struct item *next)
+{
+    return next != NULL && (next->flaws & FLAW_FORGED) == 0 && next->shard == item->shard &&
+           kho_id_equal(&next->incarnation, &item->incarnation) &&
+           memcmp(next->header.node_key, item->header.node_key, CRYPTO_NODE_KEY_SIZE) == 0 &&
+           memcmp(next->header.previous, item->hash, CRYPTO_DIGEST_SIZE) == 0;
+}
+
+/* Returns 0, KHO_ESIGNATURE or -ENOMEM. */
+static int signature_verify(const struct crypto *crypto, const struct maps *maps,
+                            const struct item *item, const struct audit_statement *statement)
+{
+    struct kho_id key_id;
+    if (crypto_node_key_id(crypto, item->header.node_key, &key_id) != 0)
+        return -ENOMEM;
+    if (!maps_have_key(maps, &item->incarnation, &key_id))
+        return KHO_ESIGNATURE;
+    return crypto->node_verify(item->header.node_key,
+                               (struct crypto_bytes){(const uint8_t *)statement, sizeof *statement},
+                               item->block + item->header.length - CRYPTO_NODE_SIGNATURE_SIZE);
+}
+
+int item_authenticate(const struct crypto *crypto, const struct kho_id *cluster,
+                      const struct maps *maps, struct item *item, const struct item *next)
 {
     const struct audit_header *header = &item->header;
-    struct kho_id key_id;
-    if (crypto_node_key_id(crypto, header->node_key, &key_id) != 0)
-        return -ENOMEM;
-    int status = KHO_ESIGNATURE;
-    if (kho_id_equal(&header->cluster, cluster) && header->shard == item->shard &&
-        kho_id_equal(&header->incarnation, &item->incarnation) &&
-        maps_have_key(maps, &item->incarnation, &key_id))
-        status = audit_block_verify(crypto, item->block, header, ret_hash);
-    if (status != KHO_ESIGNATURE)
-        return status;
     struct audit_statement statement;
-    if (audit_block_hash(crypto, item->block, header->length, &statement) != 0)
-        return -ENOMEM;
-    memcpy(ret_hash, statement.hash, CRYPTO_DIGEST_SIZE);
-    return KHO_ESIGNATURE;
+    int status = audit_block_hash(crypto, item->block, header->length, &statement);
+    if (status != 0)
+        return status;
+    memcpy(item->hash, statement.hash, sizeof item->hash);
+    if (!kho_id_equal(&header->cluster, cluster) || header->shard != item->shard ||
+        !kho_id_equal(&header->incarnation, &item->incarnation))
+        status = KHO_ESIGNATURE;
+    else if (!maps->compact || !is_covered_by(item, next))
+        status = signature_verify(crypto, maps, item, &statement);
+    item->flaws = status != 0 ? FLAW_FORGED : 0;
+    return status == KHO_ESIGNATURE ? 0 : status;
 }
 
 static bool entries_valid(const struct item *item)
@@ -50,30 +71,21 @@ static uint16_t succession_flaws(const struct chain *chain, const struct audit_h
     return follows ? 0 : FLAW_FORK;
 }
 
-int chain_extend(struct chain *chain, const struct crypto *crypto, const struct kho_id *cluster,
-                 const struct maps *maps, struct item *item)
+void chain_extend(struct chain *chain, struct item *item)
 {
-    uint8_t hash[CRYPTO_DIGEST_SIZE];
-    item->incarnation = chain->incarnation;
-    item->shard = chain->shard;
     item->expected = chain->sequence + 1;
     item->previous_ms = chain->time_ms;
-    int status = block_authenticate(crypto, cluster, maps, item, hash);
-    if (status != 0 && status != KHO_ESIGNATURE)
-        return status;
-    item->flaws = succession_flaws(chain, &item->header);
-    item->flaws |= status != 0 ? FLAW_FORGED : 0;
+    item->flaws |= succession_flaws(chain, &item->header);
     item->flaws |= entries_valid(item) ? 0 : FLAW_MALFORMED;
     item->flaws |= (item->header.flags & AUDIT_BLOCK_GAP) != 0 ? FLAW_CRASH : 0;
 
-    memcpy(chain->hash, hash, sizeof hash);
+    memcpy(chain->hash, item->hash, sizeof chain->hash);
     chain->sequence = item->header.sequence;
     chain->time_ms = item_time_ms(item, 0);
     /* Sequence numbers can repeat after a fork, so keep `committed` below this new block. */
     chain->committed = kho_min(chain->committed, chain->sequence - 1);
     if ((item->flaws & FLAWS_BROKEN) != 0 && chain->breaks < UINT32_MAX)
         chain->breaks++;
-    return 0;
 }
 
 /* --- Gaps ------------------------------------------------------------------------------------- */

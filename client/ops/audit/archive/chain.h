@@ -20,10 +20,15 @@ struct gap_text {
     char text[320];
 };
 
-/* Checks item->block against the chain, and makes it the chain's last block even if it has flaws.
- * The caller sets `block` and `header`, and this function sets the rest. Returns 0 or -ENOMEM. */
-int chain_extend(struct chain *chain, const struct crypto *crypto, const struct kho_id *cluster,
-                 const struct maps *maps, struct item *item);
+/* Sets the item's `hash`, and sets its `flaws` to FLAW_FORGED or 0. The caller has set
+ * `incarnation`, `shard`, `block` and `header`. `next` is the following item of the same volume, or
+ * NULL. Unless that has FLAW_FORGED, the caller must establish that it is authentic. Returns 0 or
+ * -ENOMEM. */
+int item_authenticate(const struct crypto *crypto, const struct kho_id *cluster,
+                      const struct maps *maps, struct item *item, const struct item *next);
+/* Checks an item against the chain, and makes it the chain's last block even if it has flaws. It
+ * follows item_authenticate(), and sets the rest of the item. */
+void chain_extend(struct chain *chain, struct item *item);
 
 /* Returns how many blocks have ever broken a chain, including those that have expired. */
 uint64_t archive_breaks(const struct checkpoint *head);

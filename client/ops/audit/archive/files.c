@@ -13,6 +13,10 @@
 
 #include <internal/base/clock.h>
 
+#include "client/ops/audit/archive/pack.h"
+
+enum { COUNTED_PER_END = 256 };
+
 const char *archive_path(const char *dir, const char *name, struct path *path)
 {
     /* If `dir` is cut off, the path exceeds PATH_MAX, so it cannot open a wrong file. */
@@ -54,6 +58,12 @@ void file_expect_random_reads(struct crypto_bytes bytes)
 {
     if (bytes.len > 0)
         (void)madvise((void *)bytes.data, bytes.len, MADV_RANDOM);
+}
+
+void file_release_pages(struct crypto_bytes bytes)
+{
+    if (bytes.len > 0)
+        (void)madvise((void *)bytes.data, bytes.len, MADV_DONTNEED);
 }
 
 void file_unmap(struct crypto_bytes *bytes)
@@ -114,16 +124,83 @@ static struct checkpoint current_volumes(const char *dir, const struct checkpoin
     return volumes;
 }
 
-int archive_map_volume(const char *dir, const struct checkpoint *head,
+/* Shortens a mapping to at most `len` bytes. */
+static void mapping_limit(struct crypto_bytes *bytes, size_t len)
+{
+    size_t page = (size_t)getpagesize(), kept = (len + page - 1) / page * page;
+    if (kept < bytes->len)
+        munmap((void *)(bytes->data + kept), bytes->len - kept);
+    bytes->len = kho_min(bytes->len, len);
+}
+
+int archive_map_stored(const char *dir, const struct checkpoint *head,
                        const struct archive_owner *owner, uint32_t number,
-                       struct crypto_bytes *ret_volume)
+                       struct crypto_bytes *ret_file)
 {
     struct path path;
-    uint64_t limit = number == head->volume ? head->length : VOLUME_MAX;
-    int status = file_map(volume_path(dir, number, &path), limit, ret_volume);
+    int status = file_map(volume_path(dir, number, &path), UINT32_MAX, ret_file);
     if (status == -ENOENT && number < current_volumes(dir, head, owner).first_volume)
         return KHO_ENOTFOUND;
+    if (pack_count(*ret_file) == 0)
+        mapping_limit(ret_file, number == head->volume ? head->length : VOLUME_MAX);
     return status;
+}
+
+/* A search selects parts by their numbers, so a pack that is divided elsewhere counts as damaged.
+ */
+static int volume_unpack(struct crypto_bytes file, size_t wanted, struct crypto_bytes *ret_volume)
+{
+    uint8_t *to =
+        mmap(NULL, VOLUME_MAX, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    if (to == MAP_FAILED)
+        return -ENOMEM;
+    struct crypto_bytes volume = {to, 0}, part;
+    uint32_t count = 0;
+    bool intact = true;
+    while (intact && count < pack_count(file) && volume.len < wanted) {
+        uint8_t *bytes = pack_read(file, count++, &part);
+        intact = bytes != NULL && part.len <= VOLUME_MAX - volume.len;
+        if (intact)
+            memcpy(to + volume.len, bytes, part.len);
+        volume.len += part.len;
+        free(bytes);
+    }
+    for (uint32_t i = 0; intact && i < count; i++)
+        intact = volume_part_end(volume, i, pack_offset(file, i)) == pack_offset(file, i + 1);
+    *ret_volume = (struct crypto_bytes){to, VOLUME_MAX};
+    mapping_limit(ret_volume, intact ? volume.len : 0);
+    return intact ? 0 : KHO_ECHECKSUM;
+}
+
+int archive_map_volume(const char *dir, const struct checkpoint *head,
+                       const struct archive_owner *owner, uint32_t number, size_t wanted,
+                       struct crypto_bytes *ret_volume)
+{
+    int status = archive_map_stored(dir, head, owner, number, ret_volume);
+    struct crypto_bytes file = *ret_volume;
+    if (pack_count(file) == 0)
+        return status;
+    *ret_volume = (struct crypto_bytes){NULL, 0};
+    status = volume_unpack(file, wanted, ret_volume);
+    file_unmap(&file);
+    if (number == head->volume) /* it has ended since the head was read */
+        mapping_limit(ret_volume, head->length);
+    return status;
+}
+
+int archive_count_volumes(const char *dir)
+{
+    struct path path;
+    struct checkpoint head;
+    int status = archive_read_head(dir, NULL, &head, NULL);
+    if (status != 0)
+        return status == -ENOENT ? 0 : status;
+    /* A crash can leave a volume on either side of those that the head lists. */
+    uint32_t low = head.first_volume - 1, high = head.volume + 1, count = high - low + 1;
+    for (uint32_t i = 0; i < 2 * COUNTED_PER_END && low <= high; i++)
+        count -= access(volume_path(dir, i % 2 == 0 ? low++ : high--, &path), F_OK) != 0;
+    checkpoint_fini(&head);
+    return (int)count;
 }
 
 bool archive_head_is_outdated(const char *dir, const struct checkpoint *head,
@@ -133,7 +210,7 @@ bool archive_head_is_outdated(const char *dir, const struct checkpoint *head,
     struct crypto_bytes next;
     struct item item;
     (void)file_map(volume_path(dir, head->volume + 1, &path), VOLUME_MAX, &next);
-    bool has_block = item_decode(next, checkpoint_size(next), &item);
+    bool has_block = pack_count(next) > 0 || item_decode(next, checkpoint_size(next), &item);
     file_unmap(&next);
     return has_block && current_volumes(dir, head, owner).volume <= head->volume;
 }

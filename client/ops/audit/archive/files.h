@@ -20,6 +20,8 @@ const char *index_path(const char *dir, uint32_t number, struct path *path);
 int file_map(const char *path, uint64_t limit, struct crypto_bytes *ret_bytes);
 /* Tells the kernel not to read ahead, because only a few places of the file will be used. */
 void file_expect_random_reads(struct crypto_bytes bytes);
+/* Takes the pages that have been read out of the process's memory. The mapping stays valid. */
+void file_release_pages(struct crypto_bytes bytes);
 /* Releases a mapping, which may be empty. */
 void file_unmap(struct crypto_bytes *bytes);
 
@@ -32,18 +34,27 @@ int archive_read_head(const char *dir, const struct crypto *crypto, struct check
 int archive_read_maps(const char *dir, const struct checkpoint *head, const struct crypto *crypto,
                       struct maps *maps);
 
-/* The auditor that signed the file `head`. The next two functions may reread that file. Unless
+/* The auditor that signed the file `head`. The next functions may reread that file. Unless
  * `owner` is NULL, they accept its new contents only if the same auditor has signed them. */
 struct archive_owner {
     const struct crypto *crypto;
     const char *name;
 };
 
-/* Maps the committed part of a volume. Returns 0, -errno, or KHO_ENOTFOUND if the retention period
- * has removed the volume since `head` was read. */
-int archive_map_volume(const char *dir, const struct checkpoint *head,
+/* Maps the file of a volume, which is either a pack or its committed bytes. Returns 0, -errno, or
+ * KHO_ENOTFOUND if the retention period has removed the volume since `head` was read. */
+int archive_map_stored(const char *dir, const struct checkpoint *head,
                        const struct archive_owner *owner, uint32_t number,
+                       struct crypto_bytes *ret_file);
+/* Works like archive_map_stored(), but decompresses a pack, up to the end of the part that reaches
+ * `wanted` bytes. It also returns KHO_ECHECKSUM, for a damaged pack. */
+int archive_map_volume(const char *dir, const struct checkpoint *head,
+                       const struct archive_owner *owner, uint32_t number, size_t wanted,
                        struct crypto_bytes *ret_volume);
+/* Returns the number of volumes in the directory, or an error of archive_read_head(). To take a
+ * bounded time, it looks only for the oldest and the newest ones, and assumes that the rest exist.
+ */
+int archive_count_volumes(const char *dir);
 /* Returns true if the volume after head->volume has blocks, and the file `head` does not list it. A
  * crash cannot cause that, so somebody has replaced the file with an older version. */
 bool archive_head_is_outdated(const char *dir, const struct checkpoint *head,

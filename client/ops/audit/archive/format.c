@@ -239,6 +239,24 @@ bool item_decode(struct crypto_bytes volume, size_t offset, struct item *ret_ite
     return true;
 }
 
+bool item_entry(const struct item *item, uint32_t offset, uint8_t kind,
+                struct audit_entry *ret_entry)
+{
+    return offset >= AUDIT_HEADER && offset <= item->header.length - CRYPTO_NODE_SIGNATURE_SIZE &&
+           audit_entry_next(item->block, &item->header, &offset, ret_entry) > 0 &&
+           ret_entry->kind == kind;
+}
+
+size_t volume_part_end(struct crypto_bytes volume, uint32_t part, size_t start)
+{
+    struct item item;
+    size_t end = part == 0 ? checkpoint_size(volume) : start;
+    for (; end / VOLUME_PART <= part; end += item_size(&item))
+        if (!item_decode(volume, end, &item))
+            return volume.len;
+    return end;
+}
+
 int volume_hash_start(const struct crypto *crypto, struct crypto_bytes checkpoint,
                       uint8_t ret_hash[CRYPTO_DIGEST_SIZE])
 {
@@ -246,13 +264,12 @@ int volume_hash_start(const struct crypto *crypto, struct crypto_bytes checkpoin
 }
 
 int volume_hash_add(const struct crypto *crypto, const uint8_t header[ITEM_HEADER],
-                    const struct item *item, const uint8_t block_hash[CRYPTO_DIGEST_SIZE],
-                    uint8_t hash[CRYPTO_DIGEST_SIZE])
+                    const struct item *item, uint8_t hash[CRYPTO_DIGEST_SIZE])
 {
     const uint8_t *signature = item->block + item->header.length - CRYPTO_NODE_SIGNATURE_SIZE;
     const struct crypto_bytes parts[] = {{hash, CRYPTO_DIGEST_SIZE},
                                          {header, ITEM_HEADER},
-                                         {block_hash, CRYPTO_DIGEST_SIZE},
+                                         {item->hash, CRYPTO_DIGEST_SIZE},
                                          {signature, CRYPTO_NODE_SIGNATURE_SIZE}};
     return crypto->digest(parts, KHO_COUNT_OF(parts), hash);
 }

@@ -9,7 +9,9 @@
  *   maps        the signed cluster maps (proto/map.h) that introduced a node key or the name of a
  *               collection, or that turned its auditing off or on, one after the other
  *   NUMBER.log  a volume. Volumes are numbered from 1, and only the last one grows
- *   NUMBER.idx  the index of a volume that is not the last one (index.h)
+ *   NUMBER.idx  the index of a volume that is not the last one (index.h, part_index.h)
+ *   periods     the times that the volumes cover (periods.h)
+ *   checked     how far the collector has verified the volumes (base/rotation.h)
  *   lock        locked by the collector
  *   tally       see base/tally.h
  *
@@ -55,6 +57,9 @@
  * A volume starts with the checkpoint that ended the previous volume, so it can be verified without
  * that one. Items follow, in the order in which they were collected.
  *
+ * With FEATURE_ARCHIVE, a volume that has ended is replaced by a pack (pack.h) of the same bytes.
+ * Part n of the pack ends with the first item that reaches the offset (n + 1) * VOLUME_PART.
+ *
  * Item: one block, and the rules that it broke when it was collected (its flaws)
  *     0  16 incarnation      of the node that sent the block
  *    16   2 shard
@@ -73,7 +78,9 @@ enum {
     CHAIN_SIZE = 112,
     CHAINS_MAX = 1 << 18,
     ITEM_HEADER = 40,
-    VOLUME_MAX = 64 << 20
+    VOLUME_MAX = 64 << 20,
+    VOLUME_PART = 256 << 10,
+    VOLUME_PARTS = VOLUME_MAX / VOLUME_PART
 };
 
 /* Times are limited to the end of the year 9999, so that any time from a node can be printed. */
@@ -120,6 +127,7 @@ struct item {
     uint64_t expected, previous_ms;
     const uint8_t *block; /* borrowed */
     struct audit_header header;
+    uint8_t hash[CRYPTO_DIGEST_SIZE]; /* of the block; only item_authenticate() sets it */
 };
 
 /* --- Checkpoints ------------------------------------------------------------------------------ */
@@ -152,6 +160,12 @@ struct chain *checkpoint_chain(struct checkpoint *checkpoint, const struct kho_i
 void item_encode(const struct item *item, uint8_t to[ITEM_HEADER]);
 /* Decodes the item at `offset`. Returns false if no whole item is there. */
 bool item_decode(struct crypto_bytes volume, size_t offset, struct item *ret_item);
+/* Decodes the entry at an offset in the block. Returns false unless one of this kind is there. */
+bool item_entry(const struct item *item, uint32_t offset, uint8_t kind,
+                struct audit_entry *ret_entry);
+/* Returns the end of a part of an uncompressed volume. `start` is the end of the previous part. If
+ * an item cannot be decoded, its part takes the rest of the volume. */
+size_t volume_part_end(struct crypto_bytes volume, uint32_t part, size_t start);
 
 static inline size_t item_size(const struct item *item)
 {
@@ -170,7 +184,6 @@ static inline uint64_t item_time_ms(const struct item *item, int32_t after_ms)
 int volume_hash_start(const struct crypto *crypto, struct crypto_bytes checkpoint,
                       uint8_t ret_hash[CRYPTO_DIGEST_SIZE]);
 int volume_hash_add(const struct crypto *crypto, const uint8_t header[ITEM_HEADER],
-                    const struct item *item, const uint8_t block_hash[CRYPTO_DIGEST_SIZE],
-                    uint8_t hash[CRYPTO_DIGEST_SIZE]);
+                    const struct item *item, uint8_t hash[CRYPTO_DIGEST_SIZE]);
 
 #endif

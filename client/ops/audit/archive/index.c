@@ -23,6 +23,7 @@ struct scan {
     index_row_fn fn;
     void *arg;
     struct period period;
+    bool has_notes;
 };
 
 static void scan_note_time(struct scan *scan, uint64_t time_ms)
@@ -39,6 +40,7 @@ static void scan_keys(const struct scan *scan, const struct audit_entry *entry,
         struct audit_key key = audit_key_decode(entry->body + at);
         row.bucket = key.partition % KHO_PARTITIONS_MAX;
         row.key = (uint32_t)key.fingerprint.high;
+        row.prefix = (uint16_t)(key.fingerprint.high >> 48);
         row.owner = index_owner(entry->collection, key.group);
         scan->fn(&row, scan->arg);
     }
@@ -50,6 +52,9 @@ static void scan_range(const struct scan *scan, const struct audit_entry *entry,
     struct audit_key first = audit_key_decode(entry->body);
     struct audit_key last = audit_key_decode(entry->body + AUDIT_KEY_SIZE);
     row.is_range = true;
+    row.is_feed = entry->action == AUDIT_ACTION_CHANGES && first.call != 0 && first.group == 0 &&
+                  row.client != 0;
+    row.prefix = (uint16_t)(first.fingerprint.high >> 48);
     row.owner = index_owner(entry->collection, first.group);
     if (first.partition == last.partition) {
         row.bucket = first.partition % KHO_PARTITIONS_MAX;
@@ -61,11 +66,11 @@ static void scan_range(const struct scan *scan, const struct audit_entry *entry,
     scan->fn(&row, scan->arg);
 }
 
-static void scan_event(const struct scan *scan, const struct audit_entry *entry,
-                       struct index_row row)
+static void scan_event(struct scan *scan, const struct audit_entry *entry, struct index_row row)
 {
     if (entry->action == AUDIT_ACTION_NOTE)
         row.owner = index_owner(entry->collection, 0);
+    scan->has_notes |= row_is_note(&row);
     scan->fn(&row, scan->arg);
 }
 
@@ -98,17 +103,17 @@ static void scan_item(struct scan *scan, const struct item *item, uint32_t offse
     }
 }
 
-bool volume_scan(struct crypto_bytes volume, index_row_fn fn, void *arg, struct period *ret_period)
+bool items_scan(struct crypto_bytes items, size_t offset, index_row_fn fn, void *arg,
+                struct summary *ret_summary)
 {
     struct scan scan = {.fn = fn, .arg = arg, .period = {.from_ms = UINT64_MAX}};
     struct item item;
-    KHO_ASSERT(volume.len <= VOLUME_MAX);
-    size_t offset = checkpoint_size(volume);
-    for (; offset != 0 && item_decode(volume, offset, &item); offset += item_size(&item))
+    KHO_ASSERT(items.len <= VOLUME_MAX);
+    for (; item_decode(items, offset, &item); offset += item_size(&item))
         scan_item(&scan, &item, (uint32_t)offset);
-    if (ret_period != NULL)
-        *ret_period = scan.period;
-    return offset != 0 && offset == volume.len;
+    if (ret_summary != NULL)
+        *ret_summary = (struct summary){scan.period, scan.has_notes};
+    return offset == items.len;
 }
 
 /* --- Building --------------------------------------------------------------------------------- */
@@ -146,9 +151,9 @@ static uint32_t bucket_checksum(const uint8_t *rows, size_t count)
 uint8_t *index_build(struct crypto_bytes volume, uint32_t number, size_t *ret_len)
 {
     struct builder *builder = abort_if_null(calloc(1, sizeof *builder));
-    struct period period;
+    struct summary summary;
     uint32_t total = 0;
-    volume_scan(volume, row_count, builder, &period);
+    items_scan(volume, checkpoint_size(volume), row_count, builder, &summary);
     for (size_t i = 0; i < INDEX_BUCKETS; i++) {
         builder->next[i] = total;
         total += builder->counts[i];
@@ -157,14 +162,14 @@ uint8_t *index_build(struct crypto_bytes volume, uint32_t number, size_t *ret_le
     *ret_len = ROWS_OFFSET + (size_t)total * INDEX_ROW;
     uint8_t *index = abort_if_null(calloc(1, *ret_len));
     builder->rows = index + ROWS_OFFSET;
-    volume_scan(volume, row_store, builder, NULL);
+    items_scan(volume, checkpoint_size(volume), row_store, builder, NULL);
 
     kho_store32(index, INDEX_MAGIC);
     kho_store16(index + 4, INDEX_FORMAT);
     kho_store32(index + 8, number);
     kho_store32(index + 12, (uint32_t)volume.len);
-    kho_store64(index + 16, period.from_ms);
-    kho_store64(index + 24, period.until_ms);
+    kho_store64(index + 16, summary.period.from_ms);
+    kho_store64(index + 24, summary.period.until_ms);
     kho_store64(index + 32, XXH3_64bits(index, 32));
     for (size_t i = 0; i < INDEX_BUCKETS; i++) {
         uint8_t *to = index + INDEX_HEADER + i * INDEX_BUCKET;
@@ -179,8 +184,13 @@ uint8_t *index_build(struct crypto_bytes volume, uint32_t number, size_t *ret_le
 
 /* --- Reading ---------------------------------------------------------------------------------- */
 
+static void note_find(const struct index_row *row, void *has_notes)
+{
+    *(bool *)has_notes |= row_is_note(row);
+}
+
 bool index_open(struct crypto_bytes index, uint32_t number, size_t *ret_volume_len,
-                struct period *ret_period)
+                struct summary *ret_summary)
 {
     const uint8_t *from = index.data;
     if (index.len < ROWS_OFFSET || kho_load32(from) != INDEX_MAGIC ||
@@ -188,8 +198,8 @@ bool index_open(struct crypto_bytes index, uint32_t number, size_t *ret_volume_l
         kho_load64(from + 32) != XXH3_64bits(from, 32))
         return false;
     *ret_volume_len = kho_load32(from + 12);
-    *ret_period = (struct period){kho_load64(from + 16), kho_load64(from + 24)};
-    return true;
+    *ret_summary = (struct summary){.period = {kho_load64(from + 16), kho_load64(from + 24)}};
+    return index_lookup(index, BUCKET_EVENTS, note_find, &ret_summary->has_notes);
 }
 
 bool index_lookup(struct crypto_bytes index, uint16_t bucket, index_row_fn fn, void *arg)

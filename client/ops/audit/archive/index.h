@@ -2,6 +2,7 @@
  *
  * An index depends only on its volume. It can therefore be rebuilt, and it is verified by building
  * it again. It only selects entries, and everything that a search reports comes from the blocks.
+ * A compressed volume has a smaller index instead (part_index.h).
  *
  * Header (40 bytes)
  *   off len field
@@ -47,6 +48,9 @@ struct index_row {
     uint32_t item, entry, client;
     uint16_t bucket;
     bool is_range;
+    /* An index does not store the rest, so only a scan sets it. */
+    bool is_feed;    /* it is a page of a feed with a call id and a client */
+    uint16_t prefix; /* the first 16 bits of the first fingerprint, which a group shares */
 };
 
 /* A period of time. Both ends are inclusive. */
@@ -59,6 +63,17 @@ static inline bool periods_overlap(struct period a, struct period b)
     return a.from_ms <= b.until_ms && b.from_ms <= a.until_ms;
 }
 
+/* What decides whether a search needs one or several volumes. */
+struct summary {
+    struct period period;
+    bool has_notes; /* about a collection; they matter for all later periods too */
+};
+
+static inline bool row_is_note(const struct index_row *row)
+{
+    return row->bucket == BUCKET_EVENTS && row->owner != 0;
+}
+
 /* Returns the value for a row's `owner` field: an odd number derived from `group` (a hash from
  * audit_group_tag()), or an even number derived from `collection` if `group` is 0. */
 static inline uint32_t index_owner(uint32_t collection, uint32_t group)
@@ -68,15 +83,16 @@ static inline uint32_t index_owner(uint32_t collection, uint32_t group)
 
 typedef void (*index_row_fn)(const struct index_row *row, void *arg);
 
-/* Passes each row of a volume of at most VOLUME_MAX bytes to `fn`, without an index. Returns false
- * if the end of the volume cannot be decoded. `ret_period` may be NULL. */
-bool volume_scan(struct crypto_bytes volume, index_row_fn fn, void *arg, struct period *ret_period);
+/* Passes each row of the items from `offset` on to `fn`, without an index. `items` is a volume or a
+ * part of one. Returns false if its end cannot be decoded. `ret_summary` may be NULL. */
+bool items_scan(struct crypto_bytes items, size_t offset, index_row_fn fn, void *arg,
+                struct summary *ret_summary);
 /* Returns the index of a volume, which the caller frees. */
 uint8_t *index_build(struct crypto_bytes volume, uint32_t number, size_t *ret_len);
 
 /* Returns false unless the header of an index is intact and belongs to this volume. */
 bool index_open(struct crypto_bytes index, uint32_t number, size_t *ret_volume_len,
-                struct period *ret_period);
+                struct summary *ret_summary);
 /* Passes the rows of a bucket to `fn`. Returns false, without any row, if the bucket is damaged.
  * index_open() must have accepted the index. */
 bool index_lookup(struct crypto_bytes index, uint16_t bucket, index_row_fn fn, void *arg);

@@ -64,6 +64,7 @@ bool maps_add(struct maps *maps, const struct map *map)
     size_t before = maps->key_count + maps->collection_count;
     bool changed = map->additions.len != maps->additions_len;
     maps->additions_len = map->additions.len;
+    maps->compact |= feature_is_on(&map->additions, FEATURE_ARCHIVE);
     for (uint32_t i = 0; i < map->node_count; i++) {
         struct map_node node;
         map_node(map, i, &node);

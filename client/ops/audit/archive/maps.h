@@ -35,6 +35,7 @@ struct maps {
     struct unaudited_period *unaudited;
     size_t unaudited_count;
     uint16_t additions_len; /* of the latest map; the archive must show which features are on */
+    bool compact;           /* FEATURE_ARCHIVE is on */
 };
 
 /* Adds the keys, the names and the audit settings of a map. Returns true if one of them is new. */

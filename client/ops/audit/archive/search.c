@@ -1,8 +1,12 @@
 /* search.c: finds accesses and events in an archive (search.h).
  *
  * A search has three steps. It selects candidates from the rows of each volume, reads their entries
- * from the blocks, and merges those into accesses. The rows come from a few buckets of the index.
- * A volume is scanned instead if it is the last one, or if its index is missing or damaged.
+ * from the blocks, and merges those into accesses. It reads only the volumes of its period
+ * (periods.h). Their indexes supply the rows, or the parts to scan for them. All parts of a volume
+ * are scanned if it is the last one, or if its index is missing or damaged.
+ *
+ * The search holds one part at a time, and folds the pages of listings as it goes. Its memory thus
+ * depends on the number of calls that it finds, and not on the size of the archive.
  *
  * A group tag is a hash that identifies the group of a key (audit_group_tag()). An entry has no
  * tag if its request contained only the fingerprint. In the search for a group, such an entry is
@@ -30,10 +34,14 @@
 #include <internal/proto/wire.h>
 
 #include "client/ops/audit/archive/files.h"
+#include "client/ops/audit/archive/pack.h"
+#include "client/ops/audit/archive/periods.h"
 #include "client/ops/audit/archive/sort.h"
 #include "client/ops/base/memory.h"
 
-enum { DAMAGED_VOLUMES_MAX = 1000 };
+enum { DAMAGED_VOLUMES_MAX = 1000, FOLD_MIN = 1024 };
+/* The feeds' pages in an index count as if they were at this offset of the volume. */
+enum { FEEDS_OFFSET = VOLUME_MAX };
 
 /* A key or a group that is searched for, in one collection. Its keys have fingerprints from `first`
  * to `last`. An object's chunks may have any from `from` to `to`, which are otherwise the same. */
@@ -48,7 +56,7 @@ struct search_target {
 
 struct candidate {
     struct index_row row;
-    uint32_t volume, target;
+    uint32_t target;
 };
 
 int search_open(struct search *search, const char *dir)
@@ -249,7 +257,7 @@ static bool row_matches(const struct search *search, const struct index_row *row
 static void candidate_add(struct search *search, const struct index_row *row, size_t target)
 {
     *ARRAY_PUSH(search->candidates, search->candidate_count) =
-        (struct candidate){.row = *row, .volume = search->volume, .target = (uint32_t)target};
+        (struct candidate){.row = *row, .target = (uint32_t)target};
 }
 
 static bool is_note_on_target(const struct search *search, const struct index_row *row)
@@ -270,7 +278,7 @@ static struct period period_of(const struct search *search, bool events)
 static void row_consider(const struct index_row *row, void *arg)
 {
     struct search *search = arg;
-    if (!search->wanted[row->bucket])
+    if (!search->wanted[row->bucket] || (row->is_feed && !search->wanted[TERM_FEEDS]))
         return;
     if (row->bucket > BUCKET_WIDE &&
         (row->bucket != BUCKET_EVENTS || search->events || is_note_on_target(search, row)))
@@ -280,76 +288,11 @@ static void row_consider(const struct index_row *row, void *arg)
             candidate_add(search, row, i);
 }
 
-/* Selects candidates via the volume's index. If that is unusable, adds none and returns false. */
-static bool index_select(struct search *search, size_t volume_len)
+/* Considers a row of the feeds' pages in an index. The volume itself supplies their gaps. */
+static void page_consider(const struct index_row *row, void *arg)
 {
-    struct path path;
-    struct crypto_bytes index;
-    struct period period;
-    size_t before = search->candidate_count, indexed_len;
-    (void)file_map(index_path(search->dir, search->volume, &path), UINT64_MAX, &index);
-    file_expect_random_reads(index);
-    bool usable = index_open(index, search->volume, &indexed_len, &period);
-    search->damaged_volumes += usable && indexed_len != volume_len;
-    for (uint16_t bucket = 0; usable && bucket < INDEX_BUCKETS; bucket++)
-        if (search->wanted[bucket] &&
-            periods_overlap(period, period_of(search, bucket == BUCKET_EVENTS)))
-            usable = index_lookup(index, bucket, row_consider, search);
-    if (!usable)
-        search->candidate_count = before;
-    file_unmap(&index);
-    return usable;
-}
-
-static void volume_select(struct search *search)
-{
-    struct crypto_bytes volume;
-    bool last = search->volume == search->head.volume;
-    int status = archive_map_volume(search->dir, &search->head, NULL, search->volume, &volume);
-    if (status != 0)
-        search->damaged_volumes += status != KHO_ENOTFOUND;
-    else if (last || !index_select(search, volume.len))
-        search->damaged_volumes += !volume_scan(volume, row_consider, search, NULL) ||
-                                   (last && volume.len != search->head.length);
-    file_unmap(&volume);
-}
-
-/* Sets the keys of other groups aside, because hardly any of their blocks must be read. */
-static void foreign_set_aside(struct search *search)
-{
-    size_t kept = 0;
-    for (size_t i = 0; i < search->candidate_count; i++) {
-        const struct candidate one = search->candidates[i];
-        bool tagged = one.row.bucket < BUCKET_WIDE && (one.row.owner & 1) != 0;
-        const struct search_target *target = tagged ? &search->targets[one.target] : NULL;
-        if (tagged && target->is_group &&
-            one.row.owner != index_owner(target->collection, target->tag))
-            *ARRAY_PUSH(search->foreign, search->foreign_count) = one;
-        else
-            search->candidates[kept++] = one;
-    }
-    search->candidate_count = kept;
-}
-
-static int by_row_key(const void *left, const void *right)
-{
-    return compare_numbers(*(const uint32_t *)left, *(const uint32_t *)right);
-}
-
-/* Replaces the candidates with the keys of other groups that may explain an uncertain entry. */
-static void foreign_select(struct search *search)
-{
-    uint32_t *keys = NULL;
-    size_t count = 0;
-    for (size_t i = 0; i < search->access_count; i++)
-        if (search->accesses[i].kind == AUDIT_KEYS && search->accesses[i].uncertain)
-            *ARRAY_PUSH(keys, count) = (uint32_t)search->accesses[i].fingerprint.high;
-    array_sort(keys, count, sizeof *keys, by_row_key);
-    search->candidate_count = 0;
-    for (size_t i = 0; count > 0 && i < search->foreign_count; i++)
-        if (bsearch(&search->foreign[i].row.key, keys, count, sizeof *keys, by_row_key) != NULL)
-            *ARRAY_PUSH(search->candidates, search->candidate_count) = search->foreign[i];
-    free(keys);
+    if (row->is_feed)
+        row_consider(row, arg);
 }
 
 /* --- Entries ---------------------------------------------------------------------------------- */
@@ -372,12 +315,6 @@ static const struct crypto_bytes *body_intern(struct search *search, const uint8
     *copy = (struct crypto_bytes){memcpy(copy + 1, body.data, body.len), body.len};
     abort_if_null(tsearch(copy, &search->texts, bytes_compare));
     return copy;
-}
-
-static bool entry_at(const struct item *item, uint32_t offset, struct audit_entry *ret_entry)
-{
-    return offset >= AUDIT_HEADER && offset <= item->header.length - CRYPTO_NODE_SIGNATURE_SIZE &&
-           audit_entry_next(item->block, &item->header, &offset, ret_entry) > 0;
 }
 
 static void keys_read(struct search *search, const struct candidate *candidate,
@@ -446,11 +383,20 @@ static void range_read(struct search *search, const struct search_target *target
     access.uncertain =
         first.group == 0 && (position_compare(first, target->partition, target->first) > 0 ||
                              position_compare(last, target->partition, target->last) < 0);
-    *ARRAY_PUSH(search->accesses, search->access_count) = access;
+    if (!access.elsewhere &&
+        !periods_overlap((struct period){access.time_ms, access.until_ms}, search->period))
+        return;
+    /* A range can match several targets. It counts once, for the one that it covers best. */
+    struct access *previous =
+        search->access_count > 0 ? &search->accesses[search->access_count - 1] : NULL;
+    if (previous == NULL || previous->place != access.place)
+        *ARRAY_PUSH(search->accesses, search->access_count) = access;
+    else if (!access.elsewhere && (previous->elsewhere || previous->uncertain > access.uncertain))
+        *previous = access;
 }
 
 static bool entry_read(struct search *search, const struct candidate *candidate,
-                       const struct item *item)
+                       const struct item *item, size_t offset)
 {
     const struct index_row *row = &candidate->row;
     const struct chain *chain = checkpoint_find(&search->head, &item->incarnation, item->shard);
@@ -458,13 +404,15 @@ static bool entry_read(struct search *search, const struct candidate *candidate,
     uint8_t kind = row->bucket == BUCKET_EVENTS ? AUDIT_EVENT
                    : row->is_range              ? AUDIT_RANGE
                                                 : AUDIT_KEYS;
-    if (chain == NULL || !entry_at(item, row->entry, &entry) || entry.kind != kind)
+    if (chain == NULL || !item_entry(item, row->entry, kind, &entry))
         return false;
     uint64_t time_ms = item_time_ms(item, entry.after_ms);
     struct access access = {.time_ms = time_ms,
                             .until_ms = time_ms,
                             .place =
-                                (uint64_t)candidate->volume * VOLUME_MAX + row->item + row->entry,
+                                ((uint64_t)search->volume << 32) + offset + row->item + row->entry,
+                            .entries = 1,
+                            .times = 1,
                             .collection = entry.collection,
                             .kind = kind,
                             .action = entry.action,
@@ -472,10 +420,13 @@ static bool entry_read(struct search *search, const struct candidate *candidate,
                             .unverified = (item->flaws & FLAW_FORGED) != 0,
                             .source_count = 1,
                             .sources = {(uint32_t)(chain - search->head.chains)}};
-    if (entry.actor_len > 0)
-        access.actor = body_intern(search, entry.actor, entry.actor_len);
-    if (entry_at(item, row->client, &client) && client.kind == AUDIT_CLIENT)
-        access.client = body_intern(search, client.body, client.body_len);
+    if (offset == FEEDS_OFFSET) {
+        access.entries = access.times = (uint32_t)item->expected;
+        access.until_ms = kho_max(time_ms, item->previous_ms);
+    }
+    size_t first = search->access_count;
+    if (first > 0 && kind == AUDIT_RANGE && search->accesses[first - 1].place == access.place)
+        first--; /* range_read() may replace that one */
     if (kind == AUDIT_KEYS) {
         keys_read(search, candidate, &entry, access);
     } else if (kind == AUDIT_RANGE) {
@@ -483,6 +434,13 @@ static bool entry_read(struct search *search, const struct candidate *candidate,
     } else {
         access.text = body_intern(search, entry.body, entry.body_len);
         *ARRAY_PUSH(search->accesses, search->access_count) = access;
+    }
+    /* Most candidates concern other keys, and their texts must not be kept. */
+    for (size_t i = first; i < search->access_count; i++) {
+        if (entry.actor_len > 0)
+            search->accesses[i].actor = body_intern(search, entry.actor, entry.actor_len);
+        if (item_entry(item, row->client, AUDIT_CLIENT, &client))
+            search->accesses[i].client = body_intern(search, client.body, client.body_len);
     }
     return true;
 }
@@ -495,13 +453,13 @@ static void gap_add(struct search *search, struct gap gap)
 
 /* Reads the entry or gap that a candidate points to. Returns false if the volume lacks it. */
 static bool candidate_read(struct search *search, const struct candidate *candidate,
-                           struct crypto_bytes volume)
+                           struct crypto_bytes items, size_t offset)
 {
     struct item item;
-    if (!item_decode(volume, candidate->row.item, &item))
+    if (!item_decode(items, candidate->row.item, &item))
         return false;
     if (candidate->row.bucket != BUCKET_GAPS)
-        return entry_read(search, candidate, &item);
+        return entry_read(search, candidate, &item, offset);
     gap_add(search, gap_of(&search->head, &item));
     return true;
 }
@@ -509,8 +467,6 @@ static bool candidate_read(struct search *search, const struct candidate *candid
 static int by_position(const void *left, const void *right)
 {
     const struct candidate *a = left, *b = right;
-    if (a->volume != b->volume)
-        return compare_numbers(a->volume, b->volume);
     if (a->row.item != b->row.item)
         return compare_numbers(a->row.item, b->row.item);
     if (a->row.entry != b->row.entry)
@@ -518,6 +474,25 @@ static int by_position(const void *left, const void *right)
     return a->target != b->target ? compare_numbers(a->target, b->target)
                                   : compare_numbers(a->row.key, b->row.key);
 }
+
+/* Reads and removes the candidates. Their rows refer to `items`, which is at `offset` in the
+ * volume. Returns false if one of them is not there. */
+static bool candidates_read(struct search *search, struct crypto_bytes items, size_t offset)
+{
+    const struct candidate *all = search->candidates;
+    bool intact = true;
+    array_sort(search->candidates, search->candidate_count, sizeof *all, by_position);
+    for (size_t i = 0; i < search->candidate_count; i++)
+        if (i == 0 || by_position(&all[i - 1], &all[i]) != 0)
+            intact &= candidate_read(search, &all[i], items, offset);
+    search->candidate_count = 0;
+    if (search->access_count > 2 * search->folded_count + FOLD_MIN)
+        search->access_count = search->folded_count =
+            accesses_fold(search->accesses, search->access_count);
+    return intact;
+}
+
+/* --- Volumes ---------------------------------------------------------------------------------- */
 
 /* Starts to read the pages of a row, so that the disk can serve many rows at once. */
 static void row_prefetch(const struct index_row *row, struct crypto_bytes volume)
@@ -529,24 +504,122 @@ static void row_prefetch(const struct index_row *row, struct crypto_bytes volume
                       kho_min(2 * page, volume.len - offsets[i]), MADV_WILLNEED);
 }
 
-static void candidates_read(struct search *search)
+/* Selects candidates with an index of rows. If that is damaged, adds none and returns false. */
+static bool rows_select(struct search *search, struct crypto_bytes index, struct period period,
+                        struct crypto_bytes volume)
 {
-    const struct candidate *all = search->candidates;
-    array_sort(search->candidates, search->candidate_count, sizeof *all, by_position);
-    for (size_t i = 0; i < search->candidate_count;) {
-        struct crypto_bytes volume;
-        uint32_t number = all[i].volume;
-        bool intact = true;
-        int status = archive_map_volume(search->dir, &search->head, NULL, number, &volume);
-        file_expect_random_reads(volume);
-        for (size_t k = i; k < search->candidate_count && all[k].volume == number; k++)
-            row_prefetch(&all[k].row, volume);
-        for (; i < search->candidate_count && all[i].volume == number; i++)
-            if (i == 0 || by_position(&all[i - 1], &all[i]) != 0)
-                intact &= candidate_read(search, &all[i], volume);
-        search->damaged_volumes += !intact && status != KHO_ENOTFOUND;
-        file_unmap(&volume);
+    for (uint16_t bucket = 0; bucket < INDEX_BUCKETS; bucket++) {
+        if (search->wanted[bucket] &&
+            periods_overlap(period, period_of(search, bucket == BUCKET_EVENTS)) &&
+            !index_lookup(index, bucket, row_consider, search)) {
+            search->candidate_count = 0;
+            return false;
+        }
     }
+    file_expect_random_reads(volume);
+    for (size_t i = 0; i < search->candidate_count; i++)
+        row_prefetch(&search->candidates[i].row, volume);
+    return true;
+}
+
+/* Reads the feeds' pages from an index, if it has them, so that those in the volume are ignored. */
+static void pages_read(struct search *search, struct crypto_bytes index)
+{
+    struct crypto_bytes pages;
+    uint8_t *bytes = pack_read(index, PART_INDEX_FEEDS, &pages);
+    (void)items_scan(pages, 0, page_consider, search, NULL);
+    search->damaged_volumes += !candidates_read(search, pages, FEEDS_OFFSET);
+    search->wanted[TERM_FEEDS] = pages.len == 0;
+    free(bytes);
+}
+
+/* Selects parts with an index of parts. Returns false if that is damaged. */
+static bool parts_select(struct search *search, struct crypto_bytes index, struct period period,
+                         bool parts[VOLUME_PARTS])
+{
+    bool terms[TERMS] = {[TERM_NOTES] = true};
+    if (!periods_overlap(period, search->period))
+        return part_index_find_others(index, terms, parts);
+    if (search->wanted[TERM_FEEDS] && search->period.from_ms <= period.from_ms &&
+        period.until_ms <= search->period.until_ms)
+        pages_read(search, index);
+    for (size_t i = 0; i < search->target_count; i++) {
+        const struct search_target *target = &search->targets[i];
+        if (!part_index_find_keys(index, target->partition, (uint16_t)(target->first.high >> 48),
+                                  parts))
+            return false;
+    }
+    memcpy(terms, search->wanted, sizeof terms);
+    terms[BUCKET_EVENTS] = search->events;
+    return part_index_find_others(index, terms, parts);
+}
+
+/* Scans the selected parts of a volume's file, or all if `parts` is NULL, up to `len` uncompressed
+ * bytes. Returns false if one of them is damaged. */
+static bool parts_read(struct search *search, struct crypto_bytes file, size_t len,
+                       const bool *parts)
+{
+    bool packed = pack_count(file) > 0, intact = len > 0;
+    size_t start = 0, end = 0;
+    for (uint32_t part = 0; part < VOLUME_PARTS && start < len; part++, start = end) {
+        struct crypto_bytes items;
+        uint8_t *bytes = NULL;
+        end = packed ? pack_offset(file, part + 1) : volume_part_end(file, part, start);
+        if (parts != NULL && !parts[part])
+            continue;
+        if (packed) {
+            bytes = pack_read(file, part, &items);
+            intact &= bytes != NULL;
+        } else {
+            items = (struct crypto_bytes){file.data + start, end - start};
+        }
+        items.len = kho_min(items.len, len - start);
+        intact &=
+            items_scan(items, part == 0 ? checkpoint_size(items) : 0, row_consider, search, NULL);
+        intact &= candidates_read(search, items, start);
+        free(bytes);
+        file_release_pages(file);
+    }
+    return intact && end >= len && (parts == NULL || end == len);
+}
+
+/* Returns false if the volume is damaged, or does not have the length that it had. */
+static bool volume_read(struct search *search, struct crypto_bytes file, struct crypto_bytes index)
+{
+    struct summary summary;
+    bool packed = pack_count(file) > 0, parts[VOLUME_PARTS] = {0};
+    size_t len = packed ? pack_offset(file, pack_count(file)) : file.len, indexed_len = len;
+    search->wanted[TERM_FEEDS] = search->target_count > 0;
+    if (search->volume == search->head.volume)
+        return parts_read(search, file, kho_min(len, search->head.length), NULL) &&
+               len >= search->head.length;
+    if (!packed && index_open(index, search->volume, &indexed_len, &summary) &&
+        rows_select(search, index, summary.period, file))
+        return candidates_read(search, file, 0) && len == indexed_len;
+    bool selected = part_index_open(index, search->volume, &indexed_len, &summary) &&
+                    parts_select(search, index, summary.period, parts);
+    return parts_read(search, file, len, selected ? parts : NULL) && len == indexed_len;
+}
+
+static void volumes_read(struct search *search)
+{
+    struct periods periods;
+    (void)periods_open(&periods, search->dir, &search->head, false);
+    search->volume = periods_next(&periods, search->head.first_volume, search->period);
+    while (search->volume <= search->head.volume && search->damaged_volumes < DAMAGED_VOLUMES_MAX) {
+        struct path path;
+        struct crypto_bytes file, index;
+        (void)file_map(index_path(search->dir, search->volume, &path), UINT64_MAX, &index);
+        file_expect_random_reads(index);
+        if (archive_map_stored(search->dir, &search->head, NULL, search->volume, &file) !=
+                KHO_ENOTFOUND &&
+            !volume_read(search, file, index))
+            search->damaged_volumes++;
+        file_unmap(&file);
+        file_unmap(&index);
+        search->volume = periods_next(&periods, search->volume + 1, search->period);
+    }
+    periods_close(&periods);
 }
 
 /* --- The result ------------------------------------------------------------------------------- */
@@ -637,15 +710,8 @@ void search_run(struct search *search)
     for (uint32_t i = 0; i < search->head.chain_count; i++)
         if (gap_of_chain(&search->head, &search->head.chains[i], &gap))
             gap_add(search, gap);
-    search->wanted[BUCKET_GAPS] = search->wanted[BUCKET_EVENTS] = true;
-    for (search->volume = search->head.first_volume;
-         search->volume <= search->head.volume && search->damaged_volumes < DAMAGED_VOLUMES_MAX;
-         search->volume++)
-        volume_select(search);
-    foreign_set_aside(search);
-    candidates_read(search);
-    foreign_select(search);
-    candidates_read(search);
+    search->wanted[BUCKET_GAPS] = search->wanted[BUCKET_EVENTS] = search->wanted[TERM_NOTES] = true;
+    volumes_read(search);
     entries_filter(search);
     search->access_count = accesses_merge(search->accesses, search->access_count);
     if (!search->events)
@@ -664,6 +730,5 @@ void search_fini(struct search *search)
     free(search->names);
     free(search->targets);
     free(search->candidates);
-    free(search->foreign);
     tdestroy(search->texts, free);
 }

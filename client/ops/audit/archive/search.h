@@ -5,7 +5,7 @@
 
 #include "client/ops/audit/archive/access.h"
 #include "client/ops/audit/archive/chain.h"
-#include "client/ops/audit/archive/index.h"
+#include "client/ops/audit/archive/part_index.h"
 
 struct search {
     /* The caller may change these after search_open(). */
@@ -35,11 +35,12 @@ struct search {
     struct audit_key witnesses[ACCESS_WITNESSES];
     struct search_target *targets;
     size_t target_count;
-    struct candidate *candidates, *foreign; /* `foreign` has the keys of other groups */
-    size_t candidate_count, foreign_count;
-    uint32_t volume; /* the number of the volume that is being read */
-    bool wanted[INDEX_BUCKETS];
-    void *texts; /* a tsearch() tree of the bodies that body_intern() has copied */
+    struct candidate *candidates;
+    size_t candidate_count;
+    size_t folded_count; /* the result of the latest accesses_fold() */
+    uint32_t volume;     /* the number of the volume that is being read */
+    bool wanted[TERMS];  /* TERM_FEEDS is off while the index supplies the pages of feeds */
+    void *texts;         /* a tsearch() tree of the bodies that body_intern() has copied */
 };
 
 /* Reads the head and the maps. `dir` is borrowed. Returns 0, -errno, KHO_ECHECKSUM or KHO_EVERSION.

@@ -3,7 +3,8 @@
  * Each volume is replayed from its first bytes, a checkpoint. Every block is checked again, and the
  * result must equal the FLAW_* flags stored with the block. At the end of the volume, the chains
  * and the volume's hash must match the next volume's checkpoint, or the file `head` after the last
- * volume. The stored index must equal one that is rebuilt from the volume.
+ * volume. The stored index must equal one that is rebuilt from the volume, and the file `periods`
+ * must cover it.
  *
  * Each mismatch is reported as a `struct change`, and the replay resumes at the next checkpoint. */
 #include "client/ops/audit/archive/verification.h"
@@ -12,12 +13,22 @@
 #include <inttypes.h>
 #include <stdarg.h>
 
-#include "client/ops/audit/archive/index.h"
+#include <internal/base/clock.h>
+
+#include "client/ops/audit/archive/pack.h"
+#include "client/ops/audit/archive/part_index.h"
+#include "client/ops/audit/archive/periods.h"
 #include "client/ops/base/memory.h"
+
+enum { STORE_EVERY_MS = 10000 };
+
+#define REBUILD_ADVICE "the file 'periods', and restart the collector to rebuild it"
 
 struct replay {
     struct verification *result;
     struct maps maps;
+    struct periods periods;
+    uint64_t store_due_ms;   /* when the rotation is stored next */
     struct checkpoint state; /* the result of replaying the volumes so far */
     bool comparable;         /* `state` can be compared with the next checkpoint */
     bool changed;            /* a mismatch has already been reported for the current volume */
@@ -142,14 +153,21 @@ static void gap_add(struct verification *result, struct gap gap)
     *ARRAY_PUSH(result->gaps, result->gap_count) = gap;
 }
 
-static int item_replay(struct replay *replay, const uint8_t *header, const struct item *stored)
+/* The next item may cover this one, because it is replayed too. A block that was stored as forged
+ * is judged alone, as the collector may have done before the next one arrived. */
+static int item_replay(struct replay *replay, struct crypto_bytes volume, const struct item *stored)
 {
+    const uint8_t *header = volume.data + replay->state.length;
     struct verification *result = replay->result;
     struct chain *chain = checkpoint_chain(&replay->state, &stored->incarnation, stored->shard);
-    struct item judged = *stored;
-    int status = chain_extend(chain, result->crypto, &result->head.cluster, &replay->maps, &judged);
+    struct item judged = *stored, next;
+    bool has_next = (stored->flaws & FLAW_FORGED) == 0 &&
+                    item_decode(volume, replay->state.length + item_size(stored), &next);
+    int status = item_authenticate(result->crypto, &result->head.cluster, &replay->maps, &judged,
+                                   has_next ? &next : NULL);
     if (status != 0)
         return status;
+    chain_extend(chain, &judged);
     if (judged.flaws != stored->flaws) {
         struct gap_text message;
         struct gap gap = gap_of(&result->head, &judged);
@@ -161,7 +179,7 @@ static int item_replay(struct replay *replay, const uint8_t *header, const struc
         gap_add(result, gap_of(&result->head, &judged));
     }
     result->blocks++;
-    return volume_hash_add(result->crypto, header, stored, chain->hash, replay->state.volume_hash);
+    return volume_hash_add(result->crypto, header, &judged, replay->state.volume_hash);
 }
 
 static int items_replay(struct replay *replay, struct crypto_bytes volume)
@@ -176,7 +194,7 @@ static int items_replay(struct replay *replay, struct crypto_bytes volume)
             volume_changed(replay, message.text);
             break;
         }
-        int status = item_replay(replay, volume.data + state->length, &item);
+        int status = item_replay(replay, volume, &item);
         if (status != 0)
             return status;
         state->length += (uint32_t)item_size(&item);
@@ -189,23 +207,30 @@ static void index_compare(struct replay *replay, uint32_t number, struct crypto_
     struct verification *result = replay->result;
     struct path path;
     struct crypto_bytes stored, again;
+    struct summary summary = SUMMARY_UNKNOWN;
     size_t len;
     int status = file_map(index_path(result->dir, number, &path), UINT64_MAX, &stored);
+    if (status == -ENOENT && number > replay->periods.count)
+        return; /* the volume is not sealed yet */
     if (status != 0) {
-        if (archive_map_volume(result->dir, &result->head, &result->owner, number, &again) !=
+        if (archive_map_stored(result->dir, &result->head, &result->owner, number, &again) !=
             KHO_ENOTFOUND)
-            change_add(result, path.text,
-                       "it cannot be read (%s); the collector rebuilds a missing "
-                       "index when it starts",
+            change_add(result, path.text, "it cannot be read (%s); delete " REBUILD_ADVICE,
                        kho_strerror(status));
         file_unmap(&again);
         return;
     }
-    uint8_t *built = index_build(volume, number, &len);
-    if (!crypto_bytes_equal(stored, (struct crypto_bytes){built, len}))
-        change_add(result, path.text,
-                   "it does not match its volume, and may hide entries; delete "
-                   "it, and restart the collector to rebuild it");
+    bool of_parts = pack_count(stored) > 0;
+    uint8_t *built = (of_parts ? part_index_build : index_build)(volume, number, &len);
+    again = (struct crypto_bytes){built, len};
+    if (!crypto_bytes_equal(stored, again) && !part_index_equal(stored, again))
+        change_add(
+            result, path.text,
+            "it does not match its volume, and may hide entries; delete it and " REBUILD_ADVICE);
+    (void)(of_parts ? part_index_open : index_open)(again, number, &len, &summary);
+    if (!periods_cover(&replay->periods, number, summary))
+        change_add(result, "periods", "it may hide volume %" PRIu32 "; delete " REBUILD_ADVICE,
+                   number);
     free(built);
     file_unmap(&stored);
 }
@@ -214,7 +239,8 @@ static int volume_verify(struct replay *replay, uint32_t number)
 {
     struct verification *result = replay->result;
     struct crypto_bytes volume;
-    int status = archive_map_volume(result->dir, &result->head, &result->owner, number, &volume);
+    int status =
+        archive_map_volume(result->dir, &result->head, &result->owner, number, VOLUME_MAX, &volume);
     if (status == KHO_ENOTFOUND) {
         replay->comparable = false;
         return 0;
@@ -238,6 +264,112 @@ static int volume_verify(struct replay *replay, uint32_t number)
     result->bytes += volume.len;
     file_unmap(&volume);
     return status == -ENOMEM ? status : 0;
+}
+
+static int volumes_verify_all(struct replay *replay)
+{
+    const struct verification *result = replay->result;
+    const struct checkpoint *head = &result->head;
+    int status = 0;
+    replay->comparable = head->first_volume == 1;
+    for (uint32_t number = head->first_volume;
+         status == 0 && number <= head->volume && !gave_up(replay); number++) {
+        status = volume_verify(replay, number);
+        const struct ops_progress progress = {.what = "verify",
+                                              .records = result->blocks,
+                                              .bytes = result->bytes,
+                                              .done = result->volumes,
+                                              .total = head->volume - head->first_volume + 1};
+        ops_progress(result->observer, &progress);
+    }
+    ops_progress(result->observer, NULL);
+    if (status == 0 && !gave_up(replay))
+        checkpoint_compare(replay, head);
+    return status;
+}
+
+/* --- A round of a rotation -------------------------------------------------------------------- */
+
+/* Verifies one volume and the checkpoint that has ended it. Returns 0 if they are intact, 1 if they
+ * have changed, KHO_ECANCELED or -ENOMEM. */
+static int volume_verify_alone(struct replay *replay, uint32_t number)
+{
+    const struct verification *result = replay->result;
+    struct crypto_bytes next = {0};
+    size_t changes = result->change_count;
+    replay->comparable = false;
+    int status = volume_verify(replay, number);
+    if (status != 0 || gave_up(replay))
+        return status != 0 ? status : KHO_ECANCELED;
+    if (number == result->head.volume)
+        checkpoint_compare(replay, &result->head);
+    else if (archive_map_volume(result->dir, &result->head, &result->owner, number + 1,
+                                CHECKPOINT_HEADER, &next) != KHO_ENOTFOUND)
+        status = volume_start(replay, number + 1, next);
+    file_unmap(&next);
+    return status == -ENOMEM ? status : result->change_count > changes;
+}
+
+/* Verifies the pending volumes, and keeps those that are not known to be intact. */
+static int pending_verify(struct replay *replay)
+{
+    const struct checkpoint *head = &replay->result->head;
+    struct rotation *rotation = replay->result->rotation;
+    size_t kept = 0;
+    int status = 0;
+    for (size_t i = 0; i < rotation->pending_count; i++) {
+        uint64_t number = rotation->pending[i];
+        if (number >= head->first_volume && number <= head->volume &&
+            (status < 0 || (status = volume_verify_alone(replay, (uint32_t)number)) != 0))
+            rotation->pending[kept++] = number;
+    }
+    rotation->pending_count = kept;
+    return status < 0 ? status : 0;
+}
+
+/* Verifies a volume unless it is pending, and makes it pending if it has changed. */
+static int round_step(struct replay *replay, uint64_t number)
+{
+    struct rotation *rotation = replay->result->rotation;
+    if (clock_ms() >= replay->store_due_ms) {
+        rotation_store(rotation);
+        replay->store_due_ms = clock_ms() + STORE_EVERY_MS;
+    }
+    int status =
+        rotation_is_pending(rotation, number) ? 0 : volume_verify_alone(replay, (uint32_t)number);
+    if (status > 0)
+        rotation_add_pending(rotation, number);
+    return status < 0 ? status : 0;
+}
+
+/* A volume is new until it has been verified in its sealed form. The old volumes are taken from the
+ * newest to the oldest, so that a rotation ends however fast the archive grows. */
+static int round_run(struct replay *replay)
+{
+    const struct checkpoint *head = &replay->result->head;
+    struct rotation *rotation = replay->result->rotation;
+    if (rotation->mark < head->first_volume || rotation->mark > head->volume)
+        rotation->mark = head->first_volume;
+    uint64_t now_ms = wall_clock_ms(), first_new = rotation->mark;
+    uint64_t quota = kho_min(rotation_begin(rotation, now_ms), first_new - head->first_volume);
+    replay->store_due_ms = clock_ms() + STORE_EVERY_MS;
+    int status = pending_verify(replay);
+    for (uint64_t number = first_new; status == 0 && number <= head->volume; number++) {
+        status = round_step(replay, number);
+        if (status == 0 && number <= replay->periods.count)
+            rotation->mark = number + 1;
+    }
+    for (; status == 0 && quota > 0; quota--) {
+        if (rotation->cursor < head->first_volume || rotation->cursor >= first_new)
+            rotation->cursor = first_new - 1;
+        status = round_step(replay, rotation->cursor);
+        rotation->cursor -= status == 0;
+        rotation->time_ms += rotation->unit_ms;
+    }
+    if (status == 0)
+        rotation->time_ms = now_ms;
+    rotation_store(rotation);
+    return status == KHO_ECANCELED ? 0 : status;
 }
 
 /* --- The archive ------------------------------------------------------------------------------ */
@@ -283,27 +415,12 @@ int verification_run(struct verification *verification)
     for (uint32_t i = 0; i < head->chain_count; i++)
         if (gap_of_chain(head, &head->chains[i], &gap))
             gap_add(verification, gap);
-    _Atomic uint32_t *intact = verification->intact_volume;
-    uint32_t first = head->first_volume;
-    if (intact != NULL && *intact > first && *intact <= head->volume)
-        first = *intact;
-    struct replay replay = {.result = verification, .comparable = first == 1};
+    struct replay replay = {.result = verification};
+    (void)periods_open(&replay.periods, verification->dir, head, false);
     status = maps_verify(&replay);
-    for (uint32_t number = first; status == 0 && number <= head->volume && !gave_up(&replay);
-         number++) {
-        status = volume_verify(&replay, number);
-        if (intact != NULL && status == 0 && verification->change_count == 0)
-            *intact = number;
-        const struct ops_progress progress = {.what = "verify",
-                                              .records = verification->blocks,
-                                              .bytes = verification->bytes,
-                                              .done = verification->volumes,
-                                              .total = head->volume - head->first_volume + 1};
-        ops_progress(verification->observer, &progress);
-    }
-    ops_progress(verification->observer, NULL);
-    if (status == 0 && !gave_up(&replay))
-        checkpoint_compare(&replay, head);
+    if (status == 0)
+        status = verification->rotation != NULL ? round_run(&replay) : volumes_verify_all(&replay);
+    periods_close(&replay.periods);
     checkpoint_fini(&replay.state);
     maps_fini(&replay.maps);
     return status;

@@ -1,10 +1,11 @@
-/* verification.h: checks every signature, chain and index of an archive. */
+/* verification.h: checks the signatures, chains and indexes of an archive. */
 #ifndef KHO_CLIENT_OPS_AUDIT_ARCHIVE_VERIFICATION_H
 #define KHO_CLIENT_OPS_AUDIT_ARCHIVE_VERIFICATION_H
 
 #include "client/ops/audit/archive/chain.h"
 #include "client/ops/audit/archive/files.h"
 #include "client/ops/base/observer.h"
+#include "client/ops/base/rotation.h"
 
 /* Verification stops after this many `struct change` entries. The list of gaps has the same
  * limit. */
@@ -25,9 +26,9 @@ struct verification {
     const struct crypto *crypto;         /* supplies the trusted CAs */
     const struct ops_observer *observer; /* gets the progress after each volume */
     const _Atomic bool *stop; /* another thread sets it to end the run early; may be NULL */
-    /* NULL, or the last volume up to which an interrupted run has found no change, or 0. The run
-     * begins with that volume, and advances the number. Another thread may read it. */
-    _Atomic uint32_t *intact_volume;
+    /* NULL to check all volumes. Otherwise, the run is one round of this rotation, and stores its
+     * progress. A changed volume stays pending, so every later round reports it again. */
+    struct rotation *rotation;
 
     struct checkpoint head;
     struct principal signer;    /* who signed the head; zero if the signature is invalid */

@@ -1,9 +1,9 @@
 /* writer.c: owns the order of the writes to an archive (writer.h).
  *
  * Blocks and maps are appended to their files. A commit syncs those, and then replaces the head,
- * which names their lengths and hashes. To end a volume, the writer commits, writes the volume's
- * index, starts the next volume with the checkpoint, and commits again. A volume is removed only
- * after a head has recorded that.
+ * which names their lengths and hashes. To end a volume, the writer commits, starts the next
+ * volume with the checkpoint, and commits again. The ended volume is sealed later (seal.h). A
+ * volume is removed only after a head has recorded that.
  *
  * A crash or an error at any point leaves the previous head, and at most some bytes that it does
  * not cover. writer_open() discards those. The hashes always continue from the head and are never
@@ -20,9 +20,11 @@
 
 #include <internal/proto/audit_directory.h>
 
-#include "client/ops/audit/archive/index.h"
+#include "client/ops/audit/archive/pack.h"
+#include "client/ops/audit/archive/periods.h"
 #include "client/ops/base/atomic_file.h"
 #include "client/ops/base/directory.h"
+#include "client/ops/base/memory.h"
 #include "client/ops/base/tally.h"
 
 #define DAY_MS UINT64_C(86400000)
@@ -124,21 +126,6 @@ int writer_commit(struct writer *writer)
 
 /* --- Volumes ---------------------------------------------------------------------------------- */
 
-static int index_write(const struct writer *writer, uint32_t number)
-{
-    struct path path;
-    struct crypto_bytes volume;
-    size_t len;
-    int status = archive_map_volume(writer->dir, &writer->head, NULL, number, &volume);
-    if (status != 0)
-        return status;
-    uint8_t *index = index_build(volume, number, &len);
-    file_unmap(&volume);
-    status = atomic_file_write_for_job(index_path(writer->dir, number, &path), index, len);
-    free(index);
-    return status;
-}
-
 /* Reads the size and the time of the checkpoint with which a volume starts. */
 static bool volume_read_start(const struct writer *writer, uint32_t number, uint32_t *ret_length,
                               uint64_t *ret_time_ms)
@@ -146,7 +133,8 @@ static bool volume_read_start(const struct writer *writer, uint32_t number, uint
     struct crypto_bytes volume;
     struct checkpoint start;
     struct principal signer;
-    bool decoded = archive_map_volume(writer->dir, &writer->head, NULL, number, &volume) == 0 &&
+    bool decoded = archive_map_volume(writer->dir, &writer->head, NULL, number, CHECKPOINT_HEADER,
+                                      &volume) == 0 &&
                    checkpoint_decode(volume, &start) == 0;
     /* Check the signature, because a forged time would make the writer remove a volume early. */
     int status = decoded ? checkpoint_verify(writer->crypto, volume, &signer) : KHO_ECHECKSUM;
@@ -194,8 +182,6 @@ static int volume_advance(struct writer *writer)
     int status = writer_commit(writer);
     if (status != 0)
         return status;
-    if (writer->volume_fd >= 0 && (status = index_write(writer, writer->head.volume)) != 0)
-        return failed(writer, status, "cannot write an index");
     volume_close(writer);
     status = checkpoint_sign(&writer->head, writer->crypto, &bytes, &len);
     if (status == 0) {
@@ -203,6 +189,29 @@ static int volume_advance(struct writer *writer)
         free(bytes);
     }
     return status != 0 ? failed(writer, status, "cannot create a volume") : writer_commit(writer);
+}
+
+/* Undoes the sealing of the last volume. In a copy of an archive, the head may be older than that.
+ */
+static int volume_unseal(const struct writer *writer)
+{
+    const struct checkpoint *head = &writer->head;
+    struct path path;
+    struct periods periods;
+    struct crypto_bytes file, volume = {0};
+    (void)unlink(index_path(writer->dir, head->volume, &path));
+    (void)periods_open(&periods, writer->dir, head, true);
+    periods_close(&periods);
+    (void)archive_map_stored(writer->dir, head, NULL, head->volume, &file);
+    int status = pack_count(file) > 0 ? archive_map_volume(writer->dir, head, NULL, head->volume,
+                                                           VOLUME_MAX, &volume)
+                                      : 0;
+    if (volume.len > 0)
+        status = atomic_file_write_for_job(volume_path(writer->dir, head->volume, &path),
+                                           volume.data, volume.len);
+    file_unmap(&volume);
+    file_unmap(&file);
+    return status == 0 ? directory_sync_fd(writer->dir_fd) : status;
 }
 
 /* Opens the last volume at its committed length. If it is incomplete, it stays as it is for the
@@ -214,6 +223,9 @@ static int volume_resume(struct writer *writer)
     struct stat info;
     if (head->volume == 0)
         return 0;
+    int status = volume_unseal(writer);
+    if (status != 0)
+        return status;
     volume_path(writer->dir, head->volume, &path);
     if (stat(path.text, &info) != 0) {
         if (errno != ENOENT)
@@ -263,17 +275,6 @@ static int head_open(struct writer *writer, const struct kho_id *cluster)
     return failed(writer, directory_sync_fd(writer->dir_fd), "cannot sync the directory");
 }
 
-/* Finishes a removal that a crash has interrupted, and rebuilds missing indexes. A search does not
- * need an index, so an error here is no reason to stop collecting. */
-static void volumes_tidy(const struct writer *writer)
-{
-    struct path path;
-    (void)volume_remove(writer, writer->head.first_volume - 1);
-    for (uint32_t number = writer->head.first_volume; number < writer->head.volume; number++)
-        if (access(index_path(writer->dir, number, &path), F_OK) != 0)
-            (void)index_write(writer, number);
-}
-
 int writer_open(struct writer *writer, const struct kho_id *cluster)
 {
     *writer = (struct writer){.dir = writer->dir,
@@ -294,8 +295,8 @@ int writer_open(struct writer *writer, const struct kho_id *cluster)
     if (status != 0 && status != KHO_EUNSIGNED)
         return failed(writer, status, "cannot use the file 'maps'");
     status = volume_resume(writer);
-    if (status == 0)
-        volumes_tidy(writer);
+    if (status == 0) /* a crash may have interrupted this removal */
+        (void)volume_remove(writer, writer->head.first_volume - 1);
     return failed(writer, status, "cannot open the last volume");
 }
 
@@ -392,31 +393,52 @@ static void directories_add(struct writer *writer, const struct item *item)
     }
 }
 
-int writer_add_block(struct writer *writer, uint32_t chain, struct item *item)
+/* Appends items of `len` bytes in all to the last volume. They are authenticated from the last one
+ * backwards, so that each can cover its predecessor. */
+static int items_append(struct writer *writer, uint32_t chain, struct item *items, size_t count,
+                        size_t len)
 {
     struct checkpoint *head = &writer->head;
-    uint8_t header[ITEM_HEADER];
-    int status;
-    KHO_ASSERT(chain < head->chain_count);
-    bool full = head->length + item_size(item) > writer->volume_max;
-    if ((writer->volume_fd < 0 || full) && (status = volume_advance(writer)) != 0)
-        return status;
-    status =
-        chain_extend(&head->chains[chain], writer->crypto, &head->cluster, &writer->maps, item);
-    item_encode(item, header);
+    uint8_t *bytes = abort_if_null(malloc(len)), *to = bytes;
+    int status = 0;
+    for (size_t i = count; status == 0 && i-- > 0;) {
+        items[i].incarnation = head->chains[chain].incarnation;
+        items[i].shard = head->chains[chain].shard;
+        status = item_authenticate(writer->crypto, &head->cluster, &writer->maps, &items[i],
+                                   i + 1 < count ? &items[i + 1] : NULL);
+    }
+    for (struct item *item = items; status == 0 && item < items + count; item++) {
+        chain_extend(&head->chains[chain], item);
+        item_encode(item, to);
+        memcpy(to + ITEM_HEADER, item->block, item->header.length);
+        status = volume_hash_add(writer->crypto, to, item, head->volume_hash);
+        to += item_size(item);
+        if ((item->flaws & FLAW_FORGED) == 0)
+            directories_add(writer, item);
+    }
     if (status == 0)
-        status = volume_hash_add(writer->crypto, header, item, head->chains[chain].hash,
-                                 head->volume_hash);
-    if (status == 0)
-        status = write_at(writer->volume_fd, header, sizeof header, head->length);
-    if (status == 0)
-        status = write_at(writer->volume_fd, item->block, item->header.length,
-                          head->length + sizeof header);
-    if (status == 0 && (item->flaws & FLAW_FORGED) == 0)
-        directories_add(writer, item);
-    head->length += (uint32_t)item_size(item);
+        status = write_at(writer->volume_fd, bytes, len, head->length);
+    free(bytes);
+    head->length += (uint32_t)len;
     writer->dirty = true;
     return failed(writer, status, "cannot write to the last volume");
+}
+
+int writer_add_blocks(struct writer *writer, uint32_t chain, struct item *items, size_t count)
+{
+    const struct checkpoint *head = &writer->head;
+    int status = 0;
+    KHO_ASSERT(chain < head->chain_count);
+    for (size_t first = 0, end = 0; status == 0 && first < count; first = end) {
+        size_t len = item_size(&items[end++]);
+        if (writer->volume_fd < 0 || head->length + len > writer->volume_max)
+            status = volume_advance(writer);
+        while (end < count && head->length + len + item_size(&items[end]) <= writer->volume_max)
+            len += item_size(&items[end++]);
+        if (status == 0)
+            status = items_append(writer, chain, items + first, end - first, len);
+    }
+    return status;
 }
 
 /* --- Retention -------------------------------------------------------------------------------- */

@@ -39,10 +39,10 @@ void writer_close(struct writer *writer);
 /* Adds a signed map, which the caller has verified, to the archive. Each shard in the map gets a
  * chain, and all other chains are marked as departed. */
 int writer_add_map(struct writer *writer, const struct map *map);
-/* Checks a block and appends it to head.chains[chain], even if it has flaws. The caller has set the
- * item's `block` and `header`, and this function sets the rest. It adds a departed chain for each
- * unknown data directory that the block names. */
-int writer_add_block(struct writer *writer, uint32_t chain, struct item *item);
+/* Checks blocks and appends them to head.chains[chain], even if they have flaws. The caller has set
+ * each item's `block` and `header`, and this function sets the rest. It adds a departed chain for
+ * each unknown data directory that a block names. */
+int writer_add_blocks(struct writer *writer, uint32_t chain, struct item *items, size_t count);
 /* Makes all appended data durable, and updates the `committed` sequence number of each chain. */
 int writer_commit(struct writer *writer);
 /* Ends the last volume if it began on an earlier day, and removes the volumes that ended more than

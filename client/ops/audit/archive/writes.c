@@ -223,7 +223,7 @@ void writes_read(struct writes *writes, logged_write_fn visit, void *arg)
         struct crypto_bytes volume;
         struct checkpoint start = {0};
         struct item item;
-        intact = archive_map_volume(writes->dir, head, NULL, number, &volume) == 0 &&
+        intact = archive_map_volume(writes->dir, head, NULL, number, VOLUME_MAX, &volume) == 0 &&
                  volume.len == end.length && checkpoint_decode(volume, &start) == 0;
         size_t offset = intact ? checkpoint_size(volume) : volume.len;
         for (; offset < volume.len && item_decode(volume, offset, &item);

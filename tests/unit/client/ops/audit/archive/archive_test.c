@@ -6,6 +6,10 @@
 #include <unistd.h>
 
 #include "client/ops/audit/archive/index.h"
+#include "client/ops/audit/archive/pack.h"
+#include "client/ops/audit/archive/part_index.h"
+#include "client/ops/audit/archive/periods.h"
+#include "client/ops/audit/archive/seal.h"
 #include "client/ops/audit/archive/verification.h"
 #include "tests/lib/archive_site.h"
 #include "tests/lib/unit.h"
@@ -436,7 +440,7 @@ static void only_committed_blocks_are_acknowledged_and_kept(void **state)
     assert_int_equal(found.blocks, 10);
 }
 
-/* A limit on the size of files makes the head, a block and the index fail in turn. */
+/* A limit on the size of files makes the head and a block fail in turn. */
 static void collection_resumes_after_any_write_has_failed(void **state)
 {
     struct rlimit unlimited, limit;
@@ -452,7 +456,7 @@ static void collection_resumes_after_any_write_has_failed(void **state)
         block_make(1);
         struct item item = site_sign(&site);
         assert_int_equal(setrlimit(RLIMIT_FSIZE, &limit), 0);
-        int status = writer_add_block(&site.writer, 1, &item);
+        int status = writer_add_blocks(&site.writer, 1, &item, 1);
         status = status == 0 ? writer_commit(&site.writer) : status;
         assert_int_equal(setrlimit(RLIMIT_FSIZE, &unlimited), 0);
         if (status == 0)
@@ -461,7 +465,7 @@ static void collection_resumes_after_any_write_has_failed(void **state)
         previous = site.writer.problem;
         assert_int_equal(verify(), 0);
         assert_int_equal(site_reopen(&site), 0);
-        assert_int_equal(writer_add_block(&site.writer, 1, &item), 0);
+        assert_int_equal(writer_add_blocks(&site.writer, 1, &item, 1), 0);
         assert_int_equal(item.flaws, 0);
         site_commit(&site);
     }
@@ -470,32 +474,252 @@ static void collection_resumes_after_any_write_has_failed(void **state)
     assert_int_equal(found.blocks, 29);
 }
 
-#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+/* --- The feature `archive` -------------------------------------------------------------------- */
 
-/* A verification continues with the last intact volume, and never advances past a changed one. */
-static void test_verification_continues(void **state)
+static void feature_enable(void)
+{
+    site.compact = true;
+    site_map(&site);
+}
+
+enum { RUN = 4 };
+static int signatures_checked;
+
+static int counting_verify(const uint8_t key[CRYPTO_NODE_KEY_SIZE], struct crypto_bytes message,
+                           const uint8_t signature[CRYPTO_NODE_SIGNATURE_SIZE])
+{
+    signatures_checked++;
+    return site.parties.admin->node_verify(key, message, signature);
+}
+
+/* Archives one response. In `kinds`, 'e' is an edited block, 's' has a wrong signature, and '.' is
+ * genuine. In `forged`, an 'F' stands for FLAW_FORGED. The verification must agree. */
+static void assert_run(const char *kinds, const char *forged, int signatures)
+{
+    static uint8_t blocks[RUN][ITEM - ITEM_HEADER];
+    struct item items[RUN];
+    for (size_t i = 0; i < RUN; i++) {
+        block_make(1);
+        items[i] = site_sign(&site);
+        items[i].block = memcpy(blocks[i], site.block, sizeof blocks[i]);
+        blocks[i][AUDIT_HEADER + AUDIT_ENTRY_HEADER] ^= kinds[i] == 'e';
+        blocks[i][sizeof blocks[i] - 1] ^= kinds[i] == 's';
+    }
+    site.fakes[SITE_NODES + 1].crypto.node_verify = counting_verify;
+    signatures_checked = 0;
+    assert_int_equal(writer_add_blocks(&site.writer, 1, items, RUN), 0);
+    assert_int_equal(signatures_checked, signatures);
+    for (size_t i = 0; i < RUN; i++)
+        assert_int_equal((items[i].flaws & FLAW_FORGED) != 0, forged[i] == 'F');
+    site_commit(&site);
+    assert_int_equal(verify(), 0);
+}
+
+static void one_signature_covers_a_response_but_no_forgery(void **state)
 {
     (void)state;
-    struct path path;
-    _Atomic uint32_t intact = 2;
-    const struct verification resumed = {
-        .dir = dir, .crypto = site.parties.admin, .intact_volume = &intact};
-    fill();
-    found = resumed;
-    assert_int_equal(verification_run(&found), 0);
-    assert_true(found.volumes == 2 && found.change_count == 0 && intact == 3);
-    verification_fini(&found);
-    assert_int_equal(truncate(volume_path(dir, 2, &path), 10), 0);
-    intact = 0;
-    found = resumed;
-    assert_int_equal(verification_run(&found), 0);
-    assert_true(found.change_count > 0 && intact == 1);
+    assert_run(".s..", ".F..", 4);
+    feature_enable();
+    assert_run("....", "....", 1);
+    assert_run(".e..", ".F..", 3);
+    assert_run("..ss", "..FF", 3);
+    assert_run(".s..", "....", 1); /* the node has signed its hash in the next block */
+    site.writer.volume_max = site.writer.head.length + 2 * ITEM;
+    assert_run(".s..", ".F..", 3); /* each volume must be verifiable alone */
 }
+
+/* Replaces volume 2 with a pack of `saved`, whose first part has this length. */
+static void pack_save(size_t first_len)
+{
+    const struct crypto_bytes parts[] = {{saved.bytes, first_len},
+                                         {saved.bytes + first_len, saved.len - first_len}};
+    uint8_t *pack = pack_build(parts, first_len < saved.len ? 2 : 1, &file.len);
+    memcpy(file.bytes, pack, file.len);
+    free(pack);
+    volume_path(dir, 2, &file.path);
+    save(&file);
+}
+
+/* Fills a compressed archive, and puts the contents of volume 2 into `saved`. */
+static void fill_compressed(void)
+{
+    struct crypto_bytes part;
+    feature_enable();
+    fill();
+    assert_int_equal(verify(), 0);
+    load(&file, "0000000002.log");
+    uint8_t *bytes = pack_read((struct crypto_bytes){file.bytes, file.len}, 0, &part);
+    assert_non_null(bytes);
+    saved.len = part.len;
+    memcpy(saved.bytes, bytes, part.len);
+    free(bytes);
+}
+
+static void a_forged_pack_is_found(void **state)
+{
+    (void)state;
+    fill_compressed();
+    pack_save(saved.len);
+    assert_int_equal(verify(), 0);
+    pack_save(saved.len - ITEM); /* the index does not point to the second part */
+    assert_broken_at(4);
+    item_at(&saved, 1)[ITEM - 1] ^= 1; /* a signature that is not checked */
+    pack_save(saved.len);
+    assert_only_change("0000000002.log");
+    item_at(&saved, 1)[ITEM_HEADER + AUDIT_HEADER + AUDIT_ENTRY_HEADER] = 'm';
+    pack_save(saved.len);
+    assert_broken_at(5);
+}
+
+static void a_forged_index_of_parts_is_found_and_rebuilt(void **state)
+{
+    (void)state;
+    fill_compressed();
+    load(&file, "0000000002.idx");
+    item_at(&saved, 1)[ITEM - CRYPTO_NODE_SIGNATURE_SIZE - AUDIT_KEY_SIZE] ^= 1; /* partition */
+    uint8_t *forged = part_index_build((struct crypto_bytes){saved.bytes, saved.len}, 2, &file.len);
+    memcpy(file.bytes, forged, file.len);
+    free(forged);
+    save(&file);
+    assert_only_change("0000000002.idx");
+    assert_int_equal(unlink(file.path.text), 0);
+    assert_int_equal(site_reopen(&site), 0);
+    assert_int_equal(verify(), 0);
+}
+
+static void forged_periods_are_found_and_rebuilt(void **state)
+{
+    struct periods periods;
+    const struct summary first_day = {.period = {0, SITE_START_MS}};
+    (void)state;
+    fill();
+    load(&saved, "periods");
+    assert_int_equal(truncate(saved.path.text, (off_t)saved.len / 2), 0);
+    assert_int_equal(periods_open(&periods, dir, &site.writer.head, true), 0);
+    assert_int_equal(periods_add(&periods, &site.writer.head, 2, first_day), 0);
+    periods_close(&periods);
+    assert_only_change("periods");
+    assert_int_equal(unlink(saved.path.text), 0);
+    assert_int_equal(verify(), 0);
+    assert_int_equal(site_reopen(&site), 0);
+    load(&file, "periods");
+    assert_int_equal(file.len, saved.len);
+    assert_memory_equal(file.bytes, saved.bytes, saved.len);
+}
+
+/* The limits make the pack fail, and then the index. */
+static void sealing_continues_after_a_full_disk(void **state)
+{
+    struct rlimit unlimited, limit;
+    struct sealing sealing;
+    (void)state;
+    signal(SIGXFSZ, SIG_IGN);
+    feature_enable();
+    block_add(1);
+    next_day(0);
+    sealing_init(&sealing, &site.writer);
+    assert_int_equal(getrlimit(RLIMIT_FSIZE, &unlimited), 0);
+    for (limit = unlimited, limit.rlim_cur = 100; limit.rlim_cur <= 2000; limit.rlim_cur *= 20) {
+        assert_int_equal(setrlimit(RLIMIT_FSIZE, &limit), 0);
+        int status = sealing_run(&sealing);
+        assert_int_equal(setrlimit(RLIMIT_FSIZE, &unlimited), 0);
+        assert_int_equal(status, -EFBIG);
+        assert_int_equal(verify(), 0);
+    }
+    assert_int_equal(sealing_run(&sealing), 0);
+    load(&file, "0000000001.idx");
+    assert_int_equal(verify(), 0);
+}
+
+static void a_copy_whose_head_is_older_than_a_pack_is_continued(void **state)
+{
+    (void)state;
+    feature_enable();
+    block_add(1);
+    site_commit(&site);
+    load(&saved, "head");
+    block_add(1);
+    next_day(0);
+    site_commit(&site);
+    save(&saved);
+    assert_int_equal(verify(), 0);
+    assert_int_equal(site_reopen(&site), 0);
+    site.writer.now_ms += DAY_MS;
+    block_add(0);
+    next_day(0);
+    site_commit(&site);
+    assert_int_equal(verify(), 0);
+    assert_int_equal(found.blocks, 2);
+}
+
+/* --- Rotation --------------------------------------------------------------------------------- */
+
+static void volumes_add(int count)
+{
+    for (int i = 0; i < count; i++) {
+        block_add(1);
+        next_day(0);
+    }
+    site_commit(&site);
+}
+
+/* Runs a round with two old volumes, as a new process would. Returns the number of changes. */
+static size_t verify_round(bool stopped)
+{
+    const _Atomic bool stop = stopped;
+    struct rotation rotation = {.dir = dir, .interval_ms = 1, .unit_ms = 1, .quota_min = 2};
+    rotation_load(&rotation);
+    verification_fini(&found);
+    found = (struct verification){
+        .dir = dir, .crypto = site.parties.admin, .rotation = &rotation, .stop = &stop};
+    assert_int_equal(verification_run(&found), 0);
+    assert_int_equal(rotation_duration_ms(&rotation, 9), 5);
+    rotation_fini(&rotation);
+    return found.change_count;
+}
+
+static void a_round_takes_the_new_volumes_and_a_fixed_number_of_old_ones(void **state)
+{
+    (void)state;
+    feature_enable();
+    volumes_add(4);
+    verify_round(true);
+    assert_int_equal(verify_round(false), 0);
+    assert_int_equal(found.volumes, 4 + 1);
+    volumes_add(12);
+    assert_int_equal(verify_round(false), 0);
+    assert_int_equal(found.volumes, 12 + 1 + 2);
+    assert_int_equal(verify_round(false), 0);
+    assert_int_equal(found.volumes, 1 + 2);
+}
+
+/* Only the next volume's checkpoint shows that the last block is missing. */
+static void a_rotation_finds_each_changed_volume_and_keeps_reporting_it(void **state)
+{
+    struct path name;
+    (void)state;
+    volumes_add(6);
+    assert_int_equal(verify_round(false), 0);
+    for (uint32_t number = 1; number <= 6; number++) {
+        load(&saved, volume_path("", number, &name) + 1);
+        assert_int_equal(truncate(saved.path.text, (off_t)(saved.len - ITEM)), 0);
+        for (int round = 0; round < 3; round++)
+            verify_round(false);
+        verify_round(true);
+        for (int round = 0; round < 3; round++) {
+            assert_int_equal(verify_round(false), 2); /* the index and the chain */
+            assert_int_equal(found.changes[1].sequence, number);
+        }
+        save(&saved);
+        assert_int_equal(verify_round(false), 0);
+    }
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(test_verification_continues, setup, teardown),
         TEST(an_untouched_archive_is_valid),
         TEST(a_change_of_any_byte_of_a_volume_is_found),
         TEST(an_edited_block_is_named),
@@ -513,6 +737,14 @@ int main(void)
         TEST(only_the_same_auditor_expires_a_volume_during_the_verification),
         TEST(only_committed_blocks_are_acknowledged_and_kept),
         TEST(collection_resumes_after_any_write_has_failed),
+        TEST(one_signature_covers_a_response_but_no_forgery),
+        TEST(a_forged_pack_is_found),
+        TEST(a_forged_index_of_parts_is_found_and_rebuilt),
+        TEST(forged_periods_are_found_and_rebuilt),
+        TEST(sealing_continues_after_a_full_disk),
+        TEST(a_copy_whose_head_is_older_than_a_pack_is_continued),
+        TEST(a_round_takes_the_new_volumes_and_a_fixed_number_of_old_ones),
+        TEST(a_rotation_finds_each_changed_volume_and_keeps_reporting_it),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

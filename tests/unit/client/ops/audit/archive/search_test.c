@@ -1,5 +1,5 @@
-/* search_test.c: a search finds exactly the accesses to a key or a group, with and without an
- * index, and merges the entries of the replicas. */
+/* search_test.c: a search finds exactly the accesses to a key or a group, with either index
+ * and without one, and merges the entries of the replicas. */
 #include <errno.h>
 #include <fcntl.h>
 #include <unistd.h>
@@ -16,6 +16,7 @@ static char dir[64];
 static struct site site;
 static struct search search;
 static struct period period;
+static bool compact;
 
 static int setup(void **state)
 {
@@ -23,6 +24,8 @@ static int setup(void **state)
     strcpy(dir, "/dev/shm/kho-search-XXXXXX");
     assert_non_null(mkdtemp(dir));
     site_init(&site, dir, NULL);
+    site.compact = compact;
+    site_map(&site);
     period = (struct period){0, UINT64_MAX};
     return 0;
 }
@@ -60,6 +63,7 @@ static void volume_end(void)
 {
     site.writer.now_ms += 86400000;
     assert_int_equal(writer_expire(&site.writer, 0, site.writer.now_ms), 0);
+    site_commit(&site);
 }
 
 /* Returns the accesses as "SERVICE VERB ENTRIES; ". The entries are followed by "xTIMES" for a
@@ -633,6 +637,108 @@ static void an_event_is_listed_once_and_can_be_escaped(void **state)
     assert_string_equal(escaped.text, "%1B%5B2J%20100%25%0A%FF%00");
 }
 
+/* --- Large archives --------------------------------------------------------------------------- */
+
+/* Most other volumes are removed, so a search that opened one of them would report it. Those with
+ * even numbers may share their record in the file `periods` with a wanted one. */
+static void a_search_opens_only_the_volumes_of_its_period_and_those_with_notes(void **state)
+{
+    enum { NOTE = 3, WANTED = 13, LATE = 27, VOLUMES = 40 };
+    struct path path;
+    (void)state;
+    for (uint32_t number = 1; number <= VOLUMES; number++) {
+        uint64_t now_ms = site.writer.now_ms;
+        if (number == NOTE) {
+            site_begin(&site, 0);
+            site_entry(&site, &(struct audit_entry){.kind = AUDIT_EVENT,
+                                                    .action = AUDIT_ACTION_NOTE,
+                                                    .collection = SITE_NOTES,
+                                                    .body = (const uint8_t *)"off",
+                                                    .body_len = 3});
+            site_end(&site);
+        }
+        if (number == WANTED)
+            period = (struct period){now_ms, now_ms + 1000};
+        if (number == LATE) /* a node has been away */
+            site.writer.now_ms = period.from_ms + 500;
+        log_read(number == LATE ? "late" : "tax", number == LATE);
+        site.writer.now_ms = now_ms;
+        volume_end();
+    }
+    for (uint32_t number = 1; number <= VOLUMES; number++)
+        if (number % 4 != 0 && (number + 1) / 2 != (WANTED + 1) / 2 && number != NOTE &&
+            number != LATE)
+            assert_int_equal(unlink(volume_path(dir, number, &path)), 0);
+    assert_string_equal(who("notes", "x", false), "tax read 1; late read 1; ");
+    assert_int_equal(search.note_count, 1);
+    assert_int_equal(search.damaged_volumes, 0);
+}
+
+/* The volume has several parts, and the reads are in different ones. */
+static void the_pages_of_a_feed_are_counted_but_not_kept(void **state)
+{
+    const struct audit_key end = {SITE_PARTITIONS - 1, 0, {UINT64_MAX, UINT8_MAX}, 0, 0};
+    (void)state;
+    site.call = 1;
+    for (uint32_t i = 0; i < 9000; i++) {
+        site.writer.now_ms = SITE_START_MS + i * UINT64_C(1000);
+        site_begin(&site, i % SITE_NODES);
+        uint16_t mirror = site_client(&site, "mirror", "test");
+        site_range(&site, mirror, AUDIT_ACTION_CHANGES, SITE_PEOPLE, (struct audit_key){0}, end);
+        if (i % 4000 == 1)
+            site_key(&site, site_client(&site, "tax", "test"), AUDIT_ACTION_READ, SITE_PEOPLE,
+                     "an/id");
+        site_end(&site);
+    }
+    const char *all = "mirror followed 9000x3000 bulk; tax read 1; tax read 1; tax read 1; ";
+    assert_string_equal(who("people", "an", true), all);
+    assert_in_range(search.folded_count, 1, 4);
+    assert_who("people", "an/id", false, all);
+    assert_int_equal(search.accesses[0].until_ms, SITE_START_MS + 8999000);
+    assert_int_equal(search.accesses[0].source_count, SITE_NODES);
+    period = (struct period){SITE_START_MS + 3000000, SITE_START_MS + 5999000};
+    assert_who("people", "an", true, "mirror followed 3000x1000 bulk; tax read 1; ");
+}
+
+/* The index cannot count this many different pages. */
+static void a_flood_of_pages_hides_no_access(void **state)
+{
+    const struct audit_key end = {SITE_PARTITIONS - 1, 0, {UINT64_MAX, UINT8_MAX}, 0, 0};
+    (void)state;
+    site.call = 1;
+    for (uint64_t page = 0; page < 17000; site_end(&site)) {
+        site_begin(&site, 0);
+        uint16_t spy = site_client(&site, "spy", "test");
+        for (int i = 0; i < 1000; i++)
+            site_range(&site, spy, AUDIT_ACTION_CHANGES, SITE_NOTES,
+                       (struct audit_key){.fingerprint.high = page++}, end);
+        site_range(&site, spy, AUDIT_ACTION_EXPORT, SITE_NOTES, (struct audit_key){0}, end);
+    }
+    log_partitions("other", AUDIT_ACTION_CHANGES, 0, end.partition);
+    assert_who("notes", "x", false, "spy scanned 17017x17 bulk; other followed 1 bulk; ");
+}
+
+static void damage_to_a_pack_or_to_the_periods_never_hides_an_access_silently(void **state)
+{
+    static const char *const names[] = {"periods", "0000000001.log", "0000000001.idx"};
+    struct path path;
+    (void)state;
+    log_read("tax", 0);
+    volume_end();
+    period = (struct period){SITE_START_MS, SITE_START_MS + 1};
+    for (size_t i = 0; i < (compact ? KHO_COUNT_OF(names) : 1); i++) {
+        int fd = open(archive_path(dir, names[i], &path), O_RDWR);
+        uint8_t byte;
+        for (off_t at = 0; pread(fd, &byte, 1, at) == 1; at += at < 32 ? 1 : 7) {
+            assert_int_equal(pwrite(fd, &(uint8_t){byte ^ 0x48}, 1, at), 1);
+            assert_true(strcmp(who("notes", "x", false), "tax read 1; ") == 0 ||
+                        (i == 1 && search.damaged_volumes > 0));
+            assert_int_equal(pwrite(fd, &byte, 1, at), 1);
+        }
+        close(fd);
+    }
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
@@ -658,6 +764,12 @@ int main(void)
         TEST(a_node_that_no_archived_map_has_is_a_gap),
         TEST(a_damaged_index_hides_nothing_and_a_missing_volume_is_reported),
         TEST(an_event_is_listed_once_and_can_be_escaped),
+        TEST(a_search_opens_only_the_volumes_of_its_period_and_those_with_notes),
+        TEST(the_pages_of_a_feed_are_counted_but_not_kept),
+        TEST(a_flood_of_pages_hides_no_access),
+        TEST(damage_to_a_pack_or_to_the_periods_never_hides_an_access_silently),
     };
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    int failures = cmocka_run_group_tests_name("uncompressed", tests, NULL, NULL);
+    compact = true;
+    return failures + cmocka_run_group_tests_name("compressed", tests, NULL, NULL);
 }

@@ -1,0 +1,104 @@
+/* seal.c: see seal.h. A damaged volume stays as it is, for the verification to report. A pack
+ * replaces the only copy of its blocks, so it is decompressed and compared first. */
+#include "client/ops/audit/archive/seal.h"
+
+#include <errno.h>
+#include <unistd.h>
+
+#include "client/ops/audit/archive/pack.h"
+#include "client/ops/audit/archive/part_index.h"
+#include "client/ops/audit/archive/periods.h"
+#include "client/ops/base/atomic_file.h"
+#include "client/ops/base/directory.h"
+
+enum { RECENT_VOLUMES = 256 };
+
+void sealing_init(struct sealing *sealing, const struct writer *writer)
+{
+    *sealing = (struct sealing){
+        .dir = writer->dir,
+        .head = {.first_volume = writer->head.first_volume, .volume = writer->head.volume},
+        .compact = writer->maps.compact};
+}
+
+static int volume_compress(const char *path, struct crypto_bytes volume)
+{
+    struct crypto_bytes parts[VOLUME_PARTS], again;
+    uint32_t count = 0;
+    size_t len;
+    for (size_t start = 0; count == 0 || start < volume.len; start += parts[count++].len)
+        parts[count] = (struct crypto_bytes){volume.data + start,
+                                             volume_part_end(volume, count, start) - start};
+    uint8_t *pack = pack_build(parts, count, &len);
+    bool equal = true;
+    for (uint32_t i = 0; equal && i < count; i++) {
+        uint8_t *bytes = pack_read((struct crypto_bytes){pack, len}, i, &again);
+        equal = crypto_bytes_equal(again, parts[i]);
+        free(bytes);
+    }
+    int status = equal ? atomic_file_write_for_job(path, pack, len) : -EIO;
+    free(pack);
+    return status == 0 ? directory_sync_parent(path) : status;
+}
+
+static bool is_compressed(const char *path)
+{
+    struct crypto_bytes file;
+    (void)file_map(path, VOLUME_PART, &file);
+    bool compressed = pack_count(file) > 0;
+    file_unmap(&file);
+    return compressed;
+}
+
+static int index_write(const struct sealing *sealing, uint32_t number)
+{
+    struct path path;
+    struct crypto_bytes volume;
+    size_t len;
+    int status =
+        archive_map_volume(sealing->dir, &sealing->head, NULL, number, VOLUME_MAX, &volume);
+    if (checkpoint_size(volume) == 0) {
+        file_unmap(&volume);
+        return status == -ENOMEM ? status : 0;
+    }
+    if (sealing->compact && !is_compressed(volume_path(sealing->dir, number, &path)))
+        status = volume_compress(path.text, volume);
+    uint8_t *index = (sealing->compact ? part_index_build : index_build)(volume, number, &len);
+    if (status == 0)
+        status = atomic_file_write_for_job(index_path(sealing->dir, number, &path), index, len);
+    free(index);
+    file_unmap(&volume);
+    return status == 0 ? directory_sync(sealing->dir) : status;
+}
+
+static struct summary summary_read(const char *path, uint32_t number)
+{
+    struct crypto_bytes index;
+    struct summary summary;
+    size_t volume_len;
+    (void)file_map(path, UINT64_MAX, &index);
+    if (!index_open(index, number, &volume_len, &summary) &&
+        !part_index_open(index, number, &volume_len, &summary))
+        summary = SUMMARY_UNKNOWN;
+    file_unmap(&index);
+    return summary;
+}
+
+int sealing_run(const struct sealing *sealing)
+{
+    const struct checkpoint *head = &sealing->head;
+    struct periods periods;
+    struct path path;
+    int status = periods_open(&periods, sealing->dir, head, true);
+    uint32_t number = head->first_volume;
+    if (periods.count > number + RECENT_VOLUMES)
+        number = periods.count - RECENT_VOLUMES;
+    for (; status == 0 && number < head->volume && !sealing->stop; number++) {
+        if (access(index_path(sealing->dir, number, &path), F_OK) != 0)
+            status = index_write(sealing, number);
+        if (status == 0 && number > periods.count)
+            status = periods_add(&periods, head, number, summary_read(path.text, number));
+    }
+    periods_close(&periods);
+    return status;
+}
