@@ -235,6 +235,7 @@ static void check_if_due(struct job *job)
     char *journal = ops_format("%s/" CHECKING_FILE, all.dir);
     struct upkeep_options options = {.backup = &all,
                                      .journal = journal,
+                                     .lanes = schedule->target.lanes,
                                      .keep_s = schedule->keep_s,
                                      .removed = removed_cb,
                                      .broken = broken_cb};
@@ -299,7 +300,6 @@ static int prepare_round(struct job *job, struct ops_error *error)
                                      .full_every_ms = schedule->full_every_ms,
                                      .every_ms = schedule->every_ms,
                                      .checked_ms = schedule->options.checked_ms,
-                                     .resume = true,
                                      .renew_reports = !schedule->current,
                                      .done = done_cb,
                                      .failed = failed_cb,

@@ -9,7 +9,8 @@
 
 #define BACKUP_OPTIONS                                                                             \
     {"unencrypted", NULL, "Back up a secured cluster without a key, into readable files."},        \
-        BULK_RATE_OPTION, KEY_OPTIONS("Encrypt new points, and read older ones, with")
+        BULK_RATE_OPTION, LANES_OPTION,                                                            \
+        KEY_OPTIONS("Encrypt new points, and read older ones, with")
 
 extern const struct job_type backup_job;
 

@@ -46,6 +46,7 @@
 #include "client/ops/cluster/trash.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/erasure/ledger.h"
+#include "client/ops/repair/purge_delay.h"
 #include "client/ops/repair/repair_run.h"
 #include "client/ops/repair/replace_node.h"
 
@@ -554,6 +555,9 @@ static void on_repair(struct kho *client, int status, const struct kho_repair_re
 
 static void run_repair(struct repaird *repaird)
 {
+    repaird->options.keep_deletes_since_ms = purge_delay_get(repaird->connection);
+    if (repaird->stopping || repaird->role != ROLE_ACTIVE) /* that may have changed meanwhile */
+        return;
     repaird->ended = repaird->nodes_changed = false;
     repaird->working = true;
     repaird->begun_ms = now_ms(repaird);

@@ -5,9 +5,11 @@
 
 #include "client/agent/backup/backup_job.h"
 #include "client/cli/common/commands.h"
+#include "client/cli/common/input.h"
 #include "client/cli/output/print.h"
 #include "client/cli/output/progress.h"
 #include "client/cli/output/table.h"
+#include "client/ops/cluster/lanes.h"
 
 /* The points that were written or checked, either as JSON or as a table. */
 struct output {
@@ -52,13 +54,19 @@ static void removed_cb(void *arg, const char *path)
     report_message("removed %s", path);
 }
 
-static int back_up(const struct args *args, const struct backup_options *options,
-                   struct ops_error *error)
+static bool proceed_cb(void *arg)
+{
+    (void)arg;
+    return proceed_until_signal();
+}
+
+static int back_up(const struct args *args, struct backup_options *options, struct ops_error *error)
 {
     struct target target;
     if (target_from_args(args, &target, error) != 0)
         return error->status = OPS_EUSAGE;
     signal(SIGXFSZ, SIG_IGN); /* a write beyond the file size limit then just returns an error */
+    options->proceed = proceed_cb;
     int rc = backup_run(&target, options, error);
     target_fini(&target);
     return rc;
@@ -99,8 +107,11 @@ static int backup_command(const struct args *args)
                                     .now_ms = wall_clock_ms(),
                                     .removed = removed_cb};
     struct ops_error error;
-    if (!args_period(args, "retention", DAY_S, &upkeep.keep_s))
+    uint64_t lanes = 0;
+    if (!args_period(args, "retention", DAY_S, &upkeep.keep_s) ||
+        !args_number(args, "lanes", 1, LANES_MAX, &lanes))
         return EXIT_USAGE;
+    upkeep.lanes = (unsigned)lanes;
     if (args->command == &command_backup_prune && upkeep.keep_s == 0)
         return report_error(OPS_EUSAGE, "say what to keep, for example with --retention 30d");
     if (key_options_load(args, &options.keyring, &error) != 0)
@@ -146,7 +157,8 @@ const struct command command_backup_create = {
         "The trash and unfinished copies are left out.\n\n"
         "A point has every write that was acknowledged before its backup began. It may have later "
         "ones, so it is not a snapshot. A backup that fails or is killed leaves the earlier points "
-        "intact. The files are compressed, and a master key encrypts them. A secured cluster needs "
+        "intact, and the same command continues it. The files are compressed, and a master key "
+        "encrypts them. A secured cluster needs "
         "a key or --unencrypted. 'kho-agent "
         "backup' takes backups at an interval.",
     .examples = "kho backup create /srv/backup --key-file backup.keys\n"
@@ -155,7 +167,7 @@ const struct command command_backup_create = {
     .run = backup_command,
 };
 
-static const struct option_spec verify_options[] = {
+static const struct option_spec ls_options[] = {
     KEY_OPTIONS("Decrypt the backup with"),
     {NULL, NULL, NULL},
 };
@@ -165,8 +177,14 @@ const struct command command_backup_ls = {
     .arguments = "DIR [COLLECTION...]",
     .summary = "List the points of a backup, without reading their records.",
     .examples = "kho backup ls /srv/backup people --key-file backup.keys",
-    .options = verify_options,
+    .options = ls_options,
     .run = backup_command,
+};
+
+static const struct option_spec verify_options[] = {
+    LANES_OPTION,
+    KEY_OPTIONS("Decrypt the backup with"),
+    {NULL, NULL, NULL},
 };
 
 const struct command command_backup_verify = {
@@ -183,6 +201,7 @@ static const struct option_spec prune_options[] = {
     {"retention", "TIME",
      "Keep the points that a restore to any time this long ago needs. Required."},
     {"own-clock", NULL, "Use this machine's clock, without asking the cluster for the time."},
+    LANES_OPTION,
     KEY_OPTIONS("Decrypt the backup with"),
     {NULL, NULL, NULL},
 };

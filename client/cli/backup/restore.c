@@ -244,6 +244,7 @@ static const struct option_spec restore_options[] = {
     {"plan", NULL, "Show what the restore would do, and change nothing."},
     YES_OPTION,
     BULK_RATE_OPTION,
+    LANES_OPTION,
     KEY_OPTIONS("Decrypt the backup with"),
     {NULL, NULL, NULL},
 };

@@ -5,15 +5,12 @@
  * The policy of each point is therefore also in a point of POLICY_POINTS.
  *
  * A backup point holds one round of the collection's feed. An incremental point starts at the
- * previous point's cursor, and a full one at the beginning. The point is written to a temporary
- * file, which is synced and renamed. Then a report in kho.health tells `kho status` about it.
+ * previous point's cursor, and a full one at the beginning. attempt.c writes its files. Then a
+ * report in kho.health tells `kho status` about it.
  *
  * A full point can take days, so it unlocks the directory, and other backups extend the old chain
  * meanwhile. At its end, it takes the lock and the next number. If it has been overtaken, it reads
  * another round, so that it is never older than its predecessor.
- *
- * With `resume`, the file becomes a piece (point.h) after an hour, and if the backup is stopped or
- * loses the cluster. The next attempt continues at the cursor of the last piece.
  *
  * Failure: a point that is not complete never gets its name, so no failure can damage a chain. If
  * one collection fails, its report says so, and the others are still backed up. */
@@ -26,26 +23,25 @@
 #include <internal/base/lineage.h>
 
 #include "client/ops/backup/alarm.h"
+#include "client/ops/backup/attempt.h"
 #include "client/ops/backup/succession.h"
-#include "client/ops/base/atomic_file.h"
 #include "client/ops/base/directory.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/cluster/trash.h"
 #include "client/ops/cluster/unused_copy.h"
 #include "client/ops/copy/copy.h"
-#include "client/ops/copy/pages.h"
 #include "client/ops/policy/entries.h"
+#include "client/ops/repair/purge_delay.h"
 #include "client/ops/watch/directory_watch.h"
 
 /* A ledger can get a point per minute, so chains are limited in length too. A job reads all headers
  * of a chain only once per CHAIN_CHECK_POINTS. */
 enum { POLL_MS = 250, CHAIN_POINTS_MAX = 4096, CHAIN_CHECK_POINTS = 72 };
-enum { PIECE_MS = 3600 * 1000, SHORT_ROUND_MS = 60000, RULES_WAIT_MS = 15000 };
+enum { SHORT_ROUND_MS = 60000, RULES_WAIT_MS = 15000 };
 /* A cursor is valid only for the collection's --keep-deletes, which is one day by default. So a
  * collection without changes still gets an empty point this often. */
 enum { IDLE_MS = 6 * 3600 * 1000 };
-enum { UNCHANGED = 1 }; /* the result of writing a point that is not needed */
 
 struct backup {
     const struct backup_options *options;
@@ -190,185 +186,18 @@ bool backup_report_check(const struct target *target, const char *dir, int statu
 
 /* --- Writing a point -------------------------------------------------------------------------- */
 
-/* One attempt at a point, which writes one or more files. */
-struct attempt {
-    struct point *point; /* its counts and its cursor `to` cover the finished files */
-    bool optional;       /* the point is UNCHANGED if it has no records */
-    /* Is called after each round while the directory is unlocked. It sets `complete`. */
-    int (*round_ended)(struct backup *backup, struct attempt *attempt);
-    uint64_t round_began_ms, previous_round_ms;
-    /* write_point() sets the rest. */
-    struct pages pages;
-    bool in_pieces;
-    bool complete;    /* the current file is the last */
-    int interruption; /* the error for which the current file has become a piece, or 0 */
-    bool unwritable;  /* the latest error came from writing a file */
-};
-
-/* Writes the collection's feed to a file, up to the end of one round or of a piece. */
-static int write_records(struct backup *backup, struct attempt *attempt,
-                         struct point_writer *writer)
-{
-    struct point *point = &writer->point;
-    const struct backup_options *options = backup->options;
-    const uint64_t piece_due_ms = clock_ms() + PIECE_MS;
-    unsigned failures = 0;
-    bool may_end = false; /* a piece that ended here would save the next attempt some work */
-    int rc = 0;
-    while (rc == 0 && !attempt->complete && !(may_end && clock_ms() >= piece_due_ms)) {
-        struct page page;
-        bool proceed = proceeds(options);
-        rc = proceed ? pages_next(&attempt->pages, POLL_MS, &page) : KHO_ECANCELED;
-        if (rc <= 0) {
-            rc = rc < 0 && proceed && copy_retry(rc, &failures) ? 0 : rc;
-            continue;
-        }
-        failures = 0;
-        rc = 0;
-        for (size_t i = 0; rc == 0 && i < page.completion.count; i++)
-            rc = point_writer_add(writer, &page.completion.records[i]);
-        attempt->unwritable = rc != 0;
-        attempt->complete = page.completion.done != 0;
-        kho_completions_release(&page.completion, 1);
-        point->to = attempt->pages.cursor;
-        may_end = attempt->in_pieces && point->pieces < UINT16_MAX &&
-                  memcmp(&point->to, &attempt->point->to, sizeof point->to) != 0;
-        const struct ops_progress progress = {
-            .what = point->collection, .records = point->records, .bytes = point->size};
-        ops_progress(options->observer, &progress);
-        if (rc == 0 && attempt->complete && backup->catalog->lock < 0)
-            rc = attempt->round_ended(backup, attempt);
-    }
-    ops_progress(options->observer, NULL);
-    if (!may_end || attempt->unwritable || (rc != KHO_ECANCELED && !copy_is_transient(rc)))
-        return rc;
-    attempt->interruption = rc;
-    return 0;
-}
-
-/* Returns KHO_ECOLLECTIONGONE if another collection has taken the name during the backup. The point
- * could then hold records of the wrong collection. */
-static int check_same_collection(struct backup *backup, const struct point *point)
-{
-    struct kho_collection_info now;
-    int rc = remote_find(&backup->remote, point->collection, &now);
-    return rc == 0 && now.id != point->collection_id ? KHO_ECOLLECTIONGONE : rc;
-}
-
-/* Returns the present time. If this machine's clock is slow, a restore must not take a point for
- * older than its records. */
-static uint64_t end_time_ms(const struct backup *backup, const struct point *point)
-{
-    uint64_t nodes_ms;
-    if (kho_cluster_date(backup->remote.connection->client, &nodes_ms) != 0)
-        nodes_ms = kho_feed_cursor_time_ms(&point->to);
-    return kho_max(wall_clock_ms(), nodes_ms);
-}
-
-/* Writes the contents of one file to `out`, and adds them to the attempt's point. */
-static int write_contents(struct backup *backup, struct attempt *attempt, FILE *out)
-{
-    struct point *point = attempt->point;
-    struct point_writer writer;
-    int rc = point_writer_init(&writer, out, point, &backup->encoded_map);
-    if (rc == 0 && point->collection_id != 0) {
-        attempt->unwritable = false;
-        rc = write_records(backup, attempt, &writer);
-        if (rc == 0 && attempt->complete)
-            rc = check_same_collection(backup, point);
-    }
-    if (rc == 0 && attempt->optional && attempt->complete &&
-        point->pieces + writer.point.records == 0)
-        rc = UNCHANGED;
-    if (rc == 0) {
-        attempt->unwritable = true;
-        writer.point.number = point->number;
-        writer.point.from = point->from;
-        writer.point.started_ms = point->started_ms;
-        point->ended_ms = writer.point.ended_ms = end_time_ms(backup, &writer.point);
-        rc = point_writer_end(&writer);
-    }
-    point->records += writer.point.records;
-    point->size += writer.point.size;
-    point->to = writer.point.to;
-    point_writer_fini(&writer);
-    return rc;
-}
-
-/* Writes the next file of the point. Its temporary file is named after `path`, and a piece
- * after `unfinished`. */
-static int write_file(struct backup *backup, struct attempt *attempt, const char *path,
-                      const char *unfinished)
-{
-    struct encrypted_writer *encrypter = NULL;
-    struct atomic_file file;
-    int rc = atomic_file_open_for_job(&file, path);
-    if (rc != 0)
-        return rc;
-    if (attempt->point->encrypted)
-        rc = encrypted_writer_create(&backup->options->keyring, file.out, ENCRYPTED_HEADER_LAST,
-                                     &encrypter);
-    if (rc == 0)
-        rc = write_contents(backup, attempt,
-                            encrypter != NULL ? encrypted_writer_stream(encrypter) : file.out);
-    rc = encrypted_writer_destroy(encrypter, rc);
-    if (rc == 0 && attempt->complete && attempt->point->parent == 0)
-        rc = catalog_number_pieces(backup->catalog, attempt->point);
-    if (rc == 0) {
-        KHO_ASSERT(!attempt->complete || backup->catalog->lock >= 0);
-        free(file.file);
-        file.file = attempt->complete ? catalog_path(backup->catalog, attempt->point)
-                                      : catalog_piece_path(unfinished, attempt->point->pieces++);
-    }
-    rc = atomic_file_close(&file, rc);
-    return rc == 0 ? directory_sync(backup->catalog->dir) : rc;
-}
-
-static const char *const DENIED[] = {
-    [KHO_COLLECTION_ORDINARY] = "access denied; ask an admin to grant list on it, or to drop it if "
-                                "it is a temporary copy, or name only the other collections",
-    [KHO_COLLECTION_HOLD] = "access to this legal hold is denied; ask an admin to grant list with "
-                            "the purpose 'backup' on its collection, or on the hold itself",
-    [KHO_COLLECTION_LEDGER] = "access to this erasure ledger is denied; ask an admin to grant list "
-                              "on its collection"};
-
-/* Writes the remaining files of a point, and completes its header. Returns 0, UNCHANGED or an
- * error. */
+/* Completes `attempt`, and runs it. Returns like attempt_run(). */
 static int write_point(struct backup *backup, struct attempt attempt, struct ops_error *error)
 {
-    struct point *point = attempt.point;
-    char *path = catalog_path(backup->catalog, point);
-    char *unfinished = catalog_unfinished_path(backup->catalog, point);
-    bool has_records = point->collection_id != 0;
-    int rc;
-    attempt.in_pieces = backup->options->resume && point->kind != KHO_COLLECTION_LEDGER;
-    attempt.complete = !has_records;
-    attempt.unwritable = true;
-    if (point->pieces == 0) {
-        catalog_remove_pieces(unfinished);
-        point->to = point->from;
-    }
-    if (has_records)
-        pages_init(&attempt.pages, &backup->remote,
-                   policy_collection(&backup->policy, point->collection), &point->to);
-    attempt.pages.follower.observer = backup->options->observer;
-    do
-        rc = write_file(backup, &attempt, path, unfinished);
-    while (rc == 0 && !attempt.complete && attempt.interruption == 0);
-    if (has_records)
-        pages_fini(&attempt.pages);
-    bool unwritable = rc != 0 && attempt.unwritable;
-    rc = rc != 0 ? rc : attempt.interruption;
-    if (unwritable)
-        ops_fail(error, rc, "cannot write %s: %s; the earlier points are intact", path,
-                 kho_strerror(rc));
-    else if (rc < 0)
-        ops_fail(error, rc, "%s was not backed up: %s", point->collection,
-                 rc == KHO_EDENIED ? DENIED[point->kind] : ops_strerror(rc));
-    else if (rc == 0)
-        backup->options->done(backup->options->arg, point);
-    free(unfinished);
-    free(path);
+    attempt.options = backup->options;
+    attempt.remote = &backup->remote;
+    attempt.catalog = backup->catalog;
+    attempt.map = &backup->encoded_map;
+    if (attempt.point->collection_id != 0)
+        attempt.collection = policy_collection(&backup->policy, attempt.point->collection);
+    int rc = attempt_run(&attempt, error);
+    if (rc == 0)
+        backup->options->done(backup->options->arg, attempt.point);
     return rc;
 }
 
@@ -459,22 +288,6 @@ static int next_init(struct next *next, const struct backup *backup,
     return 0;
 }
 
-/* Replaces `point` with an interrupted attempt at it, if one can be continued. */
-static void resume_point(const struct backup *backup, struct point *point)
-{
-    struct point piece;
-    bool numbered_later = backup->catalog->lock < 0;
-    if (backup->options->resume && catalog_last_piece(backup->catalog, point, &piece) &&
-        point_same_collection(&piece, point) && piece.dataset == point->dataset &&
-        (numbered_later || piece.number == point->number) &&
-        strcmp(piece.collection, point->collection) == 0 && piece.encrypted == point->encrypted &&
-        piece.key_id == point->key_id && piece.started_ms <= point->started_ms &&
-        piece.parent == point->parent) {
-        *point = piece;
-        point->pieces++;
-    }
-}
-
 /* Returns true if a ledger of the point's data set was saved after it. Only a later point can then
  * show a restore that the new entries have deleted nothing, and so may be forged. */
 static bool ledger_is_newer(const struct backup *backup, const struct point *point)
@@ -505,11 +318,10 @@ static int write_changes(struct backup *backup, struct next *next, bool optional
                          struct ops_error *error)
 {
     struct point point = next->point;
-    resume_point(backup, &point);
     int rc = write_point(backup, (struct attempt){.point = &point, .optional = optional}, error);
     if (rc < 0)
         return rc;
-    if (rc == UNCHANGED)
+    if (rc == ATTEMPT_UNCHANGED)
         point.number--;
     else
         next->point.from = point.to;
@@ -518,18 +330,27 @@ static int write_changes(struct backup *backup, struct next *next, bool optional
     return 0;
 }
 
+/* The rounds of a full point. */
+struct rounds {
+    struct backup *backup;
+    struct point *point;
+    uint64_t began_ms,
+        previous_ms; /* the start of this round, and the length of the previous one */
+};
+
 /* Decides how a full point goes on after a round. The last round holds the lock, so further rounds
  * precede it for as long as they get much shorter. */
-static int full_round_ended(struct backup *backup, struct attempt *attempt)
+static int full_round_ended(void *arg)
 {
-    struct point *point = attempt->point;
+    struct rounds *rounds = arg;
+    struct backup *backup = rounds->backup;
+    struct point *point = rounds->point;
     struct ops_error ignored;
     struct next next;
-    uint64_t round_ms = clock_ms() - attempt->round_began_ms;
-    bool shrinks = attempt->previous_round_ms == 0 || round_ms < attempt->previous_round_ms / 2;
-    attempt->round_began_ms += round_ms;
-    attempt->previous_round_ms = round_ms;
-    attempt->complete = false;
+    uint64_t round_ms = clock_ms() - rounds->began_ms;
+    bool shrinks = rounds->previous_ms == 0 || round_ms < rounds->previous_ms / 2;
+    rounds->began_ms += round_ms;
+    rounds->previous_ms = round_ms;
     if (round_ms > SHORT_ROUND_MS && shrinks)
         return 0;
     int rc = lock_catalog(backup, CATALOG_RECORDS, UINT64_MAX, &ignored);
@@ -543,12 +364,12 @@ static int full_round_ended(struct backup *backup, struct attempt *attempt)
         rc = lock_catalog(backup, CATALOG_RECORDS, UINT64_MAX, &ignored);
         next.point = point_begin(backup, point->collection);
     }
-    attempt->complete = rc == 0 && point->number == next.point.number;
+    bool complete = rc == 0 && point->number == next.point.number;
     point->number = next.point.number;
     point->from = next.point.from;
-    if (!attempt->complete)
+    if (!complete)
         point->started_ms = wall_clock_ms();
-    return rc;
+    return rc != 0 ? rc : complete;
 }
 
 /* Returns 0 if the backup may write a full point now, and else -EBUSY or -errno. */
@@ -569,16 +390,21 @@ static int write_full(struct backup *backup, struct point fresh, struct ops_erro
     fresh.parent = 0;
     fresh.from = (struct kho_feed_cursor){{0}};
     struct point point = fresh;
+    struct rounds rounds = {.backup = backup, .point = &point, .began_ms = clock_ms()};
     const struct attempt attempt = {
-        .point = &point, .round_ended = full_round_ended, .round_began_ms = clock_ms()};
+        .point = &point, .round_ended = full_round_ended, .arg = &rounds};
     if (point.kind == KHO_COLLECTION_ORDINARY) {
         close(backup->catalog->lock);
         backup->catalog->lock = -1;
     }
-    resume_point(backup, &point);
     int rc = write_point(backup, attempt, error);
-    /* The cursor of the pieces may have expired. With the lock, the number of `fresh` may be taken.
-     */
+    if (rc == KHO_ECURSOR)
+        ops_warn(backup->options->observer,
+                 "%s: the unfinished full point must start again, because the deletions since its "
+                 "start are no longer known; if it takes over %d days, add lanes or raise the "
+                 "collection's --keep-deletes",
+                 point.collection, PURGE_DELAY_DAYS);
+    /* With the lock, the number of `fresh` may be taken. */
     if (rc == KHO_ECURSOR && point.id != fresh.id &&
         (backup->catalog->lock < 0 || point.number == fresh.number)) {
         point = fresh;

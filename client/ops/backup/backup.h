@@ -1,5 +1,5 @@
 /* backup.h: backs up a cluster's policy and collections to a directory. Each backup of a collection
- * is one file, which is called a point (point.h). */
+ * is called a point (point.h). A point that was interrupted is continued. */
 #ifndef KHO_CLIENT_OPS_BACKUP_BACKUP_H
 #define KHO_CLIENT_OPS_BACKUP_BACKUP_H
 
@@ -26,9 +26,6 @@ struct backup_options {
      * and waits for no lock. If the records are locked, it copies only the policy and the ledgers.
      */
     bool interim;
-    /* Keep the work of a point that is interrupted, and continue such a point. It may then lack
-     * writes from before this backup, so it keeps the time of its first attempt. */
-    bool resume;
     /* Also write the reports of skipped collections, which may still show an earlier failure. */
     bool renew_reports;
     /* Receives each point that was written, or that was checked and can be restored. */

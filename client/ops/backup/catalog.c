@@ -20,11 +20,13 @@
 #include "client/ops/base/directory.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
+#include "client/ops/cluster/lanes.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/erasure/ledger.h"
 
 #define NAME_FORMAT "%s.%06u.%s"
 #define PIECE_INFIX ".piece."
+#define INDEX_INFIX ".index."
 #define PART_SUFFIX ".part" /* see atomic_file.h */
 
 static const char *kind_name(bool full)
@@ -98,6 +100,7 @@ static int list_points(struct catalog *catalog, const enum catalog_lock *held,
             remove_partial(path);
         if (name_parse(files[i]->d_name, "", &entry) && entry.number != 0) {
             entry.path = path;
+            entry.header = abort_if_null(calloc(1, sizeof *entry.header));
             entry.keyring = catalog->keyring;
             catalog->entries[catalog->count++] = entry;
         } else {
@@ -198,8 +201,10 @@ int catalog_init_locked(struct catalog *catalog, const char *dir, const struct k
 
 void catalog_fini(struct catalog *catalog)
 {
-    for (size_t i = 0; i < catalog->count; i++)
+    for (size_t i = 0; i < catalog->count; i++) {
         free(catalog->entries[i].path);
+        free(catalog->entries[i].header);
+    }
     free(catalog->entries);
     if (catalog->lock >= 0)
         close(catalog->lock);
@@ -218,6 +223,15 @@ char *catalog_unfinished_path(const struct catalog *catalog, const struct point 
     return catalog_path(catalog, &unfinished);
 }
 
+/* Renames a file, and frees both paths. */
+static int rename_file(char *from, char *to)
+{
+    int rc = rename(from, to) == 0 ? 0 : -errno;
+    free(from);
+    free(to);
+    return rc;
+}
+
 /* The last piece comes first, so that after a crash the remaining ones can be continued. */
 int catalog_number_pieces(const struct catalog *catalog, const struct point *point)
 {
@@ -226,10 +240,11 @@ int catalog_number_pieces(const struct catalog *catalog, const struct point *poi
     int rc = 0;
     catalog_remove_pieces(path); /* those of an incremental point that was interrupted */
     for (uint32_t i = point->pieces; rc == 0 && i-- > 0;) {
-        char *from = catalog_piece_path(unfinished, i), *to = catalog_piece_path(path, i);
-        rc = rename(from, to) == 0 ? directory_sync(catalog->dir) : -errno;
-        free(from);
-        free(to);
+        rc = rename_file(catalog_piece_path(unfinished, i), catalog_piece_path(path, i));
+        if (rc == 0) {
+            (void)rename_file(catalog_index_path(unfinished, i), catalog_index_path(path, i));
+            rc = directory_sync(catalog->dir);
+        }
     }
     free(unfinished);
     free(path);
@@ -242,14 +257,35 @@ char *catalog_piece_path(const char *point_path, uint32_t index)
                       point_path, index);
 }
 
+char *catalog_index_path(const char *point_path, uint32_t index)
+{
+    return ops_format("%.*s" INDEX_INFIX "%u", (int)(strrchr(point_path, '.') - point_path),
+                      point_path, index);
+}
+
+/* Removes a file and its temporary file, and frees `path`. Returns true if the former existed. */
+static bool remove_file(char *path)
+{
+    char *part = ops_format("%s" PART_SUFFIX, path);
+    bool removed = unlink(path) == 0;
+    (void)unlink(part);
+    free(part);
+    free(path);
+    return removed;
+}
+
+bool catalog_remove_piece(const char *point_path, uint32_t index)
+{
+    (void)remove_file(catalog_index_path(point_path, index));
+    return remove_file(catalog_piece_path(point_path, index));
+}
+
+/* Unfinished lanes leave gaps in the numbers. */
 void catalog_remove_pieces(const char *point_path)
 {
-    bool removed = true;
-    for (uint32_t i = 0; removed; i++) {
-        char *path = catalog_piece_path(point_path, i);
-        removed = unlink(path) == 0;
-        free(path);
-    }
+    for (uint32_t i = 0, last = 0; i <= last; i++)
+        if (catalog_remove_piece(point_path, i))
+            last = i + LANES_MAX;
 }
 
 void catalog_remove_abandoned(const struct catalog *catalog,
@@ -257,16 +293,20 @@ void catalog_remove_abandoned(const struct catalog *catalog,
                               const void *arg)
 {
     struct path_list list = {0};
-    (void)directory_list(catalog->dir, "*" PIECE_INFIX "+([0-9])", &list);
+    (void)directory_list(catalog->dir,
+                         "*@(" PIECE_INFIX "|" INDEX_INFIX ")+([0-9])?(" PART_SUFFIX ")", &list);
     for (size_t i = 0; i < list.count; i++) {
-        int stem_len = (int)(strrchr(list.paths[i], '.') + 1 - strlen(PIECE_INFIX) - list.paths[i]);
+        const char *dot = strrchr(list.paths[i], '.');
+        for (int left = strcmp(dot, PART_SUFFIX) == 0 ? 2 : 1; left > 0; left--)
+            dot = memrchr(list.paths[i], '.', (size_t)(dot - list.paths[i]));
+        int stem_len = (int)(dot - list.paths[i]);
         char *path = ops_format("%.*s.%s", stem_len, list.paths[i], kind_name(true));
         char *first = catalog_piece_path(path, 0);
         struct catalog_entry entry;
         if (name_parse(strrchr(path, '/') + 1, "", &entry) &&
             (entry.number == 0 || catalog_find(catalog, entry.collection, entry.number) == NULL) &&
             (!exists(arg, entry.collection) || (access(first, F_OK) != 0 && errno == ENOENT)))
-            (void)unlink(list.paths[i]);
+            remove_partial(list.paths[i]);
         free(first);
         free(path);
     }
@@ -317,19 +357,32 @@ static ssize_t read_stored(void *arg, uint8_t *to, size_t space)
 }
 
 /* Reads decrypted bytes. After a failure, describe_read() gets the cause from the decrypter. */
-static ssize_t read_decrypted(void *decrypter, char *to, size_t space)
+static ssize_t read_decrypted(void *arg, char *to, size_t space)
 {
-    ssize_t got = encrypted_reader_read(decrypter, (uint8_t *)to, space);
+    const struct catalog_file *file = arg;
+    ssize_t got = encrypted_reader_read(file->decrypter, (uint8_t *)to, space);
     if (got >= 0)
         return got;
     errno = EIO;
     return -1;
 }
 
+/* NOLINTNEXTLINE(readability-non-const-parameter): fopencookie() prescribes the signature. */
+static int seek_decrypted(void *arg, off64_t *offset, int whence)
+{
+    const struct catalog_file *file = arg;
+    if (whence != SEEK_SET) {
+        errno = ESPIPE;
+        return -1;
+    }
+    return fseeko(file->stored, (off_t)encrypted_reader_seek(file->decrypter, (uint64_t)*offset),
+                  SEEK_SET);
+}
+
 /* Opens the file, and reads the point's header. */
 static int open_point(struct catalog_file *file)
 {
-    const cookie_io_functions_t functions = {.read = read_decrypted};
+    const cookie_io_functions_t functions = {.read = read_decrypted, .seek = seek_decrypted};
     uint8_t start[ENCRYPTED_HEADER] = {0};
     struct stat status;
     file->stored = fopen(file->path, "re");
@@ -343,8 +396,7 @@ static int open_point(struct catalog_file *file)
         encrypted_reader_create(file->entry->keyring, read_stored, file->stored, &file->decrypter);
     if (rc != 0)
         return rc;
-    rc = point_reader_init(&file->reader,
-                           abort_if_null(fopencookie(file->decrypter, "r", functions)),
+    rc = point_reader_init(&file->reader, abort_if_null(fopencookie(file, "r", functions)),
                            encrypted_contents_size((uint64_t)status.st_size));
     file->reader.point.encrypted = true;
     file->reader.point.key_id = key_id;
@@ -393,14 +445,12 @@ static bool is_piece_of(const struct point *piece, const struct point *point, ui
            piece->encrypted == point->encrypted && piece->key_id == point->key_id;
 }
 
-/* Works like catalog_file_open() for piece `index` of `point`, or for its last file. Reading either
- * returns only that file's blocks. */
+/* Works like catalog_file_open() for piece `index` of `point`, or for its last file. */
 static int catalog_piece_open(struct catalog_file *file, const struct catalog_entry *entry,
                               const struct point *point, uint32_t index, struct ops_error *error)
 {
     int rc = index == point->pieces ? catalog_file_open(file, entry, error)
                                     : open_piece(file, entry, index, error);
-    file->pieces_read = index;
     if (rc == 0 && !is_piece_of(&file->reader.point, point, index))
         return ops_fail(error, KHO_EDAMAGED,
                         "%s does not belong to %s; replace it with an intact copy", file->path,
@@ -451,45 +501,86 @@ int catalog_check_encrypted(const struct catalog_entry *entry, bool encrypted,
                     entry->path);
 }
 
-/* Passes the remaining blocks of an open file to `visit`, with their states before `before_ms`. */
-static int visit_blocks(struct catalog_file *file, uint64_t before_ms, catalog_visit_fn visit,
-                        void *arg, const struct ops_observer *observer, struct ops_error *error)
+/* How the files of a point are read. */
+struct visitor {
+    const struct point *point; /* the header of its last file */
+    uint64_t before_ms;
+    const struct point_selection *wanted;
+    catalog_visit_fn visit;
+    void *arg;
+    const struct ops_observer *observer;
+};
+
+/* Returns true if the file's index has listed the wanted blocks. */
+static bool search_index(const struct catalog_file *file, const struct visitor *visitor,
+                         struct point_offsets *ret_offsets)
 {
+    const struct point *point = &file->reader.point;
+    char *path = catalog_index_path(file->entry->path, point->pieces);
+    int rc = point_index_search(path, file->entry->keyring, point, visitor->wanted, ret_offsets);
+    if (rc != 0 && rc != -ENOENT)
+        ops_warn(
+            visitor->observer,
+            "warning: the index %s is damaged or unreadable, so a restore of keys reads all of "
+            "%s; replace the index with an intact copy, or remove it",
+            path, file->path);
+    free(path);
+    return rc == 0 && visitor->wanted != NULL;
+}
+
+/* Passes the blocks of a single file to the visitor. */
+static int visit_blocks(struct catalog_file *file, const struct visitor *visitor,
+                        struct ops_error *error)
+{
+    struct point_reader *reader = &file->reader;
+    struct point_offsets offsets = {.count = 0};
     struct kho_map saved;
-    if (kho_map_decode(file->reader.map.bytes, file->reader.map.len, &saved) == 0 &&
-        features_lacking(&saved.additions, FEATURE_USERS, file->reader.point.collection_id))
+    if (kho_map_decode(reader->map.bytes, reader->map.len, &saved) == 0 &&
+        features_lacking(&saved.additions, FEATURE_USERS, reader->point.collection_id))
         return ops_fail(error, KHO_EFEATURE, "%s: %s", file->path, kho_strerror(KHO_EFEATURE));
+    const bool indexed = search_index(file, visitor, &offsets);
     struct point_block *block = abort_if_null(malloc(sizeof *block));
     block->raw = (struct point_buffer){0};
-    int rc;
-    while ((rc = catalog_file_next(file, block, error)) > 0) {
-        const struct point_reader *reader =
-            file->piece != NULL ? &file->piece->reader : &file->reader;
-        point_block_keep_before(block, &file->reader.point, before_ms);
-        if (!visit(arg, block))
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && !(indexed && i == offsets.count); i++) {
+        rc = indexed ? point_reader_at(reader, offsets.items[i], block)
+                     : point_reader_next(reader, block);
+        if ((rc = describe_read(file, rc, error)) <= 0)
             break;
+        point_block_keep_before(block, visitor->point, visitor->before_ms);
+        rc = visitor->visit(visitor->arg, block)
+                 ? 0
+                 : ops_fail(error, KHO_ECANCELED, "reading %s was cancelled", file->entry->path);
         struct ops_progress progress = {
             .what = "verify", .records = reader->records, .total = reader->point.size};
         progress.bytes = progress.done = reader->offset;
-        ops_progress(observer, &progress);
+        ops_progress(visitor->observer, &progress);
     }
-    ops_progress(observer, NULL);
+    ops_progress(visitor->observer, NULL);
     point_block_fini(block);
     free(block);
-    return rc > 0 ? ops_fail(error, KHO_ECANCELED, "reading %s was cancelled", file->entry->path)
-                  : rc;
+    free(offsets.items);
+    return rc;
+}
+
+static int visit_piece(const struct catalog_entry *entry, uint32_t index,
+                       const struct visitor *visitor, struct ops_error *error)
+{
+    struct catalog_file file;
+    int rc = catalog_piece_open(&file, entry, visitor->point, index, error);
+    if (rc == 0)
+        rc = visit_blocks(&file, visitor, error);
+    catalog_file_close(&file);
+    return rc;
 }
 
 int catalog_read_piece(const struct catalog_entry *entry, const struct point *point, uint32_t index,
                        catalog_visit_fn visit, void *arg, const struct ops_observer *observer,
                        struct ops_error *error)
 {
-    struct catalog_file file;
-    int rc = catalog_piece_open(&file, entry, point, index, error);
-    if (rc == 0)
-        rc = visit_blocks(&file, 0, visit, arg, observer, error);
-    catalog_file_close(&file);
-    return rc;
+    const struct visitor visitor = {
+        .point = point, .visit = visit, .arg = arg, .observer = observer};
+    return visit_piece(entry, index, &visitor, error);
 }
 
 struct adding {
@@ -523,6 +614,10 @@ int catalog_header(const struct catalog_entry *entry, struct point *ret_point,
                    struct ops_error *error)
 {
     struct catalog_file file;
+    if (entry->header->id != 0) {
+        *ret_point = *entry->header;
+        return 0;
+    }
     int rc = catalog_file_open(&file, entry, error);
     struct point point = file.reader.point;
     catalog_file_close(&file);
@@ -533,31 +628,20 @@ int catalog_header(const struct catalog_entry *entry, struct point *ret_point,
         catalog_file_close(&file);
     }
     if (rc == 0)
-        *ret_point = point;
+        *ret_point = *entry->header = point;
     return rc;
 }
 
-bool catalog_last_piece(const struct catalog *catalog, const struct point *point,
-                        struct point *ret_piece)
+bool catalog_piece_header(const struct catalog *catalog, const char *point_path, uint32_t index,
+                          struct point *ret_piece)
 {
-    const struct catalog_entry entry = {.path = catalog_unfinished_path(catalog, point),
-                                        .keyring = catalog->keyring};
-    uint32_t count = 0;
-    for (bool intact = true; intact; count += intact) {
-        struct catalog_file file;
-        struct point *piece = &file.reader.point;
-        intact = open_piece(&file, &entry, count, NULL) == 0 &&
-                 is_piece_of(piece, count > 0 ? ret_piece : piece, count);
-        if (intact && count > 0) {
-            piece->records += ret_piece->records;
-            piece->size += ret_piece->size;
-        }
-        if (intact)
-            *ret_piece = *piece;
-        catalog_file_close(&file);
-    }
-    free(entry.path);
-    return count > 0;
+    const struct catalog_entry entry = {.path = (char *)point_path, .keyring = catalog->keyring};
+    struct catalog_file file;
+    bool intact = open_piece(&file, &entry, index, NULL) == 0 && file.reader.point.pieces == index;
+    if (intact)
+        *ret_piece = file.reader.point;
+    catalog_file_close(&file);
+    return intact;
 }
 
 int catalog_previous(const struct catalog *catalog, const struct catalog_entry *entry,
@@ -671,8 +755,12 @@ int catalog_read_chain(const struct point_chain *chain, catalog_visit_fn visit, 
         rc = catalog_file_open(&file, entry, error);
         if (rc == 0)
             rc = catalog_check_encrypted(entry, file.reader.point.encrypted, error);
+        const struct visitor visitor = {
+            &file.reader.point, chain->before_ms, chain->wanted, visit, arg, observer};
+        for (uint32_t i = 0; rc == 0 && i < file.reader.point.pieces; i++)
+            rc = visit_piece(entry, i, &visitor, error);
         if (rc == 0)
-            rc = visit_blocks(&file, chain->before_ms, visit, arg, observer, error);
+            rc = visit_blocks(&file, &visitor, error);
         catalog_file_close(&file);
     }
     return rc;

@@ -6,13 +6,14 @@
  * If a point has pieces (point.h), they are the files NAME.N.piece.K, from K = 0. The functions
  * here read them as part of the point, which exists only once its last file does.
  * A full point gets its number when it ends, so until then its pieces have the number 0.
+ * NAME.N.index.K is the index (point_index.h) of piece K, or of the last file after K pieces.
  *
  * The functions fail with KHO_ECHECKSUM for a damaged file, KHO_EDAMAGED for an incomplete chain,
  * KHO_EWRONGKEY, KHO_EVERSION or -errno. */
 #ifndef KHO_CLIENT_OPS_BACKUP_CATALOG_H
 #define KHO_CLIENT_OPS_BACKUP_CATALOG_H
 
-#include "client/ops/backup/point.h"
+#include "client/ops/backup/point_index.h"
 #include "client/ops/base/error.h"
 #include "client/ops/base/observer.h"
 #include "client/ops/encryption/encrypted_file.h"
@@ -27,6 +28,7 @@ struct catalog_entry {
     bool full;
     char *path;
     const struct keyring *keyring; /* the catalog's master keys */
+    struct point *header;          /* the result of catalog_header(), or zero */
 };
 
 struct catalog {
@@ -72,13 +74,17 @@ char *catalog_unfinished_path(const struct catalog *catalog, const struct point 
 int catalog_number_pieces(const struct catalog *catalog, const struct point *point);
 /* Returns the path for piece `index` of a point. The caller frees it. */
 char *catalog_piece_path(const char *point_path, uint32_t index);
+/* Does the same for the index of that piece. */
+char *catalog_index_path(const char *point_path, uint32_t index);
+/* Removes a piece, with its index and their temporary files. Returns true if the piece existed. */
+bool catalog_remove_piece(const char *point_path, uint32_t index);
 /* Removes the pieces of a point that does not exist. If one stays, it only wastes space. */
 void catalog_remove_pieces(const char *point_path);
 /* Returns the collection's point `number`, or its latest if that is 0. Returns NULL for none. */
 const struct catalog_entry *catalog_find(const struct catalog *catalog, const char *collection,
                                          uint32_t number);
 
-/* A point's file that is open for reading. */
+/* A point's file that is open for reading. It must not be moved. */
 struct catalog_file {
     const struct catalog_entry *entry;
     FILE *stored;                       /* the file as it is on the disk */
@@ -100,13 +106,15 @@ void catalog_file_close(struct catalog_file *file);
  * `encrypted`, because it could then be forged. */
 int catalog_check_encrypted(const struct catalog_entry *entry, bool encrypted,
                             struct ops_error *error);
-/* Reads only a point's header. Its `records` and `size` include the pieces. */
+/* Reads only a point's header. Its `records` and `size` include the pieces. The catalog remembers
+ * the result, so only one thread may call this. */
 int catalog_header(const struct catalog_entry *entry, struct point *ret_point,
                    struct ops_error *error);
 /* Receives a block of records, which is borrowed. Returns false to stop with KHO_ECANCELED. */
 typedef bool (*catalog_visit_fn)(void *arg, const struct point_block *block);
 /* Reads and verifies piece `index` of the point with the header `point`, or its last file if
- * `index` is point->pieces, and passes the blocks to `visit`. */
+ * `index` is point->pieces, and passes the blocks to `visit`. It warns if the file's index is
+ * damaged. */
 int catalog_read_piece(const struct catalog_entry *entry, const struct point *point, uint32_t index,
                        catalog_visit_fn visit, void *arg, const struct ops_observer *observer,
                        struct ops_error *error);
@@ -120,10 +128,9 @@ int catalog_previous(const struct catalog *catalog, const struct catalog_entry *
                      const struct point *point, struct point *ret_previous,
                      struct ops_error *error);
 
-/* Reads the header of the last intact piece of an interrupted attempt at `point`. Its `records` and
- * `size` include the earlier pieces. Returns false if there is none. */
-bool catalog_last_piece(const struct catalog *catalog, const struct point *point,
-                        struct point *ret_piece);
+/* Reads the header of piece `index` of an unfinished point. Returns false if it cannot. */
+bool catalog_piece_header(const struct catalog *catalog, const char *point_path, uint32_t index,
+                          struct point *ret_piece);
 /* Removes the pieces of unfinished points, unless `exists` returns true for their collection
  * and their first piece is there. The caller holds CATALOG_RECORDS. */
 void catalog_remove_abandoned(const struct catalog *catalog,
@@ -136,6 +143,8 @@ struct point_chain {
     uint64_t records;                         /* the total of the records in all points */
     bool encrypted;                           /* all points are encrypted */
     uint64_t before_ms;                       /* 0, or the time from which states are left out */
+    /* If this is not NULL, catalog_read_chain() may skip the blocks that have none of these. */
+    const struct point_selection *wanted;
 };
 /* Finds the chain that ends with `last`. It checks the headers and the sizes of the files, but does
  * not read their blocks. */

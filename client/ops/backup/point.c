@@ -28,7 +28,7 @@ static int buffer_reserve(struct point_buffer *buffer, size_t capacity)
 {
     if (capacity <= buffer->capacity)
         return 0;
-    capacity = kho_max(capacity, kho_min(2 * capacity, (size_t)2 * BLOCK_FULL));
+    capacity = capacity + kho_min(capacity, BLOCK_FULL);
     uint8_t *bytes = realloc(buffer->bytes, capacity);
     if (bytes == NULL)
         return -ENOMEM;
@@ -75,6 +75,7 @@ static void header_encode(const struct point *point, uint8_t to[POINT_HEADER])
     memcpy(to + 32, point->cluster, 16);
     memcpy(to + 48, point->collection, strlen(point->collection));
     to[112] = point->kind;
+    to[113] = point->lanes;
     kho_store16(to + 114, (uint16_t)point->pieces);
     kho_store32(to + 116, (uint32_t)kho_min(took_ms, UINT32_MAX));
     kho_store64(to + 120, point->dataset);
@@ -86,6 +87,13 @@ static void header_encode(const struct point *point, uint8_t to[POINT_HEADER])
     kho_store64(to + CHECKSUM_AT, XXH3_64bits(to, CHECKSUM_AT));
 }
 
+uint64_t point_header_checksum(const struct point *point)
+{
+    uint8_t header[POINT_HEADER];
+    header_encode(point, header);
+    return kho_load64(header + CHECKSUM_AT);
+}
+
 /* Returns false if a field is out of range. */
 static bool header_decode(const uint8_t from[POINT_HEADER], struct point *point)
 {
@@ -95,6 +103,7 @@ static bool header_decode(const uint8_t from[POINT_HEADER], struct point *point)
         .number = kho_load32(from + 24),
         .collection_id = kho_load32(from + 28),
         .kind = from[112],
+        .lanes = from[113],
         .pieces = kho_load16(from + 114),
         .dataset = kho_load64(from + 120),
         .started_ms = kho_load64(from + 128),
@@ -149,16 +158,16 @@ int point_writer_init(struct point_writer *writer, FILE *out, const struct point
     return rc == 0 ? write_block(writer, map) : rc;
 }
 
-int point_writer_add(struct point_writer *writer, const struct kho_result *record)
+int point_record_append(struct point_buffer *buffer, const struct kho_result *record)
 {
     size_t value_len = record->deleted ? 0 : record->value_len;
     size_t len = RECORD_HEADER + record->key_len + value_len;
     KHO_ASSERT(record->key_len >= 1 && record->key_len <= KHO_KEY_MAX);
     KHO_ASSERT(value_len <= KHO_VALUE_MAX);
-    int rc = buffer_reserve(&writer->raw, writer->raw.len + len);
+    int rc = buffer_reserve(buffer, buffer->len + len);
     if (rc != 0)
         return rc;
-    uint8_t *to = writer->raw.bytes + writer->raw.len;
+    uint8_t *to = buffer->bytes + buffer->len;
     kho_store16(to, (uint16_t)record->key_len);
     kho_store16(to + 2, record->deleted != 0);
     kho_store32(to + 4, (uint32_t)value_len);
@@ -168,7 +177,15 @@ int point_writer_add(struct point_writer *writer, const struct kho_result *recor
     memcpy(to + RECORD_HEADER, record->key, record->key_len);
     if (value_len > 0)
         memcpy(to + RECORD_HEADER + record->key_len, record->value, value_len);
-    writer->raw.len += len;
+    buffer->len += len;
+    return 0;
+}
+
+int point_writer_add(struct point_writer *writer, const struct kho_result *record)
+{
+    int rc = point_record_append(&writer->raw, record);
+    if (rc != 0)
+        return rc;
     writer->point.records++;
     bool full = ++writer->pending == POINT_BLOCK_RECORDS || writer->raw.len >= BLOCK_FULL;
     return full ? write_block(writer, &writer->raw) : 0;
@@ -217,8 +234,7 @@ static int check_size(struct point_reader *reader, uint64_t size)
                                                      : "data follows the last block");
 }
 
-/* Returns the length of the record that starts the `len` bytes, or 0 if it is invalid. */
-static size_t record_parse(const uint8_t *from, size_t len, struct kho_result *record)
+size_t point_record_parse(const uint8_t *from, size_t len, struct kho_result *record)
 {
     if (len < RECORD_HEADER)
         return 0;
@@ -244,8 +260,8 @@ static bool block_parse(struct point_block *block)
     for (size_t at = 0, len; at < block->raw.len; at += len) {
         if (block->count == POINT_BLOCK_RECORDS)
             return false;
-        len = record_parse(block->raw.bytes + at, block->raw.len - at,
-                           &block->records[block->count++]);
+        len = point_record_parse(block->raw.bytes + at, block->raw.len - at,
+                                 &block->records[block->count++]);
         if (len == 0)
             return false;
     }
@@ -330,6 +346,16 @@ int point_reader_next(struct point_reader *reader, struct point_block *block)
         return damaged(reader, "the preceding block's records are invalid");
     reader->records += block->count;
     return 1;
+}
+
+int point_reader_at(struct point_reader *reader, uint64_t offset, struct point_block *block)
+{
+    if (offset >= reader->point.size)
+        return damaged(reader, "the index names a block after the last one");
+    if (offset != reader->offset && fseeko(reader->in, (off_t)offset, SEEK_SET) != 0)
+        return stream_error();
+    reader->offset = offset;
+    return point_reader_next(reader, block);
 }
 
 void point_reader_fini(struct point_reader *reader)

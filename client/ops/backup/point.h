@@ -17,7 +17,7 @@
  *    32  16 cluster         the id of the cluster
  *    48  64 collection      the name, NUL-padded
  *   112   1 kind            enum kho_collection_kind
- *   113   1 reserved        0
+ *   113   1 lanes           in a piece: how many lanes continue its cursor, or 0
  *   114   2 pieces          how many pieces precede this file
  *   116   4 took_ms         from `started_ms` until the last record was read, by the clock of the
  *                           backup's machine or of the nodes, whichever is later
@@ -50,6 +50,10 @@
  * after an interruption. All but the last are *pieces*. They share the point's header, except for
  * `pieces`, `took_ms`, `records`, `size` and `to`, which describe each file.
  *
+ * If piece K - 1 has N `lanes`, then lane I (lane.h) writes the pieces K + I, K + I + N, and so on.
+ * Their `to` covers only that lane, and their `parent` is K. A release without lanes therefore
+ * reads them as part of a finished point, but never continues at their cursor.
+ *
  * A key can appear more than once in a point. Its record with the highest version counts. Each
  * head of an object comes after all of its chunks, which have the head's version (follower.h). */
 #ifndef KHO_CLIENT_OPS_BACKUP_POINT_H
@@ -72,6 +76,7 @@ struct point {
     char collection[COLLECTION_NAME_SIZE];
     uint32_t collection_id;
     uint8_t kind; /* enum kho_collection_kind */
+    uint8_t lanes;
     uint64_t dataset;
     uint64_t started_ms, ended_ms, records, size;
     struct kho_feed_cursor from, to;
@@ -87,6 +92,8 @@ static inline uint64_t point_file_id(const struct point *point)
 {
     return point->id + ((uint64_t)point->pieces << 48);
 }
+/* Returns the checksum that a file with this header has in it. */
+uint64_t point_header_checksum(const struct point *point);
 /* Returns true if `point` holds the changes since `previous`. */
 bool point_follows(const struct point *point, const struct point *previous);
 
@@ -94,6 +101,11 @@ struct point_buffer {
     uint8_t *bytes;
     size_t len, capacity;
 };
+
+/* Appends the encoding of a record. Returns 0 or -ENOMEM. */
+int point_record_append(struct point_buffer *buffer, const struct kho_result *record);
+/* Returns the length of the record that starts the `len` bytes, or 0 if it is invalid. */
+size_t point_record_parse(const uint8_t *from, size_t len, struct kho_result *record);
 
 struct point_writer {
     FILE *out;
@@ -141,6 +153,8 @@ struct point_reader {
 int point_reader_init(struct point_reader *reader, FILE *in, uint64_t size);
 /* Reads and verifies the next block. Returns 1, 0 at the end, KHO_ECHECKSUM or -errno. */
 int point_reader_next(struct point_reader *reader, struct point_block *block);
+/* Does the same for the block at `offset`, in a seekable file. Do not mix the two functions. */
+int point_reader_at(struct point_reader *reader, uint64_t offset, struct point_block *block);
 void point_reader_fini(struct point_reader *reader);
 
 #endif

@@ -13,6 +13,7 @@
 #include "client/ops/backup/backup.h"
 #include "client/ops/backup/distrust.h"
 #include "client/ops/backup/fill.h"
+#include "client/ops/backup/point_check.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/copy/copy.h"
 
@@ -31,10 +32,9 @@ static int fail(const struct restore_item *item, int status, struct ops_error *e
 
 /* --- Preparing -------------------------------------------------------------------------------- */
 
-static bool proceed_cb(void *arg, const struct point_block *block)
+static bool proceed_cb(void *arg)
 {
     const struct restore_plan *plan = arg;
-    (void)block;
     return plan->options->proceed();
 }
 
@@ -42,7 +42,17 @@ static int verify(struct restore_plan *plan, struct restore_item *item, struct o
 {
     if (item->action != RESTORE_COPY)
         return 0;
-    return catalog_read_chain(&item->chain, proceed_cb, plan, plan->options->observer, error);
+    struct point point;
+    struct point_check check = {.point = &point,
+                                .lanes = plan->remote.connection->target.lanes,
+                                .proceed = proceed_cb,
+                                .arg = plan,
+                                .observer = plan->options->observer};
+    int rc = catalog_check_encrypted(item->chain.last, item->chain.encrypted, error);
+    for (check.entry = item->chain.first; rc == 0 && check.entry <= item->chain.last; check.entry++)
+        if ((rc = catalog_header(check.entry, &point, error)) == 0)
+            rc = point_check_run(&check, error);
+    return rc;
 }
 
 /* Returns true if `name` is an unfinished copy that the item replaces. */

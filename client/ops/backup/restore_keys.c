@@ -114,6 +114,20 @@ static bool block_cb(void *arg, const struct point_block *block)
     return true;
 }
 
+/* Passes the blocks that may have wanted keys to `visit`. */
+static int read_wanted(struct restore_keys *keys, catalog_visit_fn visit, struct ops_error *error)
+{
+    struct point_selection wanted = {.separator = item_of(keys)->settings.separator,
+                                     .groups = keys->groups};
+    struct point_chain chain = item_of(keys)->chain;
+    for (size_t i = 0; i < keys->wanted_count; i++)
+        point_selection_add(&wanted, keys->wanted[i].key, keys->wanted[i].key_len);
+    chain.wanted = &wanted;
+    int rc = catalog_read_chain(&chain, visit, keys, keys->plan->options->observer, error);
+    point_selection_fini(&wanted);
+    return rc;
+}
+
 /* Forgets the keys that the backup has as deleted, and lists each wanted key that has no record. */
 static void list_absent(struct restore_keys *keys)
 {
@@ -260,7 +274,7 @@ int restore_keys_plan(struct restore_keys *keys, struct ops_error *error)
 {
     const struct restore_item *item = item_of(keys);
     selectors_init(keys);
-    int rc = catalog_read_chain(&item->chain, block_cb, keys, keys->plan->options->observer, error);
+    int rc = read_wanted(keys, block_cb, error);
     object_store_init(&keys->store, keys->plan->remote.queue, &item->settings);
     keys->store.collection = item->name;
     keys->guard.collection = item->name;
@@ -321,7 +335,6 @@ static bool upload_cb(void *arg, const struct point_block *block)
 static int upload_all(struct restore_keys *keys, struct ops_error *error)
 {
     const struct object_head marker = {.info.time_ms = wall_clock_ms()};
-    struct restore_item *item = item_of(keys);
     bool any = false;
     int rc = 0;
     for (struct restored_key *key = keys->keys; rc == 0 && key < keys->keys + keys->count; key++) {
@@ -333,9 +346,7 @@ static int upload_all(struct restore_keys *keys, struct ops_error *error)
                   error);
         any = true;
     }
-    return rc == 0 && any ? catalog_read_chain(&item->chain, upload_cb, keys,
-                                               keys->plan->options->observer, error)
-                          : rc;
+    return rc == 0 && any ? read_wanted(keys, upload_cb, error) : rc;
 }
 
 static int is_as_planned(const struct object *current, void *arg)

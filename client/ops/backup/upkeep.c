@@ -14,6 +14,7 @@
 #include "client/ops/backup/alarm.h"
 #include "client/ops/backup/census_file.h"
 #include "client/ops/backup/loss_check.h"
+#include "client/ops/backup/point_check.h"
 #include "client/ops/base/directory.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/tally.h"
@@ -39,10 +40,9 @@ struct upkeep {
     size_t verified_count;
 };
 
-static bool proceed_cb(void *arg, const struct point_block *block)
+static bool proceed_cb(void *arg)
 {
     struct upkeep *upkeep = arg;
-    (void)block;
     upkeep->canceled |=
         upkeep->backup->proceed != NULL && !upkeep->backup->proceed(upkeep->backup->arg);
     return !upkeep->canceled;
@@ -127,7 +127,7 @@ static void consult_alarms(struct upkeep *upkeep)
     upkeep->alarmed = abort_if_null(calloc(catalog->count, sizeof *upkeep->alarmed));
     for (size_t i = 0; i < catalog->count; i++)
         upkeep->alarmed[i] = rc != 0;
-    for (size_t i = 0; i < alarms.count && proceed_cb(upkeep, NULL); i++)
+    for (size_t i = 0; i < alarms.count && proceed_cb(upkeep); i++)
         alarm_mark_kept(&alarms.items[i], catalog, upkeep->alarmed);
     if (alarms.count > 0)
         ops_warn(upkeep->backup->observer,
@@ -173,7 +173,7 @@ static void prune(struct upkeep *upkeep, const struct catalog_entry *first,
     if (point->kind == KHO_COLLECTION_LEDGER &&
         catalog_add_to_ledger(kept, &upkeep->kept, &failure) < 0)
         kept = first;
-    for (const struct catalog_entry *entry = kept; entry-- > first && proceed_cb(upkeep, NULL);) {
+    for (const struct catalog_entry *entry = kept; entry-- > first && proceed_cb(upkeep);) {
         chain_stays |= !is_unnecessary(upkeep, entry, point->cluster);
         chain_stays |= upkeep->alarmed[entry - upkeep->catalog.entries];
         if (!chain_stays)
@@ -255,24 +255,36 @@ static void journal_open(struct upkeep *upkeep, const char *path)
         qsort(upkeep->verified, upkeep->verified_count, sizeof *upkeep->verified, id_compare);
 }
 
+static bool journal_has(void *arg, uint64_t id)
+{
+    const struct upkeep *upkeep = arg;
+    return upkeep->verified_count > 0 &&
+           bsearch(&id, upkeep->verified, upkeep->verified_count, sizeof id, id_compare) != NULL;
+}
+
+static void journal_add(void *arg, uint64_t id)
+{
+    const struct upkeep *upkeep = arg;
+    if (upkeep->journal != NULL) {
+        fprintf(upkeep->journal, "%llx\n", (unsigned long long)id);
+        fflush(upkeep->journal);
+    }
+}
+
 /* Verifies the files of a point that the journal lacks, and returns its header. */
 static int check_point(struct upkeep *upkeep, const struct catalog_entry *entry,
                        struct point *ret_point, struct ops_error *error)
 {
+    const struct point_check check = {.entry = entry,
+                                      .point = ret_point,
+                                      .lanes = upkeep->options->lanes,
+                                      .proceed = proceed_cb,
+                                      .skips = journal_has,
+                                      .verified = journal_add,
+                                      .arg = upkeep,
+                                      .observer = upkeep->backup->observer};
     int rc = catalog_header(entry, ret_point, error);
-    for (uint32_t i = 0; rc == 0 && !upkeep->options->headers_only && i <= ret_point->pieces; i++) {
-        uint64_t id = point_file_id(&(struct point){.id = ret_point->id, .pieces = i});
-        if (upkeep->verified_count > 0 &&
-            bsearch(&id, upkeep->verified, upkeep->verified_count, sizeof id, id_compare) != NULL)
-            continue;
-        rc = catalog_read_piece(entry, ret_point, i, proceed_cb, upkeep, upkeep->backup->observer,
-                                error);
-        if (rc == 0 && upkeep->journal != NULL) {
-            fprintf(upkeep->journal, "%llx\n", (unsigned long long)id);
-            fflush(upkeep->journal);
-        }
-    }
-    return rc;
+    return rc != 0 || upkeep->options->headers_only ? rc : point_check_run(&check, error);
 }
 
 /* Verifies the `count` points of one collection, and then removes its old ones. */
@@ -287,7 +299,7 @@ static void check_collection(struct upkeep *upkeep, const struct catalog_entry *
     for (const struct catalog_entry *entry = first; entry < first + count; entry++) {
         previous = point;
         int rc = check_point(upkeep, entry, &point, &failure);
-        if (!proceed_cb(upkeep, NULL))
+        if (!proceed_cb(upkeep))
             return;
         /* Do not check the link to a previous point that has already been reported as failed. */
         if (rc == 0 && !entry->full &&

@@ -10,6 +10,7 @@ struct upkeep_options {
      * `done` may be NULL.
      */
     const struct backup_options *backup;
+    unsigned lanes;    /* how many files are verified at a time; 0 for the default */
     bool headers_only; /* read no records; `keep_s` must be 0 */
     /* If this is not 0, a chain is removed once an intact full point that follows it is this old.
      * A point stays if it has a revocation that the latest policy lacks, or a ledger entry that

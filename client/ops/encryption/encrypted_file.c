@@ -202,6 +202,7 @@ struct encrypted_reader {
     uint64_t number;   /* the number of the next chunk */
     size_t filled;     /* bytes of the header or of the next chunk that are in `chunk` */
     size_t begin, end; /* the contents in `chunk` that have not been returned yet */
+    size_t skipped;    /* after a seek: the contents of the next chunk that are not wanted */
     int error;
     char problem[256];
     uint8_t chunk[ENCRYPTED_CHUNK];
@@ -288,7 +289,8 @@ static void open_chunk(struct encrypted_reader *reader, size_t len)
         return;
     }
     reader->number++;
-    reader->begin = 0;
+    reader->begin = kho_min(reader->skipped, contents);
+    reader->skipped = 0;
     reader->end = contents;
     reader->ended = len < ENCRYPTED_CHUNK;
 }
@@ -313,6 +315,16 @@ ssize_t encrypted_reader_read(struct encrypted_reader *reader, uint8_t *to, size
     memcpy(to, reader->chunk + reader->begin, len);
     reader->begin += len;
     return (ssize_t)len;
+}
+
+uint64_t encrypted_reader_seek(struct encrypted_reader *reader, uint64_t offset)
+{
+    KHO_ASSERT(reader->have_key);
+    reader->number = offset / ENCRYPTED_CONTENTS;
+    reader->skipped = offset % ENCRYPTED_CONTENTS;
+    reader->filled = reader->begin = reader->end = 0;
+    reader->ended = false;
+    return ENCRYPTED_HEADER + reader->number * ENCRYPTED_CHUNK;
 }
 
 int encrypted_reader_error(const struct encrypted_reader *reader, const char **ret_problem)

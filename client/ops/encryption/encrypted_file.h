@@ -63,6 +63,9 @@ void encrypted_reader_destroy(struct encrypted_reader *reader);
  * after the last chunk, or an error of the callback, after which the call may be repeated. The
  * errors KHO_EWRONGKEY, KHO_EVERSION and KHO_ECHECKSUM are final. */
 ssize_t encrypted_reader_read(struct encrypted_reader *reader, uint8_t *to, size_t space);
+/* Makes a reader that has returned some contents continue at `offset` in them. Returns the offset
+ * in the file at which its callback must continue. */
+uint64_t encrypted_reader_seek(struct encrypted_reader *reader, uint64_t offset);
 /* Returns the final error, or 0. After an error, *ret_problem is its cause and remedy, and is valid
  * until the reader is destroyed. */
 int encrypted_reader_error(const struct encrypted_reader *reader, const char **ret_problem);

@@ -8,6 +8,7 @@
 
 #include <internal/base/base.h>
 
+#include "client/ops/repair/purge_delay.h"
 #include "client/ops/repair/repair_run.h"
 
 static void changed_cb(struct kho *client, int status, const struct kho_node_change_result *result,
@@ -52,9 +53,11 @@ static void repair_cb(struct kho *client, int status, const struct kho_repair_re
  * unreachable node that is not needed or a damage marker elsewhere, do not stop the change. */
 static int copy_round(struct rebalance *rebalance)
 {
+    const struct kho_repair_options options = {.bytes_per_second = rebalance->max_rate,
+                                               .keep_deletes_since_ms =
+                                                   purge_delay_get(rebalance->connection)};
     if (rebalance->stop)
         return KHO_ECANCELED;
-    const struct kho_repair_options options = {.bytes_per_second = rebalance->max_rate};
     int rc =
         kho_repair(rebalance->connection->client, &options, repair_cb, rebalance, &rebalance->call);
     if (rc != 0)

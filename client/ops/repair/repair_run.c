@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "client/ops/base/memory.h"
+#include "client/ops/repair/purge_delay.h"
 
 void repair_run_progress(const struct ops_observer *observer, const char *what,
                          const struct kho_repair_result *result)
@@ -34,7 +35,9 @@ void repair_run_wait(struct connection *connection, const struct kho_repair_opti
                      const struct ops_observer *observer, struct repair_run *ret_run)
 {
     *ret_run = (struct repair_run){.observer = observer};
-    int rc = kho_repair(connection->client, options, on_repair, ret_run, NULL);
+    struct kho_repair_options delayed = *options;
+    delayed.keep_deletes_since_ms = purge_delay_get(connection);
+    int rc = kho_repair(connection->client, &delayed, on_repair, ret_run, NULL);
     ret_run->status = connection_await(connection, rc, &ret_run->waited);
     peers_remedy(connection->client, NULL, &ret_run->remedy);
 }

@@ -122,22 +122,38 @@ static bool block_cb(void *arg, const struct point_block *block)
     return reading->status == 0 && (reading->options->plan || reading->options->proceed());
 }
 
+/* Selects the keys that the undo may change. Before the keys are known, it selects the changes. */
+static struct point_selection selection_of(const struct history *history)
+{
+    struct point_selection wanted = {.separator = history->settings.separator};
+    for (const struct changed_key *key = history->keys; key != NULL; key = key->next)
+        if (key->affected || key->undated)
+            point_selection_add(&wanted, key->bytes, key->len);
+    if (wanted.buckets == NULL)
+        wanted.since_ms = history->options->since_ms;
+    return wanted;
+}
+
 int history_read_points(const struct history *history, unsigned points, const char *what,
                         history_visit_fn visit, void *arg, struct ops_error *error)
 {
     const struct catalog *catalog = &history->inventory->catalog;
     struct reading reading = {history->options, visit, arg, {.what = what}, 0};
     struct ops_error failure;
+    struct point_selection wanted = selection_of(history);
+    struct point_chain base = history->base;
+    base.wanted = &wanted;
     int rc = (points & POINTS_BASE) != 0
-                 ? catalog_read_chain(&history->base, block_cb, &reading, NULL, &failure)
+                 ? catalog_read_chain(&base, block_cb, &reading, NULL, &failure)
                  : 0;
     for (size_t i = 0; rc == 0 && i < catalog->count; i++) {
-        const struct point_chain one = {.first = &catalog->entries[i],
-                                        .last = &catalog->entries[i]};
+        const struct point_chain one = {
+            .first = &catalog->entries[i], .last = &catalog->entries[i], .wanted = &wanted};
         if ((points & POINTS_LATER) != 0 && later_point(history, i) != NULL)
             rc = catalog_read_chain(&one, block_cb, &reading, NULL, &failure);
     }
     ops_progress(history->options->observer, NULL);
+    point_selection_fini(&wanted);
     if (rc != 0 && reading.status == 0)
         *error = failure;
     return reading.status != 0 ? reading.status : rc;
@@ -500,13 +516,14 @@ static int gaps_end(const struct history *history, struct ops_error *error)
     struct succession succession = {history, &history->base.point};
     struct reading reading = {
         history->options, successor_cb, &succession, {.what = "check gaps"}, 0};
+    struct point_selection wanted = selection_of(history);
     bool needed = false;
     int rc = 0;
     for (const struct changed_key *key = history->keys; key != NULL; key = key->next)
         needed |= key->in_gap;
     for (size_t i = 0; needed && rc == 0 && i < catalog->count; i++) {
-        const struct point_chain one = {.first = &catalog->entries[i],
-                                        .last = &catalog->entries[i]};
+        const struct point_chain one = {
+            .first = &catalog->entries[i], .last = &catalog->entries[i], .wanted = &wanted};
         const struct point *point = later_point(history, i);
         if (continues(point, &succession.previous->to)) {
             rc = catalog_read_chain(&one, block_cb, &reading, NULL, error);
@@ -514,6 +531,7 @@ static int gaps_end(const struct history *history, struct ops_error *error)
         }
     }
     ops_progress(history->options->observer, NULL);
+    point_selection_fini(&wanted);
     for (struct changed_key *key = history->keys; rc == 0 && key != NULL; key = key->next) {
         if (key->unchanged_ms == 0)
             key->unchanged_ms = covered_ms(succession.previous);

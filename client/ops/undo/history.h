@@ -90,9 +90,9 @@ int history_compare(const struct history *history, struct kho_version a, struct 
 
 typedef int (*history_visit_fn)(const struct kho_result *record, void *arg);
 enum { POINTS_BASE = 1, POINTS_LATER = 2 };
-/* Passes the records of these `points` to `visit`. `what` labels the progress. It stops if `visit`
- * returns anything but 0, and returns that without setting `error`. Otherwise it returns like
- * undo_run(). */
+/* Passes the records of these `points` to `visit`. It may omit those of keys that are neither
+ * `affected` nor `undated`. `what` labels the progress. It stops if `visit` returns anything but 0,
+ * and returns that without setting `error`. Otherwise it returns like undo_run(). */
 int history_read_points(const struct history *history, unsigned points, const char *what,
                         history_visit_fn visit, void *arg, struct ops_error *error);
 

@@ -330,6 +330,41 @@ static void test_cancel_and_close(void **state)
     end(c);
 }
 
+/* Lanes that continue one cursor deliver each record once, whether or not they share shards. Their
+ * merged cursor misses no change that followed the earliest of them. */
+static void test_lanes(void **state)
+{
+    (void)state;
+    for (uint32_t count = 2; count <= 3; count++) {
+        struct story *s = begin_filled(3, 0, 2);
+        story_run_ms(s, 1000);
+        struct consumer *c = consumer_with(s, DISK_ORDER);
+        assert_int_equal(any_page(c), 0);
+        struct kho_feed_cursor start = c->cursor, first;
+        for (uint32_t i = 0; i < count; i++) {
+            if (i == 1) {
+                first = c->cursor;
+                put_many(s, 0, 100, "two", 3);
+                story_run_ms(s, 1000);
+            }
+            c->client->client->lane = (struct kho_lane){i, count};
+            c->cursor = start;
+            resume(c, "records");
+            assert_int_equal(catch_up(c), 0);
+        }
+        for (unsigned i = 100; i < KEYS; i++)
+            assert_int_equal(c->keys[i].deliveries, 1);
+        assert_int_equal(cursor_merge(&c->cursor, &first), 0);
+        c->client->client->lane = (struct kho_lane){0};
+        c->changes = 0;
+        resume(c, "records");
+        assert_int_equal(catch_up(c), 0);
+        assert_int_equal(c->changes, 100);
+        expect_all(c, 0, 100, "two");
+        end(c);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -345,6 +380,7 @@ int main(void)
         cmocka_unit_test(test_long_values_are_skipped),
         cmocka_unit_test(test_damaged_value),
         cmocka_unit_test(test_refused_cursor),
+        cmocka_unit_test(test_lanes),
         cmocka_unit_test(test_cancel_and_close),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,7 +1,9 @@
 """Helpers for the tests of backup and mirror: they change a collection, and compare its copies."""
 
+import glob
 import hashlib
 import json
+import os
 import struct
 import re
 
@@ -34,6 +36,15 @@ def check_equal(found, expected, what):
     differing = [(key, found.get(key), expected.get(key)) for key in found.keys() | expected.keys()
                  if found.get(key) != expected.get(key)]
     check(not differing, "%s, but %d records differ: %s" % (what, len(differing), differing[:3]))
+
+
+def unfinish(directory, name, lost):
+    """Turns the first point of a collection into an interrupted one, which lacks the pieces `lost`."""
+    for file in glob.glob(name + ".000001.*", root_dir=directory):
+        if file.endswith((".full", *(".%d" % number for number in lost))):
+            os.remove(os.path.join(directory, file))
+        else:
+            os.rename(os.path.join(directory, file), os.path.join(directory, file.replace(".000001.", ".000000.")))
 
 
 def collections(cluster):

@@ -5,10 +5,13 @@ pytest runs this file only if it is named. tests/upgrade builds the releases, an
 
 import glob
 import os
+import types
 
 import pytest
 
+import copies
 from harness import BIN, ROOT, path, wait_for
+from passing_time import Job
 from tour import Tour
 from two_versions import Load, Site, Version, certs, refuses, start_jobs
 
@@ -105,3 +108,26 @@ def test_old_tools_manage_new_nodes(clusters, release):
 
 def test_new_tools_manage_old_nodes(clusters, release):
     Tour(clusters, nodes=release.bin).take()
+
+
+def test_release_uses_points_that_were_written_in_lanes(clusters, release):
+    """Whichever lanes had ended before a rollback, the release skips no record of the others."""
+    site = Site(clusters, release, PRESENT)
+    old = types.SimpleNamespace(kho=site.old)
+    site.old("collection", "create", "wide")
+    site.old("key", "add", path("lanes.keys"))
+    copies.load(old, "wide", range(2000), "first")
+    for number, lost in enumerate((None, (), (1,), (2,))):
+        backup = path("lanes%d" % number), "wide", "--key-file", path("lanes.keys")
+        site.next("backup", "create", *backup, "--lanes", "3")
+        assert os.path.exists(backup[0] + "/wide.000001.piece.3")
+        if lost is not None:
+            copies.unfinish(backup[0], "wide", lost)
+            job = Job("old", "backup", *backup, "--cluster", site.cluster.cluster, program=release.agent).start()
+            wait_for("the point", lambda: os.path.exists(backup[0] + "/wide.000001.full"), 120)
+            job.stop()
+        copies.delete(old, "wide", [number])
+        site.old("backup", "create", *backup)
+        site.old("backup", "verify", *backup)
+        site.old("restore", *backup, "--as", "copy%d" % number, "--yes")
+        copies.check_equal(copies.records(old, "copy%d" % number), copies.records(old, "wide"), "all is restored")

@@ -1,0 +1,156 @@
+"""Backups and restores in lanes lose nothing, continue after interruptions, and find single keys by their index."""
+
+import datetime
+import glob
+import json
+import os
+import signal
+import time
+from pathlib import Path
+
+import pytest
+
+from copies import check_equal, delete, load, records, refused, unfinish
+from harness import KHO, Program, moment, path, run, wait_for
+from restarts_test import HOUR, PATIENCE, clock, cluster, fill, size  # noqa: F401 (fixtures)
+
+BACKUP = "backup", "records", "--key-file", "keys"
+
+
+def files(pattern):
+    """Returns the size and the time of each file, without the point's number in its name."""
+    return {(name.split(".", 2)[2], size(path("backup", name)), os.stat(path("backup", name)).st_mtime_ns)
+            for name in glob.glob("records." + pattern, root_dir=path("backup"))}
+
+
+def check_restore(cluster, name, *options):
+    cluster.kho("restore", *BACKUP, "--as", name, "--yes", *options, within=PATIENCE)
+    check_equal(records(cluster, name), records(cluster, "records"), "the copy is equal")
+
+
+def interrupt(cluster, has_begun, *words):
+    program = Program(KHO, *words, "--cluster", cluster.cluster)
+    wait_for("some progress", has_begun, PATIENCE)
+    program.process.send_signal(signal.SIGTERM)
+    assert program.wait(expect=None).code != 0
+
+
+@pytest.mark.threads
+def test_chain_in_lanes_is_complete_although_a_lane_was_lost(clusters):
+    cluster = clusters.local(shards=2)
+    run(KHO, "key", "add", "keys")
+    load(cluster, "records", range(9000), "first")
+    moment()
+    create = "backup", "create", *BACKUP, "--certs", cluster.service, "--json", "--lanes"
+    point, = cluster.kho(*create, "3").json()["points"]
+    assert len(files("*.piece.*")) == 4 and 9000 <= point["records"] <= 18000
+    unfinish(path("backup"), "records", lost=[2])
+    kept = files("*.piece.*")
+    delete(cluster, "records", range(100))
+    cluster.kho(*create, "2")
+    assert kept < files("000001.piece.*") and not files("000000.*")
+
+    load(cluster, "records", range(4000, 10000), "second")
+    delete(cluster, "records", range(100, 200))
+    cluster.kho(*create, "2")
+    assert len(files("000002.piece.*")) == 3
+    check_restore(cluster, "copy", "--lanes", "3")
+
+    with open(path("backup", "records.000001.piece.3"), "r+b") as piece:
+        piece.seek(-20, os.SEEK_END)
+        piece.write(b"damaged")
+    refused(run(KHO, "backup", "verify", *BACKUP, "--lanes", "4", "--json", expect=5), "ECHECKSUM", "piece.3")
+
+
+def test_commands_continue_with_other_lanes(clock, cluster):
+    run(KHO, "key", "add", "keys")
+    fill(cluster, "records", 300, 100000)
+    clock.step(10)
+    interrupt(cluster, lambda: size(path("backup", "records.000000.piece.2.part")) > 10 ** 6,
+              "backup", "create", *BACKUP, "--lanes", "2", "--max-rate", "1M")
+    kept = files("*.piece.*")
+    point, = cluster.kho("backup", "create", *BACKUP, "--lanes", "1", "--json").json()["points"]
+    assert len(kept) > 1 and kept < files("000001.piece.*") and point["records"] == 300
+
+    interrupt(cluster, lambda: cluster.kho("get", "kho.health", "restore/copy", expect=None).code == 0,
+              "restore", *BACKUP, "--as", "copy", "--yes", "--lanes", "2", "--max-rate", "2M")
+    result = cluster.kho("restore", *BACKUP, "--as", "copy", "--yes", "--lanes", "3", "--json").json()
+    assert 0 < result["collections"][0]["records"] < 300
+    check_equal(records(cluster, "copy"), records(cluster, "records"), "the copy is equal")
+
+
+@pytest.mark.parametrize("days", [2, 8])
+def test_unfinished_point_delays_the_purge_for_a_week(clock, cluster, days):
+    def is_purged():
+        cluster.kho("repair")
+        return cluster.status()["a"]["stats"]["tombstones"] == 0
+
+    run(KHO, "key", "add", "keys")
+    fill(cluster, "records", 120, 100000)
+    interrupt(cluster, lambda: cluster.kho("get", "kho.health", "backup/unfinished:", expect=None).code == 0,
+              "backup", "create", *BACKUP, "--max-rate", "200K")
+    kept = files("*.piece.*")
+    cluster.kho("erase", "records", "k7", "--receipt", "receipts", "--now")
+    wait_for("the rewrite", lambda: cluster.kho("receipt", "advance", "receipts", expect=None).code == 0, PATIENCE)
+    node, = cluster
+    node.stop()
+    clock.step(days * 24 * HOUR)
+    node.start()
+    if days > 7:
+        wait_for("the purge", is_purged, 21)
+    else:
+        for _ in range(5):
+            assert not is_purged()
+            time.sleep(1)
+    text = cluster.kho("backup", "create", *BACKUP).text
+    assert ("must start again" in text) == (days > 7) and (kept <= files("000001.piece.*")) == (days < 7)
+    wait_for("the purge", is_purged, 21)
+    check_restore(cluster, "copy")
+
+
+def read_bytes():
+    """Returns the bytes that this process and its ended children have read."""
+    return int(Path("/proc/self/io").read_text().split()[1])
+
+
+@pytest.mark.parametrize("encrypted", [True, pytest.param(False, marks=pytest.mark.slow)])
+def test_index_saves_reads_and_cannot_hide_a_record(clock, cluster, encrypted):
+    def bytes_to_recover(deleted, *words, warns=False):
+        cluster.kho("del", "people", *deleted)
+        clock.step(2)
+        before = read_bytes()
+        until = ("--until", now()) if words[0] == "undo" else ()
+        clock.step(2)
+        text = cluster.kho(words[0], "backup", "people", *words[1:], *until, *key, "--yes").text
+        read = read_bytes() - before
+        assert ("index" in text) == warns
+        check_equal(records(cluster, "people", versions=False), expected, "the records are back")
+        return read
+
+    def now():
+        return datetime.datetime.fromtimestamp(clock.now()).astimezone().isoformat(" ", "seconds")
+
+    run(KHO, "key", "add", "keys")
+    key = ("--key-file", "keys") if encrypted else ()
+    cluster.kho("collection", "create", "people", "--separator", "/")
+    lines = (json.dumps({"id": f"{n % 500}/{n // 500}", "text": os.urandom(5000).hex()}) for n in range(2000))
+    cluster.kho("import", "people", "-", "--format", "jsonl", "--no-compare", stdin="\n".join(lines).encode())
+    expected, citizen = records(cluster, "people", versions=False), ["7/%d" % n for n in range(4)]
+    clock.step(60)
+    for directory in "backup", "other":
+        cluster.kho("backup", "create", directory, "people", *(key or ["--unencrypted"]))
+    clock.step(60)
+    whole, index = size(path("backup", "people.000001.full")), Path(path("backup", "people.000001.index.0"))
+    assert bytes_to_recover(["9/1"], "undo", "--since", now()) < whole / 4
+    assert bytes_to_recover(["8/1"], "restore", "8/1") < whole / 4
+    assert bytes_to_recover(citizen, "restore", "7", "--group") < whole / 4
+
+    intact = index.read_bytes()
+    filters = len(intact) // 1364 * 1344
+    for forged in (bytes(filters) + intact[filters:], intact[1344:filters] + intact[:1344] + intact[filters:],
+                   intact[1344:-20], Path(path("other", index.name)).read_bytes()):
+        index.write_bytes(forged)
+        assert bytes_to_recover(citizen, "restore", "7", "--group", warns=True) > whole
+    assert index.name in run(KHO, "backup", "verify", "backup", *key).text
+    index.unlink()
+    assert bytes_to_recover(citizen, "restore", "7", "--group") > whole
