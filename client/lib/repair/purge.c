@@ -29,6 +29,7 @@
 
 #include "client/lib/repair/purge_find.h"
 #include "client/lib/repair/repair_diff.h"
+#include "client/lib/repair/repair_internal.h"
 #include "client/lib/repair/witness.h"
 
 #define PURGE_UNITS 8u /* maximum number of partitions processed at once */

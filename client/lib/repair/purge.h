@@ -2,7 +2,7 @@
 #ifndef KHO_CLIENT_LIB_REPAIR_PURGE_H
 #define KHO_CLIENT_LIB_REPAIR_PURGE_H
 
-#include "client/lib/repair/repair_internal.h"
+#include "client/lib/repair/repair_state.h"
 
 /* Makes the replicas purge the old tombstones on which they agree, and then ends the repair with
  * status 0. */

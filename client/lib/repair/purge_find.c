@@ -9,6 +9,7 @@
 #include "client/lib/repair/purge_find.h"
 
 #include "client/lib/repair/purge.h"
+#include "client/lib/repair/repair_internal.h"
 
 /* The combined responses of the replicas of one partition: their lowest and highest purge
  * watermark, the version counter up to which all of them could purge, and how many have

@@ -2,7 +2,7 @@
 #ifndef KHO_CLIENT_LIB_REPAIR_PURGE_FIND_H
 #define KHO_CLIENT_LIB_REPAIR_PURGE_FIND_H
 
-#include "client/lib/repair/repair_internal.h"
+#include "client/lib/repair/repair_state.h"
 
 /* Queries all replicas for partitions with purgeable tombstones, and then calls
  * repair_purge_schedule(). */

@@ -105,95 +105,6 @@ static void repair_stop(struct client *client, struct repair *repair)
     digest_set_stop(client, &repair->digest_set);
 }
 
-/* Frees the arrays that are sized by the map's node and partition counts. */
-static void repair_free_arrays(struct client *client, struct repair *repair)
-{
-    for (uint32_t i = 0; i < repair->node_count; i++) {
-        client_release(client, repair->nodes[i].markers);
-        client_release(client, repair->nodes[i].damaged);
-        client_release(client, repair->nodes[i].proved);
-        client_release(client, repair->nodes[i].loss_accepted);
-    }
-    client_release(client, repair->nodes);
-    client_release(client, repair->skip_reasons);
-    client_release(client, repair->needs_work);
-    client_release(client, repair->moved);
-    client_release(client, repair->unfenced);
-    client_release(client, repair->lost);
-    client_release(client, repair->copies);
-    client_release(client, repair->backfilling);
-    client_release(client, repair->backfilled);
-    repair->nodes = NULL;
-    repair->skip_reasons = NULL;
-    repair->needs_work = NULL;
-    repair->moved = repair->unfenced = NULL;
-    repair->placement_hash = 0;
-    repair->lost = NULL;
-    repair->copies = NULL;
-    repair->backfilling = NULL;
-    repair->backfilled = NULL;
-    repair->node_count = 0;
-}
-
-static int repair_allocate_arrays(struct client *client, struct repair *repair)
-{
-    const struct map *map = &client->map;
-    size_t bitmap_bytes = (map->partitions + 7) / 8;
-    if (repair->node_count == map->node_count && repair->partitions == map->partitions)
-        return 0;
-    repair_free_arrays(client, repair);
-    repair->nodes = client_allocate_zeroed(client, map->node_count * sizeof *repair->nodes);
-    if (repair->nodes == NULL)
-        return -ENOMEM;
-    repair->node_count = map->node_count;
-    repair->partitions = map->partitions;
-    for (uint32_t i = 0; i < map->node_count; i++) {
-        repair->nodes[i].damaged = client_allocate_zeroed(client, bitmap_bytes);
-        repair->nodes[i].proved = client_allocate_zeroed(client, bitmap_bytes);
-        repair->nodes[i].loss_accepted = client_allocate_zeroed(client, bitmap_bytes);
-        if (repair->nodes[i].damaged == NULL || repair->nodes[i].proved == NULL ||
-            repair->nodes[i].loss_accepted == NULL)
-            return -ENOMEM;
-    }
-    repair->skip_reasons =
-        client_allocate_zeroed(client, map->node_count * sizeof *repair->skip_reasons);
-    repair->needs_work = client_allocate_zeroed(client, bitmap_bytes);
-    repair->moved = client_allocate_zeroed(client, bitmap_bytes);
-    repair->unfenced = client_allocate_zeroed(client, bitmap_bytes);
-    repair->lost = client_allocate_zeroed(client, map->partitions * sizeof *repair->lost);
-    repair->copies = client_allocate_zeroed(client, map->partitions);
-    repair->backfilling = client_allocate_zeroed(client, bitmap_bytes);
-    repair->backfilled = client_allocate_zeroed(client, bitmap_bytes);
-    bool all = repair->backfilling != NULL && repair->backfilled != NULL &&
-               repair->skip_reasons != NULL && repair->needs_work != NULL &&
-               repair->moved != NULL && repair->unfenced != NULL && repair->lost != NULL &&
-               repair->copies != NULL;
-    return all ? 0 : -ENOMEM;
-}
-
-/* Recomputes the totals in the result from the per-node and per-partition state. */
-static void repair_update_totals(const struct client *client, struct repair *repair)
-{
-    struct kho_repair_result *result = &repair->result;
-    result->nodes_unreached = 0;
-    result->records_lost = 0;
-    result->epoch = client_has_map(client) ? client->map.epoch : 0;
-    result->partitions_rebalancing =
-        client_has_map(client) ? client->map.partitions_rebalancing : 0;
-    result->partitions_rebalanced = 0;
-    if (repair->skip_reasons == NULL || repair->lost == NULL || repair->moved == NULL ||
-        repair->unfenced == NULL)
-        return;
-    for (uint32_t i = 0; i < repair->node_count; i++)
-        result->nodes_unreached +=
-            repair->skip_reasons[i] != 0 && repair->skip_reasons[i] != KHO_EROLLEDBACK;
-    for (uint32_t p = 0; p < repair->partitions; p++) {
-        result->records_lost += repair->lost[p];
-        result->partitions_rebalanced +=
-            repair_bit(repair->moved, p) || repair_bit(repair->unfenced, p);
-    }
-}
-
 void repair_end(struct client *client, struct repair *repair, int status)
 {
     if (repair->phase == REPAIR_ENDED)
@@ -224,27 +135,6 @@ void repair_restart(struct client *client, struct repair *repair, struct kho_now
     call_timer_set(client, &repair->call, now.mono_ns + REPAIR_PAUSE_NS);
 }
 
-void repair_exclude_node(struct repair *repair, uint32_t node, int status)
-{
-    KHO_ASSERT(status != 0);
-    if (repair->skip_reasons[node] == 0)
-        repair->skip_reasons[node] = status;
-    if (repair->phase == REPAIR_WORK)
-        repair->work_error = status;
-    /* A node with an outdated map is about to receive the current one, so another pass may reach
-     * it. */
-    repair->interrupted |= status == KHO_EBEHIND;
-}
-
-void repair_note_error(struct repair *repair, int status)
-{
-    bool refused = status == KHO_EFULL || status == KHO_ENOSPACE || status == KHO_EREADONLY;
-    if (refused && repair->refusal == 0)
-        repair->refusal = status;
-    else if (status != KHO_EDAMAGED && status != KHO_EUNKNOWN) /* damage has its own result */
-        repair->work_error = status;
-}
-
 bool repair_handle_interruption(struct client *client, struct repair *repair, int status,
                                 struct kho_now now)
 {
@@ -255,16 +145,6 @@ bool repair_handle_interruption(struct client *client, struct repair *repair, in
     else
         return false;
     return true;
-}
-
-/* Returns a hash of the nodes and of the old and new replicas of all partitions. The partitions in
- * repair->moved are known to be fully copied only while this hash is unchanged. */
-static uint64_t repair_placement_hash(const struct client *client)
-{
-    const struct map *map = &client->map;
-    size_t nodes = (size_t)map->node_count * KHO_MAP_NODE;
-    return XXH3_64bits_withSeed(map->table, (size_t)(map->bytes + map->length - map->table),
-                                XXH3_64bits_withSeed(map->nodes, nodes, map->previous_width));
 }
 
 /* Ends the repair and returns true if this program lacks a feature that it needs. It cannot skip a
@@ -331,7 +211,6 @@ static void repair_conclude_rollback(struct client *client, struct repair *repai
  * and the repair covers all collections. Otherwise ends the repair. */
 static void repair_conclude(struct client *client, struct repair *repair, struct kho_now now)
 {
-    int status = 0;
     repair_update_totals(client, repair);
     for (uint32_t i = 0; i < repair->node_count; i++) {
         if (repair->skip_reasons[i] == KHO_EROLLEDBACK) {
@@ -339,21 +218,7 @@ static void repair_conclude(struct client *client, struct repair *repair, struct
             return;
         }
     }
-    if (repair->loss_unrecorded && repair->update_error != 0)
-        status = repair->update_error;
-    else if (repair->result.records_lost > 0)
-        status = KHO_EDAMAGED;
-    else if (repair->refusal != 0)
-        status = repair->refusal;
-    else if (repair->result.nodes_unreached > 0 ||
-             (repair->work_error != 0 && repair->work_count > 0))
-        status = KHO_EUNAVAILABLE;
-    else if (repair->damaged_partitions > 0 && repair->too_many_damaged)
-        status = KHO_EOVERLAP;
-    else if (repair->all_collections && client->map.partitions_rebalancing > 0)
-        status = repair->update_error != 0 ? repair->update_error : KHO_EREBALANCING;
-    else if (repair->damaged_partitions > 0)
-        status = repair->update_error != 0 ? repair->update_error : KHO_EDAMAGEMARKER;
+    int status = repair_final_status(client, repair);
     if (status == 0 && repair->all_collections)
         repair_purge(client, repair, now);
     else

@@ -35,6 +35,7 @@
 #include <internal/proto/value_codec.h>
 
 #include "client/lib/repair/repair_clear.h"
+#include "client/lib/repair/repair_internal.h"
 #include "client/lib/repair/repair_throttle.h"
 
 #define BACKFILL_STREAMS_MAX    128u

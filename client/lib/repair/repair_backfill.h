@@ -2,7 +2,7 @@
 #ifndef KHO_CLIENT_LIB_REPAIR_REPAIR_BACKFILL_H
 #define KHO_CLIENT_LIB_REPAIR_REPAIR_BACKFILL_H
 
-#include "client/lib/repair/repair_internal.h"
+#include "client/lib/repair/repair_state.h"
 
 /* Finds the replicas that lack most of their records, and chooses a source for each. Their
  * partitions are marked in repair->backfilling, and the WORK phase skips them. */

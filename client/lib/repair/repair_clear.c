@@ -18,6 +18,8 @@
  * again. */
 #include "client/lib/repair/repair_clear.h"
 
+#include "client/lib/repair/repair_internal.h"
+
 #define CLEAR_PARTITIONS_MAX 1024u
 
 void repair_clear_stop(struct client *client, struct repair *repair)

@@ -2,7 +2,7 @@
 #ifndef KHO_CLIENT_LIB_REPAIR_REPAIR_CLEAR_H
 #define KHO_CLIENT_LIB_REPAIR_REPAIR_CLEAR_H
 
-#include "client/lib/repair/repair_internal.h"
+#include "client/lib/repair/repair_state.h"
 
 /* Copies the other replicas' promises to each repaired replica (R8). Then clears a node's damage
  * markers wherever it is proved to have every acknowledged record. Calls repair_clear_done()

@@ -14,6 +14,8 @@
  * (`proved`). */
 #include "client/lib/repair/repair_diff.h"
 
+#include "client/lib/repair/repair_internal.h"
+
 #define DIFF_MARKERS_MAX 4096u /* maximum number of markers per node and pass */
 
 void repair_diff_stop(struct client *client, struct repair *repair)

@@ -2,7 +2,7 @@
 #ifndef KHO_CLIENT_LIB_REPAIR_REPAIR_DIFF_H
 #define KHO_CLIENT_LIB_REPAIR_REPAIR_DIFF_H
 
-#include "client/lib/repair/repair_internal.h"
+#include "client/lib/repair/repair_state.h"
 
 /* Queries the damage markers and then the digests, marks the partitions that need work, and calls
  * repair_diff_done(). */

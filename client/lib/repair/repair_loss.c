@@ -20,6 +20,7 @@
  * its keys, the repair writes a tombstone over that key (R8.7), so a purged deletion stays. */
 #include "client/lib/repair/repair_loss.h"
 
+#include "client/lib/repair/repair_internal.h"
 #include "client/lib/repair/repair_partition.h"
 
 /* Appends an entry to the losses, and returns it. Returns NULL if memory runs out. */

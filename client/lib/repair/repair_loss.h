@@ -2,7 +2,7 @@
 #ifndef KHO_CLIENT_LIB_REPAIR_REPAIR_LOSS_H
 #define KHO_CLIENT_LIB_REPAIR_REPAIR_LOSS_H
 
-#include "client/lib/repair/repair_internal.h"
+#include "client/lib/repair/repair_state.h"
 
 /* Records any certain or possible loss in the collection that the unit has just finished.
  * `too_many_damaged` means that too few replicas of the partition are undamaged to rule out a loss.

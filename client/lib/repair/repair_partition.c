@@ -46,6 +46,7 @@
 
 #include "client/lib/reconcile/reconcile_copy.h"
 #include "client/lib/repair/repair_diff.h"
+#include "client/lib/repair/repair_internal.h"
 #include "client/lib/repair/repair_loss.h"
 #include "client/lib/repair/repair_throttle.h"
 

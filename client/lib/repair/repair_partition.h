@@ -2,7 +2,7 @@
 #ifndef KHO_CLIENT_LIB_REPAIR_REPAIR_PARTITION_H
 #define KHO_CLIENT_LIB_REPAIR_REPAIR_PARTITION_H
 
-#include "client/lib/repair/repair_internal.h"
+#include "client/lib/repair/repair_state.h"
 
 /* Starts to repair further partitions. Calls repair_work_done() when all partitions are done. */
 void repair_work(struct client *client, struct repair *repair, struct kho_now now);

@@ -2,7 +2,7 @@
 #ifndef KHO_CLIENT_LIB_REPAIR_REPAIR_THROTTLE_H
 #define KHO_CLIENT_LIB_REPAIR_REPAIR_THROTTLE_H
 
-#include "client/lib/repair/repair_internal.h"
+#include "client/lib/repair/repair_state.h"
 
 /* Returns true if work on the partition restores redundancy. It does, unless the partition is being
  * rebalanced and all its old replicas are reachable and undamaged. */

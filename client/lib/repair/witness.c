@@ -15,6 +15,8 @@
  * tests/model/rollback.c shows why each step is needed. */
 #include "client/lib/repair/witness.h"
 
+#include "client/lib/repair/repair_internal.h"
+
 /* The least time between two periodic advances by one repair. Two admins that reach different nodes
  * would otherwise keep restarting each other's passes. */
 #define WITNESS_PAUSE_NS (600000 * CLIENT_MS_NS)

@@ -2,7 +2,7 @@
 #ifndef KHO_CLIENT_LIB_REPAIR_WITNESS_H
 #define KHO_CLIENT_LIB_REPAIR_WITNESS_H
 
-#include "client/lib/repair/repair_internal.h"
+#include "client/lib/repair/repair_state.h"
 
 /* Continues the repair. `complete` is true if the current map has a new witness of every node, and
  * no other change has come in between. */

@@ -1,6 +1,6 @@
 /* repair_order_test.c: tests the order in which a repair handles partitions. */
-#include "client/lib/repair/repair_internal.h"
 #include "client/lib/repair/repair_partition.h"
+#include "client/lib/repair/repair_state.h"
 #include "tests/lib/unit.h"
 
 /* Each partition that needs repair is returned once, in order of increasing number of intact,
