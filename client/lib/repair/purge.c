@@ -29,8 +29,6 @@
 
 #include "client/lib/repair/purge_find.h"
 #include "client/lib/repair/repair_diff.h"
-#include "client/lib/repair/repair_internal.h"
-#include "client/lib/repair/witness.h"
 
 #define PURGE_UNITS 8u /* maximum number of partitions processed at once */
 
@@ -67,8 +65,6 @@ struct purge_unit {
 
 struct repair_purge {
     struct purge_summary *summaries; /* one per partition */
-    uint32_t next_partition;
-    uint64_t watermark;
     struct purge_unit units[PURGE_UNITS];
 };
 
@@ -86,23 +82,13 @@ void repair_purge_stop(struct client *client, struct repair *repair)
     repair->purge = NULL;
 }
 
-uint64_t purge_counter_limit(const struct repair *repair, const struct map *map, uint64_t wall_ms)
-{
-    uint64_t keep_ms = map_keep_deletes_ms(map);
-    if (keep_ms == 0 || KHO_MUTATION(purge_ignores_keep_deletes))
-        return repair->purge_max;
-    return kho_min(version_purge_limit(wall_ms, keep_ms), repair->purge_max);
-}
-
 /* --- Requests --------------------------------------------------------------------------------- */
-
-static void unit_advance(struct client *client, struct purge_unit *unit, struct kho_now now);
 
 static void replica_frame(struct client *client, struct request *request,
                           const struct wire_header *header, const uint8_t *body, size_t len,
                           struct kho_now now)
 {
-    struct purge_replica *replica = request->owner;
+    struct purge_replica *replica = KHO_CONTAINER_OF(request, struct purge_replica, request);
     uint64_t limit = purge_counter_limit(replica->unit->repair, &client->map,
                                          kho_min(header->wall_ms, now.wall_ms));
     for (uint32_t i = 0; i < header->count; i++) {
@@ -121,21 +107,6 @@ static void replica_frame(struct client *client, struct request *request,
     }
 }
 
-static void replica_ended(struct client *client, struct request *request, int status,
-                          struct kho_now now)
-{
-    struct purge_replica *replica = request->owner;
-    struct purge_unit *unit = replica->unit;
-    KHO_ASSERT(replica->requested && unit->waiting > 0);
-    replica->requested = false;
-    unit->waiting--;
-    if (repair_handle_interruption(client, unit->repair, status, now))
-        return;
-    unit->failed |= status != 0 || replica->count != request->count;
-    if (unit->waiting == 0)
-        unit_advance(client, unit, now);
-}
-
 /* Sends the request that has been encoded in the body of replica `k`. */
 static void replica_send(struct client *client, struct purge_unit *unit, uint32_t k, uint8_t type,
                          uint32_t count, struct kho_now now)
@@ -150,13 +121,11 @@ static void replica_send(struct client *client, struct purge_unit *unit, uint32_
         .count = (uint16_t)count,
         .body = replica->body,
         .body_len = count * (type == WIRE_PURGE ? WIRE_PURGE_REQUEST : WIRE_TOMBSTONES_REQUEST),
-        .deadline_ns = now.mono_ns + REPAIR_TIMEOUT_NS,
         .frame = replica_frame,
-        .end = replica_ended,
-        .owner = replica,
     };
     uint32_t shard = routing_shard(client, node, unit->partition);
-    replica->requested = request_send(client, &replica->request, node, shard, now) == 0;
+    replica->requested =
+        repair_send(client, unit->repair, &replica->request, node, shard, now) == 0;
     unit->waiting += replica->requested;
     unit->failed |= !replica->requested;
 }
@@ -263,14 +232,15 @@ static void unit_counted(struct client *client, struct purge_unit *unit, struct 
     if (unit->repair->phase == REPAIR_SURVEY) {
         if (unit->summary.count > 0) {
             *recorded = unit->summary;
-            purge->watermark = kho_max(purge->watermark, recorded->counter);
+            unit->repair->purge_watermark =
+                kho_max(unit->repair->purge_watermark, recorded->counter);
         }
         return;
     }
     if (!summaries_equal(recorded, &unit->summary))
         return;
     KHO_ASSERT(!unit->failed && recorded->count > 0);
-    KHO_ASSERT(recorded->counter <= purge->watermark); /* R7 */
+    KHO_ASSERT(recorded->counter <= unit->repair->purge_watermark); /* R7 */
     unit->step = PURGE_SEND;
     for (uint32_t k = 0; k < client->map.width; k++)
         unit_send_purge(client, unit, k, recorded->counter, now);
@@ -294,10 +264,7 @@ static void unit_advance(struct client *client, struct purge_unit *unit, struct 
         unit_request_counts(client, unit, now);
     if (proceed && unit->batch_count == 0)
         unit_counted(client, unit, now);
-    if (unit->waiting > 0)
-        return;
-    unit->active = false;
-    repair_purge_schedule(client, unit->repair, now);
+    unit->active = unit->waiting > 0;
 }
 
 static void unit_start(struct client *client, struct purge_unit *unit, struct kho_now now)
@@ -324,78 +291,27 @@ static void unit_start(struct client *client, struct purge_unit *unit, struct kh
 
 /* --- All partitions --------------------------------------------------------------------------- */
 
-static int watermark_edit(struct client *client, struct map_update *change,
-                          struct map_update_parts *parts)
+int purge_watermark_edit(struct client *client, struct map_update *change,
+                         struct map_update_parts *parts)
 {
     const struct repair *repair = change->owner;
-    KHO_ASSERT(repair->phase == REPAIR_WATERMARK && repair->purge->watermark > 0);
+    KHO_ASSERT(repair->phase == REPAIR_WATERMARK && repair->purge_watermark > 0);
     if (client->map.epoch != repair->purge_epoch)
         return KHO_EEPOCHOLD; /* another admin may have raised keep_deletes_s */
-    parts->parts.watermark = kho_max(parts->parts.watermark, repair->purge->watermark);
+    parts->parts.watermark = kho_max(parts->parts.watermark, repair->purge_watermark);
     parts->parts.configured_ms = client->map.configured_ms;
     return 0;
 }
 
-static void purge_witnessed(struct client *client, struct repair *repair, bool complete,
-                            struct kho_now now)
-{
-    if (!complete) {
-        repair_end(client, repair, 0); /* a later repair purges */
-        return;
-    }
-    repair_set_phase(repair, REPAIR_PURGE);
-    repair->purge->next_partition = 0;
-    repair_purge_schedule(client, repair, now);
-}
-
-static void watermark_raised(struct client *client, struct map_update *change, int status,
-                             struct kho_now now)
-{
-    struct repair *repair = change->owner;
-    if (status == -ENOMEM || status == KHO_EEPOCHOLD) {
-        (void)repair_handle_interruption(client, repair, status, now);
-    } else if (status != 0) {
-        /* The purge is skipped. The replicas are equal, so the repair has still succeeded. */
-        repair_end(client, repair, 0);
-    } else if (repair->partitions != client->map.partitions ||
-               client->map.partitions_rebalancing > 0 ||
-               client->map.epoch != repair->purge_epoch + 1) {
-        repair_restart(client, repair, now); /* another admin has also changed the map */
-    } else {
-        witness_advance(client, repair, true, purge_witnessed, now);
-    }
-}
-
-/* Starts the next phase, or ends the repair, after all partitions of a phase have been
- * processed. */
-static void purge_phase_done(struct client *client, struct repair *repair, struct kho_now now)
-{
-    if (KHO_MUTATION(purge_without_watermark) && repair->phase == REPAIR_SURVEY &&
-        repair->purge->watermark > 0) {
-        repair->phase = REPAIR_WITNESS;
-        purge_witnessed(client, repair, true, now);
-        return;
-    }
-    if (repair->phase == REPAIR_PURGE || repair->purge->watermark == 0) {
-        repair_end(client, repair, 0);
-        return;
-    }
-    repair->purge_epoch = client->map.epoch;
-    repair_set_phase(repair, REPAIR_WATERMARK);
-    repair_update_map(client, repair, watermark_edit, watermark_raised, now);
-}
-
-/* Starts work on the next partitions, up to PURGE_UNITS at a time. */
-void repair_purge_schedule(struct client *client, struct repair *repair, struct kho_now now)
+int purge_schedule(struct client *client, struct repair *repair, struct kho_now now)
 {
     struct repair_purge *purge = repair->purge;
-    bool busy = false;
     KHO_ASSERT(repair->phase == REPAIR_SURVEY || repair->phase == REPAIR_PURGE);
     for (uint32_t i = 0; i < PURGE_UNITS; i++) {
         struct purge_unit *unit = &purge->units[i];
-        while (!unit->active && purge->next_partition < repair->partitions) {
+        while (!unit->active && repair->next_partition < repair->partitions) {
             unit->repair = repair;
-            unit->partition = purge->next_partition++;
+            unit->partition = repair->next_partition++;
             if (repair->phase == REPAIR_SURVEY
                     ? !purge_find_is_candidate(client, repair, unit->partition)
                     : purge->summaries[unit->partition].counter == 0)
@@ -403,25 +319,35 @@ void repair_purge_schedule(struct client *client, struct repair *repair, struct 
             unit_start(client, unit, now);
             unit->active = unit->waiting > 0;
         }
-        busy |= unit->active;
     }
-    if (!busy)
-        purge_phase_done(client, repair, now);
+    return repair_await_requests(repair);
 }
 
-void repair_purge(struct client *client, struct repair *repair, struct kho_now now)
+int purge_request_ended(struct client *client, struct request *request, int status,
+                        struct kho_now now)
+{
+    struct purge_replica *replica = KHO_CONTAINER_OF(request, struct purge_replica, request);
+    struct purge_unit *unit = replica->unit;
+    KHO_ASSERT(replica->requested && unit->waiting > 0);
+    replica->requested = false;
+    unit->failed |= status != 0 || replica->count != request->count;
+    if (--unit->waiting == 0)
+        unit_advance(client, unit, now);
+    return unit->active ? REPAIR_PENDING : purge_schedule(client, unit->repair, now);
+}
+
+int purge_start(struct client *client, struct repair *repair, struct kho_now now)
 {
     KHO_ASSERT(repair->partitions > 0);
     /* A replica that is away, damaged or joining could bring a deleted record back (R7). */
     KHO_ASSERT(repair->all_collections && repair->result.nodes_unreached == 0);
     KHO_ASSERT(repair->damaged_partitions == 0 && client->map.partitions_rebalancing == 0);
-    repair_set_phase(repair, REPAIR_SURVEY);
+    repair->purge_watermark = 0;
     repair->purge = client_allocate_zeroed(client, sizeof *repair->purge);
     if (repair->purge != NULL)
         repair->purge->summaries =
             client_allocate_zeroed(client, repair->partitions * sizeof *repair->purge->summaries);
     if (repair->purge == NULL || repair->purge->summaries == NULL)
-        repair_end(client, repair, -ENOMEM);
-    else
-        purge_find(client, repair, now);
+        return -ENOMEM;
+    return purge_find(client, repair, now);
 }

@@ -4,13 +4,16 @@
 
 #include "client/lib/repair/repair_state.h"
 
-/* Makes the replicas purge the old tombstones on which they agree, and then ends the repair with
- * status 0. */
-void repair_purge(struct client *client, struct repair *repair, struct kho_now now);
-void repair_purge_schedule(struct client *client, struct repair *repair, struct kho_now now);
+/* Allocates the purge, starts the phase FIND (purge_find.h), and returns its outcome. */
+int purge_start(struct client *client, struct repair *repair, struct kho_now now);
+/* These start and continue the phase SURVEY or PURGE at repair->next_partition, and return its
+ * outcome. */
+int purge_schedule(struct client *client, struct repair *repair, struct kho_now now);
+int purge_request_ended(struct client *client, struct request *request, int status,
+                        struct kho_now now);
+/* The map edit of the phase WATERMARK. The update's owner is the repair. */
+int purge_watermark_edit(struct client *client, struct map_update *change,
+                         struct map_update_parts *parts);
 void repair_purge_stop(struct client *client, struct repair *repair);
-/* Returns the highest version counter whose tombstones are old enough to purge at `wall_ms`, given
- * the longest keep_deletes_s of any collection and the repair's options. */
-uint64_t purge_counter_limit(const struct repair *repair, const struct map *map, uint64_t wall_ms);
 
 #endif

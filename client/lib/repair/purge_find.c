@@ -8,9 +8,6 @@
  * If a shard does not respond, its partitions are skipped. That is not an error. */
 #include "client/lib/repair/purge_find.h"
 
-#include "client/lib/repair/purge.h"
-#include "client/lib/repair/repair_internal.h"
-
 /* The combined responses of the replicas of one partition: their lowest and highest purge
  * watermark, the version counter up to which all of them could purge, and how many have
  * responded. */
@@ -35,7 +32,6 @@ struct purge_find {
     struct find_report *reported; /* one per partition */
     struct find_shard *shard_queries;
     uint32_t shard_query_count;
-    uint32_t waiting;
 };
 
 void purge_find_stop(struct client *client, struct repair *repair)
@@ -51,6 +47,14 @@ void purge_find_stop(struct client *client, struct repair *repair)
     repair->purge_find = NULL;
 }
 
+uint64_t purge_counter_limit(const struct repair *repair, const struct map *map, uint64_t wall_ms)
+{
+    uint64_t keep_ms = map_keep_deletes_ms(map);
+    if (keep_ms == 0 || KHO_MUTATION(purge_ignores_keep_deletes))
+        return repair->purge_max;
+    return kho_min(version_purge_limit(wall_ms, keep_ms), repair->purge_max);
+}
+
 bool purge_find_is_candidate(const struct client *client, const struct repair *repair,
                              uint32_t partition)
 {
@@ -64,7 +68,7 @@ static void find_frame(struct client *client, struct request *request,
                        const struct wire_header *header, const uint8_t *body, size_t len,
                        struct kho_now now)
 {
-    struct find_shard *shard_query = request->owner;
+    struct find_shard *shard_query = KHO_CONTAINER_OF(request, struct find_shard, request);
     uint64_t limit = purge_counter_limit(shard_query->repair, &client->map,
                                          kho_min(header->wall_ms, now.wall_ms));
     for (uint32_t i = 0; i < header->count && len >= WIRE_TOMBSTONES_RESPONSE; i++) {
@@ -88,9 +92,6 @@ static void find_frame(struct client *client, struct request *request,
         len -= WIRE_TOMBSTONES_RESPONSE;
     }
 }
-
-static void find_ended(struct client *client, struct request *request, int status,
-                       struct kho_now now);
 
 /* Queries the shard's next batch of partitions, if any remain. */
 static void find_send(struct client *client, struct find_shard *shard_query, struct kho_now now)
@@ -116,31 +117,21 @@ static void find_send(struct client *client, struct find_shard *shard_query, str
         .count = count,
         .body = shard_query->body,
         .body_len = (uint32_t)count * WIRE_TOMBSTONES_REQUEST,
-        .deadline_ns = now.mono_ns + REPAIR_TIMEOUT_NS,
         .frame = find_frame,
-        .end = find_ended,
-        .owner = shard_query,
     };
-    int rc =
-        request_send(client, &shard_query->request, shard_query->node, shard_query->shard, now);
-    repair->purge_find->waiting += rc == 0;
+    (void)repair_send(client, repair, &shard_query->request, shard_query->node, shard_query->shard,
+                      now);
 }
 
-static void find_ended(struct client *client, struct request *request, int status,
-                       struct kho_now now)
+int purge_find_request_ended(struct client *client, struct request *request, int status,
+                             struct kho_now now)
 {
-    struct find_shard *shard_query = request->owner;
-    struct repair *repair = shard_query->repair;
-    repair->purge_find->waiting--;
-    if (repair_handle_interruption(client, repair, status, now))
-        return;
     if (status == 0)
-        find_send(client, shard_query, now);
-    if (repair->purge_find->waiting == 0)
-        repair_purge_schedule(client, repair, now);
+        find_send(client, KHO_CONTAINER_OF(request, struct find_shard, request), now);
+    return repair_await_requests(request->owner);
 }
 
-void purge_find(struct client *client, struct repair *repair, struct kho_now now)
+int purge_find(struct client *client, struct repair *repair, struct kho_now now)
 {
     uint32_t shard_count = 0;
     struct map_node node;
@@ -156,10 +147,8 @@ void purge_find(struct client *client, struct repair *repair, struct kho_now now
         search->shard_queries =
             client_allocate_zeroed(client, (shard_count + 1u) * sizeof *search->shard_queries);
     }
-    if (search == NULL || search->reported == NULL || search->shard_queries == NULL) {
-        repair_end(client, repair, -ENOMEM);
-        return;
-    }
+    if (search == NULL || search->reported == NULL || search->shard_queries == NULL)
+        return -ENOMEM;
     search->shard_query_count = shard_count;
     uint32_t at = 0;
     for (uint32_t i = 0; i < repair->node_count; i++) {
@@ -172,6 +161,5 @@ void purge_find(struct client *client, struct repair *repair, struct kho_now now
             find_send(client, shard_query, now);
         }
     }
-    if (search->waiting == 0)
-        repair_purge_schedule(client, repair, now);
+    return repair_await_requests(repair);
 }

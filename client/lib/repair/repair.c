@@ -51,30 +51,30 @@
 #define REPAIR_UPDATE_TIMEOUT_NS (15000 * CLIENT_MS_NS)
 #define REPAIR_PAUSE_NS          (50 * CLIENT_MS_NS)
 
-/* For each phase, a bit mask of the phases that may follow it. Every phase may end the repair or
- * restart the pass. */
-#define REPAIR_RESTART_OR_END (1u << REPAIR_WAIT | 1u << REPAIR_ENDED)
-static const uint16_t repair_transitions[] = {
-    [REPAIR_WAIT] = 1u << REPAIR_PUSH | REPAIR_RESTART_OR_END,
-    [REPAIR_PUSH] = 1u << REPAIR_MARKERS | REPAIR_RESTART_OR_END,
-    [REPAIR_MARKERS] = 1u << REPAIR_DIGESTS | REPAIR_RESTART_OR_END,
-    [REPAIR_DIGESTS] = 1u << REPAIR_RAISE | 1u << REPAIR_WORK | 1u << REPAIR_FINISH |
-                       1u << REPAIR_STAMP | 1u << REPAIR_SURVEY | REPAIR_RESTART_OR_END,
-    [REPAIR_STAMP] = 1u << REPAIR_WITNESS | 1u << REPAIR_MARKERS | REPAIR_RESTART_OR_END,
-    [REPAIR_WITNESS] =
-        1u << REPAIR_STAMP | 1u << REPAIR_MARKERS | 1u << REPAIR_PURGE | REPAIR_RESTART_OR_END,
-    [REPAIR_RAISE] = 1u << REPAIR_MARKERS | 1u << REPAIR_WORK | REPAIR_RESTART_OR_END,
-    [REPAIR_WORK] = 1u << REPAIR_BACKFILL | 1u << REPAIR_FENCE | REPAIR_RESTART_OR_END,
-    [REPAIR_BACKFILL] = 1u << REPAIR_FENCE | REPAIR_RESTART_OR_END,
-    [REPAIR_FENCE] = 1u << REPAIR_CLEAR | REPAIR_RESTART_OR_END,
-    [REPAIR_CLEAR] = 1u << REPAIR_PUSH | REPAIR_RESTART_OR_END,
-    [REPAIR_FINISH] = 1u << REPAIR_PUSH | REPAIR_RESTART_OR_END,
-    [REPAIR_SURVEY] = 1u << REPAIR_WATERMARK | REPAIR_RESTART_OR_END,
-    [REPAIR_WATERMARK] = 1u << REPAIR_STAMP | REPAIR_RESTART_OR_END,
-    [REPAIR_PURGE] = REPAIR_RESTART_OR_END,
-    [REPAIR_ENDED] = 0,
+/* For each phase, a bit mask of the phases that may follow it. Every phase may also end the repair
+ * or restart the pass. */
+#define TO(phase) (1u << REPAIR_##phase)
+static const uint32_t repair_transitions[] = {
+    [REPAIR_WAIT] = TO(PUSH),
+    [REPAIR_PUSH] = TO(MARKERS),
+    [REPAIR_MARKERS] = TO(DIGESTS),
+    [REPAIR_DIGESTS] = TO(RAISE) | TO(WORK) | TO(FINISH) | TO(STAMP) | TO(FIND),
+    [REPAIR_STAMP] = TO(WITNESS) | TO(MARKERS),
+    [REPAIR_WITNESS] = TO(STAMP) | TO(MARKERS) | TO(PURGE),
+    [REPAIR_RAISE] = TO(MARKERS) | TO(WORK),
+    [REPAIR_WORK] = TO(BACKFILL) | TO(FENCE),
+    [REPAIR_BACKFILL] = TO(FENCE),
+    [REPAIR_FENCE] = TO(CLEAR),
+    [REPAIR_CLEAR] = TO(PUSH),
+    [REPAIR_FINISH] = TO(PUSH),
+    [REPAIR_FIND] = TO(SURVEY),
+    [REPAIR_SURVEY] = TO(WATERMARK),
+    [REPAIR_WATERMARK] = TO(STAMP),
+    [REPAIR_PURGE] = 0,
 };
 
+static void repair_advance(struct client *client, struct repair *repair, int outcome,
+                           struct kho_now now);
 static void repair_start_pass(struct client *client, struct repair *repair, struct kho_now now);
 static bool repair_finish_if_due(struct client *client, struct repair *repair, struct kho_now now);
 
@@ -85,7 +85,8 @@ static struct repair *repair_of(struct call *call)
 
 void repair_set_phase(struct repair *repair, enum repair_phase to)
 {
-    KHO_ASSERT((repair_transitions[repair->phase] & (1u << to)) != 0);
+    KHO_ASSERT(repair->phase != REPAIR_ENDED);
+    KHO_ASSERT(((repair_transitions[repair->phase] | TO(WAIT) | TO(ENDED)) & (1u << to)) != 0);
     repair->phase = to;
 }
 
@@ -175,7 +176,103 @@ static bool repair_is_updating_map(const struct repair *repair)
            repair->phase == REPAIR_WATERMARK || repair->phase == REPAIR_WITNESS;
 }
 
-/* --- Phases ----------------------------------------------------------------------------------- */
+static void repair_wake(struct client *client, struct map_update *change)
+{
+    struct repair *repair = change->owner;
+    call_timer_set(client, &repair->call, kho_min(change->wake_ns, repair->progress_ns));
+}
+
+/* Enters a phase that updates the map. `end` is called even if the update cannot start. */
+static void repair_update_map(struct client *client, struct repair *repair, enum repair_phase phase,
+                              map_update_edit_fn edit, map_update_end_fn end, struct kho_now now)
+{
+    repair_set_phase(repair, phase);
+    repair->change.edit = edit;
+    repair->change.end = end;
+    repair->change.wake = repair_wake;
+    repair->change.owner = repair;
+    repair->change.deadline_ns = now.mono_ns + REPAIR_UPDATE_TIMEOUT_NS;
+    repair->change.lost_authority = -1;
+    repair->change.await_all = phase == REPAIR_WATERMARK || phase == REPAIR_WITNESS;
+    int rc = map_update_start(client, &repair->change, now);
+    if (rc != 0)
+        end(client, &repair->change, rc, now);
+}
+
+/* --- Witnesses and the purge ------------------------------------------------------------------ */
+
+static void repair_begin_stamp(struct client *client, struct repair *repair, bool own_epoch,
+                               struct kho_now now)
+{
+    repair_set_phase(repair, REPAIR_STAMP);
+    repair_advance(client, repair, witness_stamp(client, repair, own_epoch, now), now);
+}
+
+static void repair_begin_purge_phase(struct client *client, struct repair *repair,
+                                     enum repair_phase phase, struct kho_now now)
+{
+    repair_set_phase(repair, phase);
+    repair->next_partition = 0;
+    repair_advance(client, repair, purge_schedule(client, repair, now), now);
+}
+
+static void repair_end_witness_round(struct client *client, struct repair *repair, bool committed,
+                                     struct kho_now now)
+{
+    bool trial = repair->witness->trial;
+    bool complete = committed && witness_is_complete(&client->map, repair->witness);
+    witness_stop(client, repair);
+    if (committed && trial)
+        repair_begin_stamp(client, repair, true, now);
+    else if (repair->purge == NULL)
+        repair_compare(client, repair, now);
+    else if (complete)
+        repair_begin_purge_phase(client, repair, REPAIR_PURGE, now);
+    else
+        repair_end(client, repair, 0); /* a later repair purges */
+}
+
+static void repair_witnessed(struct client *client, struct map_update *change, int status,
+                             struct kho_now now)
+{
+    struct repair *repair = change->owner;
+    if (status == -ENOMEM)
+        repair_end(client, repair, status);
+    else if (client->map.hash != (status == 0 ? change->hash : repair->witness->map_hash))
+        repair_restart(client, repair, now); /* another admin has also changed the map */
+    else
+        repair_end_witness_round(client, repair, status == 0, now);
+}
+
+static void repair_watermark_raised(struct client *client, struct map_update *change, int status,
+                                    struct kho_now now)
+{
+    struct repair *repair = change->owner;
+    if (status == -ENOMEM || status == KHO_EEPOCHOLD)
+        repair_advance(client, repair, status, now);
+    else if (status != 0)
+        repair_end(client, repair, 0); /* the replicas are equal, and a later repair purges */
+    else if (client->map.partitions_rebalancing > 0 || client->map.epoch != repair->purge_epoch + 1)
+        repair_restart(client, repair, now); /* another admin has also changed the map */
+    else
+        repair_begin_stamp(client, repair, true, now);
+}
+
+static void repair_survey_done(struct client *client, struct repair *repair, struct kho_now now)
+{
+    repair->purge_epoch = client->map.epoch;
+    if (repair->purge_watermark == 0) {
+        repair_end(client, repair, 0);
+    } else if (KHO_MUTATION(purge_without_watermark)) {
+        repair->phase = REPAIR_WITNESS;
+        repair_begin_purge_phase(client, repair, REPAIR_PURGE, now);
+    } else {
+        repair_update_map(client, repair, REPAIR_WATERMARK, purge_watermark_edit,
+                          repair_watermark_raised, now);
+    }
+}
+
+/* --- Passes ----------------------------------------------------------------------------------- */
 
 static void repair_salvaged(struct client *client, struct map_update *change, int status,
                             struct kho_now now)
@@ -200,8 +297,7 @@ static void repair_conclude_rollback(struct client *client, struct repair *repai
     } else if (repair->result.nodes_unreached > 0) {
         repair_end(client, repair, KHO_EUNAVAILABLE);
     } else if (needed > 0 && repair->accept_loss) {
-        repair_set_phase(repair, REPAIR_RAISE);
-        repair_update_map(client, repair, repair_salvage, repair_salvaged, now);
+        repair_update_map(client, repair, REPAIR_RAISE, repair_salvage, repair_salvaged, now);
     } else {
         repair_end(client, repair, needed > 0 ? KHO_EOVERLAP : KHO_EROLLEDBACK);
     }
@@ -219,10 +315,12 @@ static void repair_conclude(struct client *client, struct repair *repair, struct
         }
     }
     int status = repair_final_status(client, repair);
-    if (status == 0 && repair->all_collections)
-        repair_purge(client, repair, now);
-    else
+    if (status != 0 || !repair->all_collections) {
         repair_end(client, repair, status);
+        return;
+    }
+    repair_set_phase(repair, REPAIR_FIND);
+    repair_advance(client, repair, purge_start(client, repair, now), now);
 }
 
 static void repair_report_progress(struct client *client, struct repair *repair, struct kho_now now)
@@ -285,40 +383,6 @@ static void repair_epoch_raised(struct client *client, struct map_update *change
     }
 }
 
-static void repair_wake(struct client *client, struct map_update *change)
-{
-    struct repair *repair = change->owner;
-    call_timer_set(client, &repair->call, kho_min(change->wake_ns, repair->progress_ns));
-}
-
-void repair_update_map(struct client *client, struct repair *repair, map_update_edit_fn edit,
-                       map_update_end_fn end, struct kho_now now)
-{
-    repair->change.edit = edit;
-    repair->change.end = end;
-    repair->change.wake = repair_wake;
-    repair->change.owner = repair;
-    repair->change.deadline_ns = now.mono_ns + REPAIR_UPDATE_TIMEOUT_NS;
-    repair->change.lost_authority = -1;
-    repair->change.await_all = repair->phase == REPAIR_WATERMARK || repair->phase == REPAIR_WITNESS;
-    int rc = map_update_start(client, &repair->change, now);
-    if (rc != 0)
-        end(client, &repair->change, rc, now);
-}
-
-static void repair_raise_epoch(struct client *client, struct repair *repair, struct kho_now now)
-{
-    repair_set_phase(repair, REPAIR_RAISE);
-    repair_update_map(client, repair, repair_record_losses, repair_epoch_raised, now);
-}
-
-static void repair_witnessed(struct client *client, struct repair *repair, bool complete,
-                             struct kho_now now)
-{
-    (void)complete;
-    repair_compare(client, repair, now);
-}
-
 void repair_diff_done(struct client *client, struct repair *repair, struct kho_now now)
 {
     if (repair->epoch_raised) {
@@ -329,7 +393,7 @@ void repair_diff_done(struct client *client, struct repair *repair, struct kho_n
     if (repair_finish_if_due(client, repair, now))
         return;
     if (witness_is_due(client, repair, now)) {
-        witness_advance(client, repair, false, repair_witnessed, now);
+        repair_begin_stamp(client, repair, false, now);
         return;
     }
     bool changed = repair->pass == 0 || repair->interrupted || repair->rebalance_finished ||
@@ -348,7 +412,8 @@ void repair_diff_done(struct client *client, struct repair *repair, struct kho_n
     repair->interrupted = repair->rebalance_finished = false;
     if (repair->map_conflict || repair->loss_unrecorded ||
         (repair->damaged_partitions > 0 && repair->marker_epoch >= client->map.epoch))
-        repair_raise_epoch(client, repair, now);
+        repair_update_map(client, repair, REPAIR_RAISE, repair_record_losses, repair_epoch_raised,
+                          now);
     else
         repair_begin_work(client, repair, now);
 }
@@ -410,10 +475,9 @@ static bool repair_finish_if_due(struct client *client, struct repair *repair, s
     bool due = repair->finish_due && client->map.partitions_rebalancing > 0 &&
                repair->result.partitions_rebalanced == client->map.partitions_rebalancing;
     repair->finish_due = false;
-    if (due) {
-        repair_set_phase(repair, REPAIR_FINISH);
-        repair_update_map(client, repair, repair_finish_edit, repair_finish_ended, now);
-    }
+    if (due)
+        repair_update_map(client, repair, REPAIR_FINISH, repair_finish_edit, repair_finish_ended,
+                          now);
     return due;
 }
 
@@ -481,6 +545,57 @@ static void repair_start_pass(struct client *client, struct repair *repair, stru
     repair->push.owner = repair;
     if (map_push_start(client, &repair->push, &client->map, -1, -1, now) != 0)
         repair_end(client, repair, -ENOMEM);
+}
+
+/* --- Outcomes --------------------------------------------------------------------------------- */
+
+/* Acts on an outcome of the current phase. */
+static void repair_advance(struct client *client, struct repair *repair, int outcome,
+                           struct kho_now now)
+{
+    if (outcome == KHO_EEPOCHOLD)
+        repair_restart(client, repair, now);
+    else if (outcome < 0)
+        repair_end(client, repair, outcome);
+    if (outcome != REPAIR_DONE)
+        return;
+    KHO_ASSERT(repair->waiting == 0);
+    switch (repair->phase) {
+    case REPAIR_STAMP:
+        if (witness_may_commit(&client->map, repair))
+            repair_update_map(client, repair, REPAIR_WITNESS, witness_edit, repair_witnessed, now);
+        else
+            repair_end_witness_round(client, repair, false, now);
+        break;
+    case REPAIR_FIND:
+        repair_begin_purge_phase(client, repair, REPAIR_SURVEY, now);
+        break;
+    case REPAIR_SURVEY:
+        repair_survey_done(client, repair, now);
+        break;
+    default:
+        KHO_ASSERT(repair->phase == REPAIR_PURGE);
+        repair_end(client, repair, 0);
+    }
+}
+
+/* Passes the end of a request to the part that has sent it. */
+static void repair_request_ended(struct client *client, struct request *request, int status,
+                                 struct kho_now now)
+{
+    struct repair *repair = request->owner;
+    int outcome;
+    KHO_ASSERT(repair->waiting > 0);
+    repair->waiting--;
+    if (repair->phase == REPAIR_STAMP)
+        outcome = witness_stamp_ended(repair, request, status);
+    else if (repair_is_interruption(status))
+        outcome = status;
+    else if (repair->phase == REPAIR_FIND)
+        outcome = purge_find_request_ended(client, request, status, now);
+    else
+        outcome = purge_request_ended(client, request, status, now);
+    repair_advance(client, repair, outcome, now);
 }
 
 /* --- The call --------------------------------------------------------------------------------- */
@@ -556,6 +671,7 @@ int client_repair(struct client *client, const struct kho_repair_options *option
     if (repair == NULL)
         return -ENOMEM;
     repair->phase = REPAIR_WAIT;
+    repair->request_end = repair_request_ended;
     repair->all_collections = collection == NULL;
     repair->accept_loss = options != NULL && options->accept_loss != 0;
     uint64_t kept_ms = options != NULL ? options->keep_deletes_since_ms : 0;

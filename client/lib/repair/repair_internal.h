@@ -14,9 +14,6 @@ void repair_restart(struct client *client, struct repair *repair, struct kho_now
  * KHO_EEPOCHOLD. Returns true in these cases. */
 bool repair_handle_interruption(struct client *client, struct repair *repair, int status,
                                 struct kho_now now);
-/* Starts a map update. `end` is called even if the update cannot start. */
-void repair_update_map(struct client *client, struct repair *repair, map_update_edit_fn edit,
-                       map_update_end_fn end, struct kho_now now);
 void repair_diff_done(struct client *client, struct repair *repair, struct kho_now now);
 void repair_work_done(struct client *client, struct repair *repair, struct kho_now now);
 void repair_clear_done(struct client *client, struct repair *repair, struct kho_now now);

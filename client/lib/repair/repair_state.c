@@ -96,6 +96,17 @@ uint64_t repair_placement_hash(const struct client *client)
                                 XXH3_64bits_withSeed(map->nodes, nodes, map->previous_width));
 }
 
+int repair_send(struct client *client, struct repair *repair, struct request *request,
+                uint32_t node, uint32_t shard, struct kho_now now)
+{
+    request->deadline_ns = now.mono_ns + REPAIR_TIMEOUT_NS;
+    request->end = repair->request_end;
+    request->owner = repair;
+    int rc = request_send(client, request, node, shard, now);
+    repair->waiting += rc == 0;
+    return rc;
+}
+
 void repair_exclude_node(struct repair *repair, uint32_t node, int status)
 {
     KHO_ASSERT(status != 0);

@@ -32,11 +32,16 @@ enum repair_phase {
     REPAIR_FENCE,
     REPAIR_CLEAR,
     REPAIR_FINISH,
+    REPAIR_FIND,
     REPAIR_SURVEY,
     REPAIR_WATERMARK,
     REPAIR_PURGE,
     REPAIR_ENDED
 };
+
+/* A function that starts or continues the work of a phase returns an *outcome*. That is one of
+ * these values, or an error for which repair_is_interruption() is true. */
+enum { REPAIR_PENDING, REPAIR_DONE };
 
 struct repair;
 
@@ -128,6 +133,7 @@ struct repair_marker_query { /* the query for the damage markers of one shard */
 struct repair {
     struct call call;
     enum repair_phase phase;
+    request_end_fn request_end; /* the `end` of all requests, which only lib/rpc calls */
     bool all_collections;
     char collection_name[KHO_NAME_MAX + 1];
     uint64_t progress_ns;
@@ -199,7 +205,7 @@ struct repair {
     struct map_update change;
     struct repair_marker_query *marker_queries;
     uint32_t marker_query_count;
-    uint32_t waiting; /* requests in flight in the MARKERS or CLEAR phase */
+    uint32_t waiting; /* requests in flight that repair_send() has sent */
     struct throttle throttle;
     uint64_t resume_ns;  /* when work that waits for the throttle may continue, or CLIENT_NEVER */
     uint32_t busy_count; /* how often a node was too busy storing another map to accept ours */
@@ -215,7 +221,8 @@ struct repair {
     uint64_t next_witness_ns; /* no periodic advance of the witnesses begins before this time */
     struct purge_find *purge_find;
     struct repair_purge *purge;
-    uint64_t purge_epoch; /* the epoch in which the SURVEY phase (purge.c) ended */
+    uint64_t purge_watermark; /* the highest counter to purge, or 0 */
+    uint64_t purge_epoch;     /* the epoch in which the SURVEY phase (purge.c) ended */
 };
 
 static inline bool repair_bit(const uint8_t *bits, uint32_t i)
@@ -242,10 +249,25 @@ void repair_update_totals(const struct client *client, struct repair *repair);
 uint64_t repair_placement_hash(const struct client *client);
 /* Returns the status of a repair that makes no further pass. The totals must be current. */
 int repair_final_status(const struct client *client, const struct repair *repair);
+/* Sets the request's deadline, `end` and owner, and sends it. Returns 0 or -ENOMEM. */
+int repair_send(struct client *client, struct repair *repair, struct request *request,
+                uint32_t node, uint32_t shard, struct kho_now now);
 /* Skips the node for the rest of the pass. `status` is the error with which it failed. */
 void repair_exclude_node(struct repair *repair, uint32_t node, int status);
 /* Records the error of a failed request, to report it if the repair ends with work left. */
 void repair_note_error(struct repair *repair, int status);
+
+/* Returns the outcome of a phase that is done once all its requests have ended. */
+static inline int repair_await_requests(const struct repair *repair)
+{
+    return repair->waiting > 0 ? REPAIR_PENDING : REPAIR_DONE;
+}
+
+/* Returns true if the status concerns the whole repair, and not only the node that returned it. */
+static inline bool repair_is_interruption(int status)
+{
+    return status == -ENOMEM || status == KHO_EDENIED || status == KHO_EEPOCHOLD;
+}
 
 /* Returns true if the partition is being rebalanced, and its new placement is not yet proved
  * complete. A repair of a single collection does not rebalance, so it always gets false. */

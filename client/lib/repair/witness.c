@@ -15,20 +15,9 @@
  * tests/model/rollback.c shows why each step is needed. */
 #include "client/lib/repair/witness.h"
 
-#include "client/lib/repair/repair_internal.h"
-
 /* The least time between two periodic advances by one repair. Two admins that reach different nodes
  * would otherwise keep restarting each other's passes. */
 #define WITNESS_PAUSE_NS (600000 * CLIENT_MS_NS)
-
-struct witness {
-    witness_end_fn end;
-    bool trial;
-    uint64_t epoch, map_hash; /* of the map in which the current round stamps */
-    bool stamped[KHO_MAP_NODES_MAX];
-    uint32_t waiting, request_count;
-    struct request requests[];
-};
 
 void witness_stop(struct client *client, struct repair *repair)
 {
@@ -68,8 +57,7 @@ bool witness_is_due(const struct client *client, const struct repair *repair, st
 
 /* --- Committing the witnesses ----------------------------------------------------------------- */
 
-static int witness_edit(struct client *client, struct map_update *change,
-                        struct map_update_parts *parts)
+int witness_edit(struct client *client, struct map_update *change, struct map_update_parts *parts)
 {
     const struct repair *repair = change->owner;
     const struct witness *witness = repair->witness;
@@ -85,40 +73,19 @@ static int witness_edit(struct client *client, struct map_update *change,
     return 0;
 }
 
-static void round_end(struct client *client, struct repair *repair, bool committed,
-                      struct kho_now now)
+bool witness_is_complete(const struct map *map, const struct witness *witness)
 {
-    const struct witness *witness = repair->witness;
-    witness_end_fn end = witness->end;
-    bool continues = committed && witness->trial;
-    bool complete = committed;
-    for (uint32_t i = 0; i < client->map.node_count; i++)
-        complete &=
-            map_node_witness(&client->map, i) == witness->epoch || !is_member(&client->map, i);
-    witness_stop(client, repair);
-    if (continues)
-        witness_advance(client, repair, true, end, now);
-    else
-        end(client, repair, complete, now);
-}
-
-static void witness_committed(struct client *client, struct map_update *change, int status,
-                              struct kho_now now)
-{
-    struct repair *repair = change->owner;
-    if (status == -ENOMEM)
-        repair_end(client, repair, status);
-    else if (client->map.hash != (status == 0 ? change->hash : repair->witness->map_hash))
-        repair_restart(client, repair, now); /* another admin has also changed the map */
-    else
-        round_end(client, repair, status == 0, now);
+    for (uint32_t i = 0; i < map->node_count; i++)
+        if (is_member(map, i) && map_node_witness(map, i) != witness->epoch)
+            return false;
+    return true;
 }
 
 /* --- Stamping --------------------------------------------------------------------------------- */
 
-/* Returns true if a new map cannot cost a quorum. A node that could not store its stamp may still
+/* A node that could not store its stamp may still
  * serve reads, but cannot store the map either, and would drop out. */
-static bool may_commit(const struct map *map, const struct repair *repair)
+bool witness_may_commit(const struct map *map, const struct repair *repair)
 {
     uint32_t stamped = 0, missing = 0, replicas = map->previous_width;
     bool drops_out = false;
@@ -136,25 +103,10 @@ static bool may_commit(const struct map *map, const struct repair *repair)
     return stamped > missing && (!drops_out || missing <= replicas - quorum_of(replicas));
 }
 
-static void stamp_ended(struct client *client, struct request *request, int status,
-                        struct kho_now now)
+int witness_stamp_ended(struct repair *repair, const struct request *request, int status)
 {
-    struct repair *repair = request->owner;
-    struct witness *witness = repair->witness;
-    KHO_ASSERT(repair->phase == REPAIR_STAMP && witness->waiting > 0);
-    if (status == KHO_EEPOCHOLD) {
-        repair_restart(client, repair, now);
-        return;
-    }
-    witness->stamped[request->user_data] &= status == 0;
-    if (--witness->waiting > 0)
-        return;
-    if (!may_commit(&client->map, repair)) {
-        round_end(client, repair, false, now);
-        return;
-    }
-    repair_set_phase(repair, REPAIR_WITNESS);
-    repair_update_map(client, repair, witness_edit, witness_committed, now);
+    repair->witness->stamped[request->user_data] &= status == 0;
+    return status == KHO_EEPOCHOLD ? status : repair_await_requests(repair);
 }
 
 static int stamp_node(struct client *client, struct repair *repair, uint32_t node,
@@ -163,45 +115,32 @@ static int stamp_node(struct client *client, struct repair *repair, uint32_t nod
     struct witness *witness = repair->witness;
     for (uint32_t shard = 0; shard < client->endpoints[node]->shards; shard++) {
         struct request *request = &witness->requests[witness->request_count++];
-        *request = (struct request){.type = WIRE_STAMP,
-                                    .count = witness->trial ? 0 : 1,
-                                    .deadline_ns = now.mono_ns + REPAIR_TIMEOUT_NS,
-                                    .end = stamp_ended,
-                                    .owner = repair,
-                                    .user_data = node};
-        if (request_send(client, request, node, shard, now) != 0)
+        *request = (struct request){
+            .type = WIRE_STAMP, .count = witness->trial ? 0 : 1, .user_data = node};
+        if (repair_send(client, repair, request, node, shard, now) != 0)
             return -ENOMEM;
-        witness->waiting++;
     }
     return 0;
 }
 
-void witness_advance(struct client *client, struct repair *repair, bool own_epoch,
-                     witness_end_fn end, struct kho_now now)
+int witness_stamp(struct client *client, struct repair *repair, bool own_epoch, struct kho_now now)
 {
     KHO_ASSERT(repair->witness == NULL);
     size_t shards = 0;
     for (uint32_t i = 0; i < client->map.node_count; i++)
         shards += client->endpoints[i]->shards;
-    repair_set_phase(repair, REPAIR_STAMP);
     repair->next_witness_ns = now.mono_ns + WITNESS_PAUSE_NS;
     struct witness *witness = repair->witness =
         client_allocate_zeroed(client, sizeof *witness + shards * sizeof(struct request));
-    if (witness == NULL) {
-        repair_end(client, repair, -ENOMEM);
-        return;
-    }
-    witness->end = end;
+    if (witness == NULL)
+        return -ENOMEM;
     witness->trial = !own_epoch;
     witness->epoch = client->map.epoch;
     witness->map_hash = client->map.hash;
     for (uint32_t i = 0; i < client->map.node_count; i++) {
         witness->stamped[i] = repair->skip_reasons[i] == 0 && is_member(&client->map, i);
-        if (witness->stamped[i] && stamp_node(client, repair, i, now) != 0) {
-            repair_end(client, repair, -ENOMEM);
-            return;
-        }
+        if (witness->stamped[i] && stamp_node(client, repair, i, now) != 0)
+            return -ENOMEM;
     }
-    if (witness->waiting == 0)
-        round_end(client, repair, false, now);
+    return repair_await_requests(repair);
 }
