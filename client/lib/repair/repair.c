@@ -83,7 +83,7 @@ static struct repair *repair_of(struct call *call)
     return KHO_CONTAINER_OF(call, struct repair, call);
 }
 
-void repair_set_phase(struct repair *repair, enum repair_phase to)
+static void repair_set_phase(struct repair *repair, enum repair_phase to)
 {
     KHO_ASSERT(repair->phase != REPAIR_ENDED);
     KHO_ASSERT(((repair_transitions[repair->phase] | TO(WAIT) | TO(ENDED)) & (1u << to)) != 0);
@@ -104,6 +104,7 @@ static void repair_stop(struct client *client, struct repair *repair)
     purge_find_stop(client, repair);
     repair_purge_stop(client, repair);
     digest_set_stop(client, &repair->digest_set);
+    repair->waiting = 0;
 }
 
 void repair_end(struct client *client, struct repair *repair, int status)
@@ -119,7 +120,8 @@ void repair_end(struct client *client, struct repair *repair, int status)
     call_end(client, &repair->call, status);
 }
 
-void repair_restart(struct client *client, struct repair *repair, struct kho_now now)
+/* Cancels everything in flight, and restarts the pass after a pause. */
+static void repair_restart(struct client *client, struct repair *repair, struct kho_now now)
 {
     if (repair->phase == REPAIR_ENDED || repair->phase == REPAIR_WAIT)
         return;
@@ -167,7 +169,8 @@ static void repair_compare(struct client *client, struct repair *repair, struct 
         repair->placement_hash = repair_placement_hash(client);
         memset(repair->moved, 0, (repair->partitions + 7) / 8);
     }
-    repair_diff(client, repair, now);
+    repair_set_phase(repair, REPAIR_MARKERS);
+    repair_advance(client, repair, repair_markers_query(client, repair, now), now);
 }
 
 static bool repair_is_updating_map(const struct repair *repair)
@@ -383,7 +386,27 @@ static void repair_epoch_raised(struct client *client, struct map_update *change
     }
 }
 
-void repair_diff_done(struct client *client, struct repair *repair, struct kho_now now)
+static void repair_digests_ended(struct client *client, struct digest_set *digest_set, int status,
+                                 struct kho_now now)
+{
+    struct repair *repair = digest_set->owner;
+    repair_advance(client, repair, status != 0 ? status : repair_diff(client, repair, now), now);
+}
+
+static void repair_collect_digests(struct client *client, struct repair *repair, struct kho_now now)
+{
+    repair->next_diff_ns = CLIENT_NEVER;
+    repair->digest_set.collection = KHO_ALL;
+    repair->digest_set.skip = repair->skip_reasons;
+    repair->digest_set.deadline_ns = now.mono_ns + REPAIR_TIMEOUT_NS;
+    repair->digest_set.end = repair_digests_ended;
+    repair->digest_set.owner = repair;
+    int rc = digest_set_start(client, &repair->digest_set, now);
+    if (rc != 0 || repair->digest_set.waiting == 0) /* no response will arrive */
+        repair_digests_ended(client, &repair->digest_set, rc, now);
+}
+
+static void repair_diff_done(struct client *client, struct repair *repair, struct kho_now now)
 {
     if (repair->epoch_raised) {
         repair->epoch_raised = false;
@@ -418,16 +441,35 @@ void repair_diff_done(struct client *client, struct repair *repair, struct kho_n
         repair_begin_work(client, repair, now);
 }
 
+static void repair_fence_ended(struct client *client, struct fence *fence, int status,
+                               struct kho_now now)
+{
+    repair_advance(client, fence->owner, status != 0 ? status : REPAIR_DONE, now);
+}
+
+static void repair_begin_fence(struct client *client, struct repair *repair, struct kho_now now)
+{
+    repair_set_phase(repair, REPAIR_FENCE);
+    repair->fence = (struct fence){.targets = repair_fence_targets,
+                                   .statuses = repair->skip_reasons,
+                                   .timeout_ns = REPAIR_TIMEOUT_NS,
+                                   .end = repair_fence_ended,
+                                   .owner = repair};
+    int rc = fence_start(client, &repair->fence, now);
+    if (rc <= 0)
+        repair_fence_ended(client, &repair->fence, rc, now);
+}
+
 void repair_work_done(struct client *client, struct repair *repair, struct kho_now now)
 {
     KHO_ASSERT(repair->phase == REPAIR_WORK && !repair->scheduling);
     repair_work_stop(client, repair);
     if (repair->backfill == NULL) {
-        repair_clear(client, repair, now);
+        repair_begin_fence(client, repair, now);
         return;
     }
     repair_set_phase(repair, REPAIR_BACKFILL);
-    repair_backfill(client, repair, now);
+    repair_advance(client, repair, repair_backfill(client, repair, now), now);
 }
 
 /* --- Finishing a rebalance -------------------------------------------------------------------- */
@@ -479,13 +521,6 @@ static bool repair_finish_if_due(struct client *client, struct repair *repair, s
         repair_update_map(client, repair, REPAIR_FINISH, repair_finish_edit, repair_finish_ended,
                           now);
     return due;
-}
-
-void repair_clear_done(struct client *client, struct repair *repair, struct kho_now now)
-{
-    KHO_ASSERT(repair->phase == REPAIR_CLEAR && repair->waiting == 0);
-    repair->finish_due = repair->all_collections;
-    repair_start_pass(client, repair, now);
 }
 
 static void repair_pushed(struct client *client, struct map_push *push, struct kho_now now)
@@ -561,11 +596,30 @@ static void repair_advance(struct client *client, struct repair *repair, int out
         return;
     KHO_ASSERT(repair->waiting == 0);
     switch (repair->phase) {
+    case REPAIR_MARKERS:
+        repair_set_phase(repair, REPAIR_DIGESTS);
+        repair_collect_digests(client, repair, now);
+        break;
+    case REPAIR_DIGESTS:
+        repair_diff_done(client, repair, now);
+        break;
     case REPAIR_STAMP:
         if (witness_may_commit(&client->map, repair))
             repair_update_map(client, repair, REPAIR_WITNESS, witness_edit, repair_witnessed, now);
         else
             repair_end_witness_round(client, repair, false, now);
+        break;
+    case REPAIR_BACKFILL:
+        repair_begin_fence(client, repair, now);
+        break;
+    case REPAIR_FENCE:
+        repair_confirm_proofs(client, repair);
+        repair_set_phase(repair, REPAIR_CLEAR);
+        repair_advance(client, repair, repair_clear(client, repair, now), now);
+        break;
+    case REPAIR_CLEAR:
+        repair->finish_due = repair->all_collections;
+        repair_start_pass(client, repair, now);
         break;
     case REPAIR_FIND:
         repair_begin_purge_phase(client, repair, REPAIR_SURVEY, now);
@@ -587,10 +641,18 @@ static void repair_request_ended(struct client *client, struct request *request,
     int outcome;
     KHO_ASSERT(repair->waiting > 0);
     repair->waiting--;
-    if (repair->phase == REPAIR_STAMP)
+    if (repair->out_of_memory)
+        outcome = -ENOMEM;
+    else if (repair->phase == REPAIR_STAMP)
         outcome = witness_stamp_ended(repair, request, status);
     else if (repair_is_interruption(status))
         outcome = status;
+    else if (repair->phase == REPAIR_MARKERS)
+        outcome = repair_markers_ended(repair, request, status);
+    else if (repair->phase == REPAIR_BACKFILL)
+        outcome = repair_backfill_request_ended(client, request, status, now);
+    else if (repair->phase == REPAIR_CLEAR)
+        outcome = repair_clear_request_ended(client, request, status, now);
     else if (repair->phase == REPAIR_FIND)
         outcome = purge_find_request_ended(client, request, status, now);
     else
@@ -611,11 +673,12 @@ static void repair_timer(struct client *client, struct call *call, struct kho_no
         repair_start_pass(client, repair, now);
     else if (repair->phase == REPAIR_WAIT && now.mono_ns >= repair->map_deadline_ns)
         repair_end(client, repair, client->map_error != 0 ? client->map_error : KHO_EUNAVAILABLE);
-    repair_diff_repeat_if_due(client, repair, now);
+    if (repair->phase == REPAIR_DIGESTS && now.mono_ns >= repair->next_diff_ns)
+        repair_collect_digests(client, repair, now);
     repair->resume_ns = CLIENT_NEVER;
     repair_work_resume(client, repair, now);
     if (repair->phase == REPAIR_BACKFILL)
-        repair_backfill(client, repair, now);
+        repair_advance(client, repair, repair_backfill(client, repair, now), now);
     if (repair->phase == REPAIR_ENDED)
         return;
     if (now.mono_ns >= repair->progress_ns && client_has_map(client))

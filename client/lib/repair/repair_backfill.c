@@ -34,8 +34,6 @@
 
 #include <internal/proto/value_codec.h>
 
-#include "client/lib/repair/repair_clear.h"
-#include "client/lib/repair/repair_internal.h"
 #include "client/lib/repair/repair_throttle.h"
 
 #define BACKFILL_STREAMS_MAX    128u
@@ -445,7 +443,7 @@ static void write_frame(struct client *client, struct request *request,
                         const struct wire_header *header, const uint8_t *body, size_t len,
                         struct kho_now now)
 {
-    struct backfill_write *write = request->owner;
+    struct backfill_write *write = KHO_CONTAINER_OF(request, struct backfill_write, request);
     struct kho_repair_result *result = &write->stream->repair->result;
     uint32_t stored = 0;
     (void)client;
@@ -465,19 +463,14 @@ static void write_frame(struct client *client, struct request *request,
     result->bytes_copied += (uint64_t)write->raw_len * stored / request->count;
 }
 
-static void write_ended(struct client *client, struct request *request, int status,
-                        struct kho_now now)
+static void write_ended(struct client *client, struct request *request, int status)
 {
-    struct backfill_write *write = request->owner;
+    struct backfill_write *write = KHO_CONTAINER_OF(request, struct backfill_write, request);
     struct backfill_stream *stream = write->stream;
-    struct repair *repair = stream->repair;
     queue_remove(&write->link);
     stream->bytes_in_flight -= request->body_len;
     client_release(client, write);
-    if (repair_handle_interruption(client, repair, status, now))
-        return;
     stream->exhausted |= status != 0;
-    repair_backfill(client, repair, now);
 }
 
 static bool node_holds_record(const struct map *map, uint32_t node, const struct record *record)
@@ -525,10 +518,7 @@ static int stream_write(struct client *client, struct backfill_stream *stream, u
                                       .count = (uint16_t)records,
                                       .body = write->body,
                                       .body_len = len,
-                                      .deadline_ns = now.mono_ns + REPAIR_TIMEOUT_NS,
-                                      .frame = write_frame,
-                                      .end = write_ended,
-                                      .owner = write};
+                                      .frame = write_frame};
     bool trusted =
         client->map.security.level == KHO_SECURITY_OFF || KHO_MUTATION(backfill_any_partition);
     for (uint32_t at = 0; at < len;) {
@@ -542,7 +532,8 @@ static int stream_write(struct client *client, struct backfill_stream *stream, u
         write->raw_len += header.raw_len;
         at += (uint32_t)used;
     }
-    if (request_send(client, &write->request, stream->target, stream->target_shard, now) != 0) {
+    if (repair_send(client, repair, &write->request, stream->target, stream->target_shard, now) !=
+        0) {
         client_release(client, write);
         return -ENOMEM;
     }
@@ -557,7 +548,7 @@ static void read_frame(struct client *client, struct request *request,
                        const struct wire_header *header, const uint8_t *body, size_t len,
                        struct kho_now now)
 {
-    struct backfill_stream *stream = request->owner;
+    struct backfill_stream *stream = KHO_CONTAINER_OF(request, struct backfill_stream, read);
     int error = len < WIRE_STREAM_HEADER ? KHO_EMALFORMED : 0;
     if (request->session->state_since_ns > stream->connected_by_ns)
         error = KHO_EUNAVAILABLE;
@@ -566,20 +557,15 @@ static void read_frame(struct client *client, struct request *request,
     if (error == 0 && header->count > 0)
         error = stream_write(client, stream, header->count, body + WIRE_STREAM_HEADER,
                              (uint32_t)len - WIRE_STREAM_HEADER, now);
-    if (error == -ENOMEM)
-        repair_end(client, stream->repair, error);
-    else if (error != 0)
-        stream->exhausted = true;
+    stream->repair->out_of_memory |= error == -ENOMEM;
+    stream->exhausted |= error != 0;
 }
 
-static void read_ended(struct client *client, struct request *request, int status,
-                       struct kho_now now)
+static void read_ended(struct request *request, int status, struct kho_now now)
 {
-    struct backfill_stream *stream = request->owner;
+    struct backfill_stream *stream = KHO_CONTAINER_OF(request, struct backfill_stream, read);
     struct repair *repair = stream->repair;
     stream->reading = false;
-    if (repair_handle_interruption(client, repair, status, now))
-        return;
     struct wire_stream_request query;
     wire_stream_request_decode(stream->request_body, &query);
     const struct wire_stream_position *from = &query.from, *to = &stream->last_page.next;
@@ -592,7 +578,6 @@ static void read_ended(struct client *client, struct request *request, int statu
     throttle_charge(&repair->throttle, &stream->step, scanned / BACKFILL_SCAN_COST_DIVISOR,
                     now.mono_ns);
     stream->throttled_page_bytes = throttle_serial_bytes(&stream->step, now.mono_ns);
-    repair_backfill(client, repair, now);
 }
 
 /* Requests the next page of the source's log. */
@@ -610,11 +595,9 @@ static int stream_read(struct client *client, struct backfill_stream *stream, st
                                     .count = 1,
                                     .body = stream->request_body,
                                     .body_len = WIRE_STREAM_REQUEST + stream->repair->partitions,
-                                    .deadline_ns = now.mono_ns + REPAIR_TIMEOUT_NS,
-                                    .frame = read_frame,
-                                    .end = read_ended,
-                                    .owner = stream};
-    int rc = request_send(client, &stream->read, stream->source, stream->source_shard, now);
+                                    .frame = read_frame};
+    int rc = repair_send(client, stream->repair, &stream->read, stream->source,
+                         stream->source_shard, now);
     stream->reading = rc == 0;
     return rc;
 }
@@ -660,7 +643,7 @@ static void backfill_report_progress(struct repair *repair, bool ended)
 
 /* Ends the backfill after all streams have completed or failed. The next pass finds what is still
  * missing. */
-static void backfill_end(struct client *client, struct repair *repair, struct kho_now now)
+static void backfill_end(struct client *client, struct repair *repair)
 {
     for (uint32_t p = 0; p < repair->partitions; p++)
         if (repair_bit(repair->backfilling, p))
@@ -668,10 +651,9 @@ static void backfill_end(struct client *client, struct repair *repair, struct kh
     repair->interrupted = true;
     repair->backfill_count++;
     repair_backfill_stop(client, repair);
-    repair_clear(client, repair, now);
 }
 
-void repair_backfill(struct client *client, struct repair *repair, struct kho_now now)
+int repair_backfill(struct client *client, struct repair *repair, struct kho_now now)
 {
     struct repair_backfill *backfill = repair->backfill;
     KHO_ASSERT(backfill != NULL);
@@ -690,12 +672,22 @@ void repair_backfill(struct client *client, struct repair *repair, struct kho_no
         stream->step.shards[1] = repair_shard(client, repair, stream->target, stream->target_shard);
         if (!repair_step_begin(client, repair, &stream->step, now))
             continue;
-        if (stream_read(client, stream, now) != 0) {
-            repair_end(client, repair, -ENOMEM);
-            return;
-        }
+        if (stream_read(client, stream, now) != 0)
+            return -ENOMEM;
     }
     backfill_report_progress(repair, ended);
     if (ended)
-        backfill_end(client, repair, now);
+        backfill_end(client, repair);
+    return ended ? REPAIR_DONE : REPAIR_PENDING;
+}
+
+int repair_backfill_request_ended(struct client *client, struct request *request, int status,
+                                  struct kho_now now)
+{
+    struct repair *repair = request->owner;
+    if (request->type == WIRE_STREAM)
+        read_ended(request, status, now);
+    else
+        write_ended(client, request, status);
+    return repair_backfill(client, repair, now);
 }

@@ -7,9 +7,10 @@
 /* Finds the replicas that lack most of their records, and chooses a source for each. Their
  * partitions are marked in repair->backfilling, and the WORK phase skips them. */
 void repair_backfill_plan(struct client *client, struct repair *repair);
-/* Starts or continues the backfill, as far as the throttle allows. Calls repair_clear() when it is
- * complete. */
-void repair_backfill(struct client *client, struct repair *repair, struct kho_now now);
+/* These start or continue the backfill, as far as the throttle allows, and return its outcome. */
+int repair_backfill(struct client *client, struct repair *repair, struct kho_now now);
+int repair_backfill_request_ended(struct client *client, struct request *request, int status,
+                                  struct kho_now now);
 void repair_backfill_stop(struct client *client, struct repair *repair);
 
 #endif

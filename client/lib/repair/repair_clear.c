@@ -18,8 +18,6 @@
  * again. */
 #include "client/lib/repair/repair_clear.h"
 
-#include "client/lib/repair/repair_internal.h"
-
 #define CLEAR_PARTITIONS_MAX 1024u
 
 void repair_clear_stop(struct client *client, struct repair *repair)
@@ -35,15 +33,12 @@ void repair_clear_stop(struct client *client, struct repair *repair)
 
 /* --- Clearing markers ------------------------------------------------------------------------- */
 
-static void clear_send(struct client *client, struct repair *repair, uint32_t index,
-                       struct kho_now now);
-
 static void clear_frame(struct client *client, struct request *request,
                         const struct wire_header *header, const uint8_t *body, size_t len,
                         struct kho_now now)
 {
-    struct repair_node *node = request->owner;
-    struct repair *repair = node->repair;
+    struct repair_node *node = KHO_CONTAINER_OF(request, struct repair_node, request);
+    struct repair *repair = request->owner;
     (void)client;
     (void)now;
     for (uint32_t i = 0; i < header->count && i < request->count && len >= WIRE_STATUS_RESPONSE;
@@ -59,31 +54,6 @@ static void clear_frame(struct client *client, struct request *request,
         body += WIRE_STATUS_RESPONSE;
         len -= WIRE_STATUS_RESPONSE;
     }
-}
-
-static void clear_end_if_done(struct client *client, struct repair *repair, struct kho_now now)
-{
-    if (repair->phase == REPAIR_CLEAR && repair->waiting == 0)
-        repair_clear_done(client, repair, now);
-}
-
-static void clear_ended(struct client *client, struct request *request, int status,
-                        struct kho_now now)
-{
-    struct repair_node *node = request->owner;
-    struct repair *repair = node->repair;
-    uint32_t index = (uint32_t)(node - repair->nodes);
-    KHO_ASSERT(repair->phase == REPAIR_CLEAR && repair->waiting > 0);
-    repair->waiting--;
-    client_release(client, node->body);
-    node->body = NULL;
-    if (repair_handle_interruption(client, repair, status, now))
-        return;
-    if (status != 0)
-        repair_exclude_node(repair, index, status);
-    else
-        clear_send(client, repair, index, now);
-    clear_end_if_done(client, repair, now);
 }
 
 /* Encodes the node's next request, which goes to one shard. Returns the number of entries. */
@@ -114,53 +84,58 @@ static uint32_t clear_encode(const struct client *client, const struct repair *r
     return count;
 }
 
-static void clear_send(struct client *client, struct repair *repair, uint32_t index,
-                       struct kho_now now)
+/* Sends the node's next request, if it needs one. Returns 0 or -ENOMEM. */
+static int clear_send(struct client *client, struct repair *repair, uint32_t index,
+                      struct kho_now now)
 {
     struct repair_node *node = &repair->nodes[index];
     KHO_ASSERT(index < repair->node_count);
     /* The promises have been passed on, and the node has not failed since its proof (R8.9). */
     KHO_ASSERT(repair->phase == REPAIR_CLEAR && repair->skip_reasons[index] == 0);
     uint32_t shard = 0;
-    node->repair = repair;
     node->body = client_allocate(client, (size_t)CLEAR_PARTITIONS_MAX * WIRE_MARKER_CLEAR_REQUEST);
-    if (node->body == NULL) {
-        repair_end(client, repair, -ENOMEM);
-        return;
-    }
+    if (node->body == NULL)
+        return -ENOMEM;
     uint32_t count = clear_encode(client, repair, index, node, &shard);
     if (count == 0) {
         client_release(client, node->body);
         node->body = NULL;
-        return;
+        return 0;
     }
     node->request = (struct request){
         .type = WIRE_MARKER_CLEAR,
         .count = (uint16_t)count,
         .body = node->body,
         .body_len = count * WIRE_MARKER_CLEAR_REQUEST,
-        .deadline_ns = now.mono_ns + REPAIR_TIMEOUT_NS,
         .frame = clear_frame,
-        .end = clear_ended,
-        .owner = node,
     };
-    if (request_send(client, &node->request, index, shard, now) != 0) {
-        repair_end(client, repair, -ENOMEM);
-        return;
-    }
-    repair->waiting++;
+    return repair_send(client, repair, &node->request, index, shard, now);
 }
 
-static void clear_markers(struct client *client, struct repair *repair, struct kho_now now)
+int repair_clear_request_ended(struct client *client, struct request *request, int status,
+                               struct kho_now now)
 {
-    repair_set_phase(repair, REPAIR_CLEAR);
-    repair->waiting = 0;
-    for (uint32_t i = 0; i < repair->node_count && repair->phase == REPAIR_CLEAR; i++) {
+    struct repair_node *node = KHO_CONTAINER_OF(request, struct repair_node, request);
+    struct repair *repair = request->owner;
+    uint32_t index = (uint32_t)(node - repair->nodes);
+    client_release(client, node->body);
+    node->body = NULL;
+    if (status != 0)
+        repair_exclude_node(repair, index, status);
+    else if (clear_send(client, repair, index, now) != 0)
+        return -ENOMEM;
+    return repair_await_requests(repair);
+}
+
+int repair_clear(struct client *client, struct repair *repair, struct kho_now now)
+{
+    for (uint32_t i = 0; i < repair->node_count; i++) {
         repair->nodes[i].clear_marker = repair->nodes[i].clear_partition = 0;
-        if (repair->skip_reasons[i] == 0 && repair->nodes[i].marker_count > 0)
-            clear_send(client, repair, i, now);
+        if (repair->skip_reasons[i] == 0 && repair->nodes[i].marker_count > 0 &&
+            clear_send(client, repair, i, now) != 0)
+            return -ENOMEM;
     }
-    clear_end_if_done(client, repair, now);
+    return repair_await_requests(repair);
 }
 
 /* --- Copying promises to repaired replicas ---------------------------------------------------- */
@@ -191,22 +166,16 @@ static void partition_fenced(const struct client *client, struct repair *repair,
     repair_bit_clear(repair->unfenced, partition);
 }
 
-static void fence_ended(struct client *client, struct fence *fence, int status, struct kho_now now)
+void repair_confirm_proofs(const struct client *client, struct repair *repair)
 {
-    struct repair *repair = fence->owner;
-    if (repair_handle_interruption(client, repair, status, now))
-        return;
     for (uint32_t i = 0; i < repair->node_count; i++)
         if (node_failed_in_pass(repair, i))
             repair_note_error(repair, repair->skip_reasons[i]);
     for (uint32_t p = 0; p < repair->partitions; p++)
         partition_fenced(client, repair, p);
-    clear_markers(client, repair, now);
 }
 
-/* Returns the replicas that must receive the other replicas' promises: those whose damage marker is
- * about to be cleared, and all new replicas of a partition that has been moved. */
-static replica_mask_t fence_targets(const struct fence *fence, uint32_t partition,
+replica_mask_t repair_fence_targets(const struct fence *fence, uint32_t partition,
                                     const uint16_t *nodes, struct placements placements)
 {
     const struct repair *repair = fence->owner;
@@ -216,17 +185,4 @@ static replica_mask_t fence_targets(const struct fence *fence, uint32_t partitio
             !KHO_MUTATION(marker_cleared_without_fence))
             targets |= replica_bit(k);
     return targets;
-}
-
-void repair_clear(struct client *client, struct repair *repair, struct kho_now now)
-{
-    repair_set_phase(repair, REPAIR_FENCE);
-    repair->fence = (struct fence){.targets = fence_targets,
-                                   .statuses = repair->skip_reasons,
-                                   .timeout_ns = REPAIR_TIMEOUT_NS,
-                                   .end = fence_ended,
-                                   .owner = repair};
-    int rc = fence_start(client, &repair->fence, now);
-    if (rc <= 0)
-        fence_ended(client, &repair->fence, rc, now);
 }

@@ -4,10 +4,16 @@
 
 #include "client/lib/repair/repair_state.h"
 
-/* Copies the other replicas' promises to each repaired replica (R8). Then clears a node's damage
- * markers wherever it is proved to have every acknowledged record. Calls repair_clear_done()
- * last. */
-void repair_clear(struct client *client, struct repair *repair, struct kho_now now);
+/* Returns the replicas that must receive the other replicas' promises: those whose damage marker is
+ * about to be cleared, and all new replicas of a partition that has been moved. */
+replica_mask_t repair_fence_targets(const struct fence *fence, uint32_t partition,
+                                    const uint16_t *nodes, struct placements placements);
+/* After the phase FENCE, keeps the proofs of the partitions in which no replica has failed. */
+void repair_confirm_proofs(const struct client *client, struct repair *repair);
+/* These start and continue the phase CLEAR, and return its outcome. */
+int repair_clear(struct client *client, struct repair *repair, struct kho_now now);
+int repair_clear_request_ended(struct client *client, struct request *request, int status,
+                               struct kho_now now);
 void repair_clear_stop(struct client *client, struct repair *repair);
 
 #endif

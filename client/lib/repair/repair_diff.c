@@ -14,8 +14,6 @@
  * (`proved`). */
 #include "client/lib/repair/repair_diff.h"
 
-#include "client/lib/repair/repair_internal.h"
-
 #define DIFF_MARKERS_MAX 4096u /* maximum number of markers per node and pass */
 
 void repair_diff_stop(struct client *client, struct repair *repair)
@@ -25,7 +23,6 @@ void repair_diff_stop(struct client *client, struct repair *repair)
     client_release(client, repair->marker_queries);
     repair->marker_queries = NULL;
     repair->marker_query_count = 0;
-    repair->waiting = 0;
     repair->diff_count = 0;
     repair->next_diff_ns = CLIENT_NEVER;
 }
@@ -54,8 +51,9 @@ static void repair_markers_frame(struct client *client, struct request *request,
                                  const struct wire_header *header, const uint8_t *body, size_t len,
                                  struct kho_now now)
 {
-    struct repair_marker_query *query = request->owner;
-    struct repair *repair = query->repair;
+    struct repair_marker_query *query =
+        KHO_CONTAINER_OF(request, struct repair_marker_query, request);
+    struct repair *repair = request->owner;
     query->responded_ns = now.mono_ns;
     query->durable = header->durable;
     for (uint32_t i = 0; i < header->count && len >= WIRE_MARKER_ENTRY; i++) {
@@ -64,7 +62,7 @@ static void repair_markers_frame(struct client *client, struct request *request,
             return; /* the next pass handles the remaining markers */
         wire_marker_decode(body, &reported);
         if (!repair_marker_add(client, &repair->nodes[query->node], query->shard, &reported)) {
-            repair_handle_interruption(client, repair, -ENOMEM, now);
+            repair->out_of_memory = true;
             return;
         }
         body += WIRE_MARKER_ENTRY;
@@ -72,43 +70,19 @@ static void repair_markers_frame(struct client *client, struct request *request,
     }
 }
 
-static void repair_collect_digests(struct client *client, struct repair *repair,
-                                   struct kho_now now);
-
-static void repair_markers_ended(struct client *client, struct request *request, int status,
-                                 struct kho_now now)
+int repair_markers_ended(struct repair *repair, struct request *request, int status)
 {
-    struct repair_marker_query *query = request->owner;
-    struct repair *repair = query->repair;
-    if (repair_handle_interruption(client, repair, status, now))
-        return;
+    struct repair_marker_query *query =
+        KHO_CONTAINER_OF(request, struct repair_marker_query, request);
     if (status != 0)
         repair_exclude_node(repair, query->node, status);
-    if (--repair->waiting == 0)
-        repair_collect_digests(client, repair, now);
+    return repair_await_requests(repair);
 }
 
-static int repair_markers_send(struct client *client, struct repair *repair,
-                               struct repair_marker_query *query, struct kho_now now)
-{
-    query->repair = repair;
-    query->request = (struct request){
-        .type = WIRE_DAMAGE_MARKERS,
-        .deadline_ns = now.mono_ns + REPAIR_TIMEOUT_NS,
-        .frame = repair_markers_frame,
-        .end = repair_markers_ended,
-        .owner = query,
-    };
-    int rc = request_send(client, &query->request, query->node, query->shard, now);
-    repair->waiting += rc == 0;
-    return rc;
-}
-
-void repair_diff(struct client *client, struct repair *repair, struct kho_now now)
+int repair_markers_query(struct client *client, struct repair *repair, struct kho_now now)
 {
     const struct map *map = &client->map;
     uint32_t count = 0;
-    repair_set_phase(repair, REPAIR_MARKERS);
     repair_diff_stop(client, repair);
     for (uint32_t i = 0; i < map->node_count; i++) {
         struct map_node node;
@@ -116,16 +90,12 @@ void repair_diff(struct client *client, struct repair *repair, struct kho_now no
         repair->nodes[i].marker_count = 0;
         count += repair->skip_reasons[i] == 0 ? node.shards : 0;
     }
-    if (count == 0) {
-        repair_collect_digests(client, repair, now);
-        return;
-    }
+    if (count == 0)
+        return REPAIR_DONE;
     repair->marker_queries =
         client_allocate_zeroed(client, (size_t)count * sizeof *repair->marker_queries);
-    if (repair->marker_queries == NULL) {
-        repair_end(client, repair, -ENOMEM);
-        return;
-    }
+    if (repair->marker_queries == NULL)
+        return -ENOMEM;
     repair->marker_query_count = count;
     uint32_t at = 0;
     for (uint32_t i = 0; i < map->node_count; i++) {
@@ -135,12 +105,13 @@ void repair_diff(struct client *client, struct repair *repair, struct kho_now no
             struct repair_marker_query *query = &repair->marker_queries[at++];
             query->node = i;
             query->shard = shard;
-            if (repair_markers_send(client, repair, query, now) != 0) {
-                repair_end(client, repair, -ENOMEM);
-                return;
-            }
+            query->request =
+                (struct request){.type = WIRE_DAMAGE_MARKERS, .frame = repair_markers_frame};
+            if (repair_send(client, repair, &query->request, i, shard, now) != 0)
+                return -ENOMEM;
         }
     }
+    return REPAIR_PENDING;
 }
 
 /* --- Damaged partitions ----------------------------------------------------------------------- */
@@ -348,17 +319,12 @@ static uint32_t repair_mark_work(const struct client *client, struct repair *rep
     return differing;
 }
 
-static void repair_digests_ready(struct client *client, struct digest_set *digest_set, int status,
-                                 struct kho_now now)
+int repair_diff(struct client *client, struct repair *repair, struct kho_now now)
 {
-    struct repair *repair = digest_set->owner;
-    if (repair_handle_interruption(client, repair, status, now))
-        return;
+    const struct digest_set *digest_set = &repair->digest_set;
     uint8_t *seen = client_allocate_zeroed(client, (repair->partitions + 7) / 8);
-    if (seen == NULL) {
-        repair_end(client, repair, -ENOMEM);
-        return;
-    }
+    if (seen == NULL)
+        return -ENOMEM;
     repair->damaged_partitions = repair->marker_epoch = 0;
     repair->digest_epoch = client->map.epoch;
     for (uint32_t i = 0; i < repair->node_count; i++) {
@@ -373,7 +339,7 @@ static void repair_digests_ready(struct client *client, struct digest_set *diges
     if (differing > 0 && repair->settle_ns != 0 && ++repair->diff_count < REPAIR_DIFFS_MAX) {
         repair->next_diff_ns = now.mono_ns + repair->settle_ns;
         call_timer_set(client, &repair->call, repair->next_diff_ns);
-        return;
+        return REPAIR_PENDING;
     }
     if (repair->pass == 0) {
         /* Keep the maximum, in case a new map has restarted the first pass. */
@@ -381,32 +347,5 @@ static void repair_digests_ready(struct client *client, struct digest_set *diges
         result->partitions_differing = (uint32_t)kho_max(result->partitions_differing, differing);
         result->markers_found = kho_max(result->markers_found, repair->damaged_partitions);
     }
-    repair_diff_done(client, repair, now);
-}
-
-static void repair_digests_start(struct client *client, struct repair *repair, struct kho_now now)
-{
-    repair->digest_set.collection = KHO_ALL;
-    repair->digest_set.skip = repair->skip_reasons;
-    repair->digest_set.deadline_ns = now.mono_ns + REPAIR_TIMEOUT_NS;
-    repair->digest_set.end = repair_digests_ready;
-    repair->digest_set.owner = repair;
-    if (digest_set_start(client, &repair->digest_set, now) != 0)
-        repair_end(client, repair, -ENOMEM);
-    else if (repair->digest_set.waiting == 0) /* no node is reachable, so no response will arrive */
-        repair_digests_ready(client, &repair->digest_set, 0, now);
-}
-
-static void repair_collect_digests(struct client *client, struct repair *repair, struct kho_now now)
-{
-    repair_set_phase(repair, REPAIR_DIGESTS);
-    repair_digests_start(client, repair, now);
-}
-
-void repair_diff_repeat_if_due(struct client *client, struct repair *repair, struct kho_now now)
-{
-    if (repair->phase != REPAIR_DIGESTS || now.mono_ns < repair->next_diff_ns)
-        return;
-    repair->next_diff_ns = CLIENT_NEVER;
-    repair_digests_start(client, repair, now);
+    return REPAIR_DONE;
 }

@@ -4,12 +4,13 @@
 
 #include "client/lib/repair/repair_state.h"
 
-/* Queries the damage markers and then the digests, marks the partitions that need work, and calls
- * repair_diff_done(). */
-void repair_diff(struct client *client, struct repair *repair, struct kho_now now);
+/* These start and continue the phase MARKERS, and return its outcome. */
+int repair_markers_query(struct client *client, struct repair *repair, struct kho_now now);
+int repair_markers_ended(struct repair *repair, struct request *request, int status);
+/* Compares the digests, marks the partitions that need work, and returns the outcome of the phase
+ * DIGESTS. If that is pending, it needs new digests at repair->next_diff_ns. */
+int repair_diff(struct client *client, struct repair *repair, struct kho_now now);
 void repair_diff_stop(struct client *client, struct repair *repair);
-/* Collects and compares the digests again, if a repeated comparison is due. */
-void repair_diff_repeat_if_due(struct client *client, struct repair *repair, struct kho_now now);
 /* Returns true if the digests are from the current epoch, and show that no reachable replica has
  * records of the collection in the partition. `collection` is an index in the map. */
 bool repair_digests_empty(const struct client *client, const struct repair *repair,

@@ -4,18 +4,12 @@
 
 #include "client/lib/repair/repair_state.h"
 
-void repair_set_phase(struct repair *repair, enum repair_phase to);
 /* Ends the call with `status`. Does nothing if it has already ended. */
 void repair_end(struct client *client, struct repair *repair, int status);
-/* Cancels everything in flight and restarts the pass after a pause, usually because the map has
- * changed. */
-void repair_restart(struct client *client, struct repair *repair, struct kho_now now);
 /* Ends the repair if `status` is -ENOMEM or KHO_EDENIED, and restarts the pass if it is
  * KHO_EEPOCHOLD. Returns true in these cases. */
 bool repair_handle_interruption(struct client *client, struct repair *repair, int status,
                                 struct kho_now now);
-void repair_diff_done(struct client *client, struct repair *repair, struct kho_now now);
 void repair_work_done(struct client *client, struct repair *repair, struct kho_now now);
-void repair_clear_done(struct client *client, struct repair *repair, struct kho_now now);
 
 #endif

@@ -62,10 +62,8 @@ struct repair_node {
     uint8_t *loss_accepted;
     /* The request that clears damage markers, and the position at which the next one begins. */
     struct request request;
-    struct repair *repair;
     uint8_t *body;
     uint32_t clear_marker, clear_partition;
-    uint32_t responded;
     struct throttle_shard shards[256]; /* as many as the map allows */
 };
 
@@ -123,7 +121,6 @@ struct repair_backfill;
 struct witness;
 
 struct repair_marker_query { /* the query for the damage markers of one shard */
-    struct repair *repair;
     struct request request;
     uint32_t node, shard;
     /* When the shard responded, and its last durable commit then. Its digests are queried later. */
@@ -205,7 +202,8 @@ struct repair {
     struct map_update change;
     struct repair_marker_query *marker_queries;
     uint32_t marker_query_count;
-    uint32_t waiting; /* requests in flight that repair_send() has sent */
+    uint32_t waiting;   /* requests in flight that repair_send() has sent */
+    bool out_of_memory; /* a frame was not processed, so the end of its request ends the repair */
     struct throttle throttle;
     uint64_t resume_ns;  /* when work that waits for the throttle may continue, or CLIENT_NEVER */
     uint32_t busy_count; /* how often a node was too busy storing another map to accept ours */
