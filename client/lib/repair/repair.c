@@ -1,6 +1,9 @@
 /* repair.c: implements CLIENT_REPAIR, which makes replicas equal and clears damage markers (R2,
  * R5).
  *
+ * Only this file changes the phase. Every completion arrives here, and is passed down to the part
+ * that works in the phase. That part returns an outcome, on which repair_advance() acts.
+ *
  * A replica is "proved complete" in a partition once the repair has shown that it has every
  * acknowledged record there (repair_partition.c). A repair runs in passes, each with these phases:
  *   PUSH      Push the current map to all nodes, including those with an older map or none.
@@ -35,7 +38,6 @@
 #include "client/lib/repair/repair_backfill.h"
 #include "client/lib/repair/repair_clear.h"
 #include "client/lib/repair/repair_diff.h"
-#include "client/lib/repair/repair_internal.h"
 #include "client/lib/repair/repair_loss.h"
 #include "client/lib/repair/repair_partition.h"
 #include "client/lib/repair/witness.h"
@@ -107,7 +109,7 @@ static void repair_stop(struct client *client, struct repair *repair)
     repair->waiting = 0;
 }
 
-void repair_end(struct client *client, struct repair *repair, int status)
+static void repair_end(struct client *client, struct repair *repair, int status)
 {
     if (repair->phase == REPAIR_ENDED)
         return;
@@ -136,18 +138,6 @@ static void repair_restart(struct client *client, struct repair *repair, struct 
     repair_stop(client, repair);
     repair_set_phase(repair, REPAIR_WAIT);
     call_timer_set(client, &repair->call, now.mono_ns + REPAIR_PAUSE_NS);
-}
-
-bool repair_handle_interruption(struct client *client, struct repair *repair, int status,
-                                struct kho_now now)
-{
-    if (status == -ENOMEM || status == KHO_EDENIED)
-        repair_end(client, repair, status);
-    else if (status == KHO_EEPOCHOLD)
-        repair_restart(client, repair, now);
-    else
-        return false;
-    return true;
 }
 
 /* Ends the repair and returns true if this program lacks a feature that it needs. It cannot skip a
@@ -341,6 +331,28 @@ static uint64_t repair_discarded_count(const struct repair *repair)
     return repair->result.records_discarded + repair->result.records_accepted;
 }
 
+static void repair_watermarks_ended(struct client *client, struct watermarks *watermarks,
+                                    int status, struct kho_now now)
+{
+    struct repair_unit *unit = watermarks->owner;
+    int outcome = repair_is_interruption(status) ? status : repair_unit_list(client, unit, now);
+    repair_advance(client, unit->repair, outcome, now);
+}
+
+static void repair_merge_ended(struct client *client, struct merge *merge, int status,
+                               struct kho_now now)
+{
+    struct repair_unit *unit = merge->owner;
+    repair_advance(client, unit->repair, repair_unit_listed(client, unit, status, now), now);
+}
+
+static void repair_reconcile_ended(struct client *client, struct reconcile *reconcile, int status,
+                                   struct kho_now now)
+{
+    struct repair_unit *unit = reconcile->owner;
+    repair_advance(client, unit->repair, repair_unit_reconciled(client, unit, status, now), now);
+}
+
 static void repair_begin_work(struct client *client, struct repair *repair, struct kho_now now)
 {
     if (repair_end_if_unsupported(client, repair))
@@ -351,6 +363,13 @@ static void repair_begin_work(struct client *client, struct repair *repair, stru
     if (repair->units == NULL) {
         repair_end(client, repair, -ENOMEM);
         return;
+    }
+    for (struct repair_unit *unit = repair->units; unit < repair->units + REPAIR_UNITS; unit++) {
+        unit->repair = repair;
+        unit->watermarks.owner = unit->merge.owner = unit->reconcile.owner = unit;
+        unit->watermarks.end = repair_watermarks_ended;
+        unit->merge.end = repair_merge_ended;
+        unit->reconcile.end = repair_reconcile_ended;
     }
     repair->too_many_damaged = false;
     repair->loss_count = 0;
@@ -364,7 +383,7 @@ static void repair_begin_work(struct client *client, struct repair *repair, stru
     if (repair->work_count > 0)
         repair_report_progress(client, repair, now);
     repair_backfill_plan(client, repair);
-    repair_work(client, repair, now);
+    repair_advance(client, repair, repair_work(client, repair, now), now);
 }
 
 static void repair_epoch_raised(struct client *client, struct map_update *change, int status,
@@ -460,10 +479,8 @@ static void repair_begin_fence(struct client *client, struct repair *repair, str
         repair_fence_ended(client, &repair->fence, rc, now);
 }
 
-void repair_work_done(struct client *client, struct repair *repair, struct kho_now now)
+static void repair_work_done(struct client *client, struct repair *repair, struct kho_now now)
 {
-    KHO_ASSERT(repair->phase == REPAIR_WORK && !repair->scheduling);
-    repair_work_stop(client, repair);
     if (repair->backfill == NULL) {
         repair_begin_fence(client, repair, now);
         return;
@@ -537,8 +554,10 @@ static void repair_pushed(struct client *client, struct map_push *push, struct k
         int status = push->nodes[i].status;
         /* -ENOMEM here comes from the node, which lacks memory or file handles. Unlike a lack of
          * memory in the client, it does not end the repair: the node is skipped. */
-        if (status != -ENOMEM && repair_handle_interruption(client, repair, status, now))
+        if (status != -ENOMEM && repair_is_interruption(status)) {
+            repair_advance(client, repair, status, now);
             return;
+        }
         /* The node is storing another admin's map, or its disk is stalled. */
         if (status == KHO_EBUSY && repair->busy_count++ < REPAIR_BUSY_RESTARTS_MAX) {
             repair_restart(client, repair, now);
@@ -609,6 +628,9 @@ static void repair_advance(struct client *client, struct repair *repair, int out
         else
             repair_end_witness_round(client, repair, false, now);
         break;
+    case REPAIR_WORK:
+        repair_work_done(client, repair, now);
+        break;
     case REPAIR_BACKFILL:
         repair_begin_fence(client, repair, now);
         break;
@@ -649,6 +671,8 @@ static void repair_request_ended(struct client *client, struct request *request,
         outcome = status;
     else if (repair->phase == REPAIR_MARKERS)
         outcome = repair_markers_ended(repair, request, status);
+    else if (repair->phase == REPAIR_WORK)
+        outcome = repair_work_request_ended(client, request, status, now);
     else if (repair->phase == REPAIR_BACKFILL)
         outcome = repair_backfill_request_ended(client, request, status, now);
     else if (repair->phase == REPAIR_CLEAR)
@@ -676,7 +700,7 @@ static void repair_timer(struct client *client, struct call *call, struct kho_no
     if (repair->phase == REPAIR_DIGESTS && now.mono_ns >= repair->next_diff_ns)
         repair_collect_digests(client, repair, now);
     repair->resume_ns = CLIENT_NEVER;
-    repair_work_resume(client, repair, now);
+    repair_advance(client, repair, repair_work_resume(client, repair, now), now);
     if (repair->phase == REPAIR_BACKFILL)
         repair_advance(client, repair, repair_backfill(client, repair, now), now);
     if (repair->phase == REPAIR_ENDED)

@@ -20,9 +20,6 @@
  * its keys, the repair writes a tombstone over that key (R8.7), so a purged deletion stays. */
 #include "client/lib/repair/repair_loss.h"
 
-#include "client/lib/repair/repair_internal.h"
-#include "client/lib/repair/repair_partition.h"
-
 /* Appends an entry to the losses, and returns it. Returns NULL if memory runs out. */
 static struct kho_loss *loss_add(struct client *client, struct repair *repair)
 {
@@ -38,18 +35,16 @@ static struct kho_loss *loss_add(struct client *client, struct repair *repair)
     return &repair->losses[repair->loss_count++];
 }
 
-bool repair_note_loss(struct client *client, struct repair_unit *unit, bool too_many_damaged)
+int repair_note_loss(struct client *client, struct repair_unit *unit, bool too_many_damaged)
 {
     struct repair *repair = unit->repair;
     KHO_ASSERT(unit->lost >= unit->lost_before);
     uint32_t lost = unit->lost - unit->lost_before;
     if (!too_many_damaged && lost == 0)
-        return true;
+        return 0;
     struct kho_loss *loss = loss_add(client, repair);
-    if (loss == NULL) {
-        repair_end(client, repair, -ENOMEM);
-        return false;
-    }
+    if (loss == NULL)
+        return -ENOMEM;
     KHO_ASSERT(version_compare(unit->lost_first, unit->lost_last) <= 0);
     struct map_collection collection;
     map_collection(&client->map, unit->collection, &collection);
@@ -61,7 +56,7 @@ bool repair_note_loss(struct client *client, struct repair_unit *unit, bool too_
                               .lost_first = {unit->lost_first.counter, unit->lost_first.writer},
                               .lost_last = {unit->lost_last.counter, unit->lost_last.writer}};
     memcpy(loss->collection, collection.name, sizeof loss->collection);
-    return true;
+    return 0;
 }
 
 bool repair_loss_is_recorded(const struct repair *repair, const struct map_collection *collection)
@@ -163,7 +158,7 @@ static void discard_frame(struct client *client, struct request *request,
                           const struct wire_header *header, const uint8_t *body, size_t len,
                           struct kho_now now)
 {
-    struct repair_discard *discard = request->owner;
+    struct repair_discard *discard = KHO_CONTAINER_OF(request, struct repair_discard, request);
     struct repair *repair = discard->unit->repair;
     (void)client;
     (void)now;
@@ -181,21 +176,17 @@ static void discard_frame(struct client *client, struct request *request,
     }
 }
 
-static void discard_ended(struct client *client, struct request *request, int status,
-                          struct kho_now now)
+struct repair_unit *repair_discard_ended(struct client *client, struct request *request, int status)
 {
-    struct repair_discard *discard = request->owner;
+    struct repair_discard *discard = KHO_CONTAINER_OF(request, struct repair_discard, request);
     struct repair_unit *unit = discard->unit;
     struct repair *repair = unit->repair;
     KHO_ASSERT(unit->discards_waiting > 0);
     client_release(client, discard->body);
     discard->body = NULL;
-    if (repair_handle_interruption(client, repair, status, now))
-        return;
     if (status != 0)
         repair_exclude_node(repair, unit->merge.nodes[discard - unit->discards], status);
-    if (--unit->discards_waiting == 0)
-        repair_page_continue(client, unit, now);
+    return --unit->discards_waiting == 0 ? unit : NULL;
 }
 
 /* Sends the discard request to replica `k`, if it has versions to discard. Returns 0 or -ENOMEM. */
@@ -238,18 +229,15 @@ static int discard_send(struct client *client, struct repair_unit *unit, uint32_
         .count = (uint16_t)count,
         .body = discard->body,
         .body_len = count * WIRE_DISCARD_REQUEST,
-        .deadline_ns = now.mono_ns + REPAIR_TIMEOUT_NS,
         .frame = discard_frame,
-        .end = discard_ended,
-        .owner = discard,
     };
     uint32_t shard = routing_shard(client, merge->nodes[k], unit->partition);
-    int rc = request_send(client, &discard->request, merge->nodes[k], shard, now);
+    int rc = repair_send(client, unit->repair, &discard->request, merge->nodes[k], shard, now);
     unit->discards_waiting += rc == 0;
     return rc;
 }
 
-bool repair_discard(struct client *client, struct repair_unit *unit, struct kho_now now)
+int repair_discard(struct client *client, struct repair_unit *unit, struct kho_now now)
 {
     KHO_ASSERT(unit->discards_waiting == 0);
     KHO_ASSERT(unit->repair->phase == REPAIR_WORK && unit->entries == NULL);
@@ -263,11 +251,9 @@ bool repair_discard(struct client *client, struct repair_unit *unit, struct kho_
             unit->incomplete |= entry->lost_value & (replica_mask_t)~discards;
     }
     for (uint32_t k = 0; k < unit->merge.replicas; k++)
-        if (discard_send(client, unit, k, now) != 0) {
-            repair_end(client, unit->repair, -ENOMEM);
-            return true;
-        }
-    return unit->discards_waiting > 0;
+        if (discard_send(client, unit, k, now) != 0)
+            return -ENOMEM;
+    return unit->discards_waiting > 0 ? REPAIR_PENDING : REPAIR_DONE;
 }
 
 /* --- Rolled-back nodes ------------------------------------------------------------------------ */

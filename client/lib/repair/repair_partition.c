@@ -46,7 +46,6 @@
 
 #include "client/lib/reconcile/reconcile_copy.h"
 #include "client/lib/repair/repair_diff.h"
-#include "client/lib/repair/repair_internal.h"
 #include "client/lib/repair/repair_loss.h"
 #include "client/lib/repair/repair_throttle.h"
 
@@ -55,9 +54,7 @@
 enum { LISTING_COST_BYTES = 4096 };
 enum { COMPARISON_COST_BYTES = 16 }; /* the same for each record of the page */
 
-static void unit_next_collection(struct client *client, struct repair_unit *unit,
-                                 struct kho_now now);
-static void unit_next_page(struct client *client, struct repair_unit *unit, struct kho_now now);
+static int unit_next_page(struct client *client, struct repair_unit *unit, struct kho_now now);
 
 /* Converts index `k` in merge.nodes to the bit of the same replica in unit->nodes. */
 static replica_mask_t unit_replica_bit(const struct repair_unit *unit, uint32_t k)
@@ -149,8 +146,8 @@ static bool unit_enough_listed(const struct repair_unit *unit, replica_mask_t pl
 
 /* Runs after a collection has been listed, and removes from unit->proved each damaged replica that
  * may still lack an acknowledged record (see the top of this file). Records any possible loss.
- * Returns false if memory ran out, which ends the repair. */
-static bool unit_prove_complete(struct client *client, struct repair_unit *unit)
+ * Returns 0 or -ENOMEM. */
+static int unit_prove_complete(struct client *client, struct repair_unit *unit)
 {
     bool too_many_damaged = false;
     struct placements placements = unit->merge.placements;
@@ -243,16 +240,16 @@ static void unit_note_result(struct repair_unit *unit, const struct reconcile_en
         unit_record_lost_version(unit, entry->version);
 }
 
-static void unit_reconciled(struct client *client, struct reconcile *reconcile, int status,
-                            struct kho_now now)
+int repair_unit_reconciled(struct client *client, struct repair_unit *unit, int status,
+                           struct kho_now now)
 {
-    struct repair_unit *unit = reconcile->owner;
+    const struct reconcile *reconcile = &unit->reconcile;
     struct repair *repair = unit->repair;
     repair->result.records_copied += reconcile->copied;
     repair->result.bytes_copied += reconcile->copied_bytes;
     repair->small_records = reconcile->keys_per_read >= FETCH_MAX / 4;
-    if (repair_handle_interruption(client, repair, status, now))
-        return;
+    if (repair_is_interruption(status))
+        return status;
     KHO_ASSERT(reconcile->entries == unit->entries &&
                reconcile->collection == unit->merge.collection);
     for (uint32_t k = 0; k < reconcile->replicas; k++) {
@@ -267,7 +264,7 @@ static void unit_reconciled(struct client *client, struct reconcile *reconcile, 
         unit_note_result(unit, &unit->entries[i]);
     client_release(client, unit->entries);
     unit->entries = NULL;
-    unit_next_page(client, unit, now);
+    return unit_next_page(client, unit, now);
 }
 
 /* Returns true if all replicas responded to the listing, but too few of them can vote (R8). */
@@ -281,9 +278,9 @@ static bool unit_lacks_votes(const struct repair_unit *unit)
            !placements_voted(merge->placements, trusted, able);
 }
 
-/* Starts to copy those records of the listed page that some responding replica lacks. Returns false
- * if nothing is missing. If memory runs out, it ends the repair and returns true. */
-static bool unit_reconcile(struct client *client, struct repair_unit *unit, struct kho_now now)
+/* Starts to copy those records of the listed page that some responding replica lacks, or goes on to
+ * the next page. Returns the outcome of the phase. */
+static int unit_reconcile(struct client *client, struct repair_unit *unit, struct kho_now now)
 {
     const struct merge *merge = &unit->merge;
     struct reconcile *reconcile = &unit->reconcile;
@@ -295,12 +292,10 @@ static bool unit_reconcile(struct client *client, struct repair_unit *unit, stru
     for (uint32_t i = 0; i < merge->count; i++)
         count += merge->entries[i].have_value != merge->responded;
     if (count == 0)
-        return false;
+        return unit_next_page(client, unit, now);
     unit->entries = client_allocate_zeroed(client, (size_t)count * sizeof *unit->entries);
-    if (unit->entries == NULL) {
-        repair_end(client, unit->repair, -ENOMEM);
-        return true;
-    }
+    if (unit->entries == NULL)
+        return -ENOMEM;
     count = 0;
     for (uint32_t i = 0; i < merge->count; i++) {
         const struct merge_entry *entry = &merge->entries[i];
@@ -326,28 +321,25 @@ static bool unit_reconcile(struct client *client, struct repair_unit *unit, stru
     reconcile->timeout_ns = reconcile->stall_ns = REPAIR_TIMEOUT_NS;
     reconcile->should_pause = unit->repair->throttle.max_rate != 0 ? unit_should_pause : NULL;
     unit->charged_bytes = 0;
-    reconcile->end = unit_reconciled;
-    reconcile->owner = unit;
-    if (reconcile_start(client, reconcile, now) != 0)
-        repair_end(client, unit->repair, -ENOMEM);
-    return true;
+    return reconcile_start(client, reconcile, now) != 0 ? -ENOMEM : REPAIR_PENDING;
 }
 
 /* --- Pages ------------------------------------------------------------------------------------ */
 
-static void unit_merged(struct client *client, struct merge *merge, int status, struct kho_now now)
+int repair_unit_listed(struct client *client, struct repair_unit *unit, int status,
+                       struct kho_now now)
 {
-    struct repair_unit *unit = merge->owner;
+    struct merge *merge = &unit->merge;
     struct repair *repair = unit->repair;
-    if (repair_handle_interruption(client, repair, status, now))
-        return;
+    if (repair_is_interruption(status))
+        return status;
     KHO_ASSERT(repair->phase == REPAIR_WORK && unit->active);
     for (uint32_t k = 0; k < merge->replicas; k++) {
         const struct merge_replica *replica = &merge->per_replica[k];
         if (!replica->requested || replica->status == 0)
             continue;
-        if (repair_handle_interruption(client, repair, replica->status, now))
-            return;
+        if (repair_is_interruption(replica->status))
+            return replica->status;
         repair_exclude_node(repair, merge->nodes[k], replica->status);
     }
     repair->result.records_compared += merge->count;
@@ -360,37 +352,29 @@ static void unit_merged(struct client *client, struct merge *merge, int status, 
     merge->from = merge->next;
     if (merge->responded == 0)
         merge->from.partition = merge->partition_to; /* no replica is left, so end the listing */
-    if (!repair_discard(client, unit, now))
-        repair_page_continue(client, unit, now);
+    int outcome = repair_discard(client, unit, now);
+    return outcome == REPAIR_DONE ? unit_reconcile(client, unit, now) : outcome;
 }
 
-void repair_page_continue(struct client *client, struct repair_unit *unit, struct kho_now now)
+int repair_work_request_ended(struct client *client, struct request *request, int status,
+                              struct kho_now now)
 {
-    if (!unit_reconcile(client, unit, now))
-        unit_next_page(client, unit, now);
+    struct repair_unit *unit = repair_discard_ended(client, request, status);
+    return unit != NULL ? unit_reconcile(client, unit, now) : REPAIR_PENDING;
 }
 
-static void unit_list(struct client *client, struct repair_unit *unit, struct kho_now now)
+int repair_unit_list(struct client *client, struct repair_unit *unit, struct kho_now now)
 {
     KHO_ASSERT(unit->merge.partition_to == unit->partition + 1);
     KHO_ASSERT((unit->listed & unit->merge.skip) == 0);
     unit->merge.deadline_ns = now.mono_ns + REPAIR_TIMEOUT_NS;
-    if (merge_start(client, &unit->merge, now) != 0)
-        repair_end(client, unit->repair, -ENOMEM);
-}
-
-static void unit_watermarks_ready(struct client *client, struct watermarks *watermarks, int status,
-                                  struct kho_now now)
-{
-    struct repair_unit *unit = watermarks->owner;
-    if (!repair_handle_interruption(client, unit->repair, status, now))
-        unit_list(client, unit, now);
+    return merge_start(client, &unit->merge, now) != 0 ? -ENOMEM : REPAIR_PENDING;
 }
 
 /* Queries the purge generations before a bulk listing, which is one that includes the records. The
  * generations must be known before the records are read (R7). */
-static void unit_query_watermarks(struct client *client, struct repair_unit *unit,
-                                  struct kho_now now)
+static int unit_query_watermarks(struct client *client, struct repair_unit *unit,
+                                 struct kho_now now)
 {
     const struct merge *merge = &unit->merge;
     struct watermarks *watermarks = &unit->watermarks;
@@ -400,10 +384,7 @@ static void unit_query_watermarks(struct client *client, struct repair_unit *uni
     memcpy(watermarks->nodes, merge->nodes, sizeof watermarks->nodes);
     watermarks->query = placements_all(merge->placements) & (replica_mask_t)~merge->skip;
     watermarks->deadline_ns = now.mono_ns + REPAIR_TIMEOUT_NS;
-    watermarks->end = unit_watermarks_ready;
-    watermarks->owner = unit;
-    if (watermarks_start(client, watermarks, now) != 0)
-        repair_end(client, unit->repair, -ENOMEM);
+    return watermarks_start(client, watermarks, now) != 0 ? -ENOMEM : REPAIR_PENDING;
 }
 
 /* Returns true if a listing would be useless: no replica in `reachable` has records of the
@@ -422,9 +403,8 @@ static bool unit_listing_is_useless(const struct client *client, const struct re
            repair_digests_empty(client, unit->repair, unit->collection, unit->partition);
 }
 
-/* Requests the next page, or waits for the throttle. Returns true if the collection is finished, so
- * that the caller must start the next one. */
-static bool unit_page_request(struct client *client, struct repair_unit *unit, struct kho_now now)
+/* Requests the next page, or waits for the throttle. Returns the outcome of the collection. */
+static int unit_page_request(struct client *client, struct repair_unit *unit, struct kho_now now)
 {
     struct merge *merge = &unit->merge;
     replica_mask_t all = placements_all(merge->placements);
@@ -441,30 +421,20 @@ static bool unit_page_request(struct client *client, struct repair_unit *unit, s
     if (skip_listing)
         unit->listed = 0;
     if (skip_listing || merge->from.partition >= merge->partition_to) {
-        if (!unit_prove_complete(client, unit))
-            return false;
+        if (unit_prove_complete(client, unit) != 0)
+            return -ENOMEM;
         unit_prove_moved(unit);
         unit->collection++;
-        return true;
+        return REPAIR_DONE;
     }
     if (!unit->step.running) {
         repair_resume_at(client, unit->repair, now.mono_ns);
-        return false;
+        return REPAIR_PENDING;
     }
     throttle_charge(&unit->repair->throttle, &unit->step,
                     (uint64_t)replica_mask_count(reachable) * LISTING_COST_BYTES, now.mono_ns);
-    if (unit->bulk)
-        unit_query_watermarks(client, unit, now);
-    else
-        unit_list(client, unit, now);
-    return false;
-}
-
-static void unit_next_page(struct client *client, struct repair_unit *unit, struct kho_now now)
-{
-    unit_step_end(client, unit, now);
-    if (unit_page_request(client, unit, now))
-        unit_next_collection(client, unit, now);
+    return unit->bulk ? unit_query_watermarks(client, unit, now)
+                      : repair_unit_list(client, unit, now);
 }
 
 #define PAGE_ENTRIES_MAX 2048u /* maximum entries per page, about 100 KiB per replica */
@@ -529,8 +499,6 @@ static void unit_collection_begin(struct client *client, struct repair_unit *uni
     unit_choose_listing_mode(unit);
     merge->from = (struct position){unit->partition, {0}};
     merge->partition_to = unit->partition + 1;
-    merge->end = unit_merged;
-    merge->owner = unit;
 }
 
 /* --- Partitions ------------------------------------------------------------------------------- */
@@ -619,22 +587,21 @@ static bool unit_must_list(const struct client *client, const struct repair_unit
     return wanted && repair_digests_differ(client, repair, unit->collection, unit->partition);
 }
 
-/* Starts the next collection that needs work, or finishes the partition if there is none. */
-static void unit_next_collection(struct client *client, struct repair_unit *unit,
-                                 struct kho_now now)
+/* Starts the next collection that needs work, if any. Returns the outcome of the partition. */
+static int unit_next_collection(struct client *client, struct repair_unit *unit, struct kho_now now)
 {
-    struct repair *repair = unit->repair;
     while (unit->collection < client->map.collection_count) {
         if (!unit_must_list(client, unit)) {
             unit->collection++;
             continue;
         }
         unit_collection_begin(client, unit);
-        if (!unit_page_request(client, unit, now))
-            return;
+        int outcome = unit_page_request(client, unit, now);
+        if (outcome != REPAIR_DONE)
+            return outcome;
     }
     unit_done(client, unit);
-    repair_work(client, repair, now);
+    return REPAIR_DONE;
 }
 
 static void unit_start(struct client *client, struct repair_unit *unit, uint32_t partition)
@@ -677,32 +644,33 @@ bool repair_next_partition(struct repair *repair, uint32_t *ret_partition)
     return false;
 }
 
-void repair_work(struct client *client, struct repair *repair, struct kho_now now)
+int repair_work(struct client *client, struct repair *repair, struct kho_now now)
 {
-    if (repair->phase != REPAIR_WORK)
-        return;
-    if (repair->scheduling)
-        return; /* a recursive call; the outer call continues its loop */
-    repair->scheduling = true;
-    bool busy = false;
-    uint32_t units = repair->small_records ? REPAIR_UNITS : REPAIR_UNITS_LARGE;
-    for (uint32_t i = 0; i < REPAIR_UNITS && repair->phase == REPAIR_WORK; i++) {
-        struct repair_unit *unit = &repair->units[i];
-        unit->repair = repair;
-        uint32_t partition;
-        while (!unit->active && i < units && repair->phase == REPAIR_WORK &&
-               repair_next_partition(repair, &partition)) {
+    uint32_t units = repair->small_records ? REPAIR_UNITS : REPAIR_UNITS_LARGE, partition;
+    KHO_ASSERT(repair->phase == REPAIR_WORK);
+    for (struct repair_unit *unit = repair->units; unit < repair->units + units; unit++)
+        while (!unit->active && repair_next_partition(repair, &partition)) {
             unit_start(client, unit, partition);
-            unit_next_collection(client, unit, now);
-            if (repair->phase != REPAIR_WORK)
-                break;
+            int outcome = unit_next_collection(client, unit, now);
+            if (outcome < 0)
+                return outcome;
         }
-        if (repair->phase == REPAIR_WORK)
-            busy |= unit->active;
-    }
-    repair->scheduling = false;
-    if (repair->phase == REPAIR_WORK && !busy)
-        repair_work_done(client, repair, now);
+    return queue_empty(&repair->active_units) ? REPAIR_DONE : REPAIR_PENDING;
+}
+
+/* Goes on to the next page, collection or partition. Returns the outcome of the phase. */
+static int unit_continue(struct client *client, struct repair_unit *unit, struct kho_now now)
+{
+    int outcome = unit_page_request(client, unit, now);
+    if (outcome == REPAIR_DONE)
+        outcome = unit_next_collection(client, unit, now);
+    return outcome == REPAIR_DONE ? repair_work(client, unit->repair, now) : outcome;
+}
+
+static int unit_next_page(struct client *client, struct repair_unit *unit, struct kho_now now)
+{
+    unit_step_end(client, unit, now);
+    return unit_continue(client, unit, now);
 }
 
 /* Begins a step for the oldest unit that waits and may continue. Returns that unit, or NULL. */
@@ -717,12 +685,15 @@ static struct repair_unit *repair_admit_unit(struct client *client, struct repai
     return NULL;
 }
 
-void repair_work_resume(struct client *client, struct repair *repair, struct kho_now now)
+int repair_work_resume(struct client *client, struct repair *repair, struct kho_now now)
 {
-    for (struct repair_unit *unit; (unit = repair_admit_unit(client, repair, now)) != NULL;) {
+    int outcome = REPAIR_PENDING;
+    struct repair_unit *unit;
+    while (outcome == REPAIR_PENDING && (unit = repair_admit_unit(client, repair, now)) != NULL) {
         if (unit->reconcile.paused)
             reconcile_resume(client, &unit->reconcile, now.mono_ns + REPAIR_TIMEOUT_NS, now);
-        else if (unit_page_request(client, unit, now))
-            unit_next_collection(client, unit, now);
+        else
+            outcome = unit_continue(client, unit, now);
     }
+    return outcome;
 }

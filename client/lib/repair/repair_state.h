@@ -213,7 +213,6 @@ struct repair {
     /* Partitions with the fewest complete copies are repaired first. The repair is now starting the
      * partitions that have this many copies. */
     uint32_t next_copies;
-    bool scheduling;    /* repair_work() is running; prevents recursion */
     bool small_records; /* the most recently copied records were small */
     struct witness *witness;
     uint64_t next_witness_ns; /* no periodic advance of the witnesses begins before this time */
