@@ -8,7 +8,7 @@
  *   failure of the whole site;
  * - the epoch, which repair raises, and which each node and client adopts at its own time;
  * - repair, which lists the replicas one by one in that epoch, copies, and clears the damage
- *   marker;
+ *   marker. In the scenario "resumed", it continues with its listings in later epochs;
  * - concurrent puts, rewrites and gets (clients.h), whose responses count only in their own epoch.
  *
  * At most one replica has really lost data at a time, except in the scenario "overlap".
@@ -45,6 +45,7 @@ enum damage_clause {
     DAMAGED_REPORTS_UNKNOWN,
     DOMINATE_TWO,
     RAISED_EPOCH,
+    OLDER_THAN_PROOF,
     LISTED_IN_EPOCH,
     LISTED_INTACT,
     LOWER_REFUSED,
@@ -66,6 +67,9 @@ static const struct clause damage_clauses[] = {
     [RAISED_EPOCH] = {"raised-epoch",
                       "a marker is cleared only in a later epoch than that of the damage", "damage",
                       NULL},
+    [OLDER_THAN_PROOF] = {"older-than-proof",
+                          "a resumed pass clears only the markers from before its first epoch",
+                          "resumed", NULL},
     [LISTED_IN_EPOCH] = {"listed-in-epoch", "a listed replica holds the raised epoch", "damage",
                          NULL},
     [LISTED_INTACT] = {"listed-intact", "a listed replica is not damaged itself", "overlap", NULL},
@@ -94,6 +98,7 @@ struct damage_bounds {
      * `corruptions`. */
     uint8_t power_failures;
     bool overlap; /* several replicas may have lost the key at once */
+    bool resumes; /* a repair pass continues in later epochs */
 };
 
 /* With several suspects, a rewrite makes the search too large. The result of "tail" carries over,
@@ -111,6 +116,8 @@ static const struct scenario damage_scenarios[] = {
      BOUNDS(.puts = 1, .rewrites = 1, .corruptions = 1)},
     {"tails", "a put, a suspect that lost the key, and one that did not",
      BOUNDS(.puts = 1, .corruptions = 1, .suspect_tails = 1)},
+    {"resumed", "a put, a suspect, a replica loses the key, and one pass spans both",
+     BOUNDS(.puts = 1, .damages = 1, .suspect_tails = 1, .resumes = true)},
     {"older", "two puts, a suspect that lost the key", BOUNDS(.puts = 2, .corruptions = 1)},
     {"site", "a put, all lose power, and one loses the key",
      BOUNDS(.puts = 1, .corruptions = 1, .power_failures = 1)},
@@ -132,7 +139,8 @@ struct state {
     struct clients clients;
     struct node nodes[NODES];
     uint8_t epoch;        /* the highest committed epoch */
-    uint8_t repair_epoch; /* the epoch in which repair lists the replicas */
+    uint8_t repair_epoch; /* the epoch in which repair begins to list the replicas */
+    bool resumes;         /* as in the bounds */
     uint8_t damages, corruptions, suspect_tails, power_failures;
     uint8_t node_names[NODES];
 };
@@ -285,6 +293,12 @@ static void repair_begin_steps(struct search *search, const struct state *s)
     }
 }
 
+/* Returns true if the pass reaches the node in a later epoch than its first. */
+static bool is_resumed(const struct state *s, const struct node *node)
+{
+    return s->resumes && node->epoch > s->repair_epoch;
+}
+
 static void repair_list_step(struct search *search, const struct state *s, uint32_t i)
 {
     struct state next = *s;
@@ -293,7 +307,8 @@ static void repair_list_step(struct search *search, const struct state *s, uint3
      * also serve the repair's epoch. */
     if (node->listed_version != 0 ||
         (s->repair_epoch == 0 && search_enabled(search, RAISED_EPOCH)) ||
-        (!serves(search, node, s->repair_epoch) && search_enabled(search, LISTED_IN_EPOCH)))
+        (!serves(search, node, s->repair_epoch) && !is_resumed(s, node) &&
+         search_enabled(search, LISTED_IN_EPOCH)))
         return;
     node->listed_version = node->replica.version + 1;
     node->listed_damaged = node->health == DAMAGED && search_enabled(search, LISTED_INTACT);
@@ -310,7 +325,10 @@ static void repair_clear_step(struct search *search, const struct state *s, uint
     struct node *node = &next.nodes[i];
     uint32_t dominated = 0;
     uint8_t highest = node->replica.version;
-    if (node->health == INTACT || node->epoch != s->repair_epoch ||
+    bool covered =
+        node->marked_epoch < s->repair_epoch || !search_enabled(search, OLDER_THAN_PROOF);
+    bool in_pass = node->epoch == s->repair_epoch || (is_resumed(s, node) && covered);
+    if (node->health == INTACT || !in_pass ||
         (node->marked_epoch >= node->epoch && search_enabled(search, RAISED_EPOCH)))
         return;
     for (uint32_t k = 0; k < NODES; k++) {
@@ -334,7 +352,7 @@ static void repair_clear_step(struct search *search, const struct state *s, uint
 static void damage_begin(void *state, const void *arg)
 {
     struct state *s = state;
-    (void)arg;
+    s->resumes = ((const struct damage_bounds *)arg)->resumes;
     for (uint32_t i = 0; i < NODES; i++)
         s->node_names[i] = (uint8_t)i;
 }
@@ -363,7 +381,7 @@ static void pass_normalize(struct state *s)
     for (uint32_t i = 0; i < NODES; i++) {
         const struct node *node = &s->nodes[i];
         bool behind_pass = node->epoch < s->repair_epoch;
-        if (s->repair_epoch == 0 || behind_pass ||
+        if (s->repair_epoch == 0 || s->resumes || behind_pass ||
             (node->health != INTACT && node->marked_epoch < s->repair_epoch &&
              node->epoch == s->repair_epoch))
             return;

@@ -26,8 +26,12 @@
  * limit of three is needed because writes in flight always cause some differences. If all replicas
  * are equal, old tombstones are purged at the end (purge.c).
  *
- * Unreachable nodes are skipped and counted. A newer map from another admin restarts the pass,
- * because listings from an older epoch prove nothing. The call has no deadline, except that the
+ * A newer map from another admin restarts the pass. The phases from WORK to CLEAR can take hours,
+ * so they keep their progress if the change is unrelated (repair_placement_hash()). The pass is
+ * then SUSPENDED while that admin distributes the map. RESUME pushes it to all nodes, and
+ * continues.
+ *
+ * Unreachable nodes are skipped and counted. The call has no deadline, except that the
  * client's default deadline limits the wait for the first map. Cancelling it keeps the progress
  * made, and every single copy is safe (R6). internal/api/repair.h lists the results. If several
  * errors apply, lost records are reported first, then a refused request, then unreachable nodes. */
@@ -64,10 +68,12 @@ static const uint32_t repair_transitions[] = {
     [REPAIR_STAMP] = TO(WITNESS) | TO(MARKERS),
     [REPAIR_WITNESS] = TO(STAMP) | TO(MARKERS) | TO(PURGE),
     [REPAIR_RAISE] = TO(MARKERS) | TO(WORK),
-    [REPAIR_WORK] = TO(BACKFILL) | TO(FENCE),
-    [REPAIR_BACKFILL] = TO(FENCE),
-    [REPAIR_FENCE] = TO(CLEAR),
-    [REPAIR_CLEAR] = TO(PUSH),
+    [REPAIR_WORK] = TO(BACKFILL) | TO(FENCE) | TO(SUSPENDED),
+    [REPAIR_BACKFILL] = TO(FENCE) | TO(SUSPENDED),
+    [REPAIR_FENCE] = TO(CLEAR) | TO(SUSPENDED),
+    [REPAIR_CLEAR] = TO(PUSH) | TO(SUSPENDED),
+    [REPAIR_SUSPENDED] = TO(RESUME) | TO(SUSPENDED),
+    [REPAIR_RESUME] = TO(WORK) | TO(BACKFILL) | TO(FENCE) | TO(SUSPENDED),
     [REPAIR_FINISH] = TO(PUSH),
     [REPAIR_FIND] = TO(SURVEY),
     [REPAIR_SURVEY] = TO(WATERMARK),
@@ -371,6 +377,7 @@ static void repair_begin_work(struct client *client, struct repair *repair, stru
         unit->merge.end = repair_merge_ended;
         unit->reconcile.end = repair_reconcile_ended;
     }
+    repair->proof_epoch = repair->resumed_epoch = client->map.epoch;
     repair->too_many_damaged = false;
     repair->loss_count = 0;
     repair->loss_unrecorded = false;
@@ -580,6 +587,16 @@ static void repair_pushed(struct client *client, struct map_push *push, struct k
     repair_compare(client, repair, now);
 }
 
+static void repair_push(struct client *client, struct repair *repair, map_push_fn pushed,
+                        struct kho_now now)
+{
+    repair->push.deadline_ns = now.mono_ns + REPAIR_PUSH_TIMEOUT_NS;
+    repair->push.callback = pushed;
+    repair->push.owner = repair;
+    if (map_push_start(client, &repair->push, &client->map, -1, -1, now) != 0)
+        repair_end(client, repair, -ENOMEM);
+}
+
 static void repair_start_pass(struct client *client, struct repair *repair, struct kho_now now)
 {
     int rc = repair_allocate_arrays(client, repair);
@@ -594,11 +611,57 @@ static void repair_start_pass(struct client *client, struct repair *repair, stru
     }
     repair_set_phase(repair, REPAIR_PUSH);
     memset(repair->unfenced, 0, (repair->partitions + 7) / 8);
-    repair->push.deadline_ns = now.mono_ns + REPAIR_PUSH_TIMEOUT_NS;
-    repair->push.callback = repair_pushed;
-    repair->push.owner = repair;
-    if (map_push_start(client, &repair->push, &client->map, -1, -1, now) != 0)
-        repair_end(client, repair, -ENOMEM);
+    repair_push(client, repair, repair_pushed, now);
+}
+
+/* --- New maps --------------------------------------------------------------------------------- */
+
+static void repair_suspend(struct client *client, struct repair *repair, struct kho_now now)
+{
+    if (repair->phase < REPAIR_SUSPENDED) {
+        repair->suspended_phase = repair->phase;
+        repair->suspended_ns = now.mono_ns;
+    }
+    repair_set_phase(repair, REPAIR_SUSPENDED);
+    map_push_stop(client, &repair->push);
+    repair_work_suspend(client, repair);
+    repair_backfill_suspend(client, repair);
+    repair_clear_stop(client, repair);
+    repair->waiting = 0;
+    repair->interrupted = true; /* a cancelled request may have had an effect */
+    call_timer_set(client, &repair->call, now.mono_ns + REPAIR_PAUSE_NS);
+}
+
+/* Suspends or restarts the pass. A repair of one collection restarts, because another collection
+ * may have taken its name. So does one that accepts a loss, to give up only what the new map has
+ * lost. */
+static void repair_follow_map(struct client *client, struct repair *repair, struct kho_now now)
+{
+    if ((repair_transitions[repair->phase] & TO(SUSPENDED)) != 0 && repair->all_collections &&
+        !repair->accept_loss && client->map.epoch > repair->resumed_epoch &&
+        repair_placement_hash(client) == repair->placement_hash)
+        repair_suspend(client, repair, now);
+    else
+        repair_restart(client, repair, now);
+}
+
+/* Ends the phase RESUME. A node that has not taken the map fails its next request. */
+static void repair_resumed(struct client *client, struct map_push *push, struct kho_now now)
+{
+    struct repair *repair = push->owner;
+    if (push->waiting > 0 || repair_end_if_unsupported(client, repair))
+        return;
+    bool busy = map_push_has_status(push, KHO_EBUSY);
+    map_push_stop(client, push);
+    repair->resumed_epoch = client->map.epoch;
+    if (busy && now.mono_ns < repair->suspended_ns + REPAIR_PUSH_TIMEOUT_NS) {
+        repair_suspend(client, repair, now);
+    } else if (repair->suspended_phase == REPAIR_WORK) {
+        repair_set_phase(repair, REPAIR_WORK);
+        repair_advance(client, repair, repair_work_follow_map(client, repair, now), now);
+    } else {
+        repair_work_done(client, repair, now); /* a fence and a clearing can be repeated */
+    }
 }
 
 /* --- Outcomes --------------------------------------------------------------------------------- */
@@ -608,7 +671,7 @@ static void repair_advance(struct client *client, struct repair *repair, int out
                            struct kho_now now)
 {
     if (outcome == KHO_EEPOCHOLD)
-        repair_restart(client, repair, now);
+        repair_follow_map(client, repair, now);
     else if (outcome < 0)
         repair_end(client, repair, outcome);
     if (outcome != REPAIR_DONE)
@@ -697,10 +760,15 @@ static void repair_timer(struct client *client, struct call *call, struct kho_no
         repair_start_pass(client, repair, now);
     else if (repair->phase == REPAIR_WAIT && now.mono_ns >= repair->map_deadline_ns)
         repair_end(client, repair, client->map_error != 0 ? client->map_error : KHO_EUNAVAILABLE);
+    if (repair->phase == REPAIR_SUSPENDED) {
+        repair_set_phase(repair, REPAIR_RESUME);
+        repair_push(client, repair, repair_resumed, now);
+    }
     if (repair->phase == REPAIR_DIGESTS && now.mono_ns >= repair->next_diff_ns)
         repair_collect_digests(client, repair, now);
     repair->resume_ns = CLIENT_NEVER;
-    repair_advance(client, repair, repair_work_resume(client, repair, now), now);
+    if (repair->phase == REPAIR_WORK)
+        repair_advance(client, repair, repair_work_resume(client, repair, now), now);
     if (repair->phase == REPAIR_BACKFILL)
         repair_advance(client, repair, repair_backfill(client, repair, now), now);
     if (repair->phase == REPAIR_ENDED)
@@ -725,9 +793,8 @@ static void repair_map_changed(struct client *client, struct call *call, struct 
     struct repair *repair = repair_of(call);
     if (repair->phase == REPAIR_WAIT)
         call_timer_set(client, call, now.mono_ns);
-    else if (!repair_is_updating_map(
-                 repair)) /* during a map update, the new map is most likely our own */
-        repair_restart(client, repair, now);
+    else if (!repair_is_updating_map(repair)) /* otherwise the map is most likely our own */
+        repair_follow_map(client, repair, now);
 }
 
 static void repair_release(struct client *client, struct call *call)

@@ -19,6 +19,9 @@
  * after corruption could make an older record live again, so the stream also ends if the connection
  * to the source is renewed.
  *
+ * After an unrelated change of the map, a stream reads its unfinished pages again. A record is thus
+ * written only in the epoch in which it was read (R7).
+ *
  * The target trusts whatever an admin sends. In a secured cluster, the client therefore checks that
  * the source is a replica of each record, and ends the stream otherwise.
  *
@@ -62,6 +65,7 @@ struct backfill_write {
     struct queue link; /* link in the stream's `writes` */
     struct backfill_stream *stream;
     struct request request;
+    struct wire_stream_position page; /* the start of the page that the blocks are from */
     uint32_t raw_len;
     uint8_t body[];
 };
@@ -74,6 +78,7 @@ struct backfill_stream {
     /* Body of the STREAM request: the fixed part, then one byte per partition. The byte is the
      * target's replica index, or KHO_STREAM_NOTHING if the partition is not wanted. */
     uint8_t *request_body;
+    struct wire_stream_position page;    /* where the latest request began */
     struct wire_stream_header last_page; /* where the previous response ended */
     /* The stream ends if the connection to the source was made after this time. */
     uint64_t connected_by_ns;
@@ -99,8 +104,15 @@ struct repair_backfill {
 
 /* --- Life cycle ------------------------------------------------------------------------------- */
 
-static void stream_stop(struct client *client, struct backfill_stream *stream)
+/* Cancels the requests in flight, and returns to the first page that is not stored completely. */
+static void stream_rewind(struct client *client, struct backfill_stream *stream)
 {
+    if (!queue_empty(&stream->writes))
+        stream->page = KHO_CONTAINER_OF(stream->writes.next, struct backfill_write, link)->page;
+    if (stream->reading || !queue_empty(&stream->writes)) {
+        stream->last_page = (struct wire_stream_header){.next = stream->page};
+        stream->reading = stream->exhausted = false;
+    }
     request_drop(client, &stream->read);
     throttle_cancel(&stream->step);
     QUEUE_FOREACH_SAFE (link, &stream->writes) {
@@ -109,8 +121,13 @@ static void stream_stop(struct client *client, struct backfill_stream *stream)
         client_release(client, write);
     }
     queue_init(&stream->writes);
-    client_release(client, stream->request_body);
-    stream->request_body = NULL;
+    stream->bytes_in_flight = 0;
+}
+
+void repair_backfill_suspend(struct client *client, struct repair *repair)
+{
+    for (uint32_t i = 0; repair->backfill != NULL && i < repair->backfill->count; i++)
+        stream_rewind(client, &repair->backfill->streams[i]);
 }
 
 void repair_backfill_stop(struct client *client, struct repair *repair)
@@ -118,9 +135,10 @@ void repair_backfill_stop(struct client *client, struct repair *repair)
     struct repair_backfill *backfill = repair->backfill;
     if (backfill == NULL)
         return;
+    repair_backfill_suspend(client, repair);
     repair->backfill = NULL;
     for (uint32_t i = 0; i < backfill->count; i++)
-        stream_stop(client, &backfill->streams[i]);
+        client_release(client, backfill->streams[i].request_body);
     client_release(client, backfill);
     memset(repair->backfilling, 0, (repair->partitions + 7) / 8);
 }
@@ -237,10 +255,8 @@ static uint32_t view_choose_source(const struct repair_backfill *backfill,
 /* Limits a new stream to the records that its source node had before it reported its digests. */
 static void stream_limit_to_digests(const struct repair *repair, struct backfill_stream *stream)
 {
-    const struct repair_marker_query *query = repair->marker_queries;
-    while (query->node != stream->source || query->shard != stream->source_shard)
-        query++;
-    KHO_ASSERT(query < repair->marker_queries + repair->marker_query_count);
+    const struct repair_marker_query *query =
+        repair_marker_query_of(repair, stream->source, stream->source_shard);
     /* Start at segment 1, the lowest id. With segment 0, the source would choose `until` itself. */
     stream->last_page.next = (struct wire_stream_position){.segment = 1, .until = query->durable};
     stream->connected_by_ns = query->responded_ns;
@@ -511,7 +527,7 @@ static int stream_write(struct client *client, struct backfill_stream *stream, u
     struct backfill_write *write = client_allocate(client, sizeof *write + len);
     if (write == NULL)
         return -ENOMEM;
-    *write = (struct backfill_write){.stream = stream};
+    *write = (struct backfill_write){.stream = stream, .page = stream->page};
     memcpy(write->body, blocks, len);
     write->request = (struct request){.type = WIRE_WRITE_BLOCKS,
                                       .flags = KHO_FRAME_COPY,
@@ -590,6 +606,7 @@ static int stream_read(struct client *client, struct backfill_stream *stream, st
         .frame = throttled ? BACKFILL_THROTTLED_FRAME : KHO_FRAME_RAW_MAX};
     wire_stream_request_encode(&query, stream->request_body);
     stream->last_page.scanned = 0;
+    stream->page = query.from;
     stream->begun = true;
     stream->read = (struct request){.type = WIRE_STREAM,
                                     .count = 1,

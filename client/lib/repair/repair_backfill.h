@@ -11,6 +11,8 @@ void repair_backfill_plan(struct client *client, struct repair *repair);
 int repair_backfill(struct client *client, struct repair *repair, struct kho_now now);
 int repair_backfill_request_ended(struct client *client, struct request *request, int status,
                                   struct kho_now now);
+/* Cancels the requests in flight, so that repair_backfill() repeats them. */
+void repair_backfill_suspend(struct client *client, struct repair *repair);
 void repair_backfill_stop(struct client *client, struct repair *repair);
 
 #endif

@@ -7,7 +7,7 @@
  * promise of their partitions (fence.h). If a replica that the pass relied on has failed since, the
  * proofs of its partitions are void, and the next pass repeats them.
  *
- * The requests that clear markers carry the epoch of the pass, go to all nodes in parallel, and
+ * The requests that clear markers go to all nodes in parallel, and
  * cover up to 1,024 partitions each.
  *
  * The repair does not know exactly which partitions a marker covers, because a digest names only
@@ -56,6 +56,20 @@ static void clear_frame(struct client *client, struct request *request,
     }
 }
 
+/* Returns true if the pass may ask to clear the marker, which must be older than all its listings
+ * (R2). In their first epoch, the node checks that. In a later one, the client does, and the
+ * connection must not have broken, because a restarted shard may have reused the marker's id. */
+static bool clear_is_allowed(const struct client *client, const struct repair *repair,
+                             uint32_t node, const struct repair_marker *marker)
+{
+    if (client->map.epoch == repair->proof_epoch)
+        return true;
+    const struct session *session = client->endpoints[node]->sessions[marker->shard];
+    return marker->reported.epoch < repair->proof_epoch && session != NULL &&
+           session->state_since_ns <=
+               repair_marker_query_of(repair, node, marker->shard)->responded_ns;
+}
+
 /* Encodes the node's next request, which goes to one shard. Returns the number of entries. */
 static uint32_t clear_encode(const struct client *client, const struct repair *repair,
                              uint32_t index, struct repair_node *node, uint32_t *ret_shard)
@@ -66,6 +80,8 @@ static uint32_t clear_encode(const struct client *client, const struct repair *r
         const struct repair_marker *marker = &node->markers[node->clear_marker];
         if (count > 0)
             return count; /* one marker per request; the next may be on another shard */
+        if (!clear_is_allowed(client, repair, index, marker))
+            continue;
         *ret_shard = marker->shard;
         while (node->clear_partition < repair->partitions && count < CLEAR_PARTITIONS_MAX) {
             uint32_t partition = node->clear_partition++;

@@ -186,7 +186,7 @@ bool repair_digests_empty(const struct client *client, const struct repair *repa
         if (entry != NULL && entry->count > 0)
             return false;
     }
-    return repair->digest_epoch == client->map.epoch;
+    return repair->digest_epoch == repair->proof_epoch;
 }
 
 bool repair_digests_differ(const struct client *client, const struct repair *repair,
@@ -326,7 +326,7 @@ int repair_diff(struct client *client, struct repair *repair, struct kho_now now
     if (seen == NULL)
         return -ENOMEM;
     repair->damaged_partitions = repair->marker_epoch = 0;
-    repair->digest_epoch = client->map.epoch;
+    repair->digest_epoch = repair->proof_epoch = client->map.epoch;
     for (uint32_t i = 0; i < repair->node_count; i++) {
         if (repair->skip_reasons[i] == 0 && digest_set->nodes[i].status != 0)
             repair_exclude_node(repair, i, digest_set->nodes[i].status);

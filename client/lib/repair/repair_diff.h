@@ -11,7 +11,7 @@ int repair_markers_ended(struct repair *repair, struct request *request, int sta
  * DIGESTS. If that is pending, it needs new digests at repair->next_diff_ns. */
 int repair_diff(struct client *client, struct repair *repair, struct kho_now now);
 void repair_diff_stop(struct client *client, struct repair *repair);
-/* Returns true if the digests are from the current epoch, and show that no reachable replica has
+/* Returns true if the digests are from repair->proof_epoch, and show that no reachable replica has
  * records of the collection in the partition. `collection` is an index in the map. */
 bool repair_digests_empty(const struct client *client, const struct repair *repair,
                           uint32_t collection, uint32_t partition);

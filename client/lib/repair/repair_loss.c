@@ -105,7 +105,7 @@ int repair_record_losses(struct client *client, struct map_update *update,
  * than Q replicas ever had the version if all replicas responded, and at least R - Q + 1 of them
  * lack the version. None of those that lack it may be damaged or suspect, because such a replica
  * could have lost it. The version is then discarded if no replica has its value. All listings must
- * come from the epoch of this pass, which is later than the damage. During a rebalance, only
+ * come from the epochs of this pass, which are later than the damage. During a rebalance, only
  * replicas of the previous placement count towards the R - Q + 1, because every acknowledgement has
  * needed a majority there. If the replica refuses the discard (store_discard.c), the record counts
  * as lost until a later pass.

@@ -14,9 +14,9 @@
  *   replicas (R3) count only if all R replicas were listed, and damaged ones never count
  *   (tests/model/damage.c).
  *
- * All listings come from the epoch of this pass, because a node responds in no other epoch, and a
- * new epoch restarts the pass. A write that is acknowledged after the listings is acknowledged in
- * this epoch, which began after the damage.
+ * All listings come from repair->proof_epoch, or from later epochs with the same placement, because
+ * a node responds only in the epoch of the request. A write that is acknowledged after a listing is
+ * acknowledged in such an epoch, which began after the damage.
  *
  * During a rebalance, the R - Q + 1 replicas must belong to the old placement. Earlier writes have
  * their majority only there, and writes during the rebalance have one there too. The proof requires
@@ -26,7 +26,7 @@
  * During a rebalance, the unit also proves, for every collection, that the new placement can serve
  * alone. It uses either the listing (unit_prove_moved()) or the digests
  * (unit_digests_prove_moved()). Digests are sufficient if all reachable replicas reported the same
- * ones in the current epoch, and either none has a marker or none has records.
+ * ones in repair->proof_epoch, and either none has a marker or none has records.
  *
  * A listed version that is not chosen is rewritten instead of copied, and a replica is complete
  * once it has that version or a higher one (R8). A replica counts as complete only after it has
@@ -66,7 +66,7 @@ static replica_mask_t unit_replica_bit(const struct repair_unit *unit, uint32_t 
     return replica_bit(replica);
 }
 
-static void unit_stop(struct client *client, struct repair_unit *unit)
+static void unit_cancel_page(struct client *client, struct repair_unit *unit)
 {
     watermarks_stop(client, &unit->watermarks);
     merge_stop(client, &unit->merge);
@@ -75,9 +75,32 @@ static void unit_stop(struct client *client, struct repair_unit *unit)
     client_release(client, unit->entries);
     unit->entries = NULL;
     throttle_cancel(&unit->step);
+}
+
+static void unit_stop(struct client *client, struct repair_unit *unit)
+{
+    unit_cancel_page(client, unit);
     if (unit->active)
         queue_remove(&unit->link);
     unit->active = false;
+}
+
+static void unit_count_copies(const struct repair_unit *unit)
+{
+    unit->repair->result.records_copied += unit->reconcile.copied;
+    unit->repair->result.bytes_copied += unit->reconcile.copied_bytes;
+}
+
+void repair_work_suspend(struct client *client, struct repair *repair)
+{
+    QUEUE_FOREACH (link, &repair->active_units) {
+        struct repair_unit *unit = KHO_CONTAINER_OF(link, struct repair_unit, link);
+        if (unit->reconcile.phase != RECONCILE_IDLE)
+            unit_count_copies(unit);
+        unit_cancel_page(client, unit);
+        unit->merge.from = unit->page_from;
+        unit->records = unit->records_before;
+    }
 }
 
 void repair_work_stop(struct client *client, struct repair *repair)
@@ -245,8 +268,7 @@ int repair_unit_reconciled(struct client *client, struct repair_unit *unit, int 
 {
     const struct reconcile *reconcile = &unit->reconcile;
     struct repair *repair = unit->repair;
-    repair->result.records_copied += reconcile->copied;
-    repair->result.bytes_copied += reconcile->copied_bytes;
+    unit_count_copies(unit);
     repair->small_records = reconcile->keys_per_read >= FETCH_MAX / 4;
     if (repair_is_interruption(status))
         return status;
@@ -408,6 +430,8 @@ static int unit_page_request(struct client *client, struct repair_unit *unit, st
 {
     struct merge *merge = &unit->merge;
     replica_mask_t all = placements_all(merge->placements);
+    unit->page_from = merge->from;
+    unit->records_before = unit->records;
     merge->skip = 0;
     for (uint32_t k = 0; k < merge->replicas; k++)
         if (unit->repair->skip_reasons[merge->nodes[k]] != 0)
@@ -556,7 +580,7 @@ static bool unit_digests_prove_moved(const struct client *client, const struct r
                                      uint32_t collection)
 {
     const struct repair *repair = unit->repair;
-    if (repair->digest_epoch != client->map.epoch)
+    if (repair->digest_epoch != repair->proof_epoch)
         return false;
     struct map_collection c;
     struct placements placements;
@@ -656,6 +680,25 @@ int repair_work(struct client *client, struct repair *repair, struct kho_now now
                 return outcome;
         }
     return queue_empty(&repair->active_units) ? REPAIR_DONE : REPAIR_PENDING;
+}
+
+int repair_work_follow_map(struct client *client, struct repair *repair, struct kho_now now)
+{
+    QUEUE_FOREACH_SAFE (link, &repair->active_units) {
+        struct repair_unit *unit = KHO_CONTAINER_OF(link, struct repair_unit, link);
+        /* The collections are sorted by id. The unit's own may have moved, or may be gone. */
+        struct map_collection found = {0};
+        for (unit->collection = 0; unit->collection < client->map.collection_count;
+             unit->collection++) {
+            map_collection(&client->map, unit->collection, &found);
+            if (found.id >= unit->merge.collection)
+                break;
+        }
+        if (found.id != unit->merge.collection && unit_next_collection(client, unit, now) < 0)
+            return -ENOMEM;
+    }
+    repair_resume_at(client, repair, now.mono_ns);
+    return repair_work(client, repair, now);
 }
 
 /* Goes on to the next page, collection or partition. Returns the outcome of the phase. */

@@ -13,6 +13,10 @@ int repair_work(struct client *client, struct repair *repair, struct kho_now now
 bool repair_next_partition(struct repair *repair, uint32_t *ret_partition);
 /* Continues the partitions that wait for the throttle, as far as it allows. */
 int repair_work_resume(struct client *client, struct repair *repair, struct kho_now now);
+/* Cancels the requests in flight, and returns each unit to the start of its page. */
+void repair_work_suspend(struct client *client, struct repair *repair);
+/* Continues the suspended units under the current map. */
+int repair_work_follow_map(struct client *client, struct repair *repair, struct kho_now now);
 void repair_work_stop(struct client *client, struct repair *repair);
 /* These continue a unit after its watermarks, its listing, a discard and its copies. */
 int repair_unit_list(struct client *client, struct repair_unit *unit, struct kho_now now);

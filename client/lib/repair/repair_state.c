@@ -88,12 +88,45 @@ void repair_update_totals(const struct client *client, struct repair *repair)
     }
 }
 
+/* The hash covers the nodes, both placements, forced maps, purges and accepted losses. The client
+ * may have missed some maps, but a node that has discarded a partition in between has a new
+ * `since`.
+ *
+ * Collections are left out. An id is never reused, and its replica count changes only with the
+ * cluster's. A new collection has no write from before the damage or the rebalance. The nodes apply
+ * all other settings, the grants and the witnesses to each request themselves. */
 uint64_t repair_placement_hash(const struct client *client)
 {
     const struct map *map = &client->map;
-    size_t nodes = (size_t)map->node_count * KHO_MAP_NODE;
-    return XXH3_64bits_withSeed(map->table, (size_t)(map->bytes + map->length - map->table),
-                                XXH3_64bits_withSeed(map->nodes, nodes, map->previous_width));
+    uint64_t loss_epoch = 0;
+    for (uint32_t i = 0; i < map->collection_count; i++) {
+        struct map_collection collection;
+        map_collection(map, i, &collection);
+        loss_epoch = kho_max(loss_epoch, collection.loss_epoch);
+    }
+    const uint64_t cluster[] = {map->replicas, map->previous_width, map->term, map->watermark,
+                                loss_epoch};
+    uint64_t hash = XXH3_64bits(cluster, sizeof cluster);
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        struct map_node node;
+        map_node(map, i, &node);
+        const uint64_t numbers[] = {node.port, node.shards, node.state, node.since,
+                                    node.readmitted};
+        hash = XXH3_64bits_withSeed(numbers, sizeof numbers, hash);
+        hash = XXH3_64bits_withSeed(&node.incarnation, sizeof node.incarnation, hash);
+        hash = XXH3_64bits_withSeed(node.address, strlen(node.address), hash);
+    }
+    return XXH3_64bits_withSeed(map->table, (size_t)(map->hosts - map->table), hash);
+}
+
+const struct repair_marker_query *repair_marker_query_of(const struct repair *repair, uint32_t node,
+                                                         uint32_t shard)
+{
+    const struct repair_marker_query *query = repair->marker_queries;
+    while (query->node != node || query->shard != shard)
+        query++;
+    KHO_ASSERT(query < repair->marker_queries + repair->marker_query_count);
+    return query;
 }
 
 int repair_send(struct client *client, struct repair *repair, struct request *request,

@@ -31,6 +31,8 @@ enum repair_phase {
     REPAIR_BACKFILL,
     REPAIR_FENCE,
     REPAIR_CLEAR,
+    REPAIR_SUSPENDED,
+    REPAIR_RESUME,
     REPAIR_FINISH,
     REPAIR_FIND,
     REPAIR_SURVEY,
@@ -107,6 +109,9 @@ struct repair_unit {
     uint32_t lost_before;                 /* the value of `lost` when the collection was started */
     uint64_t records;                     /* number of records listed so far */
     bool bulk;                            /* some replica lacks most of the collection's records */
+    /* The values of merge.from and `records` before the current page. */
+    struct position page_from;
+    uint64_t records_before;
     struct watermarks watermarks;
     struct merge merge;
     struct reconcile reconcile;
@@ -168,7 +173,7 @@ struct repair {
     uint64_t marker_epoch;       /* the highest epoch in which any current damage marker was set */
     uint64_t damaged_partitions; /* partitions that the markers cover, summed over all markers */
     uint32_t work_count;         /* number of partitions that need work */
-    uint64_t placement_hash; /* `moved` is valid only while repair_placement_hash() equals this */
+    uint64_t placement_hash; /* proofs are valid only while repair_placement_hash() equals this */
 
     uint32_t node_count, partitions; /* the sizes of the arrays below, taken from the map */
     struct repair_node *nodes;
@@ -195,7 +200,11 @@ struct repair {
      * the backfill. If the backfill mixes partitions with different numbers of copies, or none is
      * planned, this is REPLICA_INDEXES_MAX, so that no partition is postponed. */
     uint32_t backfill_copies;
-    uint64_t digest_epoch; /* the epoch in which the digests were collected */
+    uint64_t digest_epoch;  /* the epoch in which the digests were collected */
+    uint64_t proof_epoch;   /* no listing of this pass is from an earlier epoch */
+    uint64_t resumed_epoch; /* the epoch in which the pass last began or resumed its work */
+    enum repair_phase suspended_phase;
+    uint64_t suspended_ns;
     struct map_push push;
     struct digest_set digest_set;
     struct fence fence;
@@ -241,9 +250,12 @@ void repair_free_arrays(struct client *client, struct repair *repair);
 int repair_allocate_arrays(struct client *client, struct repair *repair);
 /* Recomputes the totals in the result from the per-node and per-partition state. */
 void repair_update_totals(const struct client *client, struct repair *repair);
-/* Returns a hash of the nodes and of the old and new replicas of all partitions. The partitions in
- * repair->moved are known to be fully copied only while this hash is unchanged. */
+/* Returns a hash of all that a repair's proofs and streams rely on in the map. A change that keeps
+ * it is *unrelated* to them (R2). */
 uint64_t repair_placement_hash(const struct client *client);
+/* Returns the query to a shard that the latest MARKERS phase has covered. */
+const struct repair_marker_query *repair_marker_query_of(const struct repair *repair, uint32_t node,
+                                                         uint32_t shard);
 /* Returns the status of a repair that makes no further pass. The totals must be current. */
 int repair_final_status(const struct client *client, const struct repair *repair);
 /* Sets the request's deadline, `end` and owner, and sends it. Returns 0 or -ENOMEM. */

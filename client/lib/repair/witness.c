@@ -42,9 +42,6 @@ bool witness_is_due(const struct client *client, const struct repair *repair, st
     if (now.mono_ns < repair->next_witness_ns || repair->map_conflict ||
         (authority_status != 0 && authority_status != KHO_EROLLEDBACK))
         return false;
-    /* A new map would void the proofs of a rebalance that is under way. */
-    if (repair->pass > 0 && map->partitions_rebalancing > 0)
-        return false;
     uint64_t latest = map_latest_witness(map);
     bool due = now.wall_ms >= map->witnessed_ms + KHO_WITNESS_INTERVAL_MS ||
                now.wall_ms + KHO_WITNESS_INTERVAL_MS < map->witnessed_ms;
