@@ -25,5 +25,6 @@ extern const struct model model_dates;
 extern const struct model model_map_time;
 extern const struct model model_objects;
 extern const struct model model_rollback;
+extern const struct model model_snapshots;
 
 #endif
