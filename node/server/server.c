@@ -113,6 +113,7 @@ void server_hello(const struct server *server, struct wire_hello_node *ret_hello
     const struct map *map = store_map(store);
     struct wire_hello_node hello = {
         .protocol = KHO_PROTOCOL,
+        .flags = KHO_HELLO_START,
         .feature_level = this_release.feature_level,
         .shard_count = options->shard_count,
         .incarnation = options->incarnation,
@@ -121,6 +122,7 @@ void server_hello(const struct server *server, struct wire_hello_node *ret_hello
         .durable = store_durable(store),
         .wall_ms = server->shared.now.wall_ms,
     };
+    kho_store64(hello.boot.bytes + 8, store_durable_at_start(store));
     if (map != NULL) {
         hello.cluster = map->cluster;
         hello.epoch = map->epoch;

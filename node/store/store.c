@@ -191,7 +191,7 @@ static void log_resume(struct store *store)
     uint32_t last_written = segments_seal_unusable(store);
     log->sequence =
         KHO_MUTATION(sequence_reused) ? replay->expected_sequence - 1 : replay->highest_sequence;
-    log->durable = log->sequence;
+    log->durable = store->durable_at_start = log->sequence;
     log->predecessor = replay->predecessor;
     /* No empty commit is needed if the log already ends with one, or with a sealed segment. Both
      * show that all earlier commits are durable. */

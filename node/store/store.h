@@ -367,8 +367,10 @@ bool store_erasures_undone(const struct store *store);
  * store_next_done() then reports the result, with `owner`. Fails with KHO_ESTOPPING, KHO_EREADONLY
  * or -ENOMEM. */
 int store_stamp(struct store *store, uint64_t stamp, void *owner);
-/* Returns true if a damage marker was opened in `epoch` or later and is still open, or if `epoch`
- * is not 0 and one was cleared later. */
+/* Returns the durable sequence that recovery has found. */
+uint64_t store_durable_at_start(const struct store *store);
+/* Returns true if a marker of lost versions was opened in `epoch` or later and is still open, or if
+ * `epoch` is not 0 and any marker was cleared later. */
 bool store_damaged_since(const struct store *store, uint64_t epoch);
 /* Opens a damage marker in all partitions, because an admin has seen a longer log of this shard.
  * `epoch` is that of the admin's map, because the shard's own may have been rolled back too. */

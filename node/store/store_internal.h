@@ -51,6 +51,7 @@ struct store {
     bool space_check_in_flight;
     uint64_t space_check_ns; /* time of the next disk space check */
     uint64_t started_ns, recovery_ms;
+    uint64_t durable_at_start;
     /* The normal memory limit; the environment's limit is higher during recovery. */
     uint64_t memory_max;
     struct promises promises;

@@ -33,11 +33,17 @@ int store_stamp(struct store *store, uint64_t stamp, void *owner)
     return error;
 }
 
+uint64_t store_durable_at_start(const struct store *store)
+{
+    return store->durable_at_start;
+}
+
 bool store_damaged_since(const struct store *store, uint64_t epoch)
 {
     const struct manifest *manifest = &store->shared.manifest;
     for (uint32_t i = 0; i < manifest->markers.count; i++)
-        if (manifest_marker(manifest, i)->epoch >= epoch)
+        if (manifest_marker(manifest, i)->epoch >= epoch &&
+            !manifest_marker(manifest, i)->versions_known)
             return true;
     return epoch != 0 && manifest->cleared_epoch > epoch;
 }

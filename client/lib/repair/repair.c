@@ -610,6 +610,7 @@ static void repair_start_pass(struct client *client, struct repair *repair, stru
         return;
     }
     repair_set_phase(repair, REPAIR_PUSH);
+    repair->witness_tried = false;
     memset(repair->unfenced, 0, (repair->partitions + 7) / 8);
     repair_push(client, repair, repair_pushed, now);
 }

@@ -225,6 +225,7 @@ struct repair {
     bool small_records; /* the most recently copied records were small */
     struct witness *witness;
     uint64_t next_witness_ns; /* no periodic advance of the witnesses begins before this time */
+    bool witness_tried;       /* in this pass */
     struct purge_find *purge_find;
     struct repair_purge *purge;
     uint64_t purge_watermark; /* the highest counter to purge, or 0 */

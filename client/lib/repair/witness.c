@@ -7,9 +7,10 @@
  * epoch, a trial round therefore comes first. Its STAMP only shows which shards can still write,
  * and its map only raises the epoch.
  *
- * An advance happens before a purge, after a rebalance, once per KHO_WITNESS_INTERVAL_MS, and if
- * the reachable nodes are not those of the latest round. The map alone thus shows what is due, so
- * the schedule survives restarts and is shared by all admins.
+ * An advance happens before a purge, after a rebalance or a reported rollback, once per
+ * KHO_WITNESS_INTERVAL_MS, and if the reachable nodes are not those of the latest round. The map
+ * and the damage markers thus show what is due, so the schedule survives restarts and is shared by
+ * all admins.
  *
  * A round that fails changes no witness, and does not fail the repair. The next repair tries again.
  * tests/model/rollback.c shows why each step is needed. */
@@ -34,14 +35,30 @@ static bool is_member(const struct map *map, uint32_t index)
     return node.state != MAP_NODE_OUT;
 }
 
+/* Returns true if a node has a marker like that of a reported rollback, which covers a whole shard,
+ * and its witness would not reveal the loss of that marker. */
+static bool rollback_is_unwitnessed(const struct client *client, const struct repair *repair)
+{
+    for (uint32_t i = 0; i < repair->node_count; i++)
+        for (uint32_t k = 0; k < repair->nodes[i].marker_count; k++) {
+            const struct wire_marker *marker = &repair->nodes[i].markers[k].reported;
+            if (marker->kind == WIRE_MARKER_CORRUPTION &&
+                marker->partitions >= repair->partitions / client->endpoints[i]->shards &&
+                marker->epoch >= map_node_witness(&client->map, i))
+                return true;
+        }
+    return false;
+}
+
 bool witness_is_due(const struct client *client, const struct repair *repair, struct kho_now now)
 {
     const struct map *map = &client->map;
     KHO_ASSERT(repair->node_count == map->node_count);
     int authority_status = map_in_etcd(map) ? 0 : repair->skip_reasons[map->authority];
-    if (now.mono_ns < repair->next_witness_ns || repair->map_conflict ||
-        (authority_status != 0 && authority_status != KHO_EROLLEDBACK))
+    if (repair->map_conflict || (authority_status != 0 && authority_status != KHO_EROLLEDBACK))
         return false;
+    if (!repair->witness_tried && rollback_is_unwitnessed(client, repair))
+        return true;
     uint64_t latest = map_latest_witness(map);
     bool due = now.wall_ms >= map->witnessed_ms + KHO_WITNESS_INTERVAL_MS ||
                now.wall_ms + KHO_WITNESS_INTERVAL_MS < map->witnessed_ms;
@@ -49,7 +66,7 @@ bool witness_is_due(const struct client *client, const struct repair *repair, st
         bool reachable = repair->skip_reasons[i] == 0;
         due |= is_member(map, i) && reachable != (map_node_witness(map, i) == latest);
     }
-    return due;
+    return due && now.mono_ns >= repair->next_witness_ns;
 }
 
 /* --- Committing the witnesses ----------------------------------------------------------------- */
@@ -126,6 +143,7 @@ int witness_stamp(struct client *client, struct repair *repair, bool own_epoch, 
     size_t shards = 0;
     for (uint32_t i = 0; i < client->map.node_count; i++)
         shards += client->endpoints[i]->shards;
+    repair->witness_tried = true;
     repair->next_witness_ns = now.mono_ns + WITNESS_PAUSE_NS;
     struct witness *witness = repair->witness =
         client_allocate_zeroed(client, sizeof *witness + shards * sizeof(struct request));

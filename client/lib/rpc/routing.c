@@ -339,6 +339,8 @@ static void routing_follow_move(struct client *client, const struct endpoint *ol
         if (to == NULL)
             continue;
         to->durable_sequence = from->durable_sequence;
+        to->boot = from->boot;
+        to->loss_epoch = from->loss_epoch;
         to->epoch = from->epoch;
         to->map_hash = from->map_hash;
     }

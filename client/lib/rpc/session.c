@@ -16,6 +16,7 @@
 #include "client/lib/base/send_buffer.h"
 #include "client/lib/rpc/cause.h"
 #include "client/lib/rpc/hooks.h"
+#include "client/lib/rpc/rollback.h"
 #include "client/lib/rpc/trust.h"
 
 static void session_state_set(struct session *session, enum session_state state, struct kho_now now)
@@ -307,11 +308,7 @@ static void session_hello_send(struct client *client, struct session *session, s
         hello.cluster = client->map.cluster;
         hello.epoch = client->map.epoch;
     }
-    hello.known_epoch = (uint32_t)session->epoch;
-    if (session->error == KHO_EROLLEDBACK) {
-        hello.flags |= KHO_CLIENT_ROLLBACK;
-        hello.known_boot = kho_load32(session->hello.boot.bytes);
-    }
+    rollback_ask(client, session, &hello);
     wire_hello_client_encode(&hello, session->hello_bytes);
     session->hello_op.data = session->hello_bytes;
     session->hello_op.len = KHO_HELLO_CLIENT_SIZE;
@@ -371,7 +368,7 @@ void session_completed(struct client *client, struct session *session, struct cl
 /* --- HELLO ------------------------------------------------------------------------------------ */
 
 /* Checks the peer's HELLO against the map. Returns 0, or why the peer cannot be used. */
-static int session_hello_check(const struct client *client, const struct session *session,
+static int session_hello_check(const struct client *client, struct session *session,
                                const struct wire_hello_node *hello)
 {
     const struct endpoint *endpoint = session->endpoint;
@@ -392,9 +389,7 @@ static int session_hello_check(const struct client *client, const struct session
         return KHO_EINCARNATION;
     if (hello->shard_count != endpoint->shards)
         return KHO_ESHARD;
-    if (hello->durable < session->durable_sequence && (hello->flags & KHO_HELLO_DAMAGED) == 0)
-        return KHO_EROLLEDBACK;
-    return 0;
+    return rollback_check(client, session);
 }
 
 /* Returns true if the session now serves a node of the map. */
@@ -422,7 +417,6 @@ static bool session_up(struct client *client, struct session *session, struct kh
         session_fetch_map(client, session, now);
         return false;
     }
-    session->durable_sequence = session->hello.durable;
     session->wall_ms = session->hello.wall_ms;
     session->wall_received_ns = now.mono_ns;
     session->hello_behind = session->epoch < client->map.epoch;
@@ -461,7 +455,7 @@ bool session_hello_received(struct client *client, struct session *session, cons
 
 void session_distrust(struct client *client, struct session *session, struct kho_now now)
 {
-    session->epoch = session->map_hash = session->durable_sequence = 0;
+    session->epoch = session->map_hash = session->durable_sequence = session->loss_epoch = 0;
     session_break(client, session, KHO_EUNSIGNED, now);
     session_give_up(session);
 }

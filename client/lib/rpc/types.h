@@ -177,6 +177,8 @@ struct session {
     bool hello_behind; /* the HELLO had an older epoch, and no request has succeeded since */
     bool quiet;        /* the latest response had the flag KHO_FRAME_QUIET */
     uint64_t durable_sequence;
+    uint64_t boot;       /* the first bytes of `boot` in the last accepted HELLO */
+    uint64_t loss_epoch; /* the shard's epoch before its log became shorter, or 0 (rollback.c) */
     uint64_t epoch, map_hash; /* the map that the node last reported; 0 if none */
     /* The node's wall time, as received at `wall_received_ns`, or 0 if it is unknown. */
     uint64_t wall_ms;

@@ -32,7 +32,7 @@
  *    29   3 release      the patch, minor and major number of the library's version
  *    32   8 epoch        of the client's map
  *    40   8 purpose      purpose_id() of all requests on this connection, or 0 if none is stated
- *    48   4 known_epoch  the epoch that this shard last reported to the client, or 0
+ *    48   4 known_epoch  the last epoch of this shard that the client relies on (R16.6), or 0
  *    52   4 known_boot   with KHO_CLIENT_ROLLBACK, the first bytes of `boot` in its last HELLO
  *    56   8 XXH3-64 of the 56 bytes before
  *
@@ -44,7 +44,7 @@
  *    12   4 shard_count
  *    16  16 cluster      zero if the node has no map
  *    32  16 incarnation  the id of the node's data directory
- *    48  16 boot         a random id that changes at each start
+ *    48  16 boot         a random id that changes at each start; see also KHO_HELLO_START
  *    64   8 epoch        of the node's map; 0 if it has none
  *    72   8 map_hash     bytes 32 to 39 of the map
  *    80   8 durable      the shard's durable sequence
@@ -436,6 +436,7 @@
 /* The shard has opened or cleared a damage marker since `known_epoch`. That explains lost
  * commits, so the client accepts a durable sequence below the one that it saw earlier (R2). */
 #define KHO_HELLO_DAMAGED 4u
+#define KHO_HELLO_START   8u /* the last 8 bytes of `boot` are the durable sequence at the start */
 
 /* Frame flags. */
 #define KHO_FRAME_MORE      1u  /* more frames of this response or value follow */
@@ -444,8 +445,7 @@
 #define KHO_FRAME_LARGE     8u  /* READ response: the value follows in DATA frames */
 #define KHO_FRAME_LAST_DATA 16u /* DATA: the value ends with this frame */
 #define KHO_FRAME_DAMAGED   32u /* LIST response: the range has a damage marker */
-/* Set in a response if the shard has served no put or get by key within the last KHO_QUIET_NS, so a
- * repair need not slow down. */
+/* Response: the shard has served no put or get by key for KHO_QUIET_NS, so a repair may hurry. */
 #define KHO_FRAME_QUIET    64u
 #define KHO_FRAME_ATTESTED 128u /* the entries carry attestations (attestation.h) */
 #define KHO_QUIET_NS       1000000000ull

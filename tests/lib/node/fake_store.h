@@ -658,6 +658,11 @@ int store_stamp(struct store *store, uint64_t stamp, void *owner)
     fake_done((struct store_done){.kind = STORE_DONE_STAMP, .owner = owner});
     return 0;
 }
+uint64_t store_durable_at_start(const struct store *store)
+{
+    (void)store;
+    return 0;
+}
 bool store_damaged_since(const struct store *store, uint64_t epoch)
 {
     (void)epoch;

@@ -279,7 +279,7 @@ static void test_admin_reports(void **state)
     assert_int_equal(story_probe(s, 2, "a").state, WIRE_UNKNOWN);
     start(s, AUTHORITY);
     assert_int_equal(story_repair(s, NULL), 0);
-    assert_int_equal(epoch_of(s, 2), epoch + 1); /* a later one than that of the lost writes (R2) */
+    assert_int_equal(epoch_of(s, 2), epoch + 2); /* a new witness, after the lost writes (R2) */
     node_kill(&s->nodes[1]);
     story_expect(s, "a", "new");
     story_end(s);
@@ -302,6 +302,91 @@ static void test_service_cannot_report(void **state)
     assert_int_equal(node_stat(&s->nodes[2], STAT_damage_markers), 0);
     node_kill(&s->nodes[1]);
     assert_int_equal(story_read(s, s->client, CLIENT_GET, "a", 0).status, KHO_EUNAVAILABLE);
+
+    /* It does not refuse the node forever if no admin has seen the rollback. */
+    struct sim_client *admin = story_add_admin(s);
+    struct call_result repair = {0};
+    start(s, 1);
+    for (unsigned i = 0; i < 30; i++)
+        assert_int_equal(story_write(s, admin, CLIENT_PUT, "a", "newer", NULL, 0).status, 0);
+    s->cluster->wall_ms += KHO_WITNESS_INTERVAL_MS;
+    assert_int_equal(story_finish(s, &repair, submit_repair(&repair, admin, NULL)), 0);
+    story_expect(s, "a", "newer");
+    node_kill(&s->nodes[1]);
+    story_run_ms(s, 10000);
+    story_expect(s, "a", "newer");
+    story_end(s);
+}
+
+/* Returns a story in which node 2 has a snapshot that lacks the newest value of "a". */
+static struct story *begin_with_recent_snapshot(void)
+{
+    struct story *s = begin();
+    take_snapshot(s, 2);
+    for (unsigned i = 0; i < 5; i++)
+        story_put(s, "a", "new");
+    story_flush(s);
+    return s;
+}
+
+/* Like roll_back(), but the snapshot remains. */
+static void roll_back_to_copy(struct story *s, unsigned node)
+{
+    node_kill(&s->nodes[node]);
+    node_dir_restore(&s->nodes[node]);
+    take_snapshot(s, node);
+}
+
+/* A second return removes the marker of the first, so the admin reports it again. */
+static void test_reverted_twice(void **state)
+{
+    (void)state;
+    struct story *s = begin_with_recent_snapshot();
+    for (unsigned i = 0; i < 3; i++) {
+        roll_back_to_copy(s, 2);
+        assert_int_equal(story_probe(s, 2, "a").state, WIRE_UNKNOWN);
+    }
+    story_end(s);
+}
+
+/* Any admin's repair advances the witness after a report, even if it cannot clear the marker. */
+static void test_report_is_witnessed(void **state)
+{
+    (void)state;
+    struct story *s = begin();
+    node_kill(&s->nodes[1]);
+    assert_int_equal(story_repair(s, NULL), KHO_EUNAVAILABLE);
+    take_snapshot(s, 2);
+    for (unsigned i = 0; i < 5; i++)
+        story_put(s, "a", "new");
+    roll_back_to_copy(s, 2);
+    restart_clients(s);
+    assert_int_equal(story_repair(s, NULL), KHO_EUNAVAILABLE);
+    node_kill(&s->nodes[2]);
+    restart_clients(s);
+    roll_back(s, 2);
+    start(s, 1);
+    assert_int_equal(story_repair(s, NULL), KHO_EROLLEDBACK);
+    story_expect(s, "a", "new");
+    story_end(s);
+}
+
+/* Another client's writes make the log longer than it was, before the admin can reconnect. */
+static void test_new_writes_hide_nothing(void **state)
+{
+    (void)state;
+    struct story *s = begin_with_recent_snapshot();
+    uint64_t sequence = node_stat(&s->nodes[2], STAT_durable_sequence);
+    vnet_block(s->cluster->net, admin_of(s)->index, 2, true, true);
+    roll_back(s, 2);
+    struct sim_client *other = story_add_admin(s);
+    for (unsigned i = 0; i < 30; i++)
+        assert_int_equal(story_write(s, other, CLIENT_PUT, "a", "newer", NULL, 0).status, 0);
+    assert_true(node_stat(&s->nodes[2], STAT_durable_sequence) > sequence);
+    assert_int_equal(node_stat(&s->nodes[2], STAT_damage_markers), 0);
+    vnet_heal(s->cluster->net);
+    story_run_ms(s, 10000);
+    assert_int_equal(story_probe(s, 2, "a").state, WIRE_UNKNOWN);
     story_end(s);
 }
 
@@ -368,6 +453,9 @@ int main(void)
         cmocka_unit_test(test_outage_is_witnessed),
         cmocka_unit_test(test_admin_reports),
         cmocka_unit_test(test_service_cannot_report),
+        cmocka_unit_test(test_reverted_twice),
+        cmocka_unit_test(test_report_is_witnessed),
+        cmocka_unit_test(test_new_writes_hide_nothing),
         cmocka_unit_test(test_schedule),
         cmocka_unit_test(test_power_cuts),
     };
