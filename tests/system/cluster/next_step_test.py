@@ -163,6 +163,20 @@ def test_a_replacement_needs_no_more_room_than_the_records_take(clusters):
     cluster.kho("node", "replace", "a", "b", tight.address, within=120)
 
 
+def test_the_full_receiver_of_another_move_does_not_block_a_replacement(clusters):
+    _, _, dead = cluster = clusters.of([clusters.member(name) for name in "abc"], partitions=16)
+    Path(path("keys.jsonl")).write_text("".join('{"id":"%d"}\n' % key for key in range(200)))
+    cluster.kho("import", "records", path("keys.jsonl"), "--key", "id")
+    full = clusters.member("d", options=("--reserve", "500M"), environment=poor_disk(KHO_DISK_FREE_MB="1")).start()
+    standby = clusters.member("e").start()
+    stuck = cluster.kho("node", "add", "d", full.address, "--accept-full", "--json", expect=None, within=120)
+    assert stuck.json()["code"] == "ENOSPACE"
+    dead.stop()
+    Program(AGENT, "repair", "--cluster", cluster.cluster, "--interval", "1s", "--auto-replace", "6s",
+            "--standby", standby.address)
+    wait_for("the copies", lambda: (cluster.status().get("e", {}).get("stats") or {}).get("records", 0) > 100, 120)
+
+
 @pytest.mark.slow
 def test_no_move_begins_unless_its_receivers_have_memory(clusters):
     cluster = clusters.loopback("a")

@@ -210,6 +210,7 @@ static void member_contact(struct client *client, struct member *member, struct 
         .owner = member,
     };
     if (member->intake_cb != NULL) {
+        KHO_ASSERT(member->dry_run); /* no map depends on this response, so no model has it */
         member->request.type = WIRE_STATUS;
         member->request.count = 1; /* the node need not have a map */
         member->request.frame = member_stats_received;

@@ -1,6 +1,9 @@
 /* membership_intake.c: see membership_intake.h. The sizes come from the digests of the replicas
  * that have responded. A node needs what the fullest of those has, less what it has already
- * received. */
+ * received.
+ *
+ * A node to which the change assigns nothing new is left out, even if it still receives partitions
+ * of an earlier change. If it is full, refusing to replace another node would not help it. */
 #include "client/lib/admin/membership/membership_intake.h"
 
 enum { SHARDS_MAX = 256 };
@@ -44,11 +47,14 @@ void member_report_intake(const struct client *client, const struct member *memb
         int index = map_node_by_incarnation(&client->map, &node->incarnation);
         struct kho_intake intake = {.name = node->name};
         uint64_t keys[SHARDS_MAX] = {0};
+        bool gains = false;
         KHO_ASSERT(member->has_digests && node->shards >= 1 && node->shards <= SHARDS_MAX);
         for (uint32_t cell = 0; cell < p->partitions * p->width; cell++) {
             if (target[cell] != i)
                 continue;
             uint32_t partition = cell / p->width, shard = partition % node->shards;
+            gains |= cell % p->width >= client->map.width ||
+                     (int)map_replica(&client->map, partition, cell % p->width) != index;
             add_partition(&client->map, member, parts, index, partition, cell % p->width,
                           &keys[shard], &intake.bytes);
             intake.shard_keys = kho_max(intake.shard_keys, keys[shard]);
@@ -56,7 +62,7 @@ void member_report_intake(const struct client *client, const struct member *memb
         for (uint32_t s = 0; index < 0 && s < member->subject_count; s++)
             if (kho_id_equal(&member->subjects[s].hello.incarnation, &node->incarnation))
                 intake.stats = member->subjects[s].stats;
-        if (intake.shard_keys > 0)
+        if (gains && intake.shard_keys > 0)
             member->intake_cb(&intake, member->intake_arg);
     }
 }

@@ -23,6 +23,14 @@ static void test_no_map(void **state)
         assert_int_equal(header.count, 0);
         assert_int_equal(header.length, KHO_FRAME_HEADER);
     }
+    /* Only a check of its room gets the statistics. With the epoch 0, they back no map. */
+    frame_begin(&frame);
+    frame.count = 1;
+    uint64_t room = serving_send(s, 0, &frame, WIRE_STATUS, 0);
+    serving_step(s);
+    serving_expect(s, 0, room, 0, &header);
+    assert_int_equal(header.count, STAT_COUNT);
+    assert_true(header.epoch == 0 && header.map_hash == 0);
     uint8_t *bytes = serving_map(1, 0, 0, 9, &length);
     uint64_t request = serving_push_map(s, 0, bytes, length, false, 0, 0);
     serving_step(s);
