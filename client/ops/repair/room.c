@@ -24,6 +24,7 @@ struct room {
     } * receivers;
     size_t count;
     uint64_t stored_bytes, record_bytes; /* of all nodes: after and before compression */
+    uint64_t sealed_bytes;               /* the live part of all full segments */
 };
 
 static void intake_cb(const struct kho_intake *intake, void *arg)
@@ -53,6 +54,8 @@ static void status_cb(struct kho *client, int status, const struct kho_node_stat
     for (size_t i = 0; status == 0 && i < count; i++) {
         uint64_t log_bytes = node_stat(&nodes[i], STAT_segment_bytes);
         room->stored_bytes += log_bytes - kho_min(node_stat(&nodes[i], STAT_dead_bytes), log_bytes);
+        uint64_t sealed = kho_min(node_stat(&nodes[i], STAT_sealed_bytes), log_bytes);
+        room->sealed_bytes += sealed - kho_min(node_stat(&nodes[i], STAT_dead_bytes), sealed);
         room->record_bytes += node_stat(&nodes[i], STAT_value_bytes);
         for (struct receiver *one = room->receivers; one < room->receivers + room->count; one++)
             if (nodes[i].status == 0 && !one->is_new && strcmp(one->name, nodes[i].name) == 0)
@@ -69,8 +72,11 @@ static int check_receiver(const struct room *room, const struct receiver *node, 
     uint64_t key_room = node->stats[STAT_key_room] * percent / 100;
     uint64_t disk_room =
         (free_bytes - kho_min(node->stats[STAT_disk_reserve], free_bytes)) * percent / 100;
-    if (room->stored_bytes < room->record_bytes)
-        bytes = (uint64_t)((double)bytes * (double)room->stored_bytes / (double)room->record_bytes);
+    /* The sizes of records omit their keys, so they may need more space than that. Only full
+     * segments show it, because the padding of the others is unknown. */
+    uint64_t stored = kho_max(kho_min(room->stored_bytes, room->record_bytes), room->sealed_bytes);
+    if (room->record_bytes > 0)
+        bytes = (uint64_t)((double)bytes * (double)stored / (double)room->record_bytes);
     if (node->shard_keys > key_room) {
         snprintf(ret_shortage, ROOM_TEXT_SIZE,
                  "node %s would receive %s keys in a shard, but has room for %s; raise its "

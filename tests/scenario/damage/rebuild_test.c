@@ -157,7 +157,7 @@ static void test_collection_is_deleted(void **state)
             step(&r);
         struct call_result drop = {0};
         assert_int_equal(
-            story_finish(r.s, &drop, submit_collection_drop(&drop, r.s->admin, "records", 0)), 0);
+            story_finish(r.s, &drop, submit_collection_delete(&drop, r.s->admin, "records", 0)), 0);
         run_until(&r, REPAIR_SUSPENDED);
         run_until(&r, REPAIR_FENCE);
         assert_int_equal(node_stat(&r.s->nodes[TARGET], STAT_records), 800);
@@ -201,6 +201,27 @@ static void test_repeated_drain_is_related(void **state)
     story_end(r.s);
 }
 
+/* A drain reports the records and bytes of its plan, with a backfill and without one. */
+static void test_drain_copies_what_it_has_planned(void **state)
+{
+    (void)state;
+    for (size_t value_len = 100; value_len <= VALUE_MAX; value_len *= 50) {
+        struct rebuild r = begin(4, 400, value_len);
+        struct kho_node_change drain = {.verb = KHO_NODE_DRAIN, .name = "n1", .plan = 1};
+        struct call_result plan = {0};
+        story_await(r.s, &plan, submit_node_change(&plan, r.s->admin, &drain, 0));
+        drain.plan = 0;
+        assert_int_equal(story_change(r.s, drain), 0);
+        start_repair(&r, 0);
+        struct kho_node_change_result planned = plan.node_change;
+        call_result_fini(&plan);
+        struct kho_repair_result result = end(&r);
+        assert_int_equal(result.records_backfilled > 0, value_len < VALUE_MAX);
+        assert_int_equal(result.records_copied, planned.records);
+        assert_int_equal(result.bytes_copied, planned.bytes);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -209,6 +230,7 @@ int main(void)
         cmocka_unit_test(test_collection_is_deleted),
         cmocka_unit_test(test_restart_voids_the_proof),
         cmocka_unit_test(test_repeated_drain_is_related),
+        cmocka_unit_test(test_drain_copies_what_it_has_planned),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
