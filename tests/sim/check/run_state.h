@@ -249,6 +249,13 @@ struct workload {
     int32_t cloned_node;       /* the node that runs on a copy of another's directory, or -1 */
     struct datadir_copy snapshot; /* an earlier state of the weak node, or none */
     uint64_t snapshot_epoch;      /* the newest epoch at that time */
+    /* A snapshot of the weak node that is newer than its witness (faults_snapshot.c). */
+    struct recent_snapshot {
+        struct datadir_copy copy;
+        uint64_t sequences[NODE_SHARDS_MAX], epochs[NODE_SHARDS_MAX];
+        struct sim_client *daemon; /* NULL unless the node runs on the snapshot */
+        uint64_t until_ns;
+    } recent;
     /* The end of the latest long pause of a node; the round lasts at least until then. */
     uint64_t paused_until;
     uint64_t ops_ok, ops_failed, ops_in_doubt;

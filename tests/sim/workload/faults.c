@@ -8,6 +8,7 @@
 #include "tests/sim/workload/actions/authority.h"
 #include "tests/sim/workload/actions/faults_disk.h"
 #include "tests/sim/workload/actions/faults_node.h"
+#include "tests/sim/workload/actions/faults_snapshot.h"
 #include "tests/sim/workload/actions/membership.h"
 #include "tests/sim/workload/buggy_client.h"
 
@@ -223,7 +224,7 @@ static void inject_client_crash(struct workload *w, struct kho_random *rng)
 {
     struct sim_client *sim_client =
         &w->cluster->clients[rng_below(rng, w->cluster->options.clients)];
-    if (sim_client->client == NULL)
+    if (sim_client->client == NULL || sim_client == w->recent.daemon)
         return;
     sim_trace(w->sim, "fault: client %u crashes", sim_client->index);
     sim_fault(w->sim, SIM_FAULT_client_crash);
@@ -492,6 +493,9 @@ void faults_begin(struct workload *w)
         injector_run(&w->injectors[SIM_FAULT_rollback]);
     if (w->injectors[SIM_FAULT_clock_slow].enabled)
         inject_slow_clock(&w->injectors[SIM_FAULT_clock_slow]);
+    /* Later in the round, the weak node is rarely undamaged. */
+    if (w->injectors[SIM_FAULT_wipe].enabled && (w->sim->seed + w->round) % 4 == 1)
+        inject_recent_snapshot(w);
     const struct injector *cut = &w->injectors[SIM_FAULT_cut];
     const struct injector *short_io = &w->injectors[SIM_FAULT_short_write];
     vnet_options(w->cluster->net)->short_delivery_ppm = cut->enabled ? cut->rate_ppm : 0;

@@ -393,6 +393,7 @@ void workload_fini(struct workload *w)
     w->calls_left = 0;
     w->sim->failed = true;
     datadir_copy_fini(&w->snapshot);
+    datadir_copy_fini(&w->recent.copy);
     cluster_destroy(w->cluster);
     consumers_destroy(w);
     privacy_destroy(w);

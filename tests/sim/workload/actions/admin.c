@@ -20,8 +20,6 @@ struct admin_action {
     bool node_in_client_map; /* for CLIENT_MEMBER: the client's map contains the node */
 };
 
-static void readmit_soon(struct workload *w);
-
 struct sim_client *admin_pick_client(struct workload *w)
 {
     struct sim_client *sim_client =
@@ -101,7 +99,7 @@ static void admin_call_done(struct call_result *result, void *arg)
     if (readmit && readmitted)
         w->readmit_pending = false;
     else if (readmit && !w->faults_stopped)
-        readmit_soon(w);
+        admin_readmit_soon(w);
 }
 
 static struct admin_action *admin_call_make(struct workload *w)
@@ -328,17 +326,17 @@ static void readmit_try(void *owner, uint64_t arg)
         return;
     struct sim_client *sim_client = admin_pick_client(w);
     if (sim_client == NULL) {
-        readmit_soon(w);
+        admin_readmit_soon(w);
         return;
     }
     struct admin_action *admin_call = admin_call_make(w);
     if (!admin_call_check_started(admin_call,
                                   submit_readmit(&admin_call->result, sim_client,
                                                  w->cluster->nodes[w->weak_node].name, 3000)))
-        readmit_soon(w);
+        admin_readmit_soon(w);
 }
 
-static void readmit_soon(struct workload *w)
+void admin_readmit_soon(struct workload *w)
 {
     sim_after(w->sim, 1 + rng_below(&w->admin_rng, 500 * SIM_MS), readmit_try, w, 0);
 }
@@ -361,7 +359,7 @@ void admin_wipe_weak_node(struct workload *w)
     sim_fault(w->sim, SIM_FAULT_wipe);
     w->wipe_count++;
     w->readmit_pending = true;
-    readmit_soon(w);
+    admin_readmit_soon(w);
 }
 
 /* --- A node that refuses to start --------------------------------------------------------------
@@ -441,7 +439,7 @@ static void restore_try(void *owner, uint64_t round)
     if (!apply_remedy(w))
         sim_after(w->sim, 100 * SIM_MS, restore_try, w, round);
     else if (w->readmit_pending)
-        readmit_soon(w);
+        admin_readmit_soon(w);
 }
 
 void admin_restore_soon(struct workload *w, enum file_kind kind, uint64_t epoch)

@@ -22,6 +22,8 @@ void admin_restore_soon(struct workload *workload, enum file_kind kind, uint64_t
 void admin_restore(struct workload *workload);
 /* Returns a map of at least this epoch from a serving node other than the weak one, or NULL. */
 const struct map *admin_map_from_other_node(const struct workload *workload, uint64_t epoch);
+/* Schedules the readmission of the weak node, which has been reinitialised. */
+void admin_readmit_soon(struct workload *workload);
 /* Readmits the weak node if necessary, and waits for the result. */
 void admin_readmit(struct workload *workload, struct sim_client *sim_client);
 /* Chooses a random client for an admin call. Returns NULL if that client is down. */

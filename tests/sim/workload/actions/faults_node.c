@@ -116,6 +116,8 @@ void datadirs_restore(struct workload *w)
         node_kill(node);
         node_dir_restore(node);
         w->cloned_node = -1;
+        w->readmit_pending |= w->recent.daemon != NULL;
+        w->recent.daemon = NULL;
     }
 }
 
@@ -164,8 +166,8 @@ static void inject_datadir_fault(struct injector *injector, uint64_t duration_ns
     sim_after(w->sim, duration_ns, datadir_fault_end, w, w->round);
 }
 
-/* Returns true if every other node's map has a witness of `node` from after the snapshot. An
- * earlier rollback would fall into the window that node/doc/durability.md describes. */
+/* Returns true if every other node's map has a witness of `node` from after the snapshot.
+ * faults_snapshot.c injects the earlier rollbacks. */
 static bool snapshot_is_witnessed(const struct workload *w, const struct node *node)
 {
     for (uint32_t i = 0; i < w->cluster->options.nodes; i++) {
