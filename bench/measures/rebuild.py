@@ -32,5 +32,6 @@ def measure_rebuild(bench):
     records = bench.scaled(300_000)
     with bench.cluster() as nodes:
         load(nodes, "people", records)
+        nodes.compacted_stats()  # A backfill misses the records that compaction moves meanwhile.
         quiet, changed = (rebuild(nodes, records, grants) for grants in (0, 10))
     yield Row("rebuild.read", changed.nodes_read_bytes, "bytes", quiet.nodes_read_bytes, "no grants", at_most=1.2)

@@ -41,7 +41,8 @@ static void fill(struct story *s, const char *collection, unsigned records, size
 static struct rebuild begin(uint32_t nodes, unsigned records, size_t value_len)
 {
     struct cluster_options options = story_options();
-    options.nodes = nodes;
+    options.nodes = 4;
+    options.standbys = options.nodes - nodes;
     options.footer_entries = 10000;
     struct story *s = story_begin(&options, 75);
     fill(s, "records", records, value_len);
@@ -104,6 +105,7 @@ static void test_backfill_and_proof_continue(void **state)
     (void)state;
     const uint64_t records = 60000;
     struct rebuild r = begin(3, (unsigned)records, 100);
+    story_run_ms(r.s, 60000); /* a backfill would miss the records that compaction moves */
     wipe_target(r.s);
     start_repair(&r, 256 << 10);
     const struct kho_repair_result *so_far = &r.repair->result;
@@ -201,17 +203,23 @@ static void test_repeated_drain_is_related(void **state)
     story_end(r.s);
 }
 
-/* A drain reports the records and bytes of its plan, with a backfill and without one. */
-static void test_drain_copies_what_it_has_planned(void **state)
+/* A move reports the records and bytes of its plan, with a backfill and without one. */
+static void test_move_copies_what_it_has_planned(void **state)
 {
     (void)state;
     for (size_t value_len = 100; value_len <= VALUE_MAX; value_len *= 50) {
-        struct rebuild r = begin(4, 400, value_len);
-        struct kho_node_change drain = {.verb = KHO_NODE_DRAIN, .name = "n1", .plan = 1};
+        struct rebuild r = begin(3, 400, value_len);
+        char address[32];
+        snprintf(address, sizeof address, "n3:%u", VNET_PORT + 3u);
+        struct kho_node_change move = {.verb = KHO_NODE_REPLACE,
+                                       .name = "n1",
+                                       .replacement = "n3",
+                                       .address = address,
+                                       .plan = 1};
         struct call_result plan = {0};
-        story_await(r.s, &plan, submit_node_change(&plan, r.s->admin, &drain, 0));
-        drain.plan = 0;
-        assert_int_equal(story_change(r.s, drain), 0);
+        story_await(r.s, &plan, submit_node_change(&plan, r.s->admin, &move, 0));
+        move.plan = 0;
+        assert_int_equal(story_change(r.s, move), 0);
         start_repair(&r, 0);
         struct kho_node_change_result planned = plan.node_change;
         call_result_fini(&plan);
@@ -230,7 +238,7 @@ int main(void)
         cmocka_unit_test(test_collection_is_deleted),
         cmocka_unit_test(test_restart_voids_the_proof),
         cmocka_unit_test(test_repeated_drain_is_related),
-        cmocka_unit_test(test_drain_copies_what_it_has_planned),
+        cmocka_unit_test(test_move_copies_what_it_has_planned),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
