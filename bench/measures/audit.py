@@ -56,10 +56,10 @@ def measure_collector(bench):
         process_cost(*gets, "--seconds", "1s", "--keep", "--audit")
         process_cost(f"{bench.programs}/kho", "cert", "issue", "auditor", "bench", "--ca", pki)
         with job(nodes, "audit", archive, "--certs", f"{pki}/auditor/bench") as collector:
-            time.sleep(4)
+            time.sleep(7)  # The start and the first commit are not measured.
             before = thread_seconds(collector.pid)
             process_cost(*gets, "--seconds", f"{seconds}s", "--loaded")
-            time.sleep(2)  # The last blocks arrive with the next poll.
+            time.sleep(3)  # The last blocks arrive with the next poll.
             busiest = max(used - before.get(thread, 0) for thread, used in thread_seconds(collector.pid).items())
     yield Row("collector.busiest_thread", busiest / seconds * SHARE, "cores", at_most=0.25)
 

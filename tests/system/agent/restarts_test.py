@@ -11,7 +11,6 @@ from clusters import issue
 from copies import check_equal, records, refused
 from harness import KHO, moment, path, run, wait_for
 from passing_time import HOUR, MINUTE, Clock, Job
-from raw_objects import connect
 
 PATIENCE = 150
 
