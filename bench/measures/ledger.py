@@ -9,6 +9,7 @@ from unittest import mock
 
 from measures import RECORDS_PER_CITIZEN, Cost, Row, admin_certs, cost, load, peak_bytes, read_bytes, thread_seconds
 
+RUNS = 3  # The cheapest counts, because the nodes also work in the background.
 SETTLE_S = 1  # A feed repeats the changes of its last moments.
 
 
@@ -80,8 +81,11 @@ def costs(bench, erased):
             "mirrored erasure": lambda: cost(main, "mirror", "sync", *to),
         }.items():
             step()  # The first run builds the index, or stores the mark.
-            erase(main, next(citizens))
-            yield name, *measured(step)
+            runs = []
+            for _ in range(RUNS):
+                erase(main, next(citizens))
+                runs.append(measured(step))
+            yield name, *min(runs, key=lambda run: run[0].total_cpu_s)
         # A mirror applies the first erasure at once, and leaves the second to the promotion.
         with job(main, "mirror", *to):
             for _ in range(2):
@@ -91,10 +95,14 @@ def costs(bench, erased):
 
 
 def measure_ledger(bench):
-    """An import, verify, a restore's plan, the backup job, a mirror and a failover after one more erasure."""
-    erased, over = max(bench.scaled(1000), 5), "a quarter of the erasures and records"
+    """An import, verify, a restore's plan, the backup job, a mirror and a failover after one more erasure.
+
+    The backup's check also verifies every file, so its CPU time and its bytes grow with the backup.
+    """
+    erased, over = max(bench.scaled(1000), 20), "a quarter"
     for (name, small, few), (_, large, many) in zip(list(costs(bench, erased)), list(costs(bench, 4 * erased))):
         yield Row(f"{name}: CPU with the nodes'", large.total_cpu_s, "s", small.total_cpu_s, over, at_most=1.25)
+        yield Row(f"{name}: own CPU", large.cpu_s, "s", small.cpu_s, over, at_most=1.25)
         yield Row(f"{name}: memory", large.peak_bytes, "B", small.peak_bytes, over, at_most=1.25)
         yield Row(f"{name}: bytes read", large.read_bytes, "B", small.read_bytes, over, at_most=1.25)
         yield Row(f"{name}: nodes' reads", many, "records", few, over, at_most=1.25)
