@@ -280,9 +280,13 @@ static void check_if_due(struct job *job)
         schedule->check_unreported = true;
         schedule->check_status = KHO_ERECEIPT;
     }
+    uint64_t rotation_ms = schedule->ledgers.rotation_ms;
+    if (rotation_ms != 0) /* the next rotation waits for a check */
+        rotation_ms = (rotation_ms / schedule->check_every_ms + 1) * schedule->check_every_ms;
     if (schedule->check_unreported)
-        schedule->check_unreported = !backup_report_check(
-            &schedule->target, all.dir, schedule->check_status, schedule->check_every_ms);
+        schedule->check_unreported =
+            !backup_report_check(&schedule->target, all.dir, schedule->check_status,
+                                 schedule->check_every_ms, rotation_ms);
     free(path);
     free(journal);
 }

@@ -346,7 +346,7 @@ static void print_rotations(const struct snapshot *snapshot)
     size_t lines = 0;
     LIST_EACH (one, snapshot->protections)
         if (one->report.rotation_ms != 0)
-            PRINT_ROW(lines++ > 0 ? "" : "Rotation", "%s checks all old files in %s", one->key,
+            PRINT_ROW(lines++ > 0 ? "" : "Rotation", "%s checks all old data in %s", one->key,
                       human_seconds((double)one->report.rotation_ms / 1000, &time));
 }
 

@@ -171,12 +171,13 @@ static void report_target(struct remote *remote, const char *prefix, const char 
 }
 
 bool backup_report_check(const struct target *target, const char *dir, int status,
-                         uint64_t every_ms)
+                         uint64_t every_ms, uint64_t rotation_ms)
 {
     struct remote remote = {.connection = NULL};
     struct ops_error ignored;
     struct run_record record = run_record_of(status, valid_ms_of(every_ms));
     record.started_at_ms = wall_clock_ms(); /* each check ends the waiver of the previous one */
+    record.rotation_ms = rotation_ms;
     int rc = remote_init(&remote, target, &ignored);
     if (rc == 0 && (rc = report(&remote, HEALTH_KEY_CHECK, "", record)) == 0)
         report_target(&remote, HEALTH_TARGET_CHECK, dir, record);

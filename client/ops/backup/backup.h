@@ -55,8 +55,9 @@ int backup_for_recovery(const struct target *target, const char *dir, const char
                         const struct keyring *keyring, const struct ops_observer *observer,
                         struct ops_error *error);
 /* Tries to report, for `kho status`, the result of a check of `dir` that runs every `every_ms`.
+ * `rotation_ms` is the time in which the job compares all keys with the ledgers, or 0.
  * Returns false if that is worth another attempt. */
 bool backup_report_check(const struct target *target, const char *dir, int status,
-                         uint64_t every_ms);
+                         uint64_t every_ms, uint64_t rotation_ms);
 
 #endif

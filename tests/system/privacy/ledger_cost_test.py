@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 import raw_objects
-from copies import forge_entry, records
+from copies import forge_entry, jobs, records
 from harness import AGENT, KHO, STATUS, Program, path, run, wait_for
 
 pytestmark = pytest.mark.unsanitized
@@ -121,6 +121,7 @@ def test_the_rotation_and_a_deep_verification_find_what_a_forged_mark_hides(clus
     Program(AGENT, "backup", path("backup"), *KEY, "--interval", "100ms", "--cluster", cluster.seeds(),
             "--certs", cluster.admin)
     wait_for("the finding", lambda: "live records" in cluster.kho(*STATUS, "--json", expect=None).text, within=90)
+    assert {"key": "job/check", "seconds": 7 * 86400} in jobs(cluster)["rotations"]
     cluster.kho("verify", expect=5)
 
 
