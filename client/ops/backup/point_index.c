@@ -270,7 +270,9 @@ int point_indexer_destroy(struct point_indexer *indexer, const char *path, int e
 /* --- Reading ---------------------------------------------------------------------------------- */
 
 struct point_bucket {
-    uint64_t *hashes;
+    struct wanted_hashes {
+        uint64_t group, key;
+    } * hashes;
     size_t count;
 };
 
@@ -280,7 +282,8 @@ void point_selection_add(struct point_selection *selection, const void *key, siz
     if (selection->buckets == NULL)
         selection->buckets = abort_if_null(calloc(BUCKETS, sizeof *selection->buckets));
     struct point_bucket *bucket = &selection->buckets[bucket_of(group)];
-    *ARRAY_PUSH(bucket->hashes, bucket->count) = selection->groups ? group : hash_key(key, key_len);
+    *ARRAY_PUSH(bucket->hashes, bucket->count) =
+        (struct wanted_hashes){group, selection->groups ? group : hash_key(key, key_len)};
 }
 
 void point_selection_fini(struct point_selection *selection)
@@ -296,7 +299,8 @@ static bool row_may_have(const struct row *row, const uint8_t *filter,
 {
     for (size_t at = row->low; at <= row->high && at < BUCKETS; at++)
         for (size_t i = 0; i < wanted->buckets[at].count; i++)
-            if (filter == NULL || filter_may_have(filter, wanted->buckets[at].hashes[i]))
+            if (filter == NULL || (filter_may_have(filter, wanted->buckets[at].hashes[i].group) &&
+                                   filter_may_have(filter, wanted->buckets[at].hashes[i].key)))
                 return true;
     return false;
 }

@@ -97,14 +97,14 @@ def test_unfinished_point_delays_the_purge_for_a_week(clock, cluster, days):
     clock.step(days * 24 * HOUR)
     node.start()
     if days > 7:
-        wait_for("the purge", is_purged, 21)
+        wait_for("the purge", is_purged, PATIENCE)
     else:
         for _ in range(5):
             assert not is_purged()
             time.sleep(1)
     text = cluster.kho("backup", "create", *BACKUP).text
     assert ("must start again" in text) == (days > 7) and (kept <= files("000001.piece.*")) == (days < 7)
-    wait_for("the purge", is_purged, 21)
+    wait_for("the purge", is_purged, PATIENCE)
     check_restore(cluster, "copy")
 
 
