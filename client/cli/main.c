@@ -14,6 +14,7 @@
 
 #include "client/agent/common/kho_conf.h"
 #include "client/cli/common/commands.h"
+#include "client/cli/common/passphrase_prompt.h"
 #include "client/cli/common/peer_errors.h"
 #include "client/cli/output/print.h"
 
@@ -289,6 +290,7 @@ int main(int argc, char **argv)
     print_set_json_stream(args_mention(argc, argv, "--json") ? stdout : NULL);
     ops_on_out_of_memory(exit_out_of_memory);
     connect_init();
+    passphrase_init(passphrase_prompt);
     int code = dispatch(&args, argc, argv);
     print_finish(code);
     peers_explain_exit_code(&args, code);

@@ -51,9 +51,10 @@ static int batch_add(struct batch *batch, struct ca_request request, const char 
 
 /* Adds the names in a comma-separated list, which may be NULL. */
 static int batch_add_list(struct batch *batch, enum kho_role role, const char *list,
-                          struct ops_error *error)
+                          bool passphrase, struct ops_error *error)
 {
-    const struct ca_request request = {.role = role, .lifetime_s = CA_PARTY_LIFETIME_S};
+    const struct ca_request request = {
+        .role = role, .lifetime_s = CA_PARTY_LIFETIME_S, .passphrase = passphrase};
     int status = 0;
     while (status == 0 && list != NULL) {
         size_t len = strcspn(list, ",");
@@ -114,11 +115,13 @@ static int create_ca(const struct args *args, uint32_t lifetime_s)
     struct batch batch = {.count = 0};
     struct ca ca;
     struct ops_error error;
-    int status = batch_add_list(&batch, KHO_ROLE_ADMIN, args_text(args, "admin"), &error);
+    bool passphrase = args_flag(args, "passphrase");
+    int status =
+        batch_add_list(&batch, KHO_ROLE_ADMIN, args_text(args, "admin"), passphrase, &error);
     if (status == 0)
-        status = batch_add_list(&batch, KHO_ROLE_NODE, args_text(args, "node"), &error);
+        status = batch_add_list(&batch, KHO_ROLE_NODE, args_text(args, "node"), false, &error);
     if (status == 0)
-        status = ca_create(&ca, directory, domain, lifetime_s, &error);
+        status = ca_create(&ca, directory, domain, lifetime_s, passphrase, &error);
     if (status == 0) {
         struct cert_path key;
         if (!args_flag(args, "json"))
@@ -185,13 +188,18 @@ static bool parse_request(const struct args *args, struct ca_request *ret_reques
     *ret_request = (struct ca_request){.role = certificate_role(role, strlen(role)),
                                        .lifetime_s = CA_PARTY_LIFETIME_S,
                                        .out = args_text(args, "out"),
-                                       .renew = args_flag(args, "renew")};
+                                       .renew = args_flag(args, "renew"),
+                                       .passphrase = args_flag(args, "passphrase")};
     if (ret_request->role == KHO_ROLE_NONE)
         report_message("invalid role '%s': use node, service, monitor, auditor or admin", role);
     else if (!args_given(args, "ca"))
         report_message("name the CA's directory with --ca; 'kho ca create' creates one");
     else if (args->word_count > 2 && (args_given(args, "out") || args_given(args, "csr")))
         report_message("--out and --csr are for one certificate; give one name");
+    else if (ret_request->passphrase && ret_request->role == KHO_ROLE_NODE)
+        report_message("a node cannot ask for a passphrase; omit --passphrase");
+    else if (ret_request->passphrase && args_given(args, "csr"))
+        report_message("with --csr, the key stays with its owner; omit --passphrase");
     else
         return args_period(args, "lifetime", 1, &ret_request->lifetime_s);
     return false;
@@ -224,6 +232,9 @@ static const struct option_spec ca_options[] = {
     {"domain", "NAME", "The domain that all certificates of the cluster share (default: kho)."},
     {"admin", "NAME,...", "Also issue certificates for these admins, valid for a year."},
     {"node", "NAME,...", "Also issue certificates for these nodes, valid for a year."},
+    {"passphrase", NULL,
+     "Encrypt the keys of the CA and of the admins. The command asks for each passphrase, unless "
+     "KHO_CA_PASSPHRASE or KHO_PASSPHRASE has it."},
     {"lifetime", "TIME", "How long the new root certificate is valid (default: 10y)."},
     {NULL, NULL, NULL},
 };
@@ -285,6 +296,9 @@ static const struct option_spec issue_options[] = {
     {"csr", "FILE",
      "Certify the key of this certificate request, and write no key.pem. The names in the request "
      "are ignored."},
+    {"passphrase", NULL,
+     "Encrypt a person's key with a new passphrase, from the terminal or from KHO_PASSPHRASE. Jobs "
+     "and libkho cannot use such a key. Without this option, a renewal keeps the passphrase."},
     {"renew", NULL,
      "Replace the party's existing certificate and key. A party that was issued with --csr needs "
      "--csr again."},

@@ -31,6 +31,10 @@ that cluster instead of the one that the files name.
 *KHO_CLUSTER*, *KHO_CERTS*, *KHO_ETCD*, *KHO_ACTOR*
 	Override the settings *cluster*, *certs*, *etcd* and *actor*.
 
+*KHO_PASSPHRASE*, *KHO_CA_PASSPHRASE*
+	The passphrases of your own private key and of the CA's. Without them,
+	*kho*(1) asks on the terminal if a key is encrypted.
+
 *KHO_CONFIG*
 	The only file to read. _/dev/null_ turns the files off.
 

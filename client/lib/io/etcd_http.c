@@ -362,6 +362,8 @@ static bool set_options(struct etcd_request *request)
            (etcd->ca == NULL || libcurl.easy_setopt(easy, CURLOPT_CAINFO, etcd->ca) == CURLE_OK) &&
            (etcd->cert == NULL ||
             libcurl.easy_setopt(easy, CURLOPT_SSLCERT, etcd->cert) == CURLE_OK) &&
+           /* Without this, OpenSSL would ask for the passphrase of an encrypted key. */
+           libcurl.easy_setopt(easy, CURLOPT_KEYPASSWD, "") == CURLE_OK &&
            (etcd->key == NULL || libcurl.easy_setopt(easy, CURLOPT_SSLKEY, etcd->key) == CURLE_OK);
 }
 

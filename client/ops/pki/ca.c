@@ -16,6 +16,7 @@
 
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
+#include "client/ops/pki/passphrase.h"
 
 static uint64_t now_s(void)
 {
@@ -109,8 +110,9 @@ static int add_root(struct ca *ca, uint32_t lifetime_s, struct ops_error *error)
 }
 
 int ca_create(struct ca *ca, const char *directory, const char *domain, uint32_t lifetime_s,
-              struct ops_error *error)
+              bool passphrase, struct ops_error *error)
 {
+    struct cert_path key;
     int status = check_length(directory, error);
     if (status == 0)
         status = cert_directory_make(directory, error);
@@ -128,7 +130,9 @@ int ca_create(struct ca *ca, const char *directory, const char *domain, uint32_t
     else if (cert_file_exists(directory, CREDENTIALS_CAS))
         status =
             ops_fail(error, -EEXIST, "%s already has a ca.pem; choose a new directory", directory);
-    else
+    else if (passphrase)
+        status = passphrase_choose(cert_path(directory, CA_KEY, &key), error);
+    if (status == 0)
         status = add_root(ca, lifetime_s, error);
     if (status != 0)
         ca_close(ca);
@@ -459,6 +463,11 @@ int ca_issue(const struct ca *ca, const struct ca_request *request,
     int status = ca_check(ca, request, error);
     if (status == 0)
         status = make_party_directory(ca, request, &ret_issued->directory, error);
+    if (status == 0 && request->public_key == NULL) {
+        struct cert_path path;
+        const char *key = cert_path(ret_issued->directory.text, CREDENTIALS_KEY, &path);
+        status = request->passphrase ? passphrase_choose(key, error) : passphrase_keep(key, error);
+    }
     if (status != 0)
         return status;
     EVP_PKEY *generated = request->public_key == NULL ? x509_generate_key() : NULL;
@@ -489,9 +498,9 @@ int ca_ensure(const char *directory, enum kho_role role, const char *name,
         .role = role, .name = name, .lifetime_s = CA_PARTY_LIFETIME_S};
     struct ca ca;
     struct ca_issued issued;
-    int status = cert_file_exists(directory, CA_KEY)
-                     ? ca_open(&ca, directory, error)
-                     : ca_create(&ca, directory, CA_DEFAULT_DOMAIN, CA_ROOT_LIFETIME_S, error);
+    int status = cert_file_exists(directory, CA_KEY) ? ca_open(&ca, directory, error)
+                                                     : ca_create(&ca, directory, CA_DEFAULT_DOMAIN,
+                                                                 CA_ROOT_LIFETIME_S, false, error);
     if (status != 0)
         return status;
     if (!cert_file_exists(party_directory(&ca, &request, &issued.directory),

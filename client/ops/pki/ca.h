@@ -37,9 +37,10 @@ struct ca {
     STACK_OF(X509) * roots;
 };
 
-/* Creates a CA in a directory that has none, and opens it. `domain` must be valid. */
+/* Creates a CA in a directory that has none, and opens it. `domain` must be valid. If
+ * `passphrase` is set, its key gets one (passphrase.h), which rotations keep. */
 int ca_create(struct ca *ca, const char *directory, const char *domain, uint32_t lifetime_s,
-              struct ops_error *error);
+              bool passphrase, struct ops_error *error);
 int ca_open(struct ca *ca, const char *directory, struct ops_error *error);
 /* Closes a CA that was created or opened without an error. */
 void ca_close(struct ca *ca);
@@ -51,6 +52,7 @@ struct ca_request {
     const char *out;      /* the certificate directory to write, or NULL for ROLE/NAME */
     EVP_PKEY *public_key; /* the party's own key, or NULL to generate one */
     bool renew;           /* allows replacing this party's certificate and key */
+    bool passphrase;      /* the generated key gets a new passphrase, and not that of the old key */
 };
 struct ca_issued {
     struct cert_path directory;

@@ -18,6 +18,7 @@
 #include "client/ops/base/atomic_file.h"
 #include "client/ops/base/directory.h"
 #include "client/ops/base/memory.h"
+#include "client/ops/pki/passphrase.h"
 
 const char *cert_path(const char *directory, const char *name, struct cert_path *path)
 {
@@ -89,11 +90,12 @@ int cert_directory_make(const char *directory, struct ops_error *error)
 }
 
 /* Writes a file's contents and makes them durable. */
-static int write_contents(const struct cert_file *file, FILE *out)
+static int write_contents(const char *directory, const struct cert_file *file, FILE *out)
 {
+    struct cert_path path;
     errno = 0;
-    bool done =
-        file->key == NULL || PEM_write_PrivateKey(out, file->key, NULL, NULL, 0, NULL, NULL) == 1;
+    bool done = file->key == NULL ||
+                passphrase_write_key(cert_path(directory, file->name, &path), file->key, out);
     done = done && (file->certificate == NULL || PEM_write_X509(out, file->certificate) == 1);
     for (int i = 0; done && i < sk_X509_num(file->bundle); i++)
         done = PEM_write_X509(out, sk_X509_value(file->bundle, i)) == 1;
@@ -132,7 +134,7 @@ int cert_files_write(const char *directory, const struct cert_file *files, size_
         current = files[i].name;
         status = open_file(&parts[i], directory, &files[i]);
         if (status == 0)
-            status = write_contents(&files[i], parts[opened++].out);
+            status = write_contents(directory, &files[i], parts[opened++].out);
     }
     for (size_t i = 0; i < opened; i++) {
         if (status == 0)

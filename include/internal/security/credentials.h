@@ -2,7 +2,7 @@
  *
  * The directory has three PEM files:
  *   cert.pem  the party's certificate, followed by its intermediate CAs
- *   key.pem   its private key, without a passphrase; only its owner and its group may have access
+ *   key.pem   its private key (pem_read_key()); only its owner and its group may have access
  *   ca.pem    one or more trusted CAs, usually roots
  *
  * Credentials never change, count their references, and may be used from any thread. A reload

@@ -1,7 +1,8 @@
 /* pem_file.c: reads PEM files.
  *
  * A file is read into memory that is wiped afterwards, and parsed from there. A file that is cut
- * off within a certificate is refused as a whole. Reading never waits for a pipe or a terminal. */
+ * off within a certificate is refused as a whole. Reading never waits for a pipe, and only a
+ * decrypter may wait for a terminal. */
 #include <internal/security/pem_file.h>
 
 #include <fcntl.h>
@@ -131,6 +132,50 @@ int pem_read_certificates(const char *path, STACK_OF(X509) * *ret_certificates,
     return 0;
 }
 
+static pem_decrypt_fn *decrypter;
+
+void pem_set_decrypter(pem_decrypt_fn *decrypt)
+{
+    decrypter = decrypt;
+}
+
+/* Returns the encrypted key of a file, for the caller to free, or NULL. */
+static X509_SIG *read_encrypted(const char *path)
+{
+    char ignored[PEM_ERROR_SIZE];
+    BIO *contents = NULL;
+    if (read_file(path, false, &contents, ignored) != 0)
+        return NULL;
+    X509_SIG *encrypted = PEM_read_bio_PKCS8(contents, NULL, no_passphrase, NULL);
+    BIO_free(contents);
+    return encrypted;
+}
+
+bool pem_key_is_encrypted(const char *path)
+{
+    X509_SIG *encrypted = read_encrypted(path);
+    bool found = encrypted != NULL;
+    X509_SIG_free(encrypted);
+    return found;
+}
+
+static int decrypt_key(const char *path, EVP_PKEY **ret_key, char *ret_error)
+{
+    int status = openssl_error(KHO_ECERTFILES);
+    X509_SIG *encrypted = read_encrypted(path);
+    const char *refusal;
+    if (encrypted == NULL)
+        refusal = "the file has no usable private key; it needs one in PEM format, either "
+                  "without a passphrase or as encrypted PKCS#8";
+    else if (decrypter == NULL)
+        refusal = "the key has a passphrase, for which only the command line asks; give this "
+                  "program a certificate of its own, with a key without a passphrase";
+    else
+        refusal = decrypter(path, encrypted, ret_key);
+    X509_SIG_free(encrypted);
+    return refusal != NULL ? pem_error(ret_error, status, path, "%s", refusal) : 0;
+}
+
 int pem_read_key(const char *path, EVP_PKEY **ret_key, char ret_error[PEM_ERROR_SIZE])
 {
     BIO *contents = NULL;
@@ -140,9 +185,7 @@ int pem_read_key(const char *path, EVP_PKEY **ret_key, char ret_error[PEM_ERROR_
     EVP_PKEY *key = PEM_read_bio_PrivateKey(contents, NULL, no_passphrase, NULL);
     BIO_free(contents);
     if (key == NULL)
-        return pem_error(ret_error, openssl_error(KHO_ECERTFILES), path,
-                         "the file has no usable private key; it needs one in PEM format, without "
-                         "a passphrase");
+        return decrypt_key(path, ret_key, ret_error);
     *ret_key = key;
     return 0;
 }

@@ -17,6 +17,7 @@ import ipaddress
 import json
 import os
 import pathlib
+import subprocess
 import sys
 
 from cryptography import x509  # Ansible depends on this package.
@@ -28,6 +29,7 @@ directory, holders_file = map(pathlib.Path, sys.argv[1:3])
 NOW, DAY = datetime.datetime.now(datetime.timezone.utc), datetime.timedelta(days=1)
 NEVER = datetime.datetime(9999, 12, 31, 23, 59, 59)  # RFC 5280, section 4.1.2.5
 CA_NAME, USAGE = "etcd of kho", x509.oid.ExtendedKeyUsageOID
+PASSPHRASE = os.environb.get(b"KHO_CA_PASSPHRASE")
 
 
 def write(path, data):
@@ -43,7 +45,11 @@ def name(text):
 
 
 def sign(builder):
-    key = load_pem_private_key((directory / "ca-key.pem").read_bytes(), None)
+    pem = (directory / "ca-key.pem").read_bytes()
+    try:
+        key = load_pem_private_key(pem, PASSPHRASE if b"BEGIN ENCRYPTED" in pem else None)
+    except (TypeError, ValueError):
+        sys.exit(f"{directory}/ca-key.pem cannot be read. Set KHO_CA_PASSPHRASE to its passphrase.")
     return builder.issuer_name(name(CA_NAME)).sign(key, SHA256())
 
 
@@ -62,9 +68,12 @@ def certify(key, kind, address=None):
     return sign(builder).public_bytes(Encoding.PEM)
 
 
-def create_key(path):
+def create_key(path, encrypted=False):
     key = ec.generate_private_key(ec.SECP256R1())
-    write(path, key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))
+    pem = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+    if encrypted:  # The Python package uses so few iterations that this file would give the passphrase away.
+        pem = subprocess.check_output("openssl pkcs8 -topk8 -iter 600000 -passout env:KHO_CA_PASSPHRASE".split(), input=pem)
+    write(path, pem)
     return key.public_key()
 
 
@@ -76,7 +85,7 @@ def write_revocations(entries):
 def create_ca():
     if holders:
         sys.exit(f"{directory} lacks the CA of etcd. Restore it from your copy.")
-    root = certify(create_key(directory / "ca-key.pem"), CA_NAME)
+    root = certify(create_key(directory / "ca-key.pem", encrypted=bool(PASSPHRASE)), CA_NAME)
     write(directory / "admin/cert.pem", certify(create_key(directory / "admin/key.pem"), "admin"))
     write_revocations([])
     write(directory / "ca.pem", root)

@@ -13,11 +13,13 @@
         created: "{{ members is undefined or members | length > 0 }}"
 
     - name: Create the CA
-      command: kho ca create {{ pki | quote }}
+      command: kho ca create {{ pki | quote }} {{ '--passphrase' if lookup('env', 'KHO_CA_PASSPHRASE') else '' }}
       when: (pki ~ '/ca.pem') is not exists
 
     - name: Issue the admin's certificate
-      command: kho cert issue admin {{ kho_admin }} --ca {{ pki | quote }} {{ '--renew' if exists else '' }}
+      command: >-
+        kho cert issue admin {{ kho_admin }} --ca {{ pki | quote }}
+        {{ '--renew' if exists else '--passphrase' if lookup('env', 'KHO_PASSPHRASE') else '' }}
       when: renewing is defined or not exists
       vars:
         exists: "{{ (pki ~ '/admin/' ~ kho_admin ~ '/cert.pem') is exists }}"
