@@ -16,6 +16,7 @@
 #include "client/ops/cluster/unused_copy.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/mirror/first_copy.h"
+#include "client/ops/mirror/revoked.h"
 #include "client/ops/mirror/track.h"
 
 enum { IDLE_MS = 100, PAUSE_MS = 250, PAUSES_MAX = 12, ONCE_PATIENCE_S = 30 };
@@ -124,6 +125,8 @@ static bool note_result(struct mirror *mirror, struct failure *failure, const ch
         *failure = (struct failure){.since_s = copy_now_s()};
     if (status >= 0)
         return false;
+    if (status == KHO_ECERTREVOKED)
+        revoked_report_promotions(mirror);
     /* A name can be taken by a copy that another track is about to move. */
     bool final = failure->status == status;
     if (status != KHO_ECOLLECTIONEXISTS)

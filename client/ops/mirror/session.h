@@ -87,6 +87,7 @@ struct mirror {
     struct first_copy *first_copy; /* the lanes of one track (first_copy.h), or NULL */
     double saved_s, reported_s;    /* when the heartbeat last stored the states, and the lag */
     double target_due_s;           /* when to report about the target as a whole */
+    double revoked_due_s;          /* when revoked_report_promotions() may try again */
     int stopped;                   /* KHO_ECANCELED or -EBUSY once the mirror must end */
     struct ops_progress progress;
 };

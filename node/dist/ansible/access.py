@@ -1,13 +1,16 @@
 """Gives and withdraws access for the playbooks, so that no run undoes a revocation. It runs on the admin's
 machine:
 
-    access.py SETTINGS review|retire|apply|issue [ARGUMENT...]
+    access.py SETTINGS review|retire|apply|issue|confine [ARGUMENT...]
 
 SETTINGS is the JSON of `access_settings` in group_vars/all.yml. A *holder* is "HOST ROLE NAME", because several
 machines can have certificates with one name. review and retire read the inventory's holders from stdin.
 
 The CA's directory revoked/ has a copy of each revoked certificate. It outlasts the map's entries, and both sites
-share it. access.json, beside the inventory, has these members:
+share it. Its directory confined/ has the mirrors' certificates for their targets. Those are revoked in the source
+from the start, so only a revocation in the target means that one is withdrawn.
+
+access.json, beside the inventory, has these members:
 
     holders   each holder's certificates since the admin last consented to a reissue
     replaced  the certificates from before such a consent
@@ -34,7 +37,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 settings = json.loads(sys.argv[1])
 pki, state_file = pathlib.Path(settings["pki"]), pathlib.Path(settings["cluster_dir"], "access.json")
-issued, revoked = pki / "issued", pki / "revoked"
+issued, revoked, confined = pki / "issued", pki / "revoked", pki / "confined"
 local_admin = "localhost admin " + settings["admin"]
 EXIT_UNDELIVERED = 3  # A node or a mirror's target has missed a withdrawal of access.
 
@@ -106,11 +109,19 @@ def note_revoked(path):
     shutil.copy(path, revoked)
 
 
+def mirror_certificates():
+    """Returns the certificates with which this site's mirrors are admins of their targets."""
+    return [file for holder, files in state["holders"].items() for file in files
+            if holder == "{0} admin mirror-{0}".format(*holder.split())]
+
+
 def read_map(cluster=settings["seeds"]):
     """Returns the cluster's map and the keys that it revokes, and notes their certificates."""
     cluster_map = json.loads(kho("cluster", "map", "--json", cluster=cluster))
     keys = {entry["fingerprint"] for entry in cluster_map["security"]["revocations"]}
     for path in issued.glob("*.pem"):
+        if (confined / path.name).exists() and (cluster == settings["seeds"] or path.name not in mirror_certificates()):
+            continue
         if not (revoked / path.name).exists() and key_of(path) in keys:
             note_revoked(path)
     return cluster_map, keys
@@ -156,21 +167,34 @@ def read_available_maps(*clusters):
             read_map(cluster)
 
 
-def unexpired_revocations():
+def unexpired(files):
     now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
-    return sorted(path.name for path in revoked.glob("*.pem") if path.name.split(".")[2] > now)
+    return sorted(file for file in files if file.split(".")[2] > now)
 
 
-def revoke_in(cluster, files):
+def unexpired_revocations():
+    return unexpired(path.name for path in revoked.glob("*.pem"))
+
+
+def revoke_in(cluster, files, directory=revoked):
     """Revokes those of the certificates that the cluster still accepts, and returns the command's output."""
     known = read_map(cluster)[1] if files else ()
-    paths = [revoked / file for file in files if key_of(revoked / file) not in known]
+    paths = [directory / file for file in files if key_of(directory / file) not in known]
     try:
         return kho("cert", "revoke", *paths, cluster=cluster) if paths else ""
     except Undelivered:
         if cluster == settings["seeds"]:
             note_undelivered()
         raise
+
+
+def confine():
+    """Revokes the mirrors' keys in the source. The sites share a CA, so they would be admins of both."""
+    files = unexpired(mirror_certificates())
+    for file in files:
+        confined.mkdir(exist_ok=True)
+        shutil.copy(issued / file, confined)
+    return revoke_in(settings["seeds"], files, confined)
 
 
 def check_holders(holders):
@@ -224,6 +248,9 @@ def issue(host, role, name, lifetime="1y"):
             *(["--renew"] if certificate.exists() else []), cluster=None)
     own.append(max(issued.glob(f"{role}.{name}.*.{key[:8]}.pem")).name)
     save()
+    if own[-1] in mirror_certificates():
+        with contextlib.suppress(Refusal):  # The cluster may not exist yet. The playbooks repeat this later.
+            confine()
     print(certificate.read_text(encoding="ascii"))
 
 
@@ -236,6 +263,7 @@ def retire():
     files = unexpired_revocations()
     try:
         print(revoke_in(settings["seeds"], files), end="")
+        print(confine(), end="")
         review_undelivered()
         if state["lacking"]:
             missed.append(f"These nodes may still allow withdrawn access: {','.join(state['lacking'])}. Bring them "
@@ -343,6 +371,6 @@ state["etcd"] |= settings["etcd"]
 state["targets"].pop(settings["forget_target"], None)
 state["targets"] = {target: [] for target in settings["targets"]} | state["targets"]
 try:
-    {"review": review, "issue": issue, "retire": retire, "apply": apply}[sys.argv[2]](*sys.argv[3:])
+    {"review": review, "issue": issue, "retire": retire, "apply": apply, "confine": confine}[sys.argv[2]](*sys.argv[3:])
 except Refusal as refusal:
     sys.exit(str(refusal))

@@ -28,4 +28,11 @@
       delegate_to: localhost
       become: false
       run_once: true
+
+    - name: Make sure that the source refuses the mirrors' new keys for their targets
+      command: "{{ access }} confine"
+      changed_when: false
+      delegate_to: localhost
+      become: false
+      run_once: true
     - import_tasks: tasks/skipped.yml

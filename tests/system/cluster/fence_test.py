@@ -1,12 +1,15 @@
 """After a failover, the old site says that it is outdated, and one command takes it out of service."""
 
+import signal
+
 import pytest
 
 from advice import PATIENT, findings, follow_status, snapshot
+from clusters import issue
 from copies import records
 from failover_test import FAIL_OVER, as_mirror, certs, code_of, erase, main, mirror_once, spare  # noqa: F401
 from gateway import Gateway, error_of
-from harness import AGENT, Program, path, say
+from harness import AGENT, Program, path, say, wait_for
 
 FENCE = "cluster", "fence", "--yes"
 
@@ -155,3 +158,22 @@ def test_a_fence_stops_clients_that_need_no_grant(clusters, secure):
     second.start()
     cluster.kho("repair")
     cluster.kho("verify")
+
+
+def test_a_mirror_that_is_no_admin_of_its_source_reports_the_promotion(main, spare, certs):
+    """The promotion revokes the mirror's key in the target too. A running mirror and a new one must both notice it."""
+    key = issue("admin", "mirror")
+    main.kho("cert", "revoke", key)
+    mirror = AGENT, "mirror", *as_mirror(main, spare, certs)[:-1], key
+    job = Program(*mirror)
+    wait_for("the copy", lambda: records(spare, "people") == records(main, "people") and records(spare, "orders") == {}, 120)
+    job.process.send_signal(signal.SIGSTOP)
+    spare.kho(*FAIL_OVER, within=120)
+    job.process.send_signal(signal.SIGCONT)
+    assert {code_of(site, key, "collection", "ls") for site in (main, spare)} == {"ECERTREVOKED"}
+    wait_for("the running mirror's report", lambda: "site_outdated" in findings(snapshot(main)), 120)
+    job.stop(expect=None)
+    main.kho("mirror", "forget")
+    assert "site_outdated" not in findings(snapshot(main))
+    Program(*mirror)
+    wait_for("the new mirror's report", lambda: "site_outdated" in findings(snapshot(main)), 120)

@@ -154,3 +154,17 @@ def test_a_withdrawal_outlasts_a_rename_and_a_restore(site):
     site.main.kho("restore", path("backup"), "--yes")
     assert refusal in site.apply("citizens", expect=1)
     site.apply("citizens", start_over=True)
+
+
+def test_a_mirror_is_an_admin_of_its_target_alone(site):
+    spare, holder = site.new_cluster("spare"), "link admin mirror-link"
+    site.targets.append(spare.cluster)
+    certs = site.issue(holder)
+    assert is_revoked(site.main, certs)
+    site.main = site.new_cluster("reinstalled")
+    for _ in range(2):
+        site.retire(holder)
+    assert site.review(holder, certs) == ""
+    assert (is_revoked(site.main, certs), is_revoked(spare, certs)) == (True, False)
+    spare.kho("cert", "revoke", certs)
+    assert "mirror-link on link was revoked" in site.review(holder, certs, expect=1)
