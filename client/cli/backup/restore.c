@@ -155,20 +155,6 @@ static bool options_suit(const struct args *args)
     return true;
 }
 
-/* Parses a time. One in the future is probably meant in another zone, or on another day. */
-static bool time_option(const struct args *args, const char *name, uint64_t *ret_ms)
-{
-    struct small_text time;
-    if (!args_flag(args, name))
-        return true;
-    if (!input_time(args, name, 0, ret_ms))
-        return false;
-    *ret_ms = kho_max(*ret_ms, 1); /* 0 would select the latest point */
-    return *ret_ms <= wall_clock_ms() ||
-           args_fail(args, "--%s: %s is in the future; check the date and the zone", name,
-                     zoned_time(*ret_ms, &time));
-}
-
 static int restore_command(const struct args *args)
 {
     const char *collection = args->words[1];
@@ -185,8 +171,8 @@ static int restore_command(const struct args *args)
         .observer = &terminal_observer};
     struct ops_error error;
     uint64_t number = 0;
-    if (!options_suit(args) || !time_option(args, "at", &options.at_ms) ||
-        !time_option(args, "trust-until", &options.trust_until_ms) ||
+    if (!options_suit(args) || !input_past_time(args, "at", &options.at_ms) ||
+        !input_past_time(args, "trust-until", &options.trust_until_ms) ||
         !args_number(args, "point", 1, UINT32_MAX, &number))
         return EXIT_USAGE;
     options.point = (uint32_t)number;

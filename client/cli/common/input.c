@@ -215,6 +215,19 @@ bool input_time(const struct args *args, const char *name, unsigned flags, uint6
                      name, text);
 }
 
+bool input_past_time(const struct args *args, const char *name, uint64_t *ret_ms)
+{
+    struct small_text time;
+    if (!args_flag(args, name))
+        return true;
+    if (!input_time(args, name, 0, ret_ms))
+        return false;
+    *ret_ms = kho_max(*ret_ms, 1); /* 0 means that no time is given */
+    return *ret_ms <= wall_clock_ms() ||
+           args_fail(args, "--%s: %s is in the future; check the date and the zone", name,
+                     zoned_time(*ret_ms, &time));
+}
+
 bool refuse_reserved_collection(const char *name)
 {
     struct ops_error error;

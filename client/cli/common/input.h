@@ -45,6 +45,9 @@ enum {
  * today, or both, as in "2026-01-31 14:05:00.250 +07:00" or in RFC 3339. Without a zone, it is
  * local. Returns false after printing an error. */
 bool input_time(const struct args *args, const char *name, unsigned flags, uint64_t *ret_ms);
+/* Does the same, but refuses the future, which is probably meant in another zone or on another day.
+ * A given time is never 0. */
+bool input_past_time(const struct args *args, const char *name, uint64_t *ret_ms);
 
 /* Prints an error and returns true if the collection is reserved. A command that would change the
  * collection then exits with EXIT_USAGE. */

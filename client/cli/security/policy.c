@@ -7,46 +7,83 @@
 #include <string.h>
 #include <time.h>
 
+#include "client/agent/common/key_options.h"
 #include "client/cli/common/input.h"
 #include "client/cli/output/print.h"
 #include "client/cli/output/progress.h"
 #include "client/cli/security/plan_print.h"
 #include "client/cli/security/policy_file.h"
 #include "client/cli/security/policy_print.h"
+#include "client/ops/backup/saved_map.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/policy/harm.h"
 
-static int export_run(const struct args *args)
+/* Prints the policy of `map`, and returns the exit code. */
+static int export_print(const struct args *args, const struct kho_map *map,
+                        const struct kho_policy *policy)
 {
-    int code;
-    struct connection *connection = connection_open_admin(args, &code);
-    if (connection == NULL)
-        return code;
-    const struct kho_map map = policy_map(connection);
-    if (!features_known(&map.additions)) {
-        connection_close(connection);
+    if (!features_known(&map->additions))
         return report_error(KHO_EFEATURE, "the policy would be incomplete: %s",
                             ops_strerror(KHO_EFEATURE));
-    }
-    if (connection->refresh_error != 0)
-        report_message("the policy may be outdated: %s", ops_strerror(connection->refresh_error));
-    struct kho_policy policy = policy_of_cluster(connection);
     char *text = NULL;
     size_t len = 0;
     FILE *out = abort_if_null(open_memstream(&text, &len));
-    policy_file_write(out, &policy);
+    policy_file_write(out, policy);
     if (fclose(out) != 0)
         exit_out_of_memory();
     if (args_flag(args, "json"))
-        print_json_result(json_pack("{s:s, s:I}", "policy", text, "epoch",
-                                    (json_int_t)policy_map(connection).epoch),
+        print_json_result(json_pack("{s:s, s:I}", "policy", text, "epoch", (json_int_t)map->epoch),
                           false);
     else
         print_bytes(text, len);
     free(text);
+    return EXIT_OK;
+}
+
+static int export_saved(const struct args *args, const char *dir)
+{
+    struct keyring keyring;
+    struct point_buffer saved;
+    struct kho_map map;
+    struct kho_policy policy = {0};
+    struct ops_error error;
+    uint64_t until_ms = 0;
+    if (!input_past_time(args, "trust-until", &until_ms))
+        return EXIT_USAGE;
+    if (key_options_load(args, &keyring, &error) != 0 ||
+        saved_map_read(dir, &keyring, until_ms, &saved, &error) != 0)
+        return report_failure(&error);
+    int rc = kho_map_decode(saved.bytes, saved.len, &map);
+    if (rc == 0)
+        rc = policy_from_map(saved.bytes, saved.len, &policy);
+    int code = rc == 0
+                   ? export_print(args, &map, &policy)
+                   : report_error(rc, "cannot read the policy in %s: %s", dir, kho_strerror(rc));
+    if (code == EXIT_OK)
+        report_message("no signature has been checked, so review this policy before you apply it");
+    policy_fini(&policy);
+    free(saved.bytes);
+    return code;
+}
+
+static int export_run(const struct args *args)
+{
+    int code;
+    if (args_given(args, "from"))
+        return export_saved(args, args_text(args, "from"));
+    if (args_given(args, "trust-until"))
+        return report_error(OPS_EUSAGE, "--trust-until is for a backup; name that with --from");
+    struct connection *connection = connection_open_admin(args, &code);
+    if (connection == NULL)
+        return code;
+    if (connection->refresh_error != 0)
+        report_message("the policy may be outdated: %s", ops_strerror(connection->refresh_error));
+    const struct kho_map map = policy_map(connection);
+    struct kho_policy policy = policy_of_cluster(connection);
+    code = export_print(args, &map, &policy);
     policy_fini(&policy);
     connection_close(connection);
-    return EXIT_OK;
+    return code;
 }
 
 /* States a destructive effect. Returns true if the command is a dry run, or the user confirms. */
@@ -180,6 +217,13 @@ static int apply_run(const struct args *args)
     return code;
 }
 
+static const struct option_spec export_options[] = {
+    {"from", "DIR", "Print the latest policy in this backup directory. This needs no cluster."},
+    {"trust-until", "WHEN", "With --from: ignore what was not saved before this time."},
+    KEY_OPTIONS("With --from: decrypt with"),
+    {NULL, NULL, NULL},
+};
+
 const struct command command_policy_export = {
     .words = "policy export",
     .arguments = "",
@@ -187,6 +231,7 @@ const struct command command_policy_export = {
     .details = "The file has the collections with their settings, the grants, limits, auditors, "
                "revocations and holds. Its order is stable, so it can be kept in version control.",
     .examples = "kho policy export > policy.conf",
+    .options = export_options,
     .run = export_run,
 };
 
