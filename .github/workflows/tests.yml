@@ -27,13 +27,16 @@ jobs:
       - name: Prepare the container
         run: |
           apt-get update
-          apt-get install -y --no-install-recommends ca-certificates git
+          apt-get install -y --no-install-recommends bzip2 ca-certificates git
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           echo "127.0.0.1 localhost $(hostname)" > /etc/hosts # as on a Debian server
           echo 28 > /proc/sys/vm/mmap_rnd_bits # for the sanitizers of clang 14
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0 # tests/upgrade builds the releases from the history
+      - uses: mamba-org/setup-micromamba@v2 # for MinIO and its client, which Debian lacks
+        with:
+          init-shell: none
       - uses: actions/cache@v4
         with:
           path: /var/cache/ccache

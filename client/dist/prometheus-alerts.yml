@@ -124,7 +124,7 @@ groups:
           summary: The monitor at {{ $labels.instance }} has no current data, so no other alert works.
           runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khomonitordown
 
-      # These two come from the backup job itself, so an admin of the cluster cannot silence them.
+      # These three come from the backup job itself, so an admin of the cluster cannot silence them.
       - alert: KhoBackupAlarm
         expr: kho_backup_alarms > 0
         labels: {severity: critical}
@@ -139,6 +139,13 @@ groups:
         annotations:
           summary: The backup job at {{ $labels.instance }} keeps failing, so it may not notice a loss.
           runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khobackupstalled
+
+      - alert: KhoOffsiteOverdue
+        expr: (kho_backup_offsite_due_timestamp_seconds > 0) < time()
+        labels: {severity: critical}
+        annotations:
+          summary: The backups at {{ $labels.instance }} have not reached their locked bucket for a day.
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khooffsiteoverdue
 
       - alert: KhoGatewayDown
         expr: up{job=~"kho-s3.*"} == 0 or kho_s3_healthy == 0

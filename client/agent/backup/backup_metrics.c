@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "client/ops/backup/alarm.h"
+#include "client/ops/health/job_record.h"
 
 enum { DEFAULT_PORT = 7781 };
 
@@ -36,6 +37,12 @@ static unsigned respond(const char *path, FILE *out, const char **ret_type, void
                 "When a backup last ended without any failure, or 0.");
     fprintf(out, "kho_backup_success_timestamp_seconds %llu\n",
             (unsigned long long)metrics->success_s);
+    struct run_record report = {0};
+    run_record_load_offsite(&report, metrics->dir);
+    gauge_begin(out, "kho_backup_offsite_due_timestamp_seconds",
+                "When the next off-site copy is overdue, or 0 if none is set up.");
+    fprintf(out, "kho_backup_offsite_due_timestamp_seconds %llu\n",
+            (unsigned long long)report.offsite_due_ms / 1000);
     return MHD_HTTP_OK;
 }
 

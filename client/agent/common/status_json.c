@@ -261,6 +261,15 @@ static void fill_jobs(json_t *json, const struct snapshot *snapshot)
         ADD_COUNT(one, &copy->backup, failed_at_ms);
         add(one, "age_seconds", count(copy->age_s));
     }
+    list = add(json, "offsite", json_array());
+    LIST_EACH (protection, snapshot->protections) {
+        if (!protection_has_offsite(protection))
+            continue;
+        uint64_t at_ms = protection->report.offsite_at_ms;
+        json_t *one = add(list, NULL, json_pack("{s:s}", "key", protection->key));
+        add(one, "directory", text(protection->report.target));
+        add(one, "age_seconds", count(job_age_s(at_ms, snapshot->taken_at_ms)));
+    }
     list = add(json, "mirrors", json_array());
     LIST_EACH (copy, snapshot->mirrors) {
         json_t *one = add(list, NULL, json_pack("{s:s}", "collection", copy->collection));

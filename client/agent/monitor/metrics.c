@@ -266,6 +266,11 @@ static void add_jobs(struct scope scope, const struct snapshot *snapshot)
     LIST_EACH (copy, snapshot->backups)
         add(label(scope, "collection", copy->collection), "kho_backup_age_seconds", copy->age_s,
             "The time since the collection's latest complete backup began.");
+    LIST_EACH (one, snapshot->protections)
+        if (protection_has_offsite(one))
+            add(label(scope, "key", one->key), "kho_offsite_age_seconds",
+                job_age_s(one->report.offsite_at_ms, snapshot->taken_at_ms),
+                "The age of a directory's latest complete copy in its locked bucket.");
     LIST_EACH (copy, snapshot->mirrors) {
         struct scope mirror = label(label(scope, "collection", copy->collection), "role",
                                     copy->mirror.is_target ? "target" : "source");

@@ -358,6 +358,18 @@ static void print_waivers(const struct snapshot *snapshot)
             PRINT_ROW(lines++ > 0 ? "" : "Waived", "%s", one->key);
 }
 
+static void print_offsite(const struct snapshot *snapshot)
+{
+    size_t lines = 0;
+    struct small_text age;
+    LIST_EACH (one, snapshot->protections) {
+        uint64_t age_s = job_age_s(one->report.offsite_at_ms, snapshot->taken_at_ms);
+        if (protection_has_offsite(one))
+            PRINT_ROW(lines++ > 0 ? "" : "Off-site", "the copy of %s is %s old", one->report.target,
+                      human_seconds((double)age_s, &age));
+    }
+}
+
 static void print_backups(const struct snapshot *snapshot)
 {
     const struct snapshot_copy *oldest = snapshot->backups.items;
@@ -617,6 +629,7 @@ void snapshot_print(const struct snapshot *snapshot, bool details)
     print_live(&snapshot->probe);
     print_repair_job(snapshot);
     print_backups(snapshot);
+    print_offsite(snapshot);
     print_mirrors(snapshot, details);
     print_rotations(snapshot);
     print_waivers(snapshot);

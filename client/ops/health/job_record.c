@@ -42,6 +42,8 @@ static const struct number run_numbers[] = {
     {NUMBER(run_record, point)},        {NUMBER(run_record, started_at_ms)},
     {NUMBER(run_record, directory)},    {NUMBER(run_record, valid_ms)},
     {NUMBER(run_record, failed_at_ms)}, {.name = NULL}};
+static const struct number offsite_numbers[] = {
+    {NUMBER(run_record, offsite_at_ms)}, {NUMBER(run_record, offsite_due_ms)}, {.name = NULL}};
 static const struct number mirror_numbers[] = {{NUMBER(mirror_record, updated_at_ms)},
                                                {NUMBER(mirror_record, copied_until_ms)},
                                                {.name = NULL}};
@@ -163,10 +165,12 @@ bool run_record_is_waived(const struct run_record *record, const void *waiver, s
 
 char *run_record_encode(const struct run_record *record)
 {
-    return encode(json_pack("{s:s, s:s, s:I, s:I}", "code", printable(record->code), "target",
-                            printable(record->target), "rotation_ms",
+    return encode(json_pack("{s:s, s:s, s:I, s:I, s:I, s:I}", "code", printable(record->code),
+                            "target", printable(record->target), "rotation_ms",
                             (json_int_t)record->rotation_ms, "volume_percent",
-                            (json_int_t)record->volume_percent),
+                            (json_int_t)record->volume_percent, "offsite_at_ms",
+                            (json_int_t)record->offsite_at_ms, "offsite_due_ms",
+                            (json_int_t)record->offsite_due_ms),
                   run_numbers, record);
 }
 
@@ -182,8 +186,19 @@ bool run_record_decode(const void *bytes, size_t len, struct run_record *ret_rec
     ret_record->volume_percent = percent >= 0 && percent <= 100 ? (uint64_t)percent : 0;
     json_int_t rotation_ms = json_integer_value(json_object_get(json, "rotation_ms"));
     ret_record->rotation_ms = rotation_ms > 0 ? (uint64_t)rotation_ms : 0;
+    if (!decode_numbers(json, offsite_numbers, ret_record))
+        ret_record->offsite_at_ms = ret_record->offsite_due_ms = 0;
     json_decref(json);
     return valid;
+}
+
+void run_record_load_offsite(struct run_record *record, const char *dir)
+{
+    char *path = ops_format("%s/offsite", dir);
+    json_t *json = json_load_file(path, 0, NULL);
+    (void)decode_numbers(json, offsite_numbers, record);
+    json_decref(json);
+    free(path);
 }
 
 char *mirror_record_encode(const struct mirror_record *record)

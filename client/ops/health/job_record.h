@@ -62,6 +62,9 @@ struct run_record {
     char code[JOB_TEXT_SIZE];   /* status_code_name() of that failure, or "" */
     char target[JOB_TEXT_SIZE]; /* "", or a job's target, whose hash is then `point` */
     uint64_t rotation_ms;       /* how long the job takes to check all old files again, or 0 */
+    /* When the directory's latest off-site copy was taken, or 0, and when the next is overdue. The
+     * latter is 0 if the directory is not copied. A stored record may lack both. */
+    uint64_t offsite_at_ms, offsite_due_ms;
 };
 /* The codes of a watched directory. The first ends when the expected directory is back. Only a
  * waiver ends the second, because new files soon make up for the number of the lost ones. */
@@ -93,6 +96,8 @@ char *mirror_record_encode(const struct mirror_record *record);
 bool repair_record_decode(const void *bytes, size_t len, struct repair_record *ret_record);
 bool run_record_decode(const void *bytes, size_t len, struct run_record *ret_record);
 bool mirror_record_decode(const void *bytes, size_t len, struct mirror_record *ret_record);
+/* Sets the two off-site times if the playbook's offsite.py has left its report in `dir`. */
+void run_record_load_offsite(struct run_record *record, const char *dir);
 
 /* Returns the seconds between `at_ms` and `now_ms`, rounded up. The difference is absolute, because
  * a timestamp in the future would otherwise hide that a job has stopped. */

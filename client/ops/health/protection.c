@@ -160,6 +160,12 @@ bool protection_in_use(const struct protection *protection)
            protection->report.failed_at_ms != 0;
 }
 
+bool protection_has_offsite(const struct protection *protection)
+{
+    return (protection->kind == PROTECTION_VOLUMES || protection->kind == PROTECTION_DIRECTORY) &&
+           protection->report.offsite_at_ms != 0 && !protection->waived;
+}
+
 bool protection_is_waived(const struct snapshot *snapshot, const char *key)
 {
     LIST_EACH (one, snapshot->protections)
@@ -321,10 +327,27 @@ static void judge_failover(struct snapshot *snapshot)
     free(names);
 }
 
+static void judge_offsite(struct snapshot *snapshot, const struct protection *protection)
+{
+    const struct run_record *report = &protection->report;
+    struct small_text text;
+    /* Ages are compared, so that a time in the future does not hide a lapse. */
+    uint64_t age_s = job_age_s(report->offsite_at_ms, snapshot->taken_at_ms);
+    if (report->offsite_due_ms == 0 || protection->waived ||
+        age_s <= job_age_s(report->offsite_at_ms, report->offsite_due_ms))
+        return;
+    const char *age = report->offsite_at_ms != 0 ? human_seconds((double)age_s, &text) : NULL;
+    struct finding *finding =
+        finding_add(snapshot, FINDING_offsite_lapsed, NULL,
+                    FACTS({"target", report->target}, {"age", age}, {"key", protection->key}));
+    finding->protection = protection;
+}
+
 static void judge_directory(struct snapshot *snapshot, const struct protection *protection)
 {
     const struct run_record *report = &protection->report;
     struct small_text percent;
+    judge_offsite(snapshot, protection);
     if (report->volume_percent >= VOLUME_PERCENT && !protection->waived) {
         struct finding *warning =
             finding_add(snapshot, FINDING_volume_filling, NULL,

@@ -59,6 +59,8 @@ void protection_observe(struct snapshot *snapshot, struct protection *protection
                         struct kho_item report, struct kho_item waiver);
 /* Returns true if the protection has a report, or a grant for its job. */
 bool protection_in_use(const struct protection *protection);
+/* Returns true if it is a watched directory that has had an off-site copy, and is not waived. */
+bool protection_has_offsite(const struct protection *protection);
 /* Returns true if the protection with this key is waived. */
 bool protection_is_waived(const struct snapshot *snapshot, const char *key);
 /* Adds a finding for each protection that has lapsed or that may be missing. `audit_blocked` says

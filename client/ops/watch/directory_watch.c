@@ -138,6 +138,7 @@ static void watch(struct connection *connection, const char *auditor, const char
         snprintf(record.code, sizeof record.code, "%s", failure);
     }
     record.volume_percent = volume_percent(dir);
+    run_record_load_offsite(&record, dir);
     char *text = run_record_encode(&record);
     (void)reserved_store(connection, last->key, text);
     free(text);

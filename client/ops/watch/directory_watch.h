@@ -1,5 +1,6 @@
 /* directory_watch.h: makes `kho status` warn if a directory of backups, audit volumes or receipts
- * is not the expected one, has lost files, or is on a volume that is filling.
+ * is not the expected one, has lost files, or is on a volume that is filling. It also reports the
+ * times of the directory's off-site copy, so that the program that copies needs no certificate.
  *
  * A directory cannot show that by itself, so its tally (tally.h) is compared with its last report
  * in the cluster. In that run_record, `point` is the number of files. A failure keeps the last good

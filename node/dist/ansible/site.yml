@@ -51,6 +51,9 @@
     - import_tasks: tasks/gateways.yml
       when: inventory_hostname in gateway_names
       tags: jobs
+    - import_tasks: tasks/offsite.yml
+      when: inventory_hostname in agent_names
+      tags: jobs
     - block:
         - import_tasks: tasks/undelivered.yml
           tags: jobs

@@ -306,3 +306,18 @@ tests:
             exp_annotations:
               summary: The backup job at b keeps failing, so it may not notice a loss.
               runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khobackupstalled
+
+  - name: KhoOffsiteOverdue fires only if a copy is set up
+    interval: 1m
+    input_series:
+      - {series: 'kho_backup_offsite_due_timestamp_seconds{instance="b"}', values: 300+0x10}
+      - {series: 'kho_backup_offsite_due_timestamp_seconds{instance="c"}', values: 0+0x10}
+    alert_rule_test:
+      - {alertname: KhoOffsiteOverdue, eval_time: 4m}
+      - alertname: KhoOffsiteOverdue
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: b}
+            exp_annotations:
+              summary: The backups at b have not reached their locked bucket for a day.
+              runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khooffsiteoverdue

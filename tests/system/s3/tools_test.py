@@ -155,7 +155,7 @@ def test_s3cmd(site):
 @pytest.mark.slow
 def test_mc(site):
     def mc(*args):
-        return site.run(need(TOOLS + "/mc/bin/mc"), *args).text
+        return site.run(need(TOOLS + "/minio/bin/mc"), *args).text
 
     for alias, url in ("writer", site.writer), ("reader", site.reader):
         mc("alias", "set", alias, url, ACCESS_KEY, SECRET)

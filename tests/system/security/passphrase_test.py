@@ -3,13 +3,14 @@
 import os
 import pty
 import subprocess
+import sys
 import termios
 from pathlib import Path
 
 import pytest
 
 from guide import Site, blocks
-from harness import AGENT, KHO, path, run, start_subprocess, wait_for
+from harness import AGENT, KHO, ROOT, path, run, start_subprocess, wait_for
 
 CA, OWN = {"KHO_CA_PASSPHRASE": "of the CA"}, {"KHO_PASSPHRASE": "mật khẩu"}
 pytestmark = pytest.mark.unsanitized
@@ -65,3 +66,12 @@ def test_the_guide_encrypts_an_existing_ca(clusters):
     os.environ.update(CA | OWN)
     Site(clusters).follow("".join(blocks("security.md", "Add or change a passphrase")))
     assert encrypted() == ["admin/lan/key.pem", "ca-key.pem"]
+
+
+def test_the_playbook_gives_the_ca_of_etcd_the_same_passphrase():
+    pytest.importorskip("cryptography", reason="run tests/lib/install-deps --ci")
+    issue = sys.executable, ROOT + "/node/dist/ansible/etcd_ca.py", "pki/etcd", "holders.json", "issue", "ops jobs"
+    request = run("openssl", "req", "-new", "-newkey", "ed25519", "-noenc", "-subj", "/CN=any", "-keyout", "key").out
+    assert "BEGIN CERTIFICATE" in run(*issue, stdin=request, environment=CA).text
+    assert encrypted() == ["etcd/ca-key.pem"]
+    assert "Set KHO_CA_PASSPHRASE" in run(*issue, stdin=request, expect=1).text

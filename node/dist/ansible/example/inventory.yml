@@ -18,8 +18,9 @@ servers:
 etcd:
   hosts: {srv1: {}, srv2: {}, srv3: {}}
 
-# Keep the backups and the audit archive away from the admins' keys.
+# Run no job on this machine, which has the CA. The repair job has an admin's key, so keep the backups
+# and the audit archive away from it.
 agents:
   hosts:
-    ops: {ansible_connection: local, kho_jobs: [repair, monitor, receipts]}
+    ops: {ansible_host: 10.0.0.6, kho_jobs: [repair, monitor, receipts]}
     vault: {ansible_host: 10.0.0.7, kho_jobs: [backup, audit]}

@@ -141,3 +141,9 @@ job_defaults:
 
 # The right that a job needs on every collection, besides writing its reports.
 job_rights: {backup: list, receipts: null, mirror: list}
+
+offsite_jobs: "{{ offsite_directories | select('in', jobs) | list if kho_offsite is defined else [] }}"
+offsite_remote: "{{ kho_offsite.to }}/{{ inventory_hostname }}"
+offsite_directories:
+  backup: "{{ (kho_job_options.backup.arguments | default(job_defaults.backup.arguments)).split() | first }}"
+  audit: "{{ kho_job_options.audit.arguments | default(job_defaults.audit.arguments) }}"

@@ -356,6 +356,13 @@ static struct snapshot *with_mirror(int lag_ms, int silent_ms, bool filling)
     return with_report(PROTECTION_MIRROR, mirror_record_encode(&record), "");
 }
 
+static struct snapshot *with_offsite(uint64_t at_ms, uint64_t due_ms, const char *waiver)
+{
+    const struct run_record record = {
+        .target = "vault", .offsite_at_ms = at_ms, .offsite_due_ms = due_ms};
+    return with_report(PROTECTION_DIRECTORY, run_record_encode(&record), waiver);
+}
+
 /* A report is valid for its stated time, in both directions. A waiver covers only one success. */
 static void test_lapses(void **state)
 {
@@ -368,6 +375,14 @@ static void test_lapses(void **state)
     expect(with_run(PROTECTION_BACKUP, NOW_MS - 7, "7/0"), "healthy", "", "");
     expect(with_run(PROTECTION_BACKUP, NOW_MS - 8, "7/0"), "degraded", "backup_lapsed", backup);
     expect(with_run(PROTECTION_LEDGERS, 60001, ""), "healthy", "", ""); /* backups are not in use */
+    const char *offsite = "systemctl status 'kho-offsite-*'";
+    expect(with_offsite(0, 0, ""), "healthy", "", "");
+    expect(with_offsite(0, NOW_MS, ""), "healthy", "", "");
+    expect(with_offsite(0, NOW_MS - 1000, ""), "degraded", "offsite_lapsed", offsite);
+    expect(with_offsite(0, NOW_MS - 1000, "0/0"), "healthy", "", "");
+    expect(with_offsite(NOW_MS - 9000, NOW_MS, ""), "healthy", "", "");
+    expect(with_offsite(NOW_MS - 9000, NOW_MS - 1000, ""), "degraded", "offsite_lapsed", offsite);
+    expect(with_offsite(NOW_MS + 9000, NOW_MS + 10000, ""), "degraded", "offsite_lapsed", offsite);
     expect(with_mirror(300000, 0, false), "healthy", "", "");
     expect(with_mirror(300001, 0, false), "degraded", "mirror_lapsed", mirror);
     expect(with_mirror(300001, 0, true), "healthy", "mirror_lapsed", mirror);

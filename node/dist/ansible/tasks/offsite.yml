@@ -1,0 +1,38 @@
+# Copies the backups and the audit archive to the bucket of kho_offsite, or stops doing so.
+- when: offsite_jobs | length > 0
+  block:
+    - name: Install rclone
+      shell: apt-get update; apt-get install --yes --option DPkg::Lock::Timeout=300 rclone ca-certificates
+      args: {creates: /usr/bin/rclone}
+      environment: {DEBIAN_FRONTEND: noninteractive, NEEDRESTART_SUSPEND: "1"}
+
+    # The package has this file too, but a rollback of the package must not end the copies.
+    - name: Install the program that copies
+      copy: {src: offsite.py, dest: /usr/local/lib/kho-offsite.py, mode: "644"}
+
+    - name: Install the bucket's access key
+      copy: {src: "{{ cluster_dir }}/offsite.conf", dest: /etc/kho/offsite.conf, mode: "600"}
+      diff: false
+
+    - name: Check that the bucket can be reached, and keeps earlier versions
+      command: rclone --config /etc/kho/offsite.conf backend versioning {{ kho_offsite.to }}
+      register: versioning
+      changed_when: false
+      failed_when: "'Enabled' not in versioning.stdout"
+
+    - name: Configure the off-site copies
+      template: {src: "offsite.{{ item.1 }}.j2", dest: "/etc/systemd/system/kho-offsite-{{ item | join('.') }}", mode: "644"}
+      loop: "{{ offsite_jobs | product(['service', 'timer']) | list }}"
+
+    - name: Start their timers
+      systemd: {name: "kho-offsite-{{ item }}.timer", enabled: true, state: started, daemon_reload: true}
+      loop: "{{ offsite_jobs }}"
+
+- name: End the off-site copies that the inventory no longer lists
+  shell: |
+    set -e
+    systemctl disable --now kho-offsite-{{ item }}.timer kho-offsite-{{ item }}.service
+    rm -f {{ offsite_directories[item] | quote }}/offsite {{ '' if offsite_jobs else '/etc/kho/offsite.conf' }}
+    rm /etc/systemd/system/kho-offsite-{{ item }}.service /etc/systemd/system/kho-offsite-{{ item }}.timer
+  args: {removes: "/etc/systemd/system/kho-offsite-{{ item }}.timer"}
+  loop: "{{ offsite_directories | reject('in', offsite_jobs) | list }}"

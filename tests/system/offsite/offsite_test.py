@@ -1,0 +1,96 @@
+"""Every off-site copy is complete and locked, whatever happens to the directory and the bucket meanwhile.
+ransomware_test.py copies the files of real jobs."""
+
+import collections
+import json
+import os
+import shutil
+import struct
+from pathlib import Path
+
+import pytest
+
+import locked_bucket
+from harness import moment, path, run
+from locked_bucket import BUCKET, offsite
+
+REMOTE = BUCKET + "/files"
+POINT = "people.000001.full", "people.000001.piece.0", "people.000001.index.0"
+pytestmark = [pytest.mark.unsanitized, pytest.mark.slow]
+
+
+@pytest.fixture(autouse=True)
+def bucket():
+    locked_bucket.start()
+    os.mkdir(path("files"))
+    os.environ["RCLONE_S3_LIST_CHUNK"] = "2"  # A real listing has many pages.
+
+
+def create(*names):
+    for name in names:
+        Path(path("files", name)).write_text(name)
+
+
+def copy(lock_days="90", **options):
+    return offsite("copy", "files", REMOTE, lock_days, **options)
+
+
+def fetched(until=None):
+    shutil.rmtree(path("fetched"), ignore_errors=True)
+    offsite("fetch", REMOTE, "fetched", until or moment())
+    return {file.name: file.read_text() for file in Path(path("fetched")).iterdir()}
+
+
+def uploads():
+    versions = run("mc", "ls", "--versions", "--json", "store/kho-offsite/files/").out.splitlines()
+    counts = collections.Counter(json.loads(version)["key"] for version in versions)
+    return [counts[name] for name in POINT]
+
+
+def before_each_upload(command):
+    """Returns an environment in which a shell command precedes each 'rclone copy'."""
+    wrapper = Path(path("rclone"))
+    wrapper.write_text(f'#!/bin/sh\ncase "$*" in *" copy "*) {command};; esac\nexec "{shutil.which("rclone")}" "$@"\n')
+    wrapper.chmod(0o700)
+    return {"PATH": path() + os.pathsep + os.environ["PATH"]}
+
+
+def test_only_finished_points_and_complete_copies_count():
+    create("lock-readers", "people.000000.piece.0", "people.000002.piece.0", "people.000002.incremental.part")
+    assert "has no backups" in copy(expect=1)
+    assert "no complete copy" in offsite("fetch", REMOTE, "fetched", moment(), expect=1)
+    create(*POINT)
+    copy()
+    report = Path(path("files/offsite")).read_text()
+    create("people.000002.incremental", "people.000003.incremental")
+    copy(expect=1, environment=before_each_upload("rm -f files/people.000002.incremental"))
+    assert fetched() == {name: name for name in POINT}
+    assert Path(path("files/offsite")).read_text() == report
+    assert "Fetch into a new directory" in offsite("fetch", REMOTE, "files", moment(), expect=1)
+    run("mc", "mb", "store/plain")
+    assert "no object lock" in offsite("copy", "files", "locked:plain/files", "90", expect=1)
+
+
+def test_junk_is_replaced_and_locks_are_renewed():
+    create("lock-readers", *POINT)
+    copy()
+    copy()
+    assert uploads() == [1, 1, 1]
+    run("rclone", "rcat", f"{REMOTE}/{POINT[0]}", stdin=b"x" * len(POINT[0]))
+    copy()
+    assert uploads() == [3, 1, 1]
+    copy(lock_days="0")
+    assert uploads() == [4, 2, 2]
+    before = moment()
+    run("rclone", "delete", REMOTE)
+    assert fetched(before) == {name: name for name in POINT}
+    copy()
+    assert fetched() == {name: name for name in POINT}
+
+
+def test_an_archive_is_copied_as_its_head_describes_it():
+    create("maps", "1.log", "2.log", "2.idx", "3.log", "4.log", "5.log")
+    head = struct.pack("<32xII", 2, 4)
+    Path(path("files/head")).write_bytes(head)
+    copy(environment=before_each_upload("for name in head maps 3.log 4.log; do echo more >>files/$name; done"))
+    assert fetched() == {"head": head.decode(), **{name: name for name in ("maps", "2.log", "2.idx", "3.log", "4.log")}}
