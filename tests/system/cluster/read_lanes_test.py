@@ -18,9 +18,16 @@ def one_node(clusters, name, collection):
     return clusters.of([clusters.member(name, shards=2, options=("--busy-poll-us", "0"))], collection, partitions=64)
 
 
+def states(spare):
+    """Returns the key and the value of each state of the mirror."""
+    return [(key, spare.kho("get", "kho.mirror", key).json())
+            for key in records(spare, "kho.mirror") or () if key.startswith("state/")]
+
+
 @pytest.fixture
 def values():
-    return [{"id": "k%d" % number, "text": os.urandom(60).hex() * 3} for number in range(RECORDS)]
+    deep = json.loads('[{"a":' * 100 + "0" + "}]" * 100)  # The lanes share the parser's stack for such values.
+    return [{"id": "k%d" % number, "text": os.urandom(60).hex() * 3 if number % 100 else deep} for number in range(RECORDS)]
 
 
 @pytest.fixture
@@ -54,13 +61,8 @@ def test_a_killed_first_copy_continues(clusters, main, rolled_back):
     spare = one_node(clusters, "b", "other")
     mirror = "records", "--cluster", main.cluster, "--certs", main.service, "--to", spare.cluster, "--to-certs", os.environ["KHO_CERTS"]
 
-    def stored():
-        """Returns the key and the value of the mirror's state."""
-        keys = [key for key in records(spare, "kho.mirror") or () if key.startswith("state/")]
-        return (keys[0], spare.kho("get", "kho.mirror", keys[0]).json()) if keys else (None, {})
-
     def finished_lanes():
-        cursors = bytes.fromhex(stored()[1].get("lane_cursors", ""))
+        cursors = bytes.fromhex("".join(state.get("lane_cursors", "") for _, state in states(spare)))
         return [any(cursors[at:at + 8]) for at in range(0, len(cursors), 48)]
 
     for lanes, condition in ("8", len), ("1", any):
@@ -72,7 +74,7 @@ def test_a_killed_first_copy_continues(clusters, main, rolled_back):
     main.kho("del", "records", *("k%d" % number for number in range(100)))
     main.kho("put", "records", "k100", "changed")
     if rolled_back:  # Release 0.1.0 ignores and drops the lanes' cursors.
-        key, state = stored()
+        (key, state), = states(spare)
         del state["lane_cursors"]
         client = connect(SimpleNamespace(seeds=lambda: spare.cluster), os.environ["KHO_CERTS"])
         client.put("kho.mirror", key, json.dumps(state).encode())
@@ -80,3 +82,22 @@ def test_a_killed_first_copy_continues(clusters, main, rolled_back):
     check_equal(records(spare, "records"), records(main, "records"), "the copy")
     assert finished_lanes() == []
     assert rolled_back or json.loads(copied.out.splitlines()[-1])["records"] < RECORDS - 1000
+
+
+@pytest.mark.slow
+def test_a_first_copy_of_objects_survives_a_rename_and_an_outage(clusters):
+    main, spare = one_node(clusters, "a", "records"), one_node(clusters, "b", "other")
+    main.kho("collection", "create", "scans", "--objects")
+    contents = {"scan%d" % number: os.urandom(3 << 20) for number in range(16)}
+    for name, content in contents.items():
+        main.kho("put", "scans", name, "-", stdin=content)
+    job = Program(AGENT, "mirror", "--cluster", main.cluster, "--to", spare.cluster, "--lanes", "3", "--max-rate", "4M")
+    wait_for("the lanes", lambda: any("lane_cursors" in state for _, state in states(spare)), 60)
+    main.kho("collection", "rename", "scans", "files", "--yes")
+    main.kho("put", "records", "key", "value")
+    wait_for("the change of another collection", lambda: records(spare, "records"), 60)
+    spare.members[0].stop()
+    spare.members[0].start()
+    wait_for("the copy", lambda: spare.kho("get", "files", "scan0", expect=None).code == 0, 120)
+    assert all(spare.kho("get", "files", name).out == content for name, content in contents.items())
+    job.stop()
