@@ -346,8 +346,8 @@ KHO_API int kho_list_group(struct kho *client, const char *collection, const voi
  * It has the acknowledged version or a newer one that a majority holds. A scan is not a snapshot.
  * Unlike a cursor, it belongs to its client, and another client cannot resume it.
  *
- * The scan needs 30 bytes for each record and tombstone of the shard that it is reading. It uses at
- * most `memory_max` bytes for this (0 selects 512 MiB), in addition to the pages in flight. If a
+ * The scan needs 10 bytes for each record and tombstone of the shard that it is reading. It uses at
+ * most `memory_max` bytes for this (0 selects 1 GiB), in addition to the pages in flight. If a
  * shard needs more, the scan reads it in several passes. If a shard needs more than 32 times
  * `memory_max`, the scan reads it with a listing instead, which is slower.
  *
