@@ -15,6 +15,7 @@ SETTLE_S = 1  # A feed repeats the changes of its last moments.
 
 def erase(nodes, *citizens):
     nodes.kho("erase", "people", "--group", *map(str, citizens), "--receipt", f"{nodes.scratch}/receipts")
+    nodes.kho("repair")  # A replica that lags would fail `kho verify`.
     time.sleep(SETTLE_S)
 
 
