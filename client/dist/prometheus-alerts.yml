@@ -1,7 +1,6 @@
 # Prometheus alert rules for the metrics of `kho-agent monitor`, the backup job and kho-s3.
-# They expect scrape jobs whose names
-# start with "kho" and "kho-s3". Each runbook_url points into the installed documentation; if you publish
-# that on a web server, replace the prefix.
+# They expect scrape jobs whose names start with "kho" and "kho-s3". Each runbook_url points into the
+# installed documentation; if you publish that on a web server, replace the prefix.
 groups:
   - name: kho
     rules:

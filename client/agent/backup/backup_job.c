@@ -154,7 +154,7 @@ static bool check_losses(struct job *job, const struct backup_options *options)
     struct alarms alarms = {0};
     struct ops_error error;
     bool raised = false;
-    int rc = loss_check_run(options, &error);
+    int rc = loss_check_run(options, schedule->target.lanes, &error);
     if (rc != 0 && rc != KHO_ECANCELED && rc != -EBUSY)
         failed_cb(job, &error);
     (void)alarms_list(options->dir, &alarms, NULL); /* the check has reported such a failure */

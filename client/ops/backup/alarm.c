@@ -3,6 +3,7 @@
  * Failure: if a point cannot be read, its time is unknown, and the alarm keeps more. */
 #include "client/ops/backup/alarm.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <unistd.h>
@@ -12,7 +13,8 @@
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/copy/remote.h"
 
-#define SUFFIX ".keep"
+#define SUFFIX       ".keep"
+#define LINKS_SUFFIX ".links"
 
 const struct alarm_text alarm_texts[ALARM_KINDS] = {
     [ALARM_VANISHED] = {"vanished", "lacks records that no deletion explains"},
@@ -20,18 +22,71 @@ const struct alarm_text alarm_texts[ALARM_KINDS] = {
     [ALARM_REPLACED] = {"replaced", "has had many of its old records replaced"},
     [ALARM_GONE] = {HEALTH_ALARM_GONE, "is gone"}};
 
-static char *alarm_path(const char *dir, const struct alarm *alarm)
+static char *alarm_path(const char *dir, const struct alarm *alarm, const char *suffix)
 {
-    return ops_format("%s/alarm.%s.%u.%u.%s" SUFFIX, dir, alarm_texts[alarm->kind].name,
-                      alarm->first, alarm->last, alarm->collection);
+    return ops_format("%s/alarm.%s.%u.%u.%s%s", dir, alarm_texts[alarm->kind].name, alarm->first,
+                      alarm->last, alarm->collection, suffix);
 }
 
-int alarm_raise(const char *dir, const struct alarm *alarm, struct ops_error *error)
+/* Root may run this in a directory of the job's user, so it follows no symbolic link. */
+static int links_open(const char *path)
 {
-    char *path = alarm_path(dir, alarm);
+    return open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+}
+
+/* Gives a file a second name in the directory `links`. Returns true if it now has that. */
+static bool link_file(const char *path, int links)
+{
+    return linkat(AT_FDCWD, path, links, strrchr(path, '/') + 1, 0) == 0 || errno == EEXIST;
+}
+
+/* Tries to link the points and pieces that the alarm keeps. */
+static void links_create(const struct catalog *catalog, const struct alarm *alarm)
+{
+    char *path = alarm_path(catalog->dir, alarm, LINKS_SUFFIX);
+    int links = directory_create(path) == 0 ? links_open(path) : -1;
+    free(path);
+    if (links < 0)
+        return;
+    bool *kept = abort_if_null(calloc(catalog->count, sizeof *kept)), chain_stays = false;
+    alarm_mark_kept(alarm, catalog, kept);
+    for (size_t i = catalog->count; i-- > 0;) {
+        const struct catalog_entry *entry = &catalog->entries[i];
+        chain_stays |= kept[i];
+        bool linked = chain_stays && link_file(entry->path, links);
+        for (uint32_t index = 0; linked; index++) {
+            char *piece = catalog_piece_path(entry->path, index);
+            linked = link_file(piece, links);
+            free(piece);
+        }
+        chain_stays &= !entry->full;
+    }
+    (void)directory_sync_fd(links);
+    close(links);
+    free(kept);
+}
+
+/* Removes the directory `links` with its files, if it exists. Returns 0 or -errno. */
+static int links_remove(const char *links)
+{
+    int fd = links_open(links);
+    if (fd < 0)
+        return errno == ENOENT ? 0 : -errno;
+    DIR *listing = abort_if_null(fdopendir(fd));
+    for (const struct dirent *file; (file = readdir(listing)) != NULL;)
+        (void)unlinkat(fd, file->d_name, 0);
+    closedir(listing);
+    return rmdir(links) == 0 ? 0 : -errno;
+}
+
+int alarm_raise(const struct catalog *catalog, const struct alarm *alarm, struct ops_error *error)
+{
+    char *path = alarm_path(catalog->dir, alarm, SUFFIX);
     int fd = directory_open_file(path, O_WRONLY | O_CREAT);
-    int rc = fd >= 0 && close(fd) == 0 ? directory_sync(dir) : -errno;
-    if (rc != 0)
+    int rc = fd >= 0 && close(fd) == 0 ? directory_sync(catalog->dir) : -errno;
+    if (rc == 0)
+        links_create(catalog, alarm);
+    else
         ops_fail(error, rc, "%s %s, but %s cannot be created: %s; nothing is pruned until it can",
                  alarm->collection, alarm_texts[alarm->kind].meaning, path, kho_strerror(rc));
     free(path);
@@ -40,10 +95,13 @@ int alarm_raise(const char *dir, const struct alarm *alarm, struct ops_error *er
 
 int alarm_release(const char *dir, const struct alarm *alarm, struct ops_error *error)
 {
-    char *path = alarm_path(dir, alarm);
-    int rc = unlink(path) == 0 ? directory_sync(dir) : -errno;
+    char *path = alarm_path(dir, alarm, SUFFIX), *links = alarm_path(dir, alarm, LINKS_SUFFIX);
+    int rc = links_remove(links);
     if (rc != 0)
+        ops_fail(error, rc, "cannot remove %s: %s", links, kho_strerror(rc));
+    else if ((rc = unlink(path) == 0 ? directory_sync(dir) : -errno) != 0)
         ops_fail(error, rc, "cannot remove %s: %s", path, kho_strerror(rc));
+    free(links);
     free(path);
     return rc;
 }

@@ -2,7 +2,10 @@
  * keeps the chains that still have it from being pruned. loss_check.h raises the alarms.
  *
  * An alarm is the empty file alarm.KIND.FIRST.LAST.COLLECTION.keep, so it needs no key, and usually
- * fits on a full disk. Only its removal releases it. Nothing in the cluster can do that. */
+ * fits on a full disk. Only its removal releases it. Nothing in the cluster can do that.
+ *
+ * Release 0.1.0 prunes regardless of alarms. So the directory with the same name, but the suffix
+ * .links, has hard links to the kept files, if the file system allows that. */
 #ifndef KHO_CLIENT_OPS_BACKUP_ALARM_H
 #define KHO_CLIENT_OPS_BACKUP_ALARM_H
 
@@ -28,7 +31,7 @@ struct alarms {
 };
 
 /* These three return 0 or -errno. Raising is durable, and may be repeated. */
-int alarm_raise(const char *dir, const struct alarm *alarm, struct ops_error *error);
+int alarm_raise(const struct catalog *catalog, const struct alarm *alarm, struct ops_error *error);
 int alarm_release(const char *dir, const struct alarm *alarm, struct ops_error *error);
 /* Appends the alarms of a directory to `alarms`, which starts zeroed, in the order of their kinds.
  */

@@ -360,11 +360,15 @@ static int full_round_ended(void *arg)
     /* A full point lacks the deletions from before its start (R9.6), which a restore by time needs.
      * The old chain therefore gets a last point, if it can be continued. */
     (void)next_init(&next, backup, policy_collection(&backup->policy, point->collection), &ignored);
-    if (next.point.parent != 0 && write_changes(backup, &next, true, &ignored) != 0) {
+    int failure = next.point.parent != 0 ? write_changes(backup, &next, true, &ignored) : 0;
+    if (failure != 0) {
         /* The point may have got its name before the failure. */
         rc = lock_catalog(backup, CATALOG_RECORDS, UINT64_MAX, &ignored);
         next.point = point_begin(backup, point->collection);
     }
+    /* The next attempt can still save those deletions. Without them, the records seem lost. */
+    if (failure == KHO_ECANCELED || copy_is_transient(failure))
+        return failure;
     bool complete = rc == 0 && point->number == next.point.number;
     point->number = next.point.number;
     point->from = next.point.from;

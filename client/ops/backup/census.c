@@ -2,7 +2,8 @@
  *
  * A record may go once its expiry time has passed. That time never falls, so a shorter retention
  * excuses nothing. Other deletions add to the deficit, and new records reduce it. The deficit does
- * not fade, so it also reveals slow deletion.
+ * not fade, so it also reveals slow deletion. A gap excuses only as many missing records as the
+ * collection's usual deletions could explain.
  *
  * The turnover reveals junk that takes the place of records. Each value that is replaced or deleted
  * adds its age. N records together grow older by N seconds per second, so no steady load can add
@@ -24,6 +25,8 @@ enum {
     LOSS_MIN = 10,           /* fewer deletions or replacements in the sample raise no alarm */
     SHARP_ONE_IN = 5,
     SLIGHT_ONE_IN = 50,
+    AVERAGE_S = 7 * DAY_S, /* the time constant of the average rate of deletions */
+    GAP_FACTOR = 4,        /* how far the rate during a gap may exceed that average */
     /* The turnover is too high if, for example, a third of the records were old and are replaced.
      */
     AGE_MAX_S = 30 * DAY_S,
@@ -33,6 +36,16 @@ enum {
 static bool is_sampled(uint64_t key_hash, uint32_t shift)
 {
     return key_hash <= UINT64_MAX >> shift;
+}
+
+static uint64_t key_hash_of(const struct census *census, const struct kho_result *record)
+{
+    return XXH3_64bits_withSeed(record->key, record->key_len, census->totals.seed);
+}
+
+bool census_samples(const struct census *census, uint32_t shift, const struct kho_result *record)
+{
+    return is_sampled(key_hash_of(census, record), shift);
 }
 
 /* Orders by key, and then from the newest state to the oldest. */
@@ -77,7 +90,7 @@ void census_add(const struct census *census, struct census_point *point,
 {
     const struct kho_collection_info *settings = &point->settings;
     struct census_sample *sample = &point->sample;
-    uint64_t key_hash = XXH3_64bits_withSeed(record->key, record->key_len, census->totals.seed);
+    uint64_t key_hash = key_hash_of(census, record);
     /* A chain has no deletions of chunks, so only the heads of objects count. */
     if (!is_sampled(key_hash, sample->shift) ||
         (settings->objects && !object_key_is_head(record->key, record->key_len)))
@@ -142,15 +155,18 @@ static struct census_verdict judge(struct census_totals *totals, const struct ce
     double deficit = totals->deficit * (before > 0 ? 1 - expired / before : 1) + decline;
     double largest = before - expired - decline + deficit;
     double turnover = totals->turnover + weight * (double)counts->ages_s - before * elapsed_s;
-    if (point->link == CENSUS_COMPLETE)
-        verdict.vanished = counts->missing > 0;
-    else if (point->link == CENSUS_SHORT_GAP)
-        verdict.vanished = counts->missing >= kho_max(LOSS_MIN, counts->before / SLIGHT_ONE_IN);
+    double missing = weight * (double)counts->missing;
+    double excused = weight * LOSS_MIN + GAP_FACTOR * totals->deletions_per_s * elapsed_s;
+    verdict.vanished = point->link == CENSUS_GAP ? missing >= excused : missing > 0;
     verdict.shrunk =
         counts->removed > 0 && deficit >= weight * LOSS_MIN && deficit * SHARP_ONE_IN >= largest;
     verdict.replaced = !verdict.shrunk && counts->ages_s > 0 &&
                        turnover >= weight * LOSS_MIN * AGE_MAX_S &&
                        turnover > before * TURNOVER_MAX_S;
+    if (point->link != CENSUS_GAP && !verdict.vanished && !verdict.shrunk && !verdict.replaced)
+        totals->deletions_per_s =
+            (totals->deletions_per_s * AVERAGE_S + weight * (double)counts->removed) /
+            (AVERAGE_S + elapsed_s);
     totals->time_s = point->time_s;
     totals->deficit = verdict.shrunk || deficit < 0 ? 0 : deficit;
     totals->turnover = verdict.shrunk || verdict.replaced || turnover < 0 ? 0 : turnover;

@@ -3,7 +3,10 @@
  *
  * A census has an entry for each live key whose hash begins with `shift` zero bits. `shift` is 0 in
  * a small collection, and rises so that there are at most CENSUS_MAX entries. The hash has a secret
- * seed, so nobody in the cluster knows which keys are sampled. */
+ * seed, so nobody in the cluster knows which keys are sampled.
+ *
+ * A count or a sum over all records could not replace the sample. A point repeats keys, does not
+ * tell a creation from an overwrite, and has deletions of keys that no earlier point had. */
 #ifndef KHO_CLIENT_OPS_BACKUP_CENSUS_H
 #define KHO_CLIENT_OPS_BACKUP_CENSUS_H
 
@@ -33,6 +36,7 @@ struct census_totals {
     uint64_t time_s; /* of the latest point */
     double deficit;  /* how many records it is below its largest size, apart from expiry */
     double turnover; /* the total age in seconds of the values replaced beyond a steady rate */
+    double deletions_per_s; /* a moving average, apart from expiry */
 };
 
 struct census {
@@ -42,10 +46,9 @@ struct census {
 
 /* How a point relates to the previous one. */
 enum census_link {
-    CENSUS_CHANGES,   /* it has only the changes */
-    CENSUS_COMPLETE,  /* it has all records, and no deletion is unknown */
-    CENSUS_SHORT_GAP, /* it has all records, but a few deletions may be unknown */
-    CENSUS_LONG_GAP   /* it has all records, but any number of deletions may be unknown */
+    CENSUS_CHANGES,  /* it has only the changes */
+    CENSUS_COMPLETE, /* it has all records, and no deletion is unknown */
+    CENSUS_GAP /* it has all records, but the deletions since the previous point are unknown */
 };
 
 /* One point. The caller sets all but `sample`, which starts zeroed. */
@@ -61,6 +64,8 @@ struct census_verdict {
     bool steady; /* no loss is building up, so a later alarm needs no earlier point */
 };
 
+/* Returns true if a sample with this `shift` has the record's key. Any thread may call this. */
+bool census_samples(const struct census *census, uint32_t shift, const struct kho_result *record);
 /* Adds a record to the point. Records may repeat, and may come in any order. */
 void census_add(const struct census *census, struct census_point *point,
                 const struct kho_result *record);

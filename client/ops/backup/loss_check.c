@@ -7,6 +7,7 @@
 #include "client/ops/backup/loss_check.h"
 
 #include <errno.h>
+#include <pthread.h>
 #include <unistd.h>
 
 #include <internal/base/clock.h>
@@ -14,16 +15,15 @@
 
 #include "client/ops/backup/alarm.h"
 #include "client/ops/backup/census_file.h"
+#include "client/ops/backup/point_check.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/copy/remote.h"
 #include "client/ops/policy/entries.h"
 
-/* A cursor is valid for at least a day, so no outage of the job explains a shorter gap. */
-enum { SHORT_GAP_MS = 12 * 3600 * 1000 };
-
 struct check {
     const struct backup_options *options;
+    unsigned lanes;
     struct catalog catalog;
     struct catalog_file policy; /* the latest point of the policy */
     struct kho_map map;         /* its map, or zero */
@@ -31,6 +31,7 @@ struct check {
     struct census_position position;
     struct census census;
     struct census_point point;
+    pthread_mutex_t mutex; /* guards `point` while the lanes read it */
 };
 
 static int raise_alarm(const struct check *check, enum alarm_kind kind, uint32_t first,
@@ -38,16 +39,30 @@ static int raise_alarm(const struct check *check, enum alarm_kind kind, uint32_t
 {
     struct alarm alarm = {.kind = kind, .first = first, .last = check->position.number};
     memcpy(alarm.collection, check->position.collection, sizeof alarm.collection);
-    return alarm_raise(check->catalog.dir, &alarm, error);
+    return alarm_raise(&check->catalog, &alarm, error);
 }
 
 /* --- One point -------------------------------------------------------------------------------- */
 
-static bool block_cb(void *arg, const struct point_block *block)
+/* A large point has few sampled records, so the lanes rarely wait for each other. */
+static void block_cb(void *arg, const struct point_block *block)
 {
     struct check *check = arg;
-    for (size_t i = 0; i < block->count; i++)
+    pthread_mutex_lock(&check->mutex);
+    uint32_t shift = check->point.sample.shift; /* it can only rise */
+    pthread_mutex_unlock(&check->mutex);
+    for (size_t i = 0; i < block->count; i++) {
+        if (!census_samples(&check->census, shift, &block->records[i]))
+            continue;
+        pthread_mutex_lock(&check->mutex);
         census_add(&check->census, &check->point, &block->records[i]);
+        pthread_mutex_unlock(&check->mutex);
+    }
+}
+
+static bool proceed_cb(void *arg)
+{
+    const struct check *check = arg;
     return check->options->proceed == NULL || check->options->proceed(check->options->arg);
 }
 
@@ -89,8 +104,9 @@ static bool same_collection(const struct census_position *a, const struct census
            memcmp(a->cluster, b->cluster, sizeof a->cluster) == 0;
 }
 
-/* Continues the census that a renamed collection had under its latest other name. */
-static void inherit_census(struct check *check, const struct census_position *next)
+/* Continues the census that a renamed collection had under its latest other name. Returns false if
+ * there is none. */
+static bool inherit_census(struct check *check, const struct census_position *next)
 {
     const struct catalog *catalog = &check->catalog;
     struct census_position latest = {0}, other;
@@ -98,11 +114,16 @@ static void inherit_census(struct check *check, const struct census_position *ne
         const char *name = catalog->entries[i].collection;
         if ((i == 0 || strcmp(name, catalog->entries[i - 1].collection) != 0) &&
             census_file_read(catalog, name, &other, NULL) && same_collection(&other, next) &&
-            other.epoch < next->epoch && other.epoch > latest.epoch)
+            strcmp(name, next->collection) != 0 && other.epoch < next->epoch &&
+            other.epoch > latest.epoch)
             latest = other;
     }
-    if (latest.number != 0)
-        (void)census_file_read(catalog, latest.collection, &check->position, &check->census);
+    struct census_entry *entries = check->census.sample.entries;
+    if (latest.number == 0 ||
+        !census_file_read(catalog, latest.collection, &check->position, &check->census))
+        return false;
+    free(entries);
+    return true;
 }
 
 static enum census_link link_of(const struct census_position *last,
@@ -113,12 +134,11 @@ static enum census_link link_of(const struct census_position *last,
     /* Nothing is ever deleted from a hold. An accepted loss ends a chain, but excuses nothing. */
     if (point->kind == KHO_COLLECTION_HOLD || next->lossy > last->lossy)
         return CENSUS_COMPLETE;
-    if (last->skipped || next->number != last->number + 1 ||
-        strcmp(last->collection, next->collection) != 0)
-        return CENSUS_LONG_GAP;
-    if (same_collection(last, next) && memcmp(&last->to, &point->from, sizeof last->to) == 0)
-        return CENSUS_COMPLETE;
-    return next->started_ms < last->started_ms + SHORT_GAP_MS ? CENSUS_SHORT_GAP : CENSUS_LONG_GAP;
+    bool continues = !last->skipped && next->number == last->number + 1 &&
+                     strcmp(last->collection, next->collection) == 0 &&
+                     same_collection(last, next) &&
+                     memcmp(&last->to, &point->from, sizeof last->to) == 0;
+    return continues ? CENSUS_COMPLETE : CENSUS_GAP;
 }
 
 /* Judges check->point, and advances the position to `next`. */
@@ -143,27 +163,45 @@ static int judge_point(struct check *check, struct census_position next, struct 
     return rc;
 }
 
+/* Reads a point's records, and judges them unless that fails. */
+static int compare_point(struct check *check, const struct catalog_file *file,
+                         const struct census_position *next, struct ops_error *error)
+{
+    const struct point *header = &file->reader.point;
+    const struct point_check reading = {.entry = file->entry,
+                                        .point = header,
+                                        .lanes = check->lanes,
+                                        .proceed = proceed_cb,
+                                        .visit = block_cb,
+                                        .arg = check};
+    check->point.sample = (struct census_sample){0};
+    check->point.link = link_of(&check->position, next, header);
+    /* If the nodes' clocks are ahead, that must not excuse an early expiry. */
+    check->point.time_s = kho_min(header->ended_ms, wall_clock_ms()) / 1000;
+    int rc = point_check_run(&reading, error);
+    if (rc != KHO_ECANCELED)
+        rc = rc == 0 ? judge_point(check, *next, error) : 0;
+    free(check->point.sample.entries);
+    return rc;
+}
+
+/* A collection that takes the name of another must have the records of that one, and its own. */
 static int check_point(struct check *check, const struct catalog_entry *entry,
                        struct ops_error *error)
 {
     struct catalog_file file;
     struct census_position next;
-    const struct point *header = &file.reader.point;
     int rc = 0;
-    check->point = (struct census_point){0};
     if (catalog_file_open(&file, entry, error) == 0 &&
+        catalog_check_encrypted(entry, file.reader.point.encrypted, error) == 0 &&
         read_position(&file.reader, &next, &check->point.settings)) {
-        if (check->position.number == 0)
-            inherit_census(check, &next);
-        check->point.link = link_of(&check->position, &next, header);
-        /* If the nodes' clocks are ahead, that must not excuse an early expiry. */
-        check->point.time_s = kho_min(header->ended_ms, wall_clock_ms()) / 1000;
-        const struct point_chain alone = {.first = entry, .last = entry};
-        rc = catalog_read_chain(&alone, block_cb, check, NULL, error);
-        if (rc != KHO_ECANCELED)
-            rc = rc == 0 ? judge_point(check, next, error) : 0;
+        bool name_is_new = check->position.number == 0;
+        bool takes_name = !same_collection(&check->position, &next);
+        if (!name_is_new)
+            rc = compare_point(check, &file, &next, error);
+        if (rc == 0 && takes_name && (inherit_census(check, &next) || name_is_new))
+            rc = compare_point(check, &file, &next, error);
     }
-    free(check->point.sample.entries);
     catalog_file_close(&file);
     return rc;
 }
@@ -171,7 +209,7 @@ static int check_point(struct check *check, const struct catalog_entry *entry,
 /* --- One collection --------------------------------------------------------------------------- */
 
 /* Returns true if a later policy has neither the collection nor a successor in use. The successor's
- * points show whether it has the records. */
+ * points show whether it has the records, so within a cluster it must have the id or the name. */
 static bool is_gone(const struct check *check)
 {
     const struct census_position *last = &check->position;
@@ -189,7 +227,7 @@ static bool is_gone(const struct check *check)
         if (!in_use || one.kind != last->kind || (!named && collection_is_reserved(one.name)))
             continue;
         bool related = named || lineage_same_line(one.dataset, last->dataset);
-        if (same ? one.id == last->collection_id || (related && one.inherited) : related)
+        if (same ? one.id == last->collection_id || (named && one.inherited) : related)
             return false;
     }
     return true;
@@ -245,9 +283,9 @@ static int check_collection(struct check *check, const struct catalog_entry *fir
     return rc;
 }
 
-int loss_check_run(const struct backup_options *options, struct ops_error *error)
+int loss_check_run(const struct backup_options *options, unsigned lanes, struct ops_error *error)
 {
-    struct check check = {.options = options};
+    struct check check = {.options = options, .lanes = lanes, .mutex = PTHREAD_MUTEX_INITIALIZER};
     const struct catalog *catalog = &check.catalog;
     const struct point_buffer *map = &check.policy.reader.map;
     int rc =

@@ -13,6 +13,7 @@ struct checking {
 };
 
 struct reading {
+    const struct point_check *check;
     struct lane *lane;
     struct ops_progress progress;
 };
@@ -26,6 +27,8 @@ static bool proceed_cb(void *checking)
 static bool block_cb(void *arg, const struct point_block *block)
 {
     struct reading *reading = arg;
+    if (reading->check->visit != NULL)
+        reading->check->visit(reading->check->arg, block);
     reading->progress.records = reading->progress.done += block->count;
     reading->progress.bytes += block->raw.len;
     ops_progress(&reading->lane->observer, &reading->progress);
@@ -38,7 +41,7 @@ static int lane_work(struct lane *lane, void *arg, struct ops_error *error)
     const struct point_check *check = checking->check;
     const struct ops_observer warnings = {.warning = lane->observer.warning,
                                           .arg = lane->observer.arg};
-    struct reading reading = {.lane = lane};
+    struct reading reading = {.check = check, .lane = lane};
     int rc = 0;
     for (uint32_t i; rc == 0 && (i = checking->next_file++) <= check->point->pieces;) {
         uint64_t id = point_file_id(&(struct point){.id = check->point->id, .pieces = i});

@@ -14,6 +14,8 @@ struct point_check {
      * The lanes call them, one at a time. NULL is allowed. */
     bool (*skips)(void *arg, uint64_t file_id);
     void (*verified)(void *arg, uint64_t file_id);
+    /* Receives each block. The lanes call it concurrently. NULL is allowed. */
+    void (*visit)(void *arg, const struct point_block *block);
     void *arg;
     const struct ops_observer *observer; /* is also warned of a damaged index */
 };

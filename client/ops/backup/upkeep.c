@@ -120,7 +120,7 @@ static void consult_alarms(struct upkeep *upkeep)
     struct ops_error failure;
     int rc = 0;
     if (upkeep->backup->every_ms != 0 || loss_check_is_used(catalog->dir))
-        rc = loss_check_run(upkeep->backup, &failure);
+        rc = loss_check_run(upkeep->backup, upkeep->options->lanes, &failure);
     if (rc == 0)
         rc = alarms_list(catalog->dir, &alarms, &failure);
     note_obstacle(upkeep, rc, &failure);
@@ -168,6 +168,9 @@ static void prune(struct upkeep *upkeep, const struct catalog_entry *first,
     const char *batch[REMOVAL_BATCH] = {NULL};
     size_t count = 0;
     bool chain_stays = false;
+    KHO_ASSERT(upkeep->options->keep_s != 0 && !upkeep->options->headers_only);
+    KHO_ASSERT(first < kept && strcmp(first->collection, kept[-1].collection) == 0);
+    KHO_ASSERT(kept - 1 == catalog_find(&upkeep->catalog, first->collection, 0) || kept->full);
     if (upkeep->alarmed == NULL)
         consult_alarms(upkeep);
     if (point->kind == KHO_COLLECTION_LEDGER &&

@@ -30,7 +30,8 @@ class Instance:
         self.file.write_text(shipped + "json = yes\n" + settings)
         command = re.search(r"^ExecStart=(.*)", (DIST / "kho-agent@.service.in").read_text(), re.M).group(1)
         words = [word.replace("%i", name).replace("@CMAKE_INSTALL_FULL_BINDIR@", BIN)
-                 .replace("@CMAKE_INSTALL_FULL_SYSCONFDIR@/kho", path()) for word in command.split()]
+                 .replace("@CMAKE_INSTALL_FULL_SYSCONFDIR@/kho", path()) for word in command.split()
+                 if word != "$AGENT_OPTIONS"]
         self.manager = Manager(name + ".notify")
         with open(self.log, "wb") as log:
             self.process = start_subprocess(words, stdout=log, env=dict(os.environ, **self.manager.environment))

@@ -26,16 +26,19 @@ class Site:
     """A cluster of one node, whose backups a service takes."""
 
     def __init__(self, clusters):
-        self.cluster = clusters.loopback("a", options=("--busy-poll-us", "0"))
-        self.kho = self.cluster.kho
         self.backup = (path("backup"), "--key-file", path("keys"))
         self.address = "127.0.0.1:%d" % free_ports(1)[0]
-        self.job = Job("job", "backup", *self.backup, "--interval", "2s", "--listen", self.address,
-                       "--cluster", self.cluster.cluster, "--certs", issue("service", "backup"))
+        self.use(clusters, "a")
         run(KHO, "key", "add", path("keys"))
         self.kho("status", expect=None)
         self.grant("kho.health", "write")
         self.grant("records", "list")
+
+    def use(self, clusters, node):
+        self.cluster = clusters.loopback(node, options=("--busy-poll-us", "0"))
+        self.kho = self.cluster.kho
+        self.job = Job("job", "backup", *self.backup, "--interval", "2s", "--listen", self.address,
+                       "--cluster", self.cluster.cluster, "--certs", issue("service", "backup"))
 
     def grant(self, name, right):
         self.kho("grant", "add", "backup", name, right, "--purpose", "backup", "--until", "1y")
@@ -114,12 +117,12 @@ def test_an_alarm_keeps_its_chains_until_it_is_released(site):
     site.back_up("--full")
     left = site.prune()
     assert left >= {"people", "drafts", hold, "kho.policy"} and "orders" not in left
-    assert alarms() == {("people", "shrunk"), ("memos", "shrunk"), ("drafts", "gone"), (hold, "gone")}
+    assert alarms() == {("people", "shrunk"), ("memos", "vanished"), ("drafts", "gone"), (hold, "gone")}
     site.kho("restore", *site.backup, "people", "--point", "1", "--as", "copy")
     check_equal(records(site, "copy"), expected, "the kept chain has the records")
 
     with site.after_a_round():
-        assert site.metrics() == {"shrunk": "2", "gone": "2"} and len(site.job.events("backup_alarm")) == 4
+        assert site.metrics() == {"vanished": "1", "shrunk": "1", "gone": "2"} and len(site.job.events("backup_alarm")) == 4
         site.await_status("problems")
         run(KHO, "backup", "release", path("backup"), expect=2)
         run(KHO, "backup", "release", path("backup"), "people", "memos", "--yes")
@@ -146,8 +149,48 @@ def test_one_record_that_vanishes_is_noticed(site):
     os.rename(path("snapshot"), node.data)
     node.start()
     load(site, "people", range(200, 300), "more")
-    site.back_up("--full")
+    site.back_up("--full", "--lanes", "3")
     assert "people" in site.prune() and alarms() == {("people", "vanished")}
+
+
+def test_a_rename_to_a_used_name_hides_no_loss_and_links_keep_all_pieces(site):
+    site.create("people")
+    load(site, "people", range(100, 10000), "first")
+    site.kho("collection", "create", "decoy")
+    site.grant("decoy", "list")
+    for _ in range(2):
+        site.back_up("--full", "--lanes", "3")
+    assert len(glob.glob(path("backup", "people.*.piece.3"))) == 2
+    with site.after_a_round():
+        assert alarms() == set()
+    expected = records(site, "people")
+    site.kho("collection", "rename", "decoy", "aside")
+    site.kho("collection", "rename", "people", "decoy")
+    delete(site, "decoy", range(20))
+    with site.after_a_round():
+        assert alarms() == {("people", "vanished")}
+
+    say("a release that knows no alarms prunes the chain")
+    for name in glob.glob(path("backup", "people.*")):
+        os.remove(name)
+    run("cp", "-lf", *glob.glob(path("backup", "alarm.*.links", "*")), path("backup"))
+    last, = (one["last_point"] for one in run(KHO, "backup", "status", path("backup"), "--json", expect=8).json()["alarms"])
+    site.kho("restore", *site.backup, "people", "--point", str(last), "--as", "copy")
+    check_equal(records(site, "copy"), expected, "the links have the chain")
+
+
+def test_the_release_of_one_restored_hold_is_noticed(site, clusters):
+    site.create("people")
+    holds = [site.kho("hold", "add", case, "people", "k/1", "--json").json()["copy"] for case in ("one", "two")]
+    site.back_up()
+    site.use(clusters, "b")
+    site.kho("collection", "drop", "records", "--yes")
+    site.kho("restore", *site.backup, "--yes")
+    with site.after_a_round():
+        assert alarms() == set()
+    site.kho("hold", "release", "one", "--yes")
+    with site.after_a_round():
+        assert alarms() == {(holds[0], "gone")}
 
 
 def test_a_take_over_with_fewer_records_is_noticed_even_with_a_damaged_census(site):
@@ -193,11 +236,12 @@ def test_a_collection_that_is_created_again_is_gone(site):
 @pytest.mark.slow
 def test_load_with_a_node_away_and_a_rebalance_raises_no_alarm(clusters):
     """Records are created, overwritten and deleted while the job takes one full point after another."""
-    cluster = clusters.loopback("abcd", options=("--busy-poll-us", "0"))
+    cluster = clusters.of([clusters.member(name, "127.0.0.1:%d" % port, options=("--busy-poll-us", "0"))
+                           for name, port in zip("abcd", free_ports(4))], partitions=64)
     size, step, stopping = 30000, 200, threading.Event()
     load(cluster, "records", range(size), "first")
     job = Job("job", "backup", path("backup"), "--unencrypted", "--interval", "1s", "--full-every", "1s",
-              "--cluster", cluster.cluster).start()
+              "--lanes", "3", "--cluster", cluster.cluster).start()
 
     def work():
         for first in itertools.takewhile(lambda _: not stopping.is_set(), itertools.count(0, step)):

@@ -883,6 +883,9 @@ def test_the_job_prunes_as_soon_as_the_readers_have_ended(new):
         job.start()
         wait_for("the check", lambda: job.events("pruning_postponed"))
         assert "people.000001.full" in points() and "EBUSY" not in job.log()
+        wait_for("the end of the round", lambda: job.events("backups_current"))
+        clock.step(4 * DAY)
+        wait_for("the report of a forgotten reader", lambda: "EBUSY" in job.log())
     clock.step(12)
     wait_for("the pruning", lambda: "people.000001.full" not in points())
 

@@ -10,8 +10,9 @@ import types
 import pytest
 
 import copies
-from harness import BIN, ROOT, path, wait_for
+from harness import BIN, ROOT, path, run, wait_for
 from passing_time import Job
+from preloading import clock_ahead
 from tour import Tour
 from two_versions import Load, Site, Version, certs, refuses, start_jobs
 
@@ -100,6 +101,26 @@ def test_upgrade_rollback_and_features_fail_no_call(clusters, release):
     # The old binding also connects afresh, with its own library and with the new one.
     for version in release, PRESENT:
         assert load.get("registry", "people", "library/0", KHO_LIBRARY=version.library).code == 0
+
+
+def test_a_kept_chain_survives_the_pruning_of_the_release(clusters, release):
+    site = Site(clusters, release, PRESENT)
+    old = types.SimpleNamespace(kho=site.old)
+    backup = path("kept"), "lost", "--key-file", path("kept.keys")
+    site.old("collection", "create", "lost")
+    site.old("key", "add", path("kept.keys"))
+    copies.load(old, "lost", range(100), "first")
+    site.old("backup", "create", *backup)
+    copies.delete(old, "lost", range(50))
+    site.old("backup", "create", *backup, "--full")
+    job = Job("new", "backup", *backup, "--cluster", site.cluster.cluster).start()
+    wait_for("the alarm", lambda: job.events("backup_alarm"), 120)
+    job.stop()
+    run(release.bin + "/kho", "backup", "prune", *backup, "--own-clock", "--retention", "30d",
+        environment=clock_ahead(days=40))
+    run("sh", "-ec", 'cd "$0"; for links in alarm.*.links; do cp -lf "$links"/* .; done', path("kept"))
+    site.old("restore", *backup, "--point", "1", "--as", "found", "--yes")
+    assert len(copies.records(old, "found")) == 100
 
 
 def test_old_tools_manage_new_nodes(clusters, release):

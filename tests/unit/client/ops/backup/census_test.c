@@ -51,7 +51,7 @@ static int end_point(enum census_link link, uint64_t day)
 static void begin_with(uint32_t count)
 {
     add(0, count, 1, 0);
-    assert_int_equal(end_point(CENSUS_LONG_GAP, 0), QUIET);
+    assert_int_equal(end_point(CENSUS_GAP, 0), QUIET);
 }
 
 /* One missing record is found, although new ones outnumber it. So is a return to an old version. */
@@ -72,19 +72,25 @@ static void vanished_records(void **state)
     assert_int_equal(end_point(CENSUS_COMPLETE, 5), VANISHED);
 }
 
-/* The longer the deletions are unknown, the more missing records they may explain. */
+/* However long a gap is, and whatever is added, it excuses only the usual deletions. */
 static void gaps(void **state)
 {
     (void)state;
-    begin_with(1000);
-    add(10, 1000, 1, 0);
-    assert_int_equal(end_point(CENSUS_SHORT_GAP, 0), QUIET);
-    add(50, 1000, 1, 0);
-    assert_int_equal(end_point(CENSUS_SHORT_GAP, 0), VANISHED);
-    add(150, 1000, 1, 0);
-    assert_int_equal(end_point(CENSUS_LONG_GAP, 2), QUIET);
-    add(500, 1000, 1, 0);
-    assert_int_equal(end_point(CENSUS_LONG_GAP, 4), SHRUNK);
+    begin_with(10000);
+    add(9, 10000, 1, 0);
+    assert_int_equal(end_point(CENSUS_GAP, 0), QUIET);
+    add(20, 11000, 1, 0);
+    assert_int_equal(end_point(CENSUS_GAP, 9), VANISHED);
+    for (uint32_t day = 10; day < 20; day++) {
+        add((day - 9) * 20, (day - 8) * 20, DELETED, day);
+        assert_int_equal(end_point(CENSUS_CHANGES, day), QUIET);
+    }
+    add(320, 11000, 1, 0);
+    assert_int_equal(end_point(CENSUS_GAP, 22), QUIET);
+    add(340, 11000, 1, 0);
+    assert_int_equal(end_point(CENSUS_GAP, 22), VANISHED);
+    add(640, 11000, 1, 0);
+    assert_int_equal(end_point(CENSUS_GAP, 25), VANISHED);
 }
 
 /* A sample finds the loss of one record in 4,000, and becomes complete again once it can. */
