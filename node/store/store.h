@@ -369,8 +369,8 @@ bool store_erasures_undone(const struct store *store);
 int store_stamp(struct store *store, uint64_t stamp, void *owner);
 /* Returns the durable sequence that recovery has found. */
 uint64_t store_durable_at_start(const struct store *store);
-/* Returns true if a marker of lost versions was opened in `epoch` or later and is still open, or if
- * `epoch` is not 0 and any marker was cleared later. */
+/* Returns true if a marker of lost versions from `epoch` or later covers the whole shard, or if
+ * `epoch` is not 0 and any marker of lost versions was cleared later. */
 bool store_damaged_since(const struct store *store, uint64_t epoch);
 /* Opens a damage marker in all partitions, because an admin has seen a longer log of this shard.
  * `epoch` is that of the admin's map, because the shard's own may have been rolled back too. */

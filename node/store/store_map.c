@@ -41,8 +41,9 @@ int store_marker_clear(struct store *store, uint64_t id, uint32_t partition, voi
         store, (struct store_done){.kind = STORE_DONE_MARKER, .owner = owner, .context = context});
     if (error != 0)
         return error;
+    if (!marker->versions_known) /* a corrupt value does not explain a shorter log (R16.6) */
+        shared->manifest.cleared_epoch = (uint32_t)shared->epoch;
     manifest_marker_clear(&shared->manifest, id, partition);
-    shared->manifest.cleared_epoch = (uint32_t)shared->epoch;
     return 0;
 }
 

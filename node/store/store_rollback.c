@@ -38,12 +38,27 @@ uint64_t store_durable_at_start(const struct store *store)
     return store->durable_at_start;
 }
 
+/* Returns true if the marker allows for lost commits, which may have written any key of the shard.
+ */
+static bool marker_explains_loss(const struct store_state *shared,
+                                 const struct damage_marker *marker)
+{
+    if (marker->versions_known)
+        return false;
+    for (uint32_t p = shared->options.shard; p < shared->map.partitions;
+         p += shared->options.shard_count)
+        if (!manifest_marker_has(marker, p) &&
+            state_replica_since(shared, &shared->map, p) <= marker->epoch)
+            return false;
+    return true;
+}
+
 bool store_damaged_since(const struct store *store, uint64_t epoch)
 {
     const struct manifest *manifest = &store->shared.manifest;
     for (uint32_t i = 0; i < manifest->markers.count; i++)
         if (manifest_marker(manifest, i)->epoch >= epoch &&
-            !manifest_marker(manifest, i)->versions_known)
+            marker_explains_loss(&store->shared, manifest_marker(manifest, i)))
             return true;
     return epoch != 0 && manifest->cleared_epoch > epoch;
 }

@@ -36,7 +36,7 @@
  *                         predecessor of the first listed commit
  *    160   8 promise_mark a counter above every ballot that the shard has promised (R8)
  *    168   4 stamp        the epoch of the latest STAMP request, or 0 (R16)
- *    172   4 cleared_epoch  the latest epoch in which a damage marker was cleared, or 0
+ *    172   4 cleared_epoch  the latest epoch in which a marker of lost versions was cleared, or 0
  *    176   1 undone       1 if a rollback may have undone erasures (R16), else 0
  *    177   1 repeating    1 while the recompaction runs that repeats those erasures, else 0
  *    178  14 reserved

@@ -1,5 +1,6 @@
 /* store_map_test.c: tests how a new cluster map affects stored data: discarded versions and
  * partitions, wiped directories, and readmission. */
+#include "node/store/store_internal.h"
 #include "tests/lib/node/store_records.h"
 
 #include <errno.h>
@@ -217,6 +218,35 @@ static void blank_manifest_misplaced(void **state)
     assert_int_equal(store_phase(rig->store), STORE_FAILED);
 }
 
+/* Neither corrupt values, even after their repair, nor a lost version in one partition explain a
+ * shorter log. A reported rollback does, also after its repair (R16.6). */
+static void lesser_damage_hides_no_rollback(void **state)
+{
+    struct rig *rig = *state;
+    rig_ready(rig);
+    struct manifest *manifest = &rig->store->shared.manifest;
+    struct damage_marker *marker =
+        manifest_open_marker(manifest, WIRE_MARKER_CORRUPTION, 1, 0, true);
+    for (uint32_t p = 0; p < RIG_PARTITIONS; p++)
+        manifest_marker_set(manifest, marker, p);
+    assert_false(store_damaged_since(rig->store, 1));
+    rig_map_build(rig, 2, 0, 1);
+    assert_int_equal(rig_map_set(rig), 0);
+    assert_int_equal(rig_clear_markers(rig), 0);
+    assert_false(store_damaged_since(rig->store, 1));
+
+    marker = manifest_open_marker(manifest, WIRE_MARKER_CORRUPTION, 2, 0, false);
+    manifest_marker_set(manifest, marker, 0);
+    assert_false(store_damaged_since(rig->store, 2));
+    store_report_rollback(rig->store, 2, rig->now);
+    assert_true(store_damaged_since(rig->store, 2));
+    rig_map_build(rig, 3, 0, 1);
+    assert_int_equal(rig_map_set(rig), 0);
+    assert_int_equal(rig_clear_markers(rig), 0);
+    assert_true(store_damaged_since(rig->store, 2));
+    assert_false(store_damaged_since(rig->store, 3));
+}
+
 /* A readmitted directory sets its "wiped" damage marker before the map takes effect, and the marker
  * can be cleared under the same map. */
 static void readmitted(void **state)
@@ -369,6 +399,7 @@ int main(void)
         STORE_TEST(emptied),
         STORE_TEST(blank_manifest_misplaced),
         STORE_TEST(readmitted),
+        STORE_TEST(lesser_damage_hides_no_rollback),
         STORE_TEST(discards_some_partitions),
         STORE_TEST(former_replica_discards),
         STORE_TEST(former_replica_discards_in_flight),
