@@ -40,6 +40,10 @@
     X(damaged_partition_votes, "a partition that may have lost versions votes with what remains")  \
     X(delete_absent, "a deleted key is reported as never written")                                 \
     X(emptied_shard_starts, "a shard that has lost all its files starts as a new one")             \
+    X(rollback_forgotten, "a client forgets that it has accepted a shorter log")                   \
+    X(rollback_hidden_by_writes, "new writes make up for those that a snapshot lacks")             \
+    X(rollback_unwitnessed, "the witness does not advance after a reported rollback")              \
+    X(proof_outlives_restart, "a resumed repair clears the marker of a restarted shard")           \
     X(rolled_back_serves, "a shard that is behind its witness votes and serves as a source")       \
     X(readmitted_without_marker, "a wiped node votes as soon as it is readmitted")                 \
     X(older_map_accepted, "a node accepts a map with an older epoch")                              \

@@ -62,7 +62,7 @@ static void clear_frame(struct client *client, struct request *request,
 static bool clear_is_allowed(const struct client *client, const struct repair *repair,
                              uint32_t node, const struct repair_marker *marker)
 {
-    if (client->map.epoch == repair->proof_epoch)
+    if (client->map.epoch == repair->proof_epoch || KHO_MUTATION(proof_outlives_restart))
         return true;
     const struct session *session = client->endpoints[node]->sessions[marker->shard];
     return marker->reported.epoch < repair->proof_epoch && session != NULL &&

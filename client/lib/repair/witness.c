@@ -57,7 +57,8 @@ bool witness_is_due(const struct client *client, const struct repair *repair, st
     int authority_status = map_in_etcd(map) ? 0 : repair->skip_reasons[map->authority];
     if (repair->map_conflict || (authority_status != 0 && authority_status != KHO_EROLLEDBACK))
         return false;
-    if (!repair->witness_tried && rollback_is_unwitnessed(client, repair))
+    if (!repair->witness_tried && rollback_is_unwitnessed(client, repair) &&
+        !KHO_MUTATION(rollback_unwitnessed))
         return true;
     uint64_t latest = map_latest_witness(map);
     bool due = now.wall_ms >= map->witnessed_ms + KHO_WITNESS_INTERVAL_MS ||

@@ -25,16 +25,16 @@ void rollback_ask(const struct client *client, struct session *session,
 }
 
 /* Returns the durable sequence to compare. After a restart, that is the one at the start, so that
- * new writes hide nothing. It never grows, and a shard ignores a service's report. A client that
- * has reported in vain therefore takes the present one, once a repair has stamped the shard again.
- */
+ * new writes hide nothing. A shard ignores a service's report, so that service would refuse it
+ * forever. It therefore compares the present sequence once the shard has a later witness. */
 static uint64_t sequence_of(const struct client *client, const struct session *session)
 {
     const struct wire_hello_node *hello = &session->hello;
     bool restarted = kho_load64(hello->boot.bytes) != session->boot;
     bool overruled =
         session->error == KHO_EROLLEDBACK && witness_of(client, session) > session->epoch;
-    if (!restarted || overruled || (hello->flags & KHO_HELLO_START) == 0)
+    if (!restarted || overruled || (hello->flags & KHO_HELLO_START) == 0 ||
+        KHO_MUTATION(rollback_hidden_by_writes))
         return hello->durable;
     return kho_load64(hello->boot.bytes + 8);
 }
@@ -48,7 +48,7 @@ int rollback_check(const struct client *client, struct session *session)
     }
     if ((shorter || session->loss_epoch != 0) && (session->hello.flags & KHO_HELLO_DAMAGED) == 0)
         return KHO_EROLLEDBACK;
-    if (shorter)
+    if (shorter && !KHO_MUTATION(rollback_forgotten))
         session->loss_epoch = kho_max(session->loss_epoch, session->epoch);
     session->durable_sequence = session->hello.durable;
     session->boot = kho_load64(session->hello.boot.bytes);
