@@ -18,6 +18,9 @@ kho-bench - measure the throughput and latency of kho
 *KHO_CERTS*
 	The default of *--certs*.
 
+*KHO_ETCD*
+	The default of *--etcd*.
+
 *TMPDIR*
 	The default of *--dir*.
 

@@ -163,7 +163,7 @@ static int create_all(struct collections *collections, struct connection *connec
         int error = collection_create(connection, &settings, false, NULL);
         /* If the call failed, for example with a timeout, the collection may still exist. Count it
          * as created so that the cleanup drops it, unless the call was refused. */
-        if (error != KHO_ECOLLECTIONEXISTS && error != KHO_EDENIED)
+        if (error != KHO_ECOLLECTIONEXISTS && error != KHO_EDENIED && error != KHO_EETCD)
             collections->created++;
         if (error == 0 && collections->service != NULL)
             error = grant(connection, collections->service, name);
@@ -177,7 +177,8 @@ int collections_prepare(struct collections *collections)
 {
     struct connection *connection = NULL;
     struct kho_cluster_info cluster;
-    int error = connection_open(&connection, collections->seeds, collections->certs);
+    int error = connection_open_with_etcd(&connection, collections->seeds, collections->certs,
+                                          &collections->etcd);
     if (error == 0)
         error = kho_cluster(connection->client, &cluster);
     if (error != 0)
@@ -197,7 +198,8 @@ int collections_prepare(struct collections *collections)
 static int drop_collection(const struct collections *collections, const char *name)
 {
     struct connection *connection = NULL;
-    int error = connection_open(&connection, collections->seeds, collections->certs);
+    int error = connection_open_with_etcd(&connection, collections->seeds, collections->certs,
+                                          &collections->etcd);
     if (error == 0) {
         connection->deadline_ms = DROP_DEADLINE_MS;
         error = collection_drop(connection, name, true, NULL);

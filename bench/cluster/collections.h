@@ -11,6 +11,7 @@
 #include <stdint.h>
 
 #include "bench/cluster/node_stats.h"
+#include "client/ops/cluster/target.h"
 
 #define COLLECTIONS_PREFIX   "bench."
 #define COLLECTIONS_CHECK_MS 3000u
@@ -24,6 +25,7 @@ struct capacity {
 struct collections {
     const char *seeds;        /* the cluster's addresses; borrowed */
     const char *certs;        /* an admin's certificate directory, or NULL; borrowed */
+    struct target_etcd etcd;  /* needed if etcd is the map authority; borrowed */
     const char *service;      /* the service to grant all rights to, or NULL; borrowed */
     const char *const *names; /* collection names, starting with COLLECTIONS_PREFIX; borrowed */
     size_t count;

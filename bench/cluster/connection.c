@@ -9,8 +9,17 @@
 
 int connection_open(struct connection **ret_connection, const char *seeds, const char *certs)
 {
-    const struct target target = {
-        .seeds = seeds, .certs = certs, .deadline_ms = CONNECT_DEADLINE_MS, .lingers = true};
+    return connection_open_with_etcd(ret_connection, seeds, certs, &(struct target_etcd){0});
+}
+
+int connection_open_with_etcd(struct connection **ret_connection, const char *seeds,
+                              const char *certs, const struct target_etcd *etcd)
+{
+    const struct target target = {.seeds = seeds,
+                                  .certs = certs,
+                                  .etcd = *etcd,
+                                  .deadline_ms = CONNECT_DEADLINE_MS,
+                                  .lingers = true};
     struct ops_error error;
     char message[ADDRESS_MESSAGE_SIZE];
     int status = address_list_check(seeds, message, sizeof message)

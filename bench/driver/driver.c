@@ -88,6 +88,8 @@ bool driver_start(struct driver *d, struct collections collections, uint64_t rec
     d->load_certs = o->secure ? d->local.service_certs : o->certs;
     collections.certs = o->secure ? d->local.admin_certs : o->certs;
     collections.service = o->secure ? LOCAL_SERVICE : NULL;
+    collections.etcd = o->etcd;
+    collections.etcd.password = o->etcd_password[0] != '\0' ? o->etcd_password : NULL;
     collections.audit = o->audit;
     if (local) /* Skip the capacity check, because a run may fill the nodes that it has started. */
         collections.records = collections.bytes = 0;

@@ -1,7 +1,11 @@
 /* driver_options.c: chooses local nodes or a running cluster, and how they are secured. */
 #include "bench/driver/driver_options.h"
 
+#include <errno.h>
+#include <stdio.h>
 #include <string.h>
+
+#include <internal/base/address.h>
 
 #include <internal/base/base.h>
 
@@ -19,6 +23,44 @@ static bool wants_local_nodes(const struct args *args)
     return args_spec_find(args, "cluster", &similar) == NULL;
 }
 
+static bool etcd_password_read(const struct args *args, struct driver_options *o)
+{
+    const char *path = args_text(args, "etcd-password-file");
+    if (path == NULL)
+        return true;
+    if (o->etcd.user == NULL)
+        return args_fail(args, "--etcd-password-file needs --etcd-user");
+    FILE *file = fopen(path, "re");
+    if (file == NULL)
+        return args_fail(args, "--etcd-password-file %s: %s", path, strerror(errno));
+    const char *line = fgets(o->etcd_password, sizeof o->etcd_password, file);
+    size_t len = line != NULL ? strcspn(line, "\r\n") : 0;
+    fclose(file);
+    o->etcd_password[len] = '\0';
+    return len > 0 || args_fail(args, "--etcd-password-file %s: its first line is empty", path);
+}
+
+static bool etcd_choose(const struct args *args, struct driver_options *o)
+{
+    const char *given = args_text(args, "etcd");
+    o->etcd =
+        (struct target_etcd){.endpoints = given != NULL ? given : args_environment("KHO_ETCD"),
+                             .user = args_text(args, "etcd-user"),
+                             .ca = args_text(args, "etcd-ca"),
+                             .cert = args_text(args, "etcd-cert"),
+                             .key = args_text(args, "etcd-key")};
+    struct address_list list = {.rest = o->etcd.endpoints};
+    while (o->etcd.endpoints != NULL && address_list_next(&list)) {
+        char url[ADDRESS_URL_SIZE];
+        const char *problem = address_parse_etcd(list.item, list.len, false, url);
+        if (problem != NULL)
+            return args_fail(args, "%s: invalid endpoint '%.*s': %s",
+                             given != NULL ? "--etcd" : "KHO_ETCD", (int)list.len, list.item,
+                             problem);
+    }
+    return etcd_password_read(args, o);
+}
+
 static bool cluster_choose(const struct args *args, struct driver_options *o)
 {
     if (o->local != 0)
@@ -33,7 +75,7 @@ static bool cluster_choose(const struct args *args, struct driver_options *o)
             "--secure and --insecure apply only to local nodes; a secured --cluster needs --certs");
     if (o->certs == NULL)
         o->certs = args_environment("KHO_CERTS");
-    return true;
+    return etcd_choose(args, o);
 }
 
 static bool local_choose(const struct args *args, struct driver_options *o)
@@ -42,6 +84,8 @@ static bool local_choose(const struct args *args, struct driver_options *o)
         return args_fail(args, "give only one of --secure and --insecure");
     if (o->certs != NULL)
         return args_fail(args, "--certs needs --cluster");
+    if (args_flag(args, "etcd"))
+        return args_fail(args, "--etcd needs --cluster");
     if (o->local == 0)
         o->local = 3;
     o->secure = !args_flag(args, "insecure");

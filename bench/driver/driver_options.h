@@ -3,18 +3,21 @@
 #define KHO_BENCH_DRIVER_DRIVER_OPTIONS_H
 
 #include "bench/util/options.h"
+#include "client/ops/cluster/target.h"
 
 struct driver_options {
-    const char *cluster;     /* the addresses of a running cluster, or NULL for local nodes */
-    const char *certs;       /* an admin's certificate directory for that cluster, or NULL */
-    uint64_t local;          /* the number of local nodes, or 0 */
-    uint64_t shards;         /* the number of shards per local node */
-    uint64_t memory_bytes;   /* limit per local node; 0 derives it from the number of records */
-    const char *dir;         /* the parent of the local nodes' directory, or NULL */
-    bool secure;             /* The local nodes use TLS, grants, audit and encryption. */
-    bool audit;              /* The benchmark's collections are audited. */
-    bool keep;               /* The collections, or the data of local nodes, are not removed. */
-    const char *json, *html; /* the paths of the report and of its page, or NULL */
+    const char *cluster;      /* the addresses of a running cluster, or NULL for local nodes */
+    const char *certs;        /* an admin's certificate directory for that cluster, or NULL */
+    struct target_etcd etcd;  /* that cluster's etcd, without the password */
+    char etcd_password[1024]; /* empty if there is none */
+    uint64_t local;           /* the number of local nodes, or 0 */
+    uint64_t shards;          /* the number of shards per local node */
+    uint64_t memory_bytes;    /* limit per local node; 0 derives it from the number of records */
+    const char *dir;          /* the parent of the local nodes' directory, or NULL */
+    bool secure;              /* The local nodes use TLS, grants, audit and encryption. */
+    bool audit;               /* The benchmark's collections are audited. */
+    bool keep;                /* The collections, or the data of local nodes, are not removed. */
+    const char *json, *html;  /* the paths of the report and of its page, or NULL */
 };
 
 /* Entries for option tables. DRIVER_OPTIONS is for all benchmarks, DRIVER_LOCAL_OPTIONS for those
@@ -35,6 +38,12 @@ struct driver_options {
                         "Default: $KHO_CLUSTER, unless an option for local nodes is given."},      \
     {"certs", "DIR", "With --cluster, use this admin's certificate. Default: $KHO_CERTS."},        \
     {"audit", NULL, "With --certs, log each access in the nodes' audit logs."},                    \
+    {"etcd", "URL,...", "With --cluster, the etcd that is its authority. Default: $KHO_ETCD."},    \
+    {"etcd-user", "NAME", "User name for etcd."},                                                  \
+    {"etcd-password-file", "FILE", "File whose first line is that user's password."},              \
+    {"etcd-ca", "FILE", "Trusted CA certificates for etcd. Default: those of the system."},        \
+    {"etcd-cert", "FILE", "Client certificate for etcd."},                                         \
+    {"etcd-key", "FILE", "Private key of that certificate."},                                      \
     DRIVER_LOCAL_OPTIONS
 /* clang-format on */
 

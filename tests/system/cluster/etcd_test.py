@@ -21,7 +21,7 @@ import time
 import pytest
 
 from etcd_cluster import EtcdCluster, b64, certificate, missing
-from harness import KHO, STATUS, add_cleanup, path, run, say, start_subprocess, wait_for
+from harness import BIN, KHO, STATUS, add_cleanup, path, run, say, start_subprocess, wait_for
 from history import Story
 
 pytestmark = pytest.mark.skipif(missing(), reason="etcd is not installed (Debian package etcd-server)")
@@ -94,6 +94,14 @@ def test_a_new_cluster_can_use_etcd_from_the_start(clusters, etcd):
     run(KHO, *target, "collection", "create", "begun")
     report = run(KHO, *target, *STATUS, "--json").json()
     assert in_etcd(report), "etcd is the map authority: %s" % report
+
+    say("kho-bench has the option that it asks for, and then creates and drops its collection")
+    bench = (os.path.join(BIN, "kho-bench"), "put", "--seconds", "1", "--warmup", "0", "--records", "100",
+             "--rate", "20", "--batch", "1")
+    refused = run(*bench, "--cluster", node.address, expect=1)
+    assert "--etcd" in refused.text and "cannot drop" not in refused.text, str(refused)
+    run(*bench, *target)
+    assert "bench." not in run(KHO, *target, "collection", "ls").text
     node.stop()
 
 
