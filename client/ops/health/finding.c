@@ -100,8 +100,10 @@ void finding_advise(const struct snapshot *snapshot, struct finding *finding, en
         free(template);
     }
     if (command == NULL) {
-        command = render(snapshot, finding, facts, remedy->command);
-        KHO_ASSERT(command != NULL || remedy->command == NULL);
+        const char *template =
+            remedy->uses_systemd && snapshot->local_dir != NULL ? NULL : remedy->command;
+        command = render(snapshot, finding, facts, template);
+        KHO_ASSERT(command != NULL || template == NULL);
     } else if (remedy->playbook_note != NULL) {
         char *start = text;
         text = ops_format("%s %s", start, remedy->playbook_note);

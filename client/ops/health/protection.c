@@ -226,10 +226,14 @@ static bool awaits_officer(const struct protection *protection)
            strcmp(protection->report.code, status_code_name(KHO_EDENIED)) == 0;
 }
 
-static enum remedy_code remedy_of(const struct protection *protection)
+static enum remedy_code remedy_of(const struct snapshot *snapshot,
+                                  const struct protection *protection)
 {
     bool damaged = strcmp(protection->report.code, status_code_name(KHO_ECHECKSUM)) == 0;
     bool denied = strcmp(protection->report.code, status_code_name(KHO_EDENIED)) == 0;
+    bool idle_local = snapshot->local_dir != NULL && protection->report.failed_at_ms == 0;
+    if (protection->kind == PROTECTION_REPAIR)
+        return idle_local ? REMEDY_start_local_repair : REMEDY_check_job;
     if (protection->kind == PROTECTION_BACKUP && denied)
         return REMEDY_grant_list;
     if (awaits_officer(protection))
@@ -279,7 +283,7 @@ static void judge(struct snapshot *snapshot, const struct protection *protection
               {"state", state}, {"key", protection->key}, {"job", kinds[protection->kind].job});
     struct finding *finding = finding_add(snapshot, kinds[protection->kind].code, NULL, facts);
     if (finding->advice.code == NULL)
-        finding_advise(snapshot, finding, remedy_of(protection), facts);
+        finding_advise(snapshot, finding, remedy_of(snapshot, protection), facts);
     free(state);
     finding->protection = protection;
     /* Admins, and the clients of an insecure cluster, use a copy without a grant. If a job has ever

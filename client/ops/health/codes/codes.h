@@ -10,6 +10,8 @@
 #ifndef KHO_CLIENT_OPS_HEALTH_CODES_CODES_H
 #define KHO_CLIENT_OPS_HEALTH_CODES_CODES_H
 
+#include <stdbool.h>
+
 enum finding_code {
 #define FINDING(name, ...) FINDING_##name,
 #include "client/ops/health/codes/findings.def"
@@ -57,6 +59,7 @@ struct remedy {
     const char *command;
     const char *playbook;      /* replaces the command if the playbooks manage the cluster */
     const char *playbook_note; /* follows the text in that case */
+    bool uses_systemd;         /* the command is left out for a local cluster, which has no units */
 };
 
 extern const struct finding_kind finding_kinds[FINDING_CODES];

@@ -363,6 +363,18 @@ static struct snapshot *with_offsite(uint64_t at_ms, uint64_t due_ms, const char
     return with_report(PROTECTION_DIRECTORY, run_record_encode(&record), waiver);
 }
 
+/* A local cluster has no units, so no remedy names systemctl. */
+static void test_local_cluster_has_no_units(void **state)
+{
+    (void)state;
+    struct snapshot *snapshot = with_report(PROTECTION_REPAIR, NULL, "");
+    snapshot->local_dir = strdup("kho-local");
+    expect(snapshot, "healthy", "repair_lapsed", "");
+    snapshot = with_run(PROTECTION_BACKUP, 60001, "");
+    snapshot->local_dir = strdup("kho-local");
+    expect(snapshot, "degraded", "backup_lapsed", "");
+}
+
 /* A report is valid for its stated time, in both directions. A waiver covers only one success. */
 static void test_lapses(void **state)
 {
@@ -465,10 +477,10 @@ int main(void)
         cmocka_unit_test(test_downtime),        cmocka_unit_test(test_advice_for_down),
         cmocka_unit_test(test_other_cluster),   cmocka_unit_test(test_advice_details),
         cmocka_unit_test(test_endings),         cmocka_unit_test(test_expired_node),
-        cmocka_unit_test(test_lapses),          cmocka_unit_test(test_harmless_advice),
-        cmocka_unit_test(test_privacy),         cmocka_unit_test(test_limits),
-        cmocka_unit_test(test_version_lead),    cmocka_unit_test(test_reader),
-        cmocka_unit_test(test_plural),
+        cmocka_unit_test(test_lapses),          cmocka_unit_test(test_local_cluster_has_no_units),
+        cmocka_unit_test(test_harmless_advice), cmocka_unit_test(test_privacy),
+        cmocka_unit_test(test_limits),          cmocka_unit_test(test_version_lead),
+        cmocka_unit_test(test_reader),          cmocka_unit_test(test_plural),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
