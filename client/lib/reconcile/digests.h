@@ -63,10 +63,12 @@ void digest_set_stop(struct client *client, struct digest_set *digest_set);
 /* Returns the digest of a table on a node, or NULL if the node has no records in it. */
 const struct wire_digest_entry *digest_set_find(const struct digest_set *digest_set, uint32_t node,
                                                 uint32_t collection, uint32_t partition);
-/* Returns the size of a record in a digest, and thus in a plan. An index knows no key's length. */
-static inline uint32_t digest_record_bytes(const struct record *record)
+/* Estimates the bytes that a copy of a digest's records sends; NULL is allowed. A digest counts
+ * only their headers and values, because an index does not know the length of a key. */
+static inline uint64_t digest_copy_bytes(const struct wire_digest_entry *entry)
 {
-    return KHO_RECORD_HEADER + record->raw_len;
+    const uint64_t typical_key_len = 16;
+    return entry != NULL ? entry->bytes + entry->count * (typical_key_len + KHO_LINEAGE_SIZE) : 0;
 }
 /* Returns true if two digests summarise the same keys and versions. */
 static inline bool digests_equal(const struct wire_digest_entry *a,

@@ -549,7 +549,7 @@ int reconcile_start(struct client *client, struct reconcile *reconcile, struct k
                reconcile->skip != reconcile_all(reconcile));
     reconcile->failed = 0;
     reconcile->settle_error = 0;
-    reconcile->copied = reconcile->copied_bytes = reconcile->copied_digest_bytes = 0;
+    reconcile->copied = reconcile->copied_bytes = 0;
     reconcile->first = reconcile->window_size = 0;
     /* Start with 16 keys per read. If the struct is reused, keep the number that was derived from
      * the earlier record sizes. */

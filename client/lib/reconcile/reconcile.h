@@ -118,9 +118,8 @@ struct reconcile {
     /* Results, in addition to those in the entries. */
     replica_mask_t failed; /* replicas whose requests failed; each has its own `status` */
     uint64_t copied;
-    uint64_t copied_bytes;        /* as they were sent */
-    uint64_t copied_digest_bytes; /* see digest_record_bytes() */
-    int settle_error;             /* the first error of a quorum read (settle.h), or 0 */
+    uint64_t copied_bytes;
+    int settle_error; /* the first error of a quorum read (settle.h), or 0 */
 
     /* Private state. */
     enum reconcile_phase phase;

@@ -11,7 +11,6 @@
  * then checks what remains. */
 #include "client/lib/reconcile/reconcile_copy.h"
 
-#include "client/lib/reconcile/digests.h"
 #include "client/lib/reconcile/reconcile_internal.h"
 #include "client/lib/reconcile/reconcile_settle.h"
 
@@ -261,9 +260,6 @@ static void reconcile_write_frame(struct client *client, struct request *request
             reconcile_entry_of(reconcile, slot)->have |= replica_bit(k);
             reconcile->copied++;
             reconcile->copied_bytes += slot->len;
-            struct record record;
-            if (record_decode(slot->bytes, slot->len, &record) > 0)
-                reconcile->copied_digest_bytes += digest_record_bytes(&record);
         } else {
             slot->needs_probe |= status == KHO_EPURGED;
             slot->refusal = slot->refusal != 0 ? slot->refusal : status;

@@ -67,7 +67,6 @@ struct backfill_write {
     struct request request;
     struct wire_stream_position page; /* the start of the page that the blocks are from */
     uint32_t raw_len;
-    uint64_t digest_bytes; /* see digest_record_bytes() */
     uint8_t body[];
 };
 
@@ -477,7 +476,7 @@ static void write_frame(struct client *client, struct request *request,
     }
     result->records_copied += stored;
     result->records_backfilled += stored;
-    result->bytes_copied += write->digest_bytes * stored / request->count;
+    result->bytes_copied += (uint64_t)write->raw_len * stored / request->count;
 }
 
 static void write_ended(struct client *client, struct request *request, int status)
@@ -501,14 +500,11 @@ static bool node_holds_record(const struct map *map, uint32_t node, const struct
     return map_is_replica_in_any_placement(map, partition, collection.replicas, node);
 }
 
-/* Counts the records of the compressed block at `stored`. Returns false if it is malformed, or if
- * the source is no replica of a record. */
-static bool write_add_block(const struct client *client, struct backfill_write *write,
-                            const struct wire_block_header *header, const uint8_t *stored)
+/* Returns true if `node` is a replica of every record in the compressed block at `stored`. */
+static bool node_holds_block(const struct client *client, uint32_t node,
+                             const struct wire_block_header *header, const uint8_t *stored)
 {
     _Static_assert(KHO_BLOCK_RAW_MAX <= KHO_CHUNK_MAX, "a block must fit in the scratch buffer");
-    bool trusted =
-        client->map.security.level == KHO_SECURITY_OFF || KHO_MUTATION(backfill_any_partition);
     uint8_t *raw = client->chunk_scratch;
     if (LZ4_decompress_safe((const char *)stored, (char *)raw, (int)header->stored_len,
                             (int)header->raw_len) != (int)header->raw_len)
@@ -516,10 +512,8 @@ static bool write_add_block(const struct client *client, struct backfill_write *
     for (uint32_t at = 0; at < header->raw_len;) {
         struct record record;
         int used = record_decode(raw + at, header->raw_len - at, &record);
-        if (used < 0 ||
-            (!trusted && !node_holds_record(&client->map, write->stream->source, &record)))
+        if (used < 0 || !node_holds_record(&client->map, node, &record))
             return false;
-        write->digest_bytes += digest_record_bytes(&record);
         at += (uint32_t)used;
     }
     return true;
@@ -541,10 +535,13 @@ static int stream_write(struct client *client, struct backfill_stream *stream, u
                                       .body = write->body,
                                       .body_len = len,
                                       .frame = write_frame};
+    bool trusted =
+        client->map.security.level == KHO_SECURITY_OFF || KHO_MUTATION(backfill_any_partition);
     for (uint32_t at = 0; at < len;) {
         struct wire_block_header header;
         int used = wire_block_header_decode(blocks + at, len - at, &header);
-        if (used < 0 || !write_add_block(client, write, &header, blocks + at + WIRE_BLOCK_HEADER)) {
+        if (used < 0 || (!trusted && !node_holds_block(client, stream->source, &header,
+                                                       blocks + at + WIRE_BLOCK_HEADER))) {
             client_release(client, write);
             return KHO_EMALFORMED;
         }
@@ -558,7 +555,7 @@ static int stream_write(struct client *client, struct backfill_stream *stream, u
     }
     queue_push(&stream->writes, &write->link);
     stream->bytes_in_flight += len;
-    repair->backfill->sent_bytes += write->digest_bytes;
+    repair->backfill->sent_bytes += write->raw_len;
     throttle_charge(&repair->throttle, &stream->step, write->raw_len, now.mono_ns);
     return 0;
 }

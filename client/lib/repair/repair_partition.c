@@ -88,7 +88,7 @@ static void unit_stop(struct client *client, struct repair_unit *unit)
 static void unit_count_copies(const struct repair_unit *unit)
 {
     unit->repair->result.records_copied += unit->reconcile.copied;
-    unit->repair->result.bytes_copied += unit->reconcile.copied_digest_bytes;
+    unit->repair->result.bytes_copied += unit->reconcile.copied_bytes;
 }
 
 void repair_work_suspend(struct client *client, struct repair *repair)

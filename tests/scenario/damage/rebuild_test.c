@@ -203,7 +203,7 @@ static void test_repeated_drain_is_related(void **state)
     story_end(r.s);
 }
 
-/* A move reports the records and bytes of its plan, with a backfill and without one. */
+/* A move counts whole records, with a backfill and without one, and its plan comes close. */
 static void test_move_copies_what_it_has_planned(void **state)
 {
     (void)state;
@@ -226,7 +226,10 @@ static void test_move_copies_what_it_has_planned(void **state)
         struct kho_repair_result result = end(&r);
         assert_int_equal(result.records_backfilled > 0, value_len < VALUE_MAX);
         assert_int_equal(result.records_copied, planned.records);
-        assert_int_equal(result.bytes_copied, planned.bytes);
+        uint64_t keyless =
+            result.records_copied * (KHO_RECORD_HEADER + KHO_LINEAGE_SIZE + value_len);
+        assert_true(result.bytes_copied >= keyless + result.records_copied * strlen("citizen-0"));
+        assert_in_range(planned.bytes, result.bytes_copied, result.bytes_copied * 104 / 100);
     }
 }
 

@@ -261,7 +261,7 @@ static void member_count_transfer(const struct client *client, struct member *me
             const struct wire_digest_entry *entry = digest_set_find(
                 &member->digest_set, map_placement_node(old, k), collection.id, partition);
             records = kho_max(records, entry != NULL ? entry->count : 0);
-            bytes = kho_max(bytes, entry != NULL ? entry->bytes : 0);
+            bytes = kho_max(bytes, digest_copy_bytes(entry));
         }
         member->result.records += records * replicas_new;
         member->result.bytes += bytes * replicas_new;

@@ -41,7 +41,7 @@ static bool plan_add_collection(const struct map *map, struct member *member, ui
             digest_set_find(&member->digest_set, nodes[k], collection->id, partition);
         intact |= replica_intact(&member->digest_set, nodes[k], partition) ? replica_bit(k) : 0;
         records = kho_max(records, entry != NULL ? entry->count : 0);
-        bytes = kho_max(bytes, entry != NULL ? entry->bytes : 0);
+        bytes = kho_max(bytes, digest_copy_bytes(entry));
     }
     member->rebuild_plan.records += own != 0 ? records : 0;
     member->rebuild_plan.bytes += own != 0 ? bytes : 0;

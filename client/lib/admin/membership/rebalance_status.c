@@ -94,7 +94,7 @@ static bool collection_count(const struct client *client, struct rebalance *reba
         if ((placements.previous & replica_bit(k)) == 0 || entry == NULL || entry->count < records)
             continue;
         records = entry->count;
-        bytes = entry->bytes;
+        bytes = digest_copy_bytes(entry);
     }
     for (uint32_t k = 0; k < replica_count; k++) {
         if ((placements.previous & replica_bit(k)) != 0 || records == 0)
