@@ -11,7 +11,7 @@
 #include "client/ops/base/atomic_file.h"
 #include "client/ops/base/memory.h"
 
-enum { HEADER_SIZE = 32, FILE_MAX = 64 << 20 };
+enum { HEADER_SIZE = 40, FILE_MAX = 64 << 20 };
 
 void rotation_load(struct rotation *rotation)
 {
@@ -27,6 +27,7 @@ void rotation_load(struct rotation *rotation)
         rotation->mark = kho_load64(from + 8);
         rotation->cursor = kho_load64(from + 16);
         rotation->time_ms = kho_load64(from + 24);
+        rotation->inspected_ms = kho_load64(from + 32);
         for (size_t at = HEADER_SIZE; at + 8 <= len; at += 8)
             rotation_add_pending(rotation, kho_load64(from + at));
     }
@@ -42,6 +43,7 @@ void rotation_store(const struct rotation *rotation)
     kho_store64(to + 8, rotation->mark);
     kho_store64(to + 16, rotation->cursor);
     kho_store64(to + 24, rotation->time_ms);
+    kho_store64(to + 32, rotation->inspected_ms);
     for (size_t i = 0; i < rotation->pending_count; i++)
         kho_store64(to + HEADER_SIZE + 8 * i, rotation->pending[i]);
     kho_store64(to, XXH3_64bits(to + 8, len - 8));
@@ -55,7 +57,7 @@ void rotation_fini(struct rotation *rotation)
     free(rotation->pending);
 }
 
-static uint64_t quota_of(const struct rotation *rotation, uint64_t elapsed_ms)
+uint64_t rotation_quota(const struct rotation *rotation, uint64_t elapsed_ms)
 {
     return kho_max(elapsed_ms / rotation->unit_ms, rotation->quota_min);
 }
@@ -65,12 +67,12 @@ uint64_t rotation_begin(struct rotation *rotation, uint64_t now_ms)
     uint64_t elapsed_ms =
         kho_min(now_ms - kho_min(rotation->time_ms, now_ms), rotation->interval_ms);
     rotation->time_ms = now_ms - elapsed_ms;
-    return quota_of(rotation, elapsed_ms);
+    return rotation_quota(rotation, elapsed_ms);
 }
 
 uint64_t rotation_duration_ms(const struct rotation *rotation, uint64_t count)
 {
-    uint64_t quota = quota_of(rotation, rotation->interval_ms);
+    uint64_t quota = rotation_quota(rotation, rotation->interval_ms);
     return kho_max((count + quota - 1) / quota, 1) * rotation->interval_ms;
 }
 

@@ -5,8 +5,8 @@
  * directory. Instead, a rotation through all old units takes longer.
  *
  * The file "checked" in the directory has little-endian numbers of 8 bytes: the XXH3-64 of the
- * rest, `mark`, `cursor`, `time_ms` and the pending units. If it is missing or damaged, all units
- * are new. */
+ * rest, `mark`, `cursor`, `time_ms`, `inspected_ms` and the pending units. If it is missing or
+ * damaged, all units are new. */
 #ifndef KHO_CLIENT_OPS_BASE_ROTATION_H
 #define KHO_CLIENT_OPS_BASE_ROTATION_H
 
@@ -22,10 +22,11 @@ struct rotation {
     uint64_t quota_min;
 
     /* These are stored. The caller defines the first two, which start as 0. */
-    uint64_t mark;     /* where the new units begin */
-    uint64_t cursor;   /* the next old unit */
-    uint64_t time_ms;  /* the quota is used up to this time */
-    uint64_t *pending; /* sorted; the units that have failed or are unfinished */
+    uint64_t mark;         /* where the new units begin */
+    uint64_t cursor;       /* the next old unit */
+    uint64_t time_ms;      /* the quota is used up to this time */
+    uint64_t inspected_ms; /* when the caller last looked for changed files, if it needs that */
+    uint64_t *pending;     /* sorted; the units that have failed or are unfinished */
     size_t pending_count;
 };
 
@@ -34,8 +35,9 @@ void rotation_load(struct rotation *rotation);
 void rotation_store(const struct rotation *rotation);
 void rotation_fini(struct rotation *rotation);
 
-/* Returns the quota of a round that begins now. Quota that is older than one interval is dropped.
- */
+/* Returns the quota that accrues in this time. */
+uint64_t rotation_quota(const struct rotation *rotation, uint64_t elapsed_ms);
+/* Returns the quota of a round that begins now, which is at most that of one interval. */
 uint64_t rotation_begin(struct rotation *rotation, uint64_t now_ms);
 /* Returns how long a rotation through `count` units takes, if each round ends within its interval.
  */

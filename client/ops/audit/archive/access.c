@@ -20,6 +20,7 @@
 #include <stdio.h>
 
 #include "client/ops/audit/archive/sort.h"
+#include "client/ops/base/memory.h"
 
 enum {
     EVENT_SPAN_MS = 2000, /* the longest time between the shards' entries of one event */
@@ -423,6 +424,55 @@ size_t accesses_fold(struct access *accesses, size_t count)
     return kept;
 }
 
+static void routine_add(struct routines *routines, const struct access *call)
+{
+    for (size_t i = 0; i < routines->count; i++) {
+        struct access *known = &routines->accesses[i];
+        if (known->client == call->client && known->actor == call->actor &&
+            known->collection == call->collection && known->section == call->section &&
+            known->verbs == call->verbs && known->uncertain == call->uncertain &&
+            known->unverified == call->unverified) {
+            entry_count(known, call);
+            known->times = times_add(known->times, call->times);
+            known->combined = true;
+            return;
+        }
+    }
+    *ARRAY_PUSH(routines->accesses, routines->count) = *call;
+}
+
+/* Returns true if the entries of one call are no longer needed. */
+static bool routine_take(struct access *entries, size_t length, uint64_t now_ms,
+                         struct routines *routines)
+{
+    for (size_t i = 0; i < length; i++)
+        if (page_class(&entries[i]) == 0 || entries[i].until_ms + LISTING_PAUSE_MS >= now_ms)
+            return false;
+    const struct access call = call_merge(entries, length);
+    if (call.entries == 0)
+        return true; /* it has covered only witnesses */
+    bool routine = call.section == SECTION_MAINTENANCE ||
+                   (call.section == SECTION_BULK && call.verbs == VERB(FOLLOWED));
+    if (routine)
+        routine_add(routines, &call);
+    return routine;
+}
+
+size_t accesses_take_routines(struct access *accesses, size_t count, uint64_t now_ms,
+                              struct routines *routines)
+{
+    size_t kept = 0;
+    array_sort(accesses, count, sizeof *accesses, by_call);
+    for (size_t at = 0, length; at < count; at += length) {
+        length = call_length(accesses + at, count - at);
+        if (routine_take(accesses + at, length, now_ms, routines))
+            continue;
+        memmove(accesses + kept, accesses + at, length * sizeof *accesses);
+        kept += length;
+    }
+    return kept;
+}
+
 /* --- The calls of one transfer ---------------------------------------------------------------- */
 
 /* Returns true if `call` continues the transfer in `line`. The line of an upload has `upload` set
@@ -490,8 +540,13 @@ size_t accesses_merge(struct access *accesses, size_t count)
         accesses[kept] = call_merge(accesses + at, length);
         kept += accesses[kept].entries > 0;
     }
-    array_sort(accesses, kept, sizeof *accesses, by_time);
+    accesses_sort_by_time(accesses, kept);
     return transfers_merge(accesses, kept);
+}
+
+void accesses_sort_by_time(struct access *accesses, size_t count)
+{
+    array_sort(accesses, count, sizeof *accesses, by_time);
 }
 
 /* --- The fields of an access ------------------------------------------------------------------ */
@@ -583,7 +638,7 @@ size_t accesses_summarise(struct access *accesses, size_t count)
         line->verbs |= next.verbs;
         if ((line->verbs & VERB(REFUSED_READ)) != 0)
             line->verbs &= ~VERB(REFUSED_LOOKUP); /* both have the same words */
-        line->times += next.times;
+        line->times = times_add(line->times, next.times);
         line->records = kho_max(line->records, next.records);
         line->hedged = false;
         line->combined = true;

@@ -95,6 +95,19 @@ static inline bool access_lasted(const struct access *access)
  * Only the `times` of a listing without values can become lower, because one shard's count is
  * continued. */
 size_t accesses_fold(struct access *accesses, size_t count);
+
+/* Calls that recur for as long as a cluster runs, and reveal no value: the feeds that have only
+ * checked for changes, and the listings of maintenance. Each sender has one merged access. */
+struct routines {
+    struct access *accesses; /* owned */
+    size_t count;
+};
+/* Moves the routine calls that ended a day before `now_ms` from the entries to `routines`. Returns
+ * the new count. If an entry of such a call arrives later, it becomes an access of its own. */
+size_t accesses_take_routines(struct access *accesses, size_t count, uint64_t now_ms,
+                              struct routines *routines);
+void accesses_sort_by_time(struct access *accesses, size_t count);
+
 /* Merges single entries in place, and sorts the result by time. Returns the new count. */
 size_t accesses_merge(struct access *accesses, size_t count);
 /* Combines merged accesses of the same service, purpose and official, in place. Direct accesses are

@@ -5,9 +5,9 @@
  *
  * Sections 0 to 256 are sorted sets of the numbers 256 * term + part. Each number is stored in 4
  * bytes, as its difference from the previous one.
- *   0 to 255   the keys, and the ranges within one prefix (struct index_row). The section is the
- * low byte of the partition. The term is its high byte, followed by the prefix 256        all other
- * rows. The term is their bucket, or one of enum part_term
+ *   0 to 255   the keys, and the ranges within one prefix (struct index_row). The section is
+ *              the low byte of the partition. The term is its high byte, followed by the prefix
+ *   256        all other rows. The term is their bucket, or one of enum part_term
  *
  * Section 257 counts the pages of feeds, because a mirror has some in every part. It has one item
  * (format.h) for all pages that differ only in their time. Its block has the CLIENT and the RANGE

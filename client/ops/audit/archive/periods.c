@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "client/ops/audit/archive/files.h"
+#include "client/ops/audit/archive/part_index.h"
 #include "client/ops/base/directory.h"
 
 enum { RECORD_CHECKSUM = 24, RECORD_SIZE = 32 };
@@ -29,6 +30,20 @@ static struct summary record_read(const struct periods *periods, uint32_t number
         kho_load64(from + RECORD_CHECKSUM) != XXH3_64bits_withSeed(from, RECORD_CHECKSUM, number))
         return SUMMARY_UNKNOWN;
     return (struct summary){{kho_load64(from), kho_load64(from + 8)}, kho_load64(from + 16) != 0};
+}
+
+struct summary summary_read(const char *path, uint32_t number)
+{
+    struct crypto_bytes index;
+    struct summary summary;
+    size_t volume_len;
+    (void)file_map(path, UINT64_MAX, &index);
+    file_expect_random_reads(index);
+    if (!index_open(index, number, &volume_len, &summary) &&
+        !part_index_open(index, number, &volume_len, &summary))
+        summary = SUMMARY_UNKNOWN;
+    file_unmap(&index);
+    return summary;
 }
 
 int periods_open(struct periods *periods, const char *dir, const struct checkpoint *head,

@@ -23,6 +23,9 @@ struct periods {
     uint32_t count; /* the records, as far as their volumes have ended */
 };
 
+/* Returns the summary in a volume's index at `path`, or SUMMARY_UNKNOWN if that cannot be read. */
+struct summary summary_read(const char *path, uint32_t number);
+
 /* Opens the file. If `writable` is set, it creates the file, and removes the records of volumes
  * that have not ended. Returns 0 or -errno. After an error, `periods` can be used, and has no
  * records. */

@@ -55,6 +55,7 @@ static int index_write(const struct sealing *sealing, uint32_t number)
     struct path path;
     struct crypto_bytes volume;
     size_t len;
+    KHO_ASSERT(number >= sealing->head.first_volume && number < sealing->head.volume);
     int status =
         archive_map_volume(sealing->dir, &sealing->head, NULL, number, VOLUME_MAX, &volume);
     if (checkpoint_size(volume) == 0) {
@@ -69,19 +70,6 @@ static int index_write(const struct sealing *sealing, uint32_t number)
     free(index);
     file_unmap(&volume);
     return status == 0 ? directory_sync(sealing->dir) : status;
-}
-
-static struct summary summary_read(const char *path, uint32_t number)
-{
-    struct crypto_bytes index;
-    struct summary summary;
-    size_t volume_len;
-    (void)file_map(path, UINT64_MAX, &index);
-    if (!index_open(index, number, &volume_len, &summary) &&
-        !part_index_open(index, number, &volume_len, &summary))
-        summary = SUMMARY_UNKNOWN;
-    file_unmap(&index);
-    return summary;
 }
 
 int sealing_run(const struct sealing *sealing)

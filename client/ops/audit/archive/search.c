@@ -5,8 +5,9 @@
  * (periods.h). Their indexes supply the rows, or the parts to scan for them. All parts of a volume
  * are scanned if it is the last one, or if its index is missing or damaged.
  *
- * The search holds one part at a time, and folds the pages of listings as it goes. Its memory thus
- * depends on the number of calls that it finds, and not on the size of the archive.
+ * The search holds one part at a time, and folds the pages of listings and the routine calls
+ * (access.h) as it goes. Its memory thus depends on the other calls that it finds, and not on the
+ * size of the archive.
  *
  * A group tag is a hash that identifies the group of a key (audit_group_tag()). An entry has no
  * tag if its request contained only the fingerprint. In the search for a group, such an entry is
@@ -475,6 +476,15 @@ static int by_position(const void *left, const void *right)
                                   : compare_numbers(a->row.key, b->row.key);
 }
 
+/* The entry that was read last says how far in time the search has come. */
+static void entries_fold(struct search *search)
+{
+    uint64_t now_ms = search->accesses[search->access_count - 1].time_ms;
+    size_t count = accesses_fold(search->accesses, search->access_count);
+    search->access_count = search->folded_count =
+        accesses_take_routines(search->accesses, count, now_ms, &search->routines);
+}
+
 /* Reads and removes the candidates. Their rows refer to `items`, which is at `offset` in the
  * volume. Returns false if one of them is not there. */
 static bool candidates_read(struct search *search, struct crypto_bytes items, size_t offset)
@@ -487,8 +497,7 @@ static bool candidates_read(struct search *search, struct crypto_bytes items, si
             intact &= candidate_read(search, &all[i], items, offset);
     search->candidate_count = 0;
     if (search->access_count > 2 * search->folded_count + FOLD_MIN)
-        search->access_count = search->folded_count =
-            accesses_fold(search->accesses, search->access_count);
+        entries_fold(search);
     return intact;
 }
 
@@ -714,6 +723,9 @@ void search_run(struct search *search)
     volumes_read(search);
     entries_filter(search);
     search->access_count = accesses_merge(search->accesses, search->access_count);
+    for (size_t i = 0; i < search->routines.count; i++)
+        *ARRAY_PUSH(search->accesses, search->access_count) = search->routines.accesses[i];
+    accesses_sort_by_time(search->accesses, search->access_count);
     if (!search->events)
         notes_separate(search);
     unaudited_select(search);
@@ -724,6 +736,7 @@ void search_fini(struct search *search)
     checkpoint_fini(&search->head);
     maps_fini(&search->maps);
     free(search->accesses);
+    free(search->routines.accesses);
     free(search->notes);
     free(search->unaudited);
     free(search->gaps);

@@ -37,7 +37,8 @@ struct search {
     size_t target_count;
     struct candidate *candidates;
     size_t candidate_count;
-    size_t folded_count; /* the result of the latest accesses_fold() */
+    struct routines routines;
+    size_t folded_count; /* the entries that remained when they were last folded */
     uint32_t volume;     /* the number of the volume that is being read */
     bool wanted[TERMS];  /* TERM_FEEDS is off while the index supplies the pages of feeds */
     void *texts;         /* a tsearch() tree of the bodies that body_intern() has copied */

@@ -12,6 +12,7 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <stdarg.h>
+#include <sys/stat.h>
 
 #include <internal/base/clock.h>
 
@@ -310,6 +311,42 @@ static int volume_verify_alone(struct replay *replay, uint32_t number)
     return status == -ENOMEM ? status : result->change_count > changes;
 }
 
+/* Unlike the mtime, the ctime cannot be set by the owner of a file. */
+static bool file_changed_since(const char *path, uint64_t time_ms)
+{
+    struct stat info;
+    return lstat(path, &info) != 0 ||
+           (uint64_t)info.st_ctim.tv_sec * 1000 + (uint64_t)info.st_ctim.tv_nsec / 1000000 >
+               time_ms;
+}
+
+static bool volume_is_suspect(const struct replay *replay, uint32_t number)
+{
+    const char *dir = replay->result->dir;
+    uint64_t since_ms = replay->result->rotation->inspected_ms;
+    struct path volume, index;
+    return file_changed_since(volume_path(dir, number, &volume), since_ms) ||
+           file_changed_since(index_path(dir, number, &index), since_ms) ||
+           !periods_cover(&replay->periods, number, summary_read(index.text, number));
+}
+
+/* Makes the old volumes pending whose files have changed or are gone, or that `periods` hides, so
+ * that they need not wait for their turn. It reads no volume. Their number is limited, because all
+ * files of a copied archive look changed, and the new volumes must not wait for those. */
+static void old_volumes_inspect(struct replay *replay, uint64_t now_ms)
+{
+    struct rotation *rotation = replay->result->rotation;
+    uint64_t pending_max = rotation_quota(rotation, rotation->interval_ms);
+    for (uint32_t number = replay->result->head.first_volume;
+         number < rotation->mark && rotation->pending_count < pending_max; number++) {
+        if (gave_up(replay))
+            return;
+        if (!rotation_is_pending(rotation, number) && volume_is_suspect(replay, number))
+            rotation_add_pending(rotation, number);
+    }
+    rotation->inspected_ms = now_ms;
+}
+
 /* Verifies the pending volumes, and keeps those that are not known to be intact. */
 static int pending_verify(struct replay *replay)
 {
@@ -353,6 +390,7 @@ static int round_run(struct replay *replay)
     uint64_t now_ms = wall_clock_ms(), first_new = rotation->mark;
     uint64_t quota = kho_min(rotation_begin(rotation, now_ms), first_new - head->first_volume);
     replay->store_due_ms = clock_ms() + STORE_EVERY_MS;
+    old_volumes_inspect(replay, now_ms);
     int status = pending_verify(replay);
     for (uint64_t number = first_new; status == 0 && number <= head->volume; number++) {
         status = round_step(replay, number);

@@ -246,6 +246,7 @@ static int volume_resume(struct writer *writer)
 static bool volume_remove(const struct writer *writer, uint32_t number)
 {
     struct path path;
+    KHO_ASSERT(number < writer->head.first_volume);
     (void)unlink(index_path(writer->dir, number, &path));
     return tally_unlink(writer->dir, volume_path(writer->dir, number, &path)) == 0;
 }
@@ -458,6 +459,7 @@ static uint64_t first_volume_end_ms(const struct writer *writer)
 static int first_volume_expire(struct writer *writer, uint64_t end_ms, uint32_t retention_s)
 {
     struct path path;
+    KHO_ASSERT(retention_s > 0 && writer->head.first_volume < writer->head.volume);
     uint32_t number = writer->head.first_volume++;
     writer->head.expired_ms = end_ms;
     writer->head.retention_s = retention_s;

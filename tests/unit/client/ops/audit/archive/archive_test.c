@@ -654,6 +654,8 @@ static void a_copy_whose_head_is_older_than_a_pack_is_continued(void **state)
 
 /* --- Rotation --------------------------------------------------------------------------------- */
 
+static bool ctimes_hidden; /* as if the disk had damaged the files */
+
 static void volumes_add(int count)
 {
     for (int i = 0; i < count; i++) {
@@ -669,6 +671,8 @@ static size_t verify_round(bool stopped)
     const _Atomic bool stop = stopped;
     struct rotation rotation = {.dir = dir, .interval_ms = 1, .unit_ms = 1, .quota_min = 2};
     rotation_load(&rotation);
+    if (ctimes_hidden)
+        rotation.inspected_ms = UINT64_MAX;
     verification_fini(&found);
     found = (struct verification){
         .dir = dir, .crypto = site.parties.admin, .rotation = &rotation, .stop = &stop};
@@ -698,6 +702,7 @@ static void a_rotation_finds_each_changed_volume_and_keeps_reporting_it(void **s
 {
     struct path name;
     (void)state;
+    ctimes_hidden = true;
     volumes_add(6);
     assert_int_equal(verify_round(false), 0);
     for (uint32_t number = 1; number <= 6; number++) {
@@ -713,6 +718,36 @@ static void a_rotation_finds_each_changed_volume_and_keeps_reporting_it(void **s
         save(&saved);
         assert_int_equal(verify_round(false), 0);
     }
+    ctimes_hidden = false;
+}
+
+/* The rotation does not reach the first volumes in these rounds. */
+static void a_changed_old_file_is_found_before_its_turn(void **state)
+{
+    static const char *const names[] = {"0000000001.idx", "0000000001.log"};
+    struct periods periods;
+    (void)state;
+    feature_enable();
+    volumes_add(20);
+    assert_int_equal(verify_round(false), 0);
+    for (size_t i = 0; i < KHO_COUNT_OF(names); i++) {
+        usleep(30000); /* the file system's clock is coarse */
+        load(&saved, names[i]);
+        file = saved;
+        file.bytes[file.len / 2] ^= 0x48;
+        save(&file);
+        verify_round(true);
+        assert_int_not_equal(verify_round(false), 0);
+        assert_string_equal(found.changes[0].file, names[i]);
+        save(&saved);
+        assert_int_equal(verify_round(false), 0);
+    }
+    assert_int_equal(periods_open(&periods, dir, &site.writer.head, true), 0);
+    periods.count = 2;
+    assert_int_equal(periods_add(&periods, &site.writer.head, 3, (struct summary){0}), 0);
+    periods_close(&periods);
+    assert_int_equal(verify_round(false), 1);
+    assert_string_equal(found.changes[0].file, "periods");
 }
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -745,6 +780,7 @@ int main(void)
         TEST(a_copy_whose_head_is_older_than_a_pack_is_continued),
         TEST(a_round_takes_the_new_volumes_and_a_fixed_number_of_old_ones),
         TEST(a_rotation_finds_each_changed_volume_and_keeps_reporting_it),
+        TEST(a_changed_old_file_is_found_before_its_turn),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -66,18 +66,8 @@ static void volume_end(void)
     site_commit(&site);
 }
 
-/* Returns the accesses as "SERVICE VERB ENTRIES; ". The entries are followed by "xTIMES" for a
- * repetition, by a '?' if the access is uncertain, by "again" if it claims to be a rewrite, and by
- * any section other than the first. */
-static const char *who(const char *collection, const char *key, bool group)
+static void find(const char *collection, const char *key, bool group)
 {
-    static const char *const sections[] = {"", " bulk", " maintenance"};
-    static const char *const verbs[VERBS] = {
-        "read",     "scanned",        "erased",        "deleted",        "wrote",
-        "copied",   "refused_change", "refused_read",  "refused_lookup", "listed",
-        "followed", "found_nothing",  "failed_change", "looked_up",      "failed"};
-    static char text[1024];
-    size_t len = 0;
     site_commit(&site);
     search_fini(&search);
     assert_int_equal(search_open(&search, dir), 0);
@@ -86,6 +76,20 @@ static const char *who(const char *collection, const char *key, bool group)
                                 (struct crypto_bytes){(const uint8_t *)key, strlen(key)}, group),
                      0);
     search_run(&search);
+}
+
+/* Returns the accesses as "SERVICE VERB ENTRIES; ". The entries are followed by "xTIMES" for a
+ * repetition, by a '?' if the access is uncertain, by "again" if it claims to be a rewrite, and by
+ * any section other than the first. */
+static const char *answer(void)
+{
+    static const char *const sections[] = {"", " bulk", " maintenance"};
+    static const char *const verbs[VERBS] = {
+        "read",     "scanned",        "erased",        "deleted",        "wrote",
+        "copied",   "refused_change", "refused_read",  "refused_lookup", "listed",
+        "followed", "found_nothing",  "failed_change", "looked_up",      "failed"};
+    static char text[1024];
+    size_t len = 0;
     text[0] = '\0';
     for (size_t i = 0; i < search.access_count; i++) {
         const struct access *access = &search.accesses[i];
@@ -100,6 +104,12 @@ static const char *who(const char *collection, const char *key, bool group)
                                access->claims_rewrite ? " again" : "", sections[access->section]);
     }
     return text;
+}
+
+static const char *who(const char *collection, const char *key, bool group)
+{
+    find(collection, key, group);
+    return answer();
 }
 
 /* Checks the answer from the last volume, and then from its index. */
@@ -700,6 +710,26 @@ static void the_pages_of_a_feed_are_counted_but_not_kept(void **state)
     assert_who("people", "an", true, "mirror followed 3000x1000 bulk; tax read 1; ");
 }
 
+/* A backup opens a feed every five minutes for a month, and one of those fetches the record. */
+static void routine_calls_are_counted_but_not_kept(void **state)
+{
+    (void)state;
+    site.flags = AUDIT_ENTRY_NO_KEY;
+    for (site.call = 1; site.call <= 9000; site.call++) {
+        site.writer.now_ms += 300000;
+        log_partitions("backup", AUDIT_ACTION_CHANGES, 0, SITE_PARTITIONS - 1);
+        if (site.call == 7)
+            log_read("backup", 1);
+        if (site.call % 500 == 0)
+            volume_end();
+    }
+    find("notes", "x", false);
+    assert_in_range(search.access_count, 2, 2000);
+    search.access_count = accesses_summarise(search.accesses, search.access_count);
+    assert_string_equal(answer(), "backup followed 8999x8999 bulk; backup read 2 bulk; ");
+    assert_int_equal(search.accesses[0].time_ms, SITE_START_MS + 303000);
+}
+
 /* The index cannot count this many different pages. */
 static void a_flood_of_pages_hides_no_access(void **state)
 {
@@ -766,6 +796,7 @@ int main(void)
         TEST(an_event_is_listed_once_and_can_be_escaped),
         TEST(a_search_opens_only_the_volumes_of_its_period_and_those_with_notes),
         TEST(the_pages_of_a_feed_are_counted_but_not_kept),
+        TEST(routine_calls_are_counted_but_not_kept),
         TEST(a_flood_of_pages_hides_no_access),
         TEST(damage_to_a_pack_or_to_the_periods_never_hides_an_access_silently),
     };
