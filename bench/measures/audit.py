@@ -86,7 +86,7 @@ def measure_archive_size(bench):
 
 
 def measure_audit_search(bench):
-    """Searches for a key and a group beside a mirror's feed, with 400 days in the archive over 100."""
+    """Searches for a key and a group beside a mirror and backups, with 400 days in the archive over 100."""
     def costs(days):
         with generated(bench, days, 520, 1) as archive:
             for name, target in ("key", ["0/id"]), ("group", ["--group", "0"]):

@@ -346,6 +346,11 @@ int client_set_actor(struct client *client, const char *actor)
     return valid ? 0 : -EINVAL;
 }
 
+void client_set_call_counter(struct client *client, uint32_t counter)
+{
+    client->label.call = counter;
+}
+
 void client_allow_objects(struct client *client, bool allowed)
 {
     client->label.refuses_objects = client->refuse_objects && !allowed;

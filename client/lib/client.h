@@ -90,6 +90,8 @@ int client_opened(struct client *client, uint32_t deadline_ms, void *context, st
                   kho_call_id *ret_call);
 /* Implements kho_set_actor(). */
 int client_set_actor(struct client *client, const char *actor);
+/* Implements kho_set_call_counter(). */
+void client_set_call_counter(struct client *client, uint32_t counter);
 /* Sets whether the following calls ignore the option refuse_objects (object_access.h). */
 void client_allow_objects(struct client *client, bool allowed);
 void client_cancel(struct client *client, kho_call_id call, struct kho_now now);

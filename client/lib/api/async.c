@@ -12,6 +12,8 @@
 
 #include <errno.h>
 
+#include <internal/api/label.h>
+
 #include "client/lib/api/options.h"
 #include "client/lib/io/etcd_http.h"
 #include "client/lib/io/tls_filter.h"
@@ -420,6 +422,12 @@ void kho_cancel(struct kho *client, kho_call_id call)
 int kho_set_actor(struct kho *client, const char *actor)
 {
     return async_usable(client) ? client_set_actor(client->core, actor) : KHO_ECLOSED;
+}
+
+void kho_set_call_counter(struct kho *client, uint32_t counter)
+{
+    if (async_usable(client))
+        client_set_call_counter(client->core, counter);
 }
 
 /* --- Records --------------------------------------------------------------------------------- */

@@ -500,6 +500,9 @@ int client_feed_open(struct client *client, const char *collection,
         return -ENOMEM;
     memcpy(feed->name, collection, strlen(collection) + 1);
     client_label(client, &feed->label);
+    /* The lanes that continue one cursor are one call in the audit log. */
+    if (client->lane.count > 1 && cursor.collection != 0)
+        feed->label.call = (uint32_t)XXH3_64bits(from->bytes, sizeof from->bytes) | 1;
     feed->client = client;
     feed->cursor = cursor;
     feed->options = options;

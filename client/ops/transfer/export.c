@@ -9,6 +9,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <internal/api/label.h>
+
 #include "client/ops/base/atomic_file.h"
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
@@ -24,6 +26,7 @@ struct exporting {
     struct splitter_options validation;
     struct csv_layout layout; /* what to write for csv and tsv */
     int status;               /* the first error of a page */
+    uint32_t call_counter;    /* all lanes start with it */
     /* While the lanes run, their lock guards these members. */
     FILE *out;
     struct export_counts counts;
@@ -252,6 +255,7 @@ static int lane_work(struct lane *lane, void *arg, struct ops_error *error)
     if (rc != 0)
         return rc;
     splitter_init(&own.validator, &ex->validation);
+    kho_set_call_counter(connection->client, ex->call_counter);
     rc = kho_scan_open(connection->client, ex->options->collection, memory, &scan);
     while (rc == 0 && !own.end && lane_proceeds(lane)) {
         rc = kho_scan_next(connection->client, scan, connection->deadline_ms, page_cb, &own, NULL);
@@ -291,6 +295,7 @@ static bool is_complete(const struct exporting *ex)
 static int export_pages(struct exporting *ex)
 {
     struct lanes lanes = {.count = count_lanes(ex), .work = lane_work, .arg = ex};
+    ex->call_counter = (uint32_t)uv_hrtime();
     ex->status = lanes_run(&lanes, NULL);
     /* An incomplete export gets no closing bracket or trailer, so that nobody mistakes it for a
      * complete one. */

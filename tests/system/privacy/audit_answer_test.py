@@ -60,6 +60,19 @@ def test_each_call_is_one_line(site):
         assert answer["maintenance"] == []
 
 
+def test_the_lanes_of_a_job_are_one_bulk_read(site):
+    site.kho("import", "people", "-", "--format", "csv", "--key", "id",
+             stdin=b"id\n" + b"".join(b"%d/id\n" % i for i in range(40000)))
+    for name in "first", "second":
+        service(site, "civil", "export", "people", path(name + ".kho"), "--lanes", "4", "--actor", "export")
+    service(site, "civil", "backup", "create", path("backups"), "people", "--unencrypted", "--lanes", "4",
+            "--actor", "backup")
+    collect(site)
+    answer = who("7/id")
+    assert [row["actor"] for row in answer["bulk"] if "scanned" in row["actions"]] == ["export", "export", "backup"]
+    assert "export" not in [row["actor"] for row in answer["accesses"]]
+
+
 def test_rewrite_belongs_to_its_read_and_repair_shows_its_read(site):
     other = CITIZEN + "/tax"
     site.nodes[2].stop()

@@ -5,7 +5,8 @@
  *
  * It creates DIR/archive and DIR/certs. The days begin with 2026. The gets are for random keys of a
  * hundred million groups, and each is logged as a read on one node and a probe on another. The key
- * "0/id" is read once per day. Each block also has a page of a mirror's feed. */
+ * "0/id" is read once per day. Each block also has a page of a mirror's feed, and a backup opens
+ * a new feed every five minutes. */
 #include <inttypes.h>
 #include <sys/stat.h>
 
@@ -18,6 +19,10 @@
 enum { BLOCK_REQUESTS = 13, RESPONSE_BLOCKS = 40 };
 enum { GROUPS = 100000000, KEYS_PER_REQUEST_MAX = 512, DAY_MS = 86400000 };
 
+enum { MIRROR_CALL = 1, BACKUPS_PER_DAY = 288 };
+
+static const struct audit_key end = {.partition = SITE_PARTITIONS - 1,
+                                     .fingerprint = {UINT64_MAX, UINT8_MAX}};
 static struct site site;
 static struct credentials *credentials[2 + SITE_NODES];
 
@@ -68,8 +73,6 @@ static void request_add(uint16_t client, uint8_t action, uint32_t per_request,
 static void response_add(uint32_t node, uint8_t action, uint32_t per_request, uint64_t seed)
 {
     static uint8_t blocks[RESPONSE_BLOCKS][AUDIT_BLOCK_MAX];
-    const struct audit_key end = {.partition = SITE_PARTITIONS - 1,
-                                  .fingerprint = {UINT64_MAX, UINT8_MAX}};
     struct item items[RESPONSE_BLOCKS];
     struct kho_random random;
     kho_random_init(&random, seed);
@@ -94,6 +97,12 @@ static void day_add(uint64_t day, uint64_t gets, uint32_t per_request)
     site_begin(&site, 0);
     site_key(&site, site_client(&site, "tax", "assessment"), AUDIT_ACTION_READ, SITE_PEOPLE,
              "0/id");
+    uint16_t backup = site_client(&site, "backup", "backup");
+    for (uint32_t i = 1; i <= BACKUPS_PER_DAY; i++) {
+        site.call = MIRROR_CALL + (uint32_t)day * BACKUPS_PER_DAY + i;
+        site_range(&site, backup, AUDIT_ACTION_CHANGES, SITE_PEOPLE, (struct audit_key){0}, end);
+    }
+    site.call = MIRROR_CALL;
     site_end(&site);
     for (uint32_t i = 0; i < responses; i++)
         response_add(i % SITE_NODES, AUDIT_ACTION_READ, per_request, day << 32 | i);
@@ -121,7 +130,7 @@ int main(int argc, char **argv)
     KHO_ASSERT(mkdir(dir, 0700) == 0);
     site_init(&site, dir, &parties);
     site.compact = !uncompressed;
-    site.call = 1;
+    site.call = MIRROR_CALL;
     site_map(&site);
     for (uint64_t day = 0; day < days; day++)
         day_add(day, gets, (uint32_t)per_request);
