@@ -205,7 +205,8 @@ def test_mirror_continues_a_hold(clusters, cluster):
 
 @pytest.mark.unsanitized
 def test_check_of_the_archive_continues(clock, cluster):
-    """Each process checks a few old volumes, and a later one reaches the oldest."""
+    """Each process checks a few old volumes, and a later one reaches the oldest. The job's clock is ahead of the
+    file system's, so the ctime does not reveal the damage."""
     def check(name):
         job = start(cluster, name, "audit", *options, "--verify-every", "16s")
         wait_for("the check", lambda: job.events("archive_verified") or job.events("verification_failed"), PATIENCE)

@@ -61,8 +61,10 @@ def test_each_call_is_one_line(site):
 
 
 def test_the_lanes_of_a_job_are_one_bulk_read(site):
+    site.kho("collection", "set", "people", "--audit", "off", "--yes")  # The import would fill the small logs.
     site.kho("import", "people", "-", "--format", "csv", "--key", "id",
              stdin=b"id\n" + b"".join(b"%d/id\n" % i for i in range(40000)))
+    site.kho("collection", "set", "people", "--audit", "on")
     for name in "first", "second":
         service(site, "civil", "export", "people", path(name + ".kho"), "--lanes", "4", "--actor", "export")
     service(site, "civil", "backup", "create", path("backups"), "people", "--unencrypted", "--lanes", "4",

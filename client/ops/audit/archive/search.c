@@ -721,6 +721,8 @@ void search_run(struct search *search)
             gap_add(search, gap);
     search->wanted[BUCKET_GAPS] = search->wanted[BUCKET_EVENTS] = search->wanted[TERM_NOTES] = true;
     volumes_read(search);
+    if (search->folded_count > 0)
+        entries_fold(search);
     entries_filter(search);
     search->access_count = accesses_merge(search->accesses, search->access_count);
     for (size_t i = 0; i < search->routines.count; i++)
