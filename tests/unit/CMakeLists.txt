@@ -41,7 +41,7 @@ foreach(name api completion_queue queue_backpressure)
   target_link_libraries(unit_${name}_test PRIVATE kho_static PkgConfig::UV Threads::Threads)
 endforeach()
 set_property(TEST unit.api_test unit.completion_queue_test unit.queue_backpressure_test
-  unit.io_engine_test APPEND PROPERTY LABELS threads)
+  unit.io_engine_test unit.lanes_test APPEND PROPERTY LABELS threads)
 # These tests have deadlines on the real clock, so the quick tier leaves them out.
 set_property(TEST unit.api_test unit.completion_queue_test unit.queue_backpressure_test
   unit.net_test APPEND PROPERTY LABELS realtime)

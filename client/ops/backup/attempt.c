@@ -405,12 +405,33 @@ static bool adopt(struct writing *writing, const struct point *piece, bool after
     return true;
 }
 
+/* Returns the highest number among the point's pieces. Any number of them may have been deleted. */
+static uint32_t highest_piece(const struct writing *writing)
+{
+    const char *name = strrchr(writing->unfinished, '/') + 1;
+    char *pattern = ops_format("%.*s.*.+([0-9])", (int)(strrchr(name, '.') - name), name);
+    struct path_list list = {0};
+    uint64_t highest = 0;
+    if (directory_list(writing->attempt->options->dir, pattern, &list) != 0)
+        highest = UINT16_MAX;
+    for (size_t i = 0; i < list.count; i++)
+        highest = kho_max(highest, strtoul(strrchr(list.paths[i], '.') + 1, NULL, 10));
+    path_list_fini(&list);
+    free(pattern);
+    return (uint32_t)kho_min(highest, UINT16_MAX);
+}
+
 /* Adopts the pieces of an earlier attempt. It removes all others, because they could later seem to
  * follow a new piece. */
 static void resume(struct writing *writing)
 {
     const struct attempt *attempt = writing->attempt;
     bool gap = false, discarded = false;
+    /* The pieces of an incremental point have its number, which no finished point may have. */
+    KHO_ASSERT(
+        attempt->point->parent == 0 ||
+        (attempt->catalog->lock >= 0 && catalog_find(attempt->catalog, attempt->point->collection,
+                                                     attempt->point->number) == NULL));
     for (uint32_t i = 0, last = 0; i <= last; i++) {
         struct point piece;
         bool adopted = catalog_piece_header(attempt->catalog, writing->unfinished, i, &piece) &&
@@ -418,7 +439,8 @@ static void resume(struct writing *writing)
         bool removed = !adopted && catalog_remove_piece(writing->unfinished, i);
         gap |= !adopted;
         discarded |= removed;
-        last = adopted || removed ? i + LANES_MAX : last;
+        if (i == 0 && (adopted || removed)) /* the lanes' temporary files have higher numbers */
+            last = highest_piece(writing) + LANES_MAX;
     }
     if (discarded)
         ops_warn(

@@ -238,6 +238,8 @@ int catalog_number_pieces(const struct catalog *catalog, const struct point *poi
     char *unfinished = catalog_unfinished_path(catalog, point),
          *path = catalog_path(catalog, point);
     int rc = 0;
+    KHO_ASSERT(catalog->lock >= 0 &&
+               catalog_find(catalog, point->collection, point->number) == NULL);
     catalog_remove_pieces(path); /* those of an incremental point that was interrupted */
     for (uint32_t i = point->pieces; rc == 0 && i-- > 0;) {
         rc = rename_file(catalog_piece_path(unfinished, i), catalog_piece_path(path, i));

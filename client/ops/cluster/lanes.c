@@ -5,6 +5,7 @@
 #include "client/ops/cluster/lanes.h"
 
 #include <signal.h>
+#include <sys/resource.h>
 
 #include <internal/base/clock.h>
 #include <internal/base/units.h>
@@ -14,6 +15,8 @@
 
 enum { SECOND_NS = 1000000000, SUPERVISE_NS = SECOND_NS / 20 };
 enum { LANE_RATE = 16 << 20 }; /* the bytes per second that one lane moves even on a slow core */
+enum { CLIENT_FILES = 16 };    /* a client's event loop and its lane's files, without connections */
+enum { FILES_WANTED = 1 << 19 };
 
 unsigned lanes_of_machine(uint64_t lane_bytes)
 {
@@ -22,19 +25,40 @@ unsigned lanes_of_machine(uint64_t lane_bytes)
     return (unsigned)kho_max(kho_min(kho_min(fitting, uv_available_parallelism()), LANES_MAX), 1);
 }
 
+/* Raises the limit on open files, and returns how many lanes fit it. A client may connect to every
+ * shard. Two clients are counted per lane, and four for the job itself. */
+static uint64_t lanes_of_file_limit(const struct kho_map *map)
+{
+    uint64_t client_files = CLIENT_FILES;
+    struct rlimit limit;
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        struct kho_map_node node;
+        kho_map_node(map, i, &node);
+        client_files += node.shards;
+    }
+    if (getrlimit(RLIMIT_NOFILE, &limit) != 0)
+        return 1;
+    const struct rlimit raised = {kho_min(limit.rlim_max, FILES_WANTED), limit.rlim_max};
+    if (raised.rlim_cur > limit.rlim_cur && setrlimit(RLIMIT_NOFILE, &raised) == 0)
+        limit = raised;
+    return kho_max(limit.rlim_cur / (2 * client_files), 3) - 2;
+}
+
 unsigned lanes_choose(const struct connection *connection, uint64_t lane_bytes)
 {
     const struct target *target = &connection->target;
-    uint64_t count = target->lanes, rate;
     struct kho_map map;
-    if (count == 0) {
-        count = lanes_of_machine(lane_bytes);
-        if (target->bulk_rate != NULL && units_parse_size(target->bulk_rate, &rate))
-            count = kho_min(count, rate / LANE_RATE + 1);
-        while (topology_fewest_shards(connection->client) % count != 0)
-            count--;
-    }
-    return topology_map(connection->client, &map) ? (unsigned)kho_min(count, map.partitions) : 1;
+    if (!topology_map(connection->client, &map))
+        return 1;
+    uint64_t count = kho_min(map.partitions, lanes_of_file_limit(&map)), rate;
+    if (target->lanes != 0)
+        return (unsigned)kho_min(count, target->lanes);
+    count = kho_min(count, lanes_of_machine(lane_bytes));
+    if (target->bulk_rate != NULL && units_parse_size(target->bulk_rate, &rate))
+        count = kho_min(count, rate / LANE_RATE + 1);
+    while (topology_fewest_shards(connection->client) % count != 0)
+        count--;
+    return (unsigned)count;
 }
 
 /* --- The supervisor --------------------------------------------------------------------------- */

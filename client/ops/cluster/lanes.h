@@ -56,7 +56,8 @@ struct lanes {
 unsigned lanes_of_machine(uint64_t lane_bytes);
 /* Returns the number of lanes for a job on this cluster, which is at most that of its partitions.
  * Unless the target has a number, it is the largest divisor of the nodes' shard count that fits the
- * machine, and that the target's rate limit can keep busy. */
+ * machine, and that the target's rate limit can keep busy. It raises the process's limit on open
+ * files, and never returns more lanes than fit that. */
 unsigned lanes_choose(const struct connection *connection, uint64_t lane_bytes);
 
 /* Runs the lanes, and waits for all of them. After a failure or a cancellation, lane_proceeds()

@@ -142,15 +142,18 @@ int history_read_points(const struct history *history, unsigned points, const ch
     struct ops_error failure;
     struct point_selection wanted = selection_of(history);
     struct point_chain base = history->base;
+    const struct ops_observer *observer = history->options->observer;
+    struct ops_observer warnings = observer != NULL ? *observer : (struct ops_observer){0};
+    warnings.progress = NULL;
     base.wanted = &wanted;
     int rc = (points & POINTS_BASE) != 0
-                 ? catalog_read_chain(&base, block_cb, &reading, NULL, &failure)
+                 ? catalog_read_chain(&base, block_cb, &reading, &warnings, &failure)
                  : 0;
     for (size_t i = 0; rc == 0 && i < catalog->count; i++) {
         const struct point_chain one = {
             .first = &catalog->entries[i], .last = &catalog->entries[i], .wanted = &wanted};
         if ((points & POINTS_LATER) != 0 && later_point(history, i) != NULL)
-            rc = catalog_read_chain(&one, block_cb, &reading, NULL, &failure);
+            rc = catalog_read_chain(&one, block_cb, &reading, &warnings, &failure);
     }
     ops_progress(history->options->observer, NULL);
     point_selection_fini(&wanted);

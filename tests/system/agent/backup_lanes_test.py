@@ -2,6 +2,7 @@
 
 import datetime
 import glob
+import itertools
 import json
 import os
 import signal
@@ -12,7 +13,7 @@ import pytest
 
 from copies import check_equal, delete, load, records, refused, unfinish
 from harness import KHO, Program, moment, path, run, wait_for
-from restarts_test import HOUR, PATIENCE, clock, cluster, fill, size  # noqa: F401 (fixtures)
+from restarts_test import HOUR, PATIENCE, clock, cluster, fill, one_node, size  # noqa: F401 (fixtures)
 
 BACKUP = "backup", "records", "--key-file", "keys"
 
@@ -46,6 +47,7 @@ def test_chain_in_lanes_is_complete_although_a_lane_was_lost(clusters):
     assert len(files("*.piece.*")) == 4 and 9000 <= point["records"] <= 18000
     unfinish(path("backup"), "records", lost=[2])
     kept = files("*.piece.*")
+    Path(path("backup", "records.000000.piece.200")).touch()  # No piece may stay beyond a gap.
     delete(cluster, "records", range(100))
     cluster.kho(*create, "2")
     assert kept < files("000001.piece.*") and not files("000000.*")
@@ -60,6 +62,71 @@ def test_chain_in_lanes_is_complete_although_a_lane_was_lost(clusters):
         piece.seek(-20, os.SEEK_END)
         piece.write(b"damaged")
     refused(run(KHO, "backup", "verify", *BACKUP, "--lanes", "4", "--json", expect=5), "ECHECKSUM", "piece.3")
+
+
+@pytest.mark.threads
+def test_objects_in_lanes_stay_whole(clusters):
+    cluster = one_node(clusters, "a")
+    run(KHO, "key", "add", "keys")
+    cluster.kho("collection", "create", "scans", "--objects", "--separator", "/")
+    backup, bodies = ("backup", "scans", "--key-file", "keys"), {}
+    for point, numbers in (1, range(3)), (2, range(2, 6)):
+        for name in map("{}/scan".format, numbers):
+            bodies[name] = os.urandom(3 << 20)
+            cluster.kho("put", "scans", name, "-", stdin=bodies[name])
+        cluster.kho("backup", "create", *backup, "--lanes", "2", within=PATIENCE)
+        assert size(path("backup", "scans.%06d.piece.2" % point))
+    cluster.kho("restore", *backup, "--as", "copy", "--yes", "--lanes", "3", within=PATIENCE)
+    cluster.kho("del", "scans", *bodies)
+    cluster.kho("restore", *backup, *bodies, "--yes", within=PATIENCE)
+    for collection, name in itertools.product(("copy", "scans"), bodies):
+        assert cluster.kho("get", collection, name).out == bodies[name]
+
+
+@pytest.mark.threads
+def test_the_other_jobs_in_lanes(clusters):
+    """Their own tests need a shifted clock or the agent, so ThreadSanitizer sees them only here."""
+    main, spare = one_node(clusters, "a"), one_node(clusters, "b")
+    main.kho("collection", "create", "permits", "--retention", "20d", "--yes")
+    load(main, "permits", range(5000), "first")
+    lanes = "--lanes", "3"
+    assert len(main.kho("export", "permits", "--format", "json", *lanes).json()) == 5000
+    assert main.kho("expire", "--max-rate", "unlimited", "--json", *lanes).json()["deleted"] == 0
+    main.kho("verify", "permits", "--deep", *lanes)
+    main.kho("mirror", "sync", "permits", "--to", spare.cluster, "--to-certs", os.environ["KHO_CERTS"], *lanes,
+             "--max-rate", "600K", within=PATIENCE)  # The rate makes the pages small, so that the copy is divided.
+    check_equal(records(spare, "permits"), records(main, "permits"), "the mirror is equal")
+
+
+@pytest.mark.parametrize("limit, all_fit", [("-Sn", True), ("-n", False)])
+def test_lanes_fit_the_limit_on_open_files(clusters, limit, all_fit):
+    cluster = one_node(clusters, "a")
+    run(KHO, "key", "add", "keys")
+    load(cluster, "records", range(500), "first")
+    for words in ("backup", "create", *BACKUP), ("restore", *BACKUP, "--as", "copy", "--yes"):
+        run("sh", "-c", 'ulimit %s 48 && exec "$@"' % limit, "sh", KHO, *words, "--lanes", "16", "--cluster", cluster.cluster)
+    assert (len(files("*.piece.*")) > 16) == all_fit
+    check_equal(records(cluster, "copy"), records(cluster, "records"), "the copy is equal")
+
+
+@pytest.mark.slow
+def test_lanes_survive_a_full_disk_writes_new_maps_and_a_lost_node(clusters):
+    cluster = clusters.local(shards=2)
+    run(KHO, "key", "add", "keys")
+    fill(cluster, "records", 6000, 1000)
+    create = KHO, "backup", "create", *BACKUP, "--cluster", cluster.seeds(), "--certs", cluster.service, "--lanes", "3"
+    assert "cannot write" in run("sh", "-c", 'ulimit -f 500 && exec "$@"', "sh", *create, expect=None).text
+    assert files("000000.piece.*") and not files("*.full")
+    program = Program(*create, "--max-rate", "600K")
+    for step in range(8):
+        cluster.kho("del", "records", *("k%d" % number for number in range(step, 6000, 100)))
+        load(cluster, "records", range(step * 50, step * 50 + 100), step)
+        cluster.kho("collection", "create", "other%d" % step)
+        if step == 2:
+            cluster.kill("c")
+    program.wait(within=PATIENCE)
+    run(*create)
+    check_restore(cluster, "copy", "--lanes", "2")
 
 
 def test_commands_continue_with_other_lanes(clock, cluster):
@@ -151,6 +218,8 @@ def test_index_saves_reads_and_cannot_hide_a_record(clock, cluster, encrypted):
                    intact[1344:-20], Path(path("other", index.name)).read_bytes()):
         index.write_bytes(forged)
         assert bytes_to_recover(citizen, "restore", "7", "--group", warns=True) > whole
+    clock.step(60)
+    assert bytes_to_recover(["6/1"], "undo", "--since", now(), warns=True) > whole
     assert index.name in run(KHO, "backup", "verify", "backup", *key).text
     index.unlink()
     assert bytes_to_recover(citizen, "restore", "7", "--group") > whole
