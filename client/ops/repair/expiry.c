@@ -12,10 +12,12 @@
  *            rewritten record has a new ballot, so the feed delivers it however old it is.
  *   DUE      Read the headers of the entries that are due.
  * Without one, or if CHANGES fails or would cost more than a scan:
- *   MARK     Take the feed's present cursor for a new schedule.
- *   ALL      Read all records. This is the only stage of a dry run.
+ *   FIRST    Read all records in the first round of a feed, for a new schedule. A scan would not
+ *            do, because it can miss a write in doubt that the feed never delivers (R9.7).
  * In both cases:
- *   STORE    Store the schedule, if it is complete.
+ *   STORE    Store the schedule.
+ * In a dry run, after an interruption, or if FIRST fails, as it does at a damaged record:
+ *   ALL      Read all records, without a schedule.
  * A schedule advances only at the end of a stage that has missed nothing.
  *
  * Of objects, only the heads expire, and the sweep then deletes the chunks. The pass reads them
@@ -140,8 +142,7 @@ static void on_timer(uv_timer_t *timer);
 
 static bool stage_reads_records(const struct expiry *expiry)
 {
-    return expiry->stage == EXPIRY_CHANGES || expiry->stage == EXPIRY_DUE ||
-           expiry->stage == EXPIRY_ALL;
+    return expiry->stage != EXPIRY_LOAD && expiry->stage != EXPIRY_STORE;
 }
 
 static uint64_t pause_ms(const struct expiry *expiry)
@@ -211,6 +212,8 @@ static void on_deleted(struct kho *client, const struct kho_result *results, siz
 static void delete_expired(struct expiry *expiry, const struct kho_collection_info *settings,
                            const struct kho_result *results, size_t count)
 {
+    KHO_ASSERT(settings->id == expiry->position.collection && !settings->fenced);
+    KHO_ASSERT(expiry->dry_run || settings->state == KHO_COLLECTION_LIVE);
     struct kho_item *items = abort_if_null(calloc(count + 1, sizeof *items));
     size_t expired = 0;
     for (size_t i = 0; i < count; i++) {
@@ -326,7 +329,7 @@ static int request_schedule(struct expiry *expiry)
 static int request_page(struct expiry *expiry)
 {
     const struct connection *connection = expiry->connection;
-    if (expiry->stage == EXPIRY_LOAD || expiry->stage == EXPIRY_STORE)
+    if (!stage_reads_records(expiry))
         return request_schedule(expiry);
     if (expiry->stage == EXPIRY_DUE)
         return request_due(expiry);
@@ -345,24 +348,23 @@ static int stage_open(struct expiry *expiry)
     const struct kho_collection_info *settings = current_collection(expiry);
     KHO_ASSERT(settings != NULL);
     struct kho *client = expiry->connection->client;
-    const struct kho_feed_options options = {.headers_only = expiry->stage != EXPIRY_ALL,
+    const struct kho_feed_options options = {.headers_only = expiry->stage == EXPIRY_CHANGES,
                                              .disk_order = 1,
                                              .value_len_max =
                                                  settings->objects ? OBJECT_HEAD_MAX : 0};
-    struct kho_feed_cursor from = expiry->schedule->cursor;
-    expiry->stage_ended = false;
+    expiry->stage_ended = expiry->missed = false;
     expiry->stage_records = 0;
-    expiry->missed &= expiry->stage == EXPIRY_ALL; /* a new schedule needs MARK and every part */
-    if (expiry->stage == EXPIRY_LOAD || expiry->stage == EXPIRY_MARK)
+    if (expiry->stage == EXPIRY_LOAD || expiry->stage == EXPIRY_FIRST)
         expiry_schedule_reset(expiry->schedule, settings, expiry->time_ms);
-    if (expiry->stage == EXPIRY_ALL && !settings->objects && expiry->parts == 1)
-        return kho_scan_open(client, expiry->name, 0, &expiry->scan);
-    if (expiry->stage == EXPIRY_ALL)
+    struct kho_feed_cursor from = expiry->schedule->cursor;
+    if (expiry->stage == EXPIRY_ALL) {
+        expiry_schedule_fini(expiry->schedule); /* a zeroed one takes no entries */
+        if (!settings->objects && expiry->parts == 1)
+            return kho_scan_open(client, expiry->name, 0, &expiry->scan);
         kho_feed_cursor_init(KHO_FEED_FROM_START, expiry->position.part, expiry->parts, &from);
-    else if (expiry->stage == EXPIRY_MARK)
-        kho_feed_cursor_init(KHO_FEED_FROM_NOW, 0, 1, &from);
-    else if (expiry->stage != EXPIRY_CHANGES)
+    } else if (expiry->stage != EXPIRY_CHANGES && expiry->stage != EXPIRY_FIRST) {
         return 0;
+    }
     return kho_feed_open(client, expiry->name, &from, &options, &expiry->feed);
 }
 
@@ -370,30 +372,29 @@ static int stage_open(struct expiry *expiry)
 static enum expiry_stage stage_conclude(struct expiry *expiry)
 {
     struct expiry_schedule *schedule = expiry->schedule;
+    enum expiry_stage whole = expiry->parts == 1 ? EXPIRY_FIRST : EXPIRY_ALL;
     switch (expiry->stage) {
     case EXPIRY_LOAD:
-        return expiry_schedule_covers(schedule, expiry->time_ms) ? EXPIRY_CHANGES : EXPIRY_MARK;
+        return expiry_schedule_covers(schedule, expiry->time_ms) ? EXPIRY_CHANGES : whole;
     case EXPIRY_CHANGES:
         if (expiry->missed || !expiry_schedule_covers(schedule, expiry->time_ms))
-            return EXPIRY_MARK;
+            return whole;
         schedule->cursor = expiry->cursor;
         expiry->due_count = expiry_schedule_select(schedule, expiry->time_ms);
         return expiry->due_count > 0 ? EXPIRY_DUE : EXPIRY_STORE;
     case EXPIRY_DUE:
         expiry_schedule_remove(schedule, expiry->missed ? 0 : expiry->due_count);
         return EXPIRY_STORE;
-    case EXPIRY_MARK:
+    case EXPIRY_FIRST:
         schedule->cursor = expiry->cursor;
-        expiry->missed |= expiry->position.part > 0; /* an earlier pass has read the first parts */
-        return EXPIRY_ALL;
+        schedule->records = expiry->stage_records;
+        schedule->complete = !expiry->missed;
+        return schedule->complete ? EXPIRY_STORE : EXPIRY_ALL;
     case EXPIRY_ALL:
-        schedule->records += expiry->stage_records;
-        if (expiry->position.part + 1u < expiry->parts) {
-            expiry->position.part++;
-            return EXPIRY_ALL;
-        }
-        schedule->complete = !expiry->missed && !expiry->dry_run;
-        return schedule->complete ? EXPIRY_STORE : EXPIRY_NONE;
+        if (expiry->position.part + 1u == expiry->parts)
+            return EXPIRY_NONE;
+        expiry->position.part++;
+        return EXPIRY_ALL;
     default:
         return EXPIRY_NONE;
     }
@@ -450,7 +451,7 @@ static void pass_end(struct expiry *expiry)
 static void on_timer(uv_timer_t *timer)
 {
     struct expiry *expiry = timer->data;
-    if (expiry->stage == EXPIRY_CHANGES || expiry->stage == EXPIRY_ALL)
+    if (expiry->stage == EXPIRY_CHANGES || expiry->stage == EXPIRY_FIRST)
         schedule_trim(expiry); /* DUE relies on the order of the entries */
     if (expiry->stage_ended || expiry->cancelled)
         expiry->stage = stage_close(expiry);

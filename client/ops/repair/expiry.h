@@ -40,7 +40,7 @@ enum expiry_stage {
     EXPIRY_LOAD,
     EXPIRY_CHANGES,
     EXPIRY_DUE,
-    EXPIRY_MARK,
+    EXPIRY_FIRST,
     EXPIRY_ALL,
     EXPIRY_STORE
 };

@@ -55,7 +55,7 @@ def test_each_call_is_one_line(site):
             ("reader", "", "", "read"), ("reader", "", "", "read"), ("reader", "", "", "refused_change"),
             ("outsider", "", "", "refused_read"), ("civil", "", "Hoa", "erased")]
         assert lines(answer["bulk"]) == [("civil", "", "export", "scanned"), ("civil", "", "ls", "listed"),
-                                         ("civil", "", "backup", "read"), ("lan", "", "kho expiry", "scanned"),
+                                         ("civil", "", "backup", "read"), ("lan", "", "kho expiry", "read"),
                                          ("lan", "", "", "scanned")]
         assert answer["maintenance"] == []
 

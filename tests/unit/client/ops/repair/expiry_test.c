@@ -34,6 +34,8 @@ static struct library {
     kho_records_cb del_cb; /* set while a delete is in flight */
     kho_records_cb stat_cb;
     kho_feed_cb feed_cb;
+    kho_feed_cb first_cb; /* that of a first round, which has the pages of a scan */
+    bool first_round;
     int feed_status;
     struct kho_result record; /* the last one that a call has named */
     uint64_t elapsed_ms;      /* since NOW_S */
@@ -61,16 +63,26 @@ bool connection_has_collection(const struct connection *connection, const char *
 int kho_feed_open(struct kho *client, const char *collection, const struct kho_feed_cursor *from,
                   const struct kho_feed_options *options, struct kho_feed **ret_feed)
 {
-    (void)client, (void)collection, (void)from;
-    assert_true(options->headers_only);
+    /* A feed that starts now could miss a write in doubt. The other cursors are all zero here. */
+    assert_memory_equal(from, &(struct kho_feed_cursor){{0}}, sizeof *from);
+    library.first_round = !options->headers_only;
     *ret_feed = (struct kho_feed *)&library;
-    return 0;
+    return kho_scan_open(client, collection, 0, NULL);
+}
+
+static void first_page_cb(struct kho *client, int status, const struct kho_result *results,
+                          size_t count, int done, void *arg)
+{
+    library.first_cb(client, status, results, count, NULL, done, arg);
 }
 
 int kho_feed_next(struct kho *client, struct kho_feed *feed, uint32_t deadline_ms, kho_feed_cb cb,
                   void *arg, kho_call_id *ret_call)
 {
-    (void)client, (void)feed, (void)deadline_ms, (void)arg;
+    (void)feed;
+    library.first_cb = cb;
+    if (library.first_round && library.feed_status == 0)
+        return kho_scan_next(client, NULL, deadline_ms, first_page_cb, arg, ret_call);
     library.feed_cb = cb;
     *ret_call = 3;
     return 0;
