@@ -41,6 +41,7 @@ struct export_lane {
     struct splitter validator; /* parses each value as an import would, to check it */
     struct waited_status page;
     bool end;
+    bool bound; /* the scan has returned a record, so it stays with its collection */
     char *text; /* the formatted records of the current page */
     size_t len, capacity;
     struct export_counts counts; /* of the current page */
@@ -234,7 +235,7 @@ static int write_page(struct exporting *ex, struct export_lane *own)
 }
 
 /* Returns false if the name has passed to another collection between the starts of two lanes. Call
- * it with the lock, when the lane's scan has ended. */
+ * it with the lock after each page until the scan is bound. Later, the name proves nothing. */
 static bool is_same_collection(struct exporting *ex, const struct connection *connection)
 {
     const struct kho_collection_info *read =
@@ -261,10 +262,11 @@ static int lane_work(struct lane *lane, void *arg, struct ops_error *error)
         rc = kho_scan_next(connection->client, scan, connection->deadline_ms, page_cb, &own, NULL);
         rc = connection_await(connection, rc, &own.page);
         lanes_lock(own.lanes);
-        if (write_page(ex, &own) != 0)
-            lanes_stop(own.lanes);
-        if (own.end && !is_same_collection(ex, connection))
+        if (rc == 0 && own.lanes->count > 1 && !own.bound && !is_same_collection(ex, connection))
             rc = KHO_ECOLLECTIONGONE;
+        own.bound |= own.counts.records > 0;
+        if (rc == 0 && write_page(ex, &own) != 0)
+            lanes_stop(own.lanes);
         lanes_unlock(own.lanes);
     }
     kho_scan_close(connection->client, scan);
