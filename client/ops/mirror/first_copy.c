@@ -230,6 +230,7 @@ static int start(struct track *track)
         policy_collection(&mirror->source.policy, track->records.from);
     if (source == NULL || source->id != state->source_id)
         return KHO_ECOLLECTIONGONE;
+    KHO_ASSERT(track->ledger_whole && track->records.to_id == state->staging_id);
     int rc = session_save(track); /* the lanes rely on the fences of their cursors (R9.6) */
     if (rc != 0)
         return rc;

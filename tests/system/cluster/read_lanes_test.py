@@ -1,4 +1,4 @@
-"""Exports, deep verifications and mirrors have the same results with any number of lanes."""
+"""Exports, deep verifications, expiry and mirrors have the same results with any number of lanes."""
 
 import json
 import os
@@ -9,6 +9,7 @@ import pytest
 
 from copies import check_equal, records
 from harness import AGENT, KHO, Program, path, run, say, wait_for
+from passing_time import Job
 from raw_objects import connect
 
 RECORDS = 12000
@@ -37,6 +38,7 @@ def main(clusters, values):
     return main
 
 
+@pytest.mark.threads
 def test_exports_and_verifications(main, values):
     rows = ["id,text"] + ["%d,x" % number for number in range(100)]
     main.kho("collection", "create", "rows")
@@ -56,7 +58,7 @@ def test_exports_and_verifications(main, values):
     main.kho("export", "missing", path("all.json"), *lanes, expect=7)
 
 
-@pytest.mark.parametrize("rolled_back", [False, True])
+@pytest.mark.parametrize("rolled_back", [False, pytest.param(True, marks=pytest.mark.unsanitized)])
 def test_a_killed_first_copy_continues(clusters, main, rolled_back):
     spare = one_node(clusters, "b", "other")
     mirror = "records", "--cluster", main.cluster, "--certs", main.service, "--to", spare.cluster, "--to-certs", os.environ["KHO_CERTS"]
@@ -82,6 +84,25 @@ def test_a_killed_first_copy_continues(clusters, main, rolled_back):
     check_equal(records(spare, "records"), records(main, "records"), "the copy")
     assert finished_lanes() == []
     assert rolled_back or json.loads(copied.out.splitlines()[-1])["records"] < RECORDS - 1000
+
+
+@pytest.mark.threads
+def test_erasures_and_expiry_reach_a_first_copy(clusters, main):
+    spare = one_node(clusters, "b", "other")
+    main.kho("collection", "set", "records", "--expiry", "on", "--yes")
+    main.kho("put", "records", "brief", "v", "--expires", "5s")
+    main.kho("erase", "records", "k0", "--receipt", path("receipts"))  # All lanes read the ledger.
+    mirror = "records", "--cluster", main.cluster, "--to", spare.cluster, "--lanes", "3"
+    job = Job("mirror", "mirror", *mirror, "--max-rate", "600K").start()
+    wait_for("the lanes", lambda: any("lane_cursors" in state for _, state in states(spare)), 120)
+    main.kho("erase", "records", *("k%d" % number for number in range(1, RECORDS, 100)), "--receipt", path("receipts"))
+    expire = "expire", "--lanes", "3", "--max-rate", "unlimited", "--json"
+    wait_for("the expiry", lambda: main.kho(*expire).json()["deleted"], 120)
+    job.stop()
+    run(KHO, "mirror", "sync", *mirror, within=120)
+    copy = records(spare, "records")
+    check_equal(copy, records(main, "records"), "the copy")
+    assert len(copy) == RECORDS - 1 - RECORDS // 100
 
 
 @pytest.mark.slow
