@@ -8,14 +8,12 @@ import contextlib
 import dataclasses
 import os
 import random
-import shlex
-import shutil
 import subprocess
 import tempfile
 import time
 from pathlib import Path
 
-from script import local_nodes, scratch_directory
+from script import local_nodes
 
 SAMPLE_S = 0.02  # the interval at which a command's threads and memory are sampled
 RECORDS_PER_CITIZEN = 100
@@ -160,16 +158,3 @@ class Bench:
     def cluster(self, *options):
         """Returns a context manager for secured and audited Nodes. The options are those of `kho local up`."""
         return local_nodes(self.programs, "--secure", *options)
-
-    @contextlib.contextmanager
-    def fresh_cluster(self, *options):
-        """Works like cluster(), but the logs stay as they were loaded. Otherwise idle nodes would sort them,
-        and that would count towards the CPU time of whichever command runs meanwhile."""
-        with scratch_directory() as programs:
-            shutil.copy(f"{self.programs}/kho", programs)  # It starts the kho-node in its own directory.
-            node = Path(programs, "kho-node")
-            node.write_text('#!/bin/sh\n[ "$1" != run ] || set -- "$@" --recluster-rate 0 --busy-poll-us 0\n'
-                            f'exec {shlex.quote(self.programs)}/kho-node "$@"\n')
-            node.chmod(0o755)
-            with local_nodes(programs, "--secure", *options) as nodes:
-                yield nodes

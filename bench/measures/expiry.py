@@ -22,10 +22,11 @@ def repeated_pass(nodes, writes):
 def measure_expiry(bench):
     """A repeated pass with nothing due, with 400,000 records over 100,000. It follows no writes, or 10,000."""
     records, passes = bench.scaled(100_000), []
-    with bench.fresh_cluster("--memory", f"{512 + 4 * records * 50 // 2**20}M") as nodes:
+    with bench.cluster("--memory", f"{512 + 4 * records * 50 // 2**20}M") as nodes:
         nodes.kho("collection", "create", "people", "--separator", "/", "--retention", "5y", "--yes")
         for first, count in (0, records), (records, 3 * records):
             load(nodes, "people", count, first)
+            nodes.compacted_stats()  # The hourly pass does not follow a bulk load.
             full = cost(nodes, "expire", "--max-rate", "unlimited")
             passes.append([repeated_pass(nodes, writes) for writes in (0, records // 10)])
     yield Row("expiry.full", full.total_cpu_s * 1e6 / (4 * records), "us/record")

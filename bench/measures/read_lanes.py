@@ -21,12 +21,12 @@ def compare(bench, name, records, run, busiest=None, total=None):
 def measure_mirror_lanes(bench):
     """A mirror's first copy of 2 million records with 16 lanes, over the undivided job."""
     def sync(programs, *options):
-        with bench.fresh_cluster(*NODES) as spare:
+        with bench.cluster(*NODES) as spare:
             return cost(nodes, "mirror", "sync", "people", "--to", spare.cluster, "--to-certs", admin_certs(spare),
                         "--deadline", "1m", *options, programs=programs)
 
     records = bench.scaled(2_000_000)
-    with bench.fresh_cluster(*NODES) as nodes:
+    with bench.cluster(*NODES) as nodes:
         load(nodes, "people", records)
         yield from compare(bench, "mirror", records, sync, busiest=0.1, total=1.4)
 
@@ -34,7 +34,7 @@ def measure_mirror_lanes(bench):
 def measure_read_lanes(bench):
     """An export, a full expiry pass and a deep verification of a million records with 16 lanes, over the undivided jobs."""
     records = bench.scaled(1_000_000)
-    with bench.fresh_cluster(*NODES) as nodes:
+    with bench.cluster(*NODES) as nodes:
         nodes.kho("collection", "create", "people", "--separator", "/", "--retention", "5y", "--yes")
         load(nodes, "people", records)
         for name, *args in (("export", os.devnull, "--format", "jsonl"), ("expire", "--max-rate", "unlimited"),

@@ -21,7 +21,7 @@ def read_all(nodes, collection, memory):
 
 def per_record(bench, records, memory):
     """Works like read_all() for a new cluster, without the costs of an empty collection."""
-    with bench.fresh_cluster("--memory", f"{512 + records * 50 // 2**20}M", "--segment-size", "256M") as nodes:
+    with bench.cluster("--memory", f"{512 + records * 50 // 2**20}M", "--segment-size", "256M") as nodes:
         load(nodes, "empty", 0)
         fixed = read_all(nodes, "empty", memory)
         load(nodes, "people", records)
