@@ -3,6 +3,7 @@ admin's machine:
 
     etcd_ca.py DIRECTORY HOLDERS review [KIND]
     etcd_ca.py DIRECTORY HOLDERS issue HOLDER
+    etcd_ca.py DIRECTORY HOLDERS refuse [HOLDER...]
 
 A *holder* is "HOST member ADDRESS", "HOST jobs" or "HOST rescue". HOLDERS is a JSON file with the certificate of each
 holder of one site. DIRECTORY, which two sites can share, has the CA, its revocation list crl.der, and the admin's
@@ -77,9 +78,9 @@ def create_key(path, encrypted=False):
     return key.public_key()
 
 
-def write_revocations(entries):
+def write_revocations(entries, path=directory / "crl.der"):
     builder = x509.CertificateRevocationListBuilder(revoked_certificates=entries).last_update(NOW).next_update(NEVER)
-    write(directory / "crl.der", sign(builder).public_bytes(Encoding.DER))
+    write(path, sign(builder).public_bytes(Encoding.DER))
 
 
 def create_ca():
@@ -91,10 +92,28 @@ def create_ca():
     write(directory / "ca.pem", root)
 
 
+def read_revocations(path=directory / "crl.der"):
+    return list(x509.load_der_x509_crl(path.read_bytes()))
+
+
+def revocation(certificate):
+    serial = x509.load_pem_x509_certificate(certificate.encode()).serial_number
+    return x509.RevokedCertificateBuilder().serial_number(serial).revocation_date(NOW).build()
+
+
 def revoke(holder):
-    serial = x509.load_pem_x509_certificate(holders.pop(holder).encode()).serial_number
-    entry = x509.RevokedCertificateBuilder().serial_number(serial).revocation_date(NOW).build()
-    write_revocations([*x509.load_der_x509_crl((directory / "crl.der").read_bytes()), entry])
+    write_revocations([*read_revocations(), revocation(holders.pop(holder))])
+
+
+def refuse(*mirrors):
+    """Prints the path of the revocation list for this site's etcd. It also has the certificates of `mirrors`, which
+    need only the other site's etcd. The file changes only if its entries do, because that restarts etcd."""
+    path = directory / "crl.der"
+    if own := [revocation(holders[holder]) for holder in mirrors if holder in holders]:
+        entries, path = read_revocations() + own, holders_file.with_name("etcd-crl.der")
+        if not path.exists() or {one.serial_number for one in read_revocations(path)} != {one.serial_number for one in entries}:
+            write_revocations(entries, path)
+    print(path)
 
 
 def review(spared=None):
@@ -122,5 +141,5 @@ fcntl.flock(os.open(directory, os.O_RDONLY), fcntl.LOCK_EX)
 holders = json.loads(holders_file.read_bytes()) if holders_file.exists() else {}
 if not (directory / "ca.pem").exists():
     create_ca()
-{"review": review, "issue": issue}[sys.argv[3]](*sys.argv[4:])
+{"review": review, "issue": issue, "refuse": refuse}[sys.argv[3]](*sys.argv[4:])
 write(holders_file, json.dumps(holders, indent=1).encode())

@@ -1,6 +1,7 @@
 """A mirror carries the policy, the holds and the erasures, and the runbook's commands fail over to it
 and back. Both clusters have one CA, and the services keep their certificates."""
 
+import itertools
 import os
 import re
 import shlex
@@ -96,16 +97,20 @@ def erase(cluster, certs, group):
 
 
 class Runbook:
-    """Runs the runbook's commands at a terminal, and confirms. It stands in for systemd."""
+    """Runs the runbook's commands at a terminal, and confirms. It stands in for systemd, and gives each
+    mirror a new key that the main site has revoked."""
 
     def __init__(self, main, spare, certs):
         self.agent_args, self.agent = ("mirror", *as_mirror(main, spare, certs)), None
+        self.main, self.renewals = main, itertools.count()
         self.environment = {"PATH": BIN + os.pathsep + os.environ["PATH"], "MAIN": main.cluster,
                             "SPARE": spare.cluster}
 
     def run(self, command):
         if command == "systemctl enable --now kho-agent@mirror":
-            self.agent = Program(AGENT, *self.agent_args)
+            key = issue("admin", "mirror-%d" % next(self.renewals))
+            self.main.kho("cert", "revoke", key)
+            self.agent = Program(AGENT, *self.agent_args[:-1], key)
             return ""
         if command == "systemctl disable --now kho-agent@mirror":
             return self.agent.stop().text

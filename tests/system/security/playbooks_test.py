@@ -107,6 +107,31 @@ def test_backups_beside_an_admins_key_get_a_warning(site):
     assert re.findall(r"WARNING: (\w+) has an admin", site.play("site.yml", "--check")) == ["ops"]
 
 
+def test_only_the_other_site_accepts_a_mirrors_key_for_etcd():
+    def issue(holder):
+        pem = run(sys.executable, str(BOOKS / "etcd_ca.py"), "pki/etcd", "etcd-holders.json", "issue", holder, stdin=request).out
+        return run("openssl", "x509", "-noout", "-serial", stdin=pem).text.strip().split("=")[1]
+
+    def site_list():
+        run("ansible", "link", "-i", "inventory.yml", "--playbook-dir", str(BOOKS), "-c", "local", "-m", "copy", "-a",
+            "src=\"{{ lookup('pipe', etcd_crl) }}\" dest='%s'" % path("site.der"), within=600,
+            environment={"HOME": path(), "LC_ALL": "C.UTF-8"})
+        return Path(path("site.der")).read_bytes()
+
+    def serials(file):
+        return set(re.findall(r"Serial Number: (\w+)", run("openssl", "crl", "-inform", "der", "-in", file, "-text").text))
+
+    if not shutil.which("ansible"):
+        pytest.skip("Ansible is not installed; run tests/lib/install-deps --full")
+    Path(path("inventory.yml")).write_text(json.dumps({"etcd": {"hosts": {"srv1": {}}}, "agents": {"hosts": {
+        "ops": {"kho_jobs": ["repair"]},
+        "link": {"kho_jobs": ["mirror"], "kho_job_options": {"mirror": {"to": "10.1.0.1:7701", "to-etcd": "10.1.0.1"}}}}}}))
+    request = run("openssl", "req", "-new", "-newkey", "ed25519", "-noenc", "-subj", "/CN=any", "-keyout", "key").out
+    replaced, _, mirror = map(issue, ("ops jobs", "ops jobs", "link jobs"))
+    assert site_list() == site_list(), "etcd need not restart"
+    assert (serials("site.der"), serials("pki/etcd/crl.der")) == ({replaced, mirror}, {replaced})
+
+
 def test_only_nodes_get_certificates_while_the_jobs_are_skipped(site):
     os.remove("kho.map")
     before = set(os.listdir("pki/issued"))

@@ -50,6 +50,10 @@ etcd_endpoints: "{{ etcd_names | map('extract', hostvars, 'etcd_endpoint') | joi
 etcd_ca: >-
   {{ [ansible_playbook_python, playbook_dir ~ '/etcd_ca.py', pki ~ '/etcd', cluster_dir ~ '/etcd-holders.json']
      | map('quote') | join(' ') }}
+# This command prints the path of the site's revocation list.
+etcd_crl: >-
+  {{ etcd_ca }} refuse
+  {% for host in agent_names if hostvars[host].etcd_jobs == ['mirror'] %}{{ (host ~ ' jobs') | quote }} {% endfor %}
 etcd_admin_files: {etcd-ca: etcd/ca.pem, etcd-cert: etcd/admin/cert.pem, etcd-key: etcd/admin/key.pem}
 etcd_credentials: "{{ etcd_admin_files.items() | map('join', '=' ~ pki ~ '/') | map('regex_replace', '^', '--') | list }}"
 etcd_options: "{{ ['--etcd', etcd_endpoints] + etcd_credentials if etcd_names else [] }}"

@@ -17,7 +17,7 @@
     done
     echo "etcd has no quorum after its restart; see 'journalctl -u etcd'" >&2
     exit 1
-  args: {stdin: "{{ lookup('pipe', 'base64 ' ~ pki | quote ~ '/etcd/crl.der') }}"}
+  args: {stdin: "{{ lookup('pipe', 'base64 ' ~ lookup('pipe', etcd_crl) | quote) }}"}
   register: etcd_revocations
   changed_when: etcd_revocations.stdout | default('') != ''
   throttle: 1

@@ -45,7 +45,7 @@
         install -d -m 755 /etc/systemd/system/etcd.service.d
 
     - name: Give the new etcd the revoked certificates
-      copy: {src: "{{ pki }}/etcd/crl.der", dest: "{{ etcd_certs }}/crl.der", mode: "644"}
+      copy: {src: "{{ lookup('pipe', etcd_crl) }}", dest: "{{ etcd_certs }}/crl.der", mode: "644"}
 
     - name: Configure etcd
       template: {src: etcd-unit.conf.j2, dest: /etc/systemd/system/etcd.service.d/kho.conf, mode: "644"}
