@@ -5,6 +5,7 @@ import re
 import shutil
 import subprocess
 import sys
+import textwrap
 from pathlib import Path
 
 import pytest
@@ -25,6 +26,7 @@ def start():
         pytest.skip("rclone or MinIO is missing; install micromamba, and run tests/lib/install-deps --ci")
     address, console = ("127.0.0.1:%d" % port for port in free_ports(2))
     settings = re.search(r"```ini\n(.*?)```", Path(GUIDES, "offsite.md").read_text(encoding="utf-8"), re.S)[1]
+    settings = textwrap.dedent(settings).replace("PASSWORD", "A" * 64)
     Path(path("offsite.conf")).write_text(re.sub("https://.*", "http://" + address, settings))
     os.environ.update(PATH=TOOLS + os.pathsep + os.environ["PATH"], HOME=path(), RCLONE_CONFIG=path("offsite.conf"),
                       MC_HOST_store="http://ACCESS_KEY:SECRET_KEY@" + address, MINIO_UPDATE="off", MINIO_BROWSER="off",

@@ -2,16 +2,20 @@
 ransomware_test.py copies the files of real jobs."""
 
 import collections
+import gzip
 import json
 import os
+import re
 import shutil
 import struct
+import time
 from pathlib import Path
 
 import pytest
 
 import locked_bucket
-from harness import moment, path, run
+from guide import GUIDES
+from harness import moment, path, run, say
 from locked_bucket import BUCKET, offsite
 
 REMOTE = BUCKET + "/files"
@@ -37,7 +41,7 @@ def copy(lock_days="90", **options):
 
 def fetched(until=None):
     shutil.rmtree(path("fetched"), ignore_errors=True)
-    offsite("fetch", REMOTE, "fetched", until or moment())
+    offsite("fetch", REMOTE, "fetched", until or moment(), "90")
     return {file.name: file.read_text() for file in Path(path("fetched")).iterdir()}
 
 
@@ -58,7 +62,7 @@ def before_each_upload(command):
 def test_only_finished_points_and_complete_copies_count():
     create("lock-readers", "people.000000.piece.0", "people.000002.piece.0", "people.000002.incremental.part")
     assert "has no backups" in copy(expect=1)
-    assert "no complete copy" in offsite("fetch", REMOTE, "fetched", moment(), expect=1)
+    assert "no complete copy" in offsite("fetch", REMOTE, "fetched", moment(), "90", expect=1)
     create(*POINT)
     copy()
     report = Path(path("files/offsite")).read_text()
@@ -66,9 +70,15 @@ def test_only_finished_points_and_complete_copies_count():
     copy(expect=1, environment=before_each_upload("rm -f files/people.000002.incremental"))
     assert fetched() == {name: name for name in POINT}
     assert Path(path("files/offsite")).read_text() == report
-    assert "Fetch into a new directory" in offsite("fetch", REMOTE, "files", moment(), expect=1)
+    assert "Fetch into a new directory" in offsite("fetch", REMOTE, "files", moment(), "90", expect=1)
+    assert "less than 91 days" in offsite("fetch", REMOTE, "new", moment(), "91", expect=1)
     run("mc", "mb", "store/plain")
     assert "no object lock" in offsite("copy", "files", "locked:plain/files", "90", expect=1)
+    assert "no object lock" in copy(lock_days="91", expect=1)
+    run("rclone", "rcat", REMOTE + "/manifest.gz", stdin=gzip.compress(b"1 ../outside"))
+    assert "Give an earlier time" in offsite("fetch", REMOTE, "new", moment(), "90", expect=1)
+    run("mc", "retention", "set", "--default", "governance", "90d", "store/kho-offsite")
+    assert "no object lock" in copy(expect=1)
 
 
 def test_junk_is_replaced_and_locks_are_renewed():
@@ -94,3 +104,31 @@ def test_an_archive_is_copied_as_its_head_describes_it():
     Path(path("files/head")).write_bytes(head)
     copy(environment=before_each_upload("for name in head maps 3.log 4.log; do echo more >>files/$name; done"))
     assert fetched() == {"head": head.decode(), **{name: name for name in ("maps", "2.log", "2.idx", "3.log", "4.log")}}
+    assert b"2.log" not in run("rclone", "cat", REMOTE).out
+
+    say("a new password applies to the finished volumes too")
+    copy()
+    os.environ["RCLONE_CRYPT_PASSWORD"] = "B" * 64
+    offsite("fetch", REMOTE, "new", moment(), "90", expect=1)
+    copy()
+    assert fetched()["2.log"] == "2.log"
+
+
+def test_the_guides_rights_suffice_and_cannot_shorten_a_lock():
+    def use_key(name):
+        row = re.search(rf"\| For \w+ {name}.*", Path(GUIDES, "offsite.md").read_text(encoding="utf-8"))[0]
+        statement = {"Effect": "Allow", "Action": re.findall(r"s3:\w+", row), "Resource": ["arn:aws:s3:::*"]}
+        Path(path("rights")).write_text(json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
+        run("mc", "admin", "user", "svcacct", "add", "store", "ACCESS_KEY", "--access-key", name, "--secret-key", "SECRET_KEY",
+            "--policy", "rights", within=180)
+        os.environ["RCLONE_S3_ACCESS_KEY_ID"] = name
+
+    create("lock-readers", *POINT)
+    use_key("copies")
+    copy()
+    tomorrow = time.strftime("%FT%TZ", time.gmtime(time.time() + 86400))
+    assert "AccessDenied" in run("rclone", "rcat", REMOTE + "/junk", "--s3-no-check-bucket", "--header",
+                                 "X-Amz-Object-Lock-Mode: COMPLIANCE", "--header", "X-Amz-Object-Lock-Retain-Until-Date: " + tomorrow,
+                                 stdin=b"junk", expect=1, within=180).text
+    use_key("recovery")
+    assert fetched() == {name: name for name in POINT}

@@ -1,11 +1,14 @@
 """The ransomware drill. A thief with an admin's key and root on the backup machine destroys the records, the backups
 and their copies. The runbook's commands then bring everything back from the locked bucket, into a cluster with a new CA."""
 
+import datetime
+import hashlib
 import json
 import os
 import random
 import re
 import shutil
+import struct
 import urllib.request
 from pathlib import Path
 
@@ -14,9 +17,11 @@ import pytest
 import locked_bucket
 from copies import jobs, load, records
 from guide import Site, blocks
-from harness import KHO, ROOT, STATUS, moment, path, run, say, wait_for
+from harness import AGENT, KHO, ROOT, STATUS, Program, moment, path, run, say, wait_for
 from locked_bucket import BUCKET, offsite
 from members import free_ports
+from preloading import clock_ahead
+from raw_maps import RELAYED, push, xxh64, xxh128
 
 pytestmark = [pytest.mark.unsanitized, pytest.mark.timeout(900)]
 HEADING = "Ransomware has destroyed the cluster and its backups"
@@ -88,14 +93,20 @@ def protect(cluster):
     job = cluster.agent("backup", *backup)
     wait_for("the first backup", lambda: saved("checked"), PATIENCE)
     job.stop(within=PATIENCE)
-    assert saved("scans.000001.piece.0")
+    assert saved("scans.000001.piece.0") and saved("scans.000001.index.*")
     cluster.kho("erase", "people", "k/2", "--receipt", "receipts")
     cluster.kho("put", "people", "k/3", "changed", "--certs", cluster.issue("service", "registry"), "--actor", "clerk-hoa")
     cluster.kho("backup", "create", *backup, within=PATIENCE)
     cluster.kho("audit", "collect", *audit, within=PATIENCE)
+    tomorrow = Program(AGENT, "--dir", cluster.dir, "audit", *audit, environment=clock_ahead(days=1))
+    wait_for("a compressed volume", lambda: os.path.exists(path("vault/audit/0000000001.idx")), PATIENCE)
+    tomorrow.stop(within=PATIENCE)
+    cluster.kho("get", "people", "k/3", "--actor", "clerk-binh")
+    cluster.kho("audit", "collect", *audit, within=PATIENCE)
     addresses = ["127.0.0.1:%d" % port for port in free_ports(2)]
     running = cluster.agent("backup", *backup, "--interval", "5s", "--listen", addresses[0]), cluster.agent("audit", *audit)
     copy_both()
+    assert b"clerk-binh" not in run("rclone", "cat", BUCKET + "/vault/audit", within=PATIENCE).out
     running[1].stop(within=PATIENCE)
     cluster.kho("audit", "collect", *audit, within=PATIENCE)
     wait_for("both ages", lambda: [one["key"] for one in jobs(cluster)["offsite"]] == ["volumes/vault", "directory/1"], PATIENCE)
@@ -107,14 +118,53 @@ def protect(cluster):
     return running[0]
 
 
+def sha256(data):
+    return hashlib.sha256(data).digest()
+
+
+def wipe_half(cluster):
+    """Commits a map that only raises the `since` of half of the partitions, so that all their replicas discard them
+    (map.h and map_security.h in include/internal/proto)."""
+    cluster.kho("cluster", "map", "--out", "current.map")
+    current = Path(path("current.map")).read_bytes()
+    additions, epoch, partitions, width, nodes, collections = struct.unpack_from("<6xH16xQ24xI3xBHH", current)
+    new, replicas = bytearray(current), partitions * width
+    since = 144 + 128 * (nodes + collections) + 2 * replicas
+    struct.pack_into("<Q", new, 24, epoch + 1)
+    new[since:since + 2 * replicas] = struct.pack("<I", epoch + 1) * (replicas // 2)
+    security = since + 4 * replicas + struct.unpack_from("<I", new, 120 + 128 * nodes)[0] + additions
+    header, rest = new[security:security + 16], new[security + 16:-64]
+    grants, limits = struct.unpack_from("<HH", header, 2)
+    rules = 96 * grants + 48 * limits
+    signed = new[:32] + new[48:76] + new[80:security] + header[:2] + header[6:] + header[2:6] + sha256(rest[:rules]) + rest[rules:]
+    Path(path("message")).write_bytes(b"kho map\0" + sha256(signed))
+    new[-64:] = run("openssl", "pkeyutl", "-sign", "-rawin", "-inkey", cluster.admin + "/key.pem", "-in", "message").out
+    digest = xxh128(bytes(new[48:]), len(new) - 48, xxh64(bytes(new[:32]), 32, 0))
+    struct.pack_into(">QQ", new, 32, digest.high, digest.low)
+    assert 0 in [push(cluster.port(name), cluster.admin, RELAYED, current, bytes(new)) for name in cluster.names]
+    wait_for("the loss", lambda: 0 < len(records(cluster, "people") or ()) < 85, PATIENCE)
+
+
+def backdate_junk(name):
+    """Stores junk of the right size, which MinIO dates just after the object's present version."""
+    genuine = json.loads(run("mc", "ls", "--json", "store/kho-offsite/" + name, within=PATIENCE).out)
+    time = datetime.datetime.fromisoformat(genuine["lastModified"]) + datetime.timedelta(milliseconds=2)
+    run("rclone", "rcat", f"{BUCKET}/{name}", "--s3-no-check-bucket", "--header", "X-Minio-Source-Mtime: " + time.isoformat(),
+        stdin=bytes(genuine["size"]), within=PATIENCE)
+
+
 def rob(cluster, job):
+    for name in "manifest.gz", "people.000001.full":
+        backdate_junk("vault/backup/" + name)
     for command in ("hold release case --yes", "erase people k/1 k/3 k/4 --receipt loot", "del scans scan-0",
                     "collection set aged --retention 1s --yes", "expire", "collection drop dropped --permanent --yes",
                     "grant add thief people list --purpose theft --until 1y", "put people k/5 forged"):
         cluster.kho(*command.split(), within=PATIENCE)
+    wipe_half(cluster)
     wait_for("the backup job's alarm", lambda: run(KHO, "backup", "status", "vault/backup", expect=None).code == 8, PATIENCE)
     job.stop(within=PATIENCE)
-    cluster.kho("backup", "create", *SAVED, within=PATIENCE)
+    run(KHO, "backup", "release", "vault/backup", "--yes")
+    cluster.kho("backup", "create", *SAVED, "--full", within=PATIENCE)
     copy_both()
     later = moment()
     assert "grant = thief" in run(KHO, "policy", "export", "--from", *SAVED).text
@@ -123,7 +173,7 @@ def rob(cluster, job):
     Path(path("vault/backup/manifest.gz")).write_text("pay us")
     run("rclone", "copy", "vault", BUCKET + "/vault", "--no-check-dest", "--s3-no-check-bucket", within=PATIENCE)
     run("mc", "rm", "--recursive", "--force", "--versions", "store/kho-offsite", expect=1, within=PATIENCE)
-    assert "Give an earlier time" in offsite("fetch", BUCKET + "/vault/backup", "junk", moment(), expect=1)
+    assert "Give an earlier time" in offsite("fetch", BUCKET + "/vault/backup", "junk", moment(), "90", expect=1)
     run("rclone", "delete", BUCKET, within=PATIENCE)
     shutil.rmtree(path("vault"))
     cluster.end()
@@ -151,8 +201,9 @@ def test_the_runbook_recovers_from_the_locked_bucket(clusters):
         return output
 
     fetch, verify, create_ca, init, restore, export, apply, reopen, check = blocks("runbook.md", HEADING)
-    follow(fetch + create_ca + verify)
-    assert "clerk-hoa" in run(KHO, "audit", "who", "audit", "people", "k/3").text
+    assert follow(fetch + create_ca + verify).count("it is backdated") == 2
+    assert list(Path(path("backup")).glob("scans.000001.index.*"))
+    assert set(re.findall(r"clerk-(\w+)", run(KHO, "audit", "who", "audit", "people", "k/3").text)) == {"hoa", "binh"}
     new.start_secured()
     follow(init + restore)
     follow(export + apply)
@@ -171,6 +222,6 @@ def test_the_runbook_recovers_from_the_locked_bucket(clusters):
     assert records(new, "first").keys() == expected["people"].keys()
 
     say("a copy with the thief's points gives the same policy")
-    offsite("fetch", BUCKET + "/vault/backup", "later", later)
+    offsite("fetch", BUCKET + "/vault/backup", "later", later, "90")
     earlier = run(KHO, "policy", "export", "--from", "later", "--trust-until", before, *SAVED[1:]).out
     assert earlier == Path(path("policy.conf")).read_bytes()

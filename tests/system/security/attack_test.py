@@ -1,7 +1,6 @@
 """Two attacks from the network succeed against an insecure cluster, and fail against a secured one:
 reading the traffic, and sending one node a forged map that `kho repair` would then spread."""
 
-import ctypes
 import os
 import pathlib
 import socket
@@ -9,22 +8,11 @@ import struct
 
 import pytest
 
-from certs import tls_context
-from harness import NODE, connect, hello, path, receive, run, wait_for
+from harness import NODE, path, run, wait_for
+from raw_maps import COMMIT, COMMITTED, RELAYED, push, xxh64, xxh128
 
-MAP_PUSH, COMMITTED, COMMIT, RELAYED = 13, 0, 1, 2
 EDENIED, EPLAINTEXT, EUNSIGNED = -1039, -1086, -1090
 KEY, VALUE = os.urandom(12).hex().encode(), os.urandom(200)  # Random bytes are not compressed.
-
-
-class Hash128(ctypes.Structure):
-    _fields_ = [("low", ctypes.c_uint64), ("high", ctypes.c_uint64)]
-
-
-xxhash = ctypes.CDLL("libxxhash.so.0")
-xxh64, xxh128 = xxhash.XXH3_64bits_withSeed, xxhash.XXH3_128bits_withSeed
-xxh64.restype, xxh128.restype = ctypes.c_uint64, Hash128
-xxh64.argtypes = xxh128.argtypes = [ctypes.c_char_p, ctypes.c_size_t, ctypes.c_uint64]
 
 
 def capture_session(cluster):
@@ -62,22 +50,6 @@ def forge_map(cluster, keep_signature):
     digest = xxh128(bytes(forged[48:]), len(forged) - 48, xxh64(bytes(forged[:32]), 32, 0))
     struct.pack_into(">QQ", forged, 32, digest.high, digest.low)
     return current, bytes(forged)
-
-
-def push(port, certs, commit, current, forged):
-    """Sends a map to one node, and returns the status (include/internal/proto/wire.h)."""
-    connection = tls_context(certs).wrap_socket(connect(port)) if certs else connect(port)
-    with connection:
-        connection.sendall(hello())
-        status = struct.unpack_from("<i", receive(connection, 128), 8)[0]
-        if status != 0:
-            return status
-        body = current[24:40] + struct.pack("<B7x", commit) + forged
-        start = struct.pack("<IBBH", 64 + len(body), MAP_PUSH, 0, 1)
-        rest = struct.pack("<Q16x16s8x", 1, current[8:24])
-        checksum = xxh64(body, len(body), xxh64(start + rest, 56, 0))
-        connection.sendall(start + struct.pack("<Q", checksum) + rest + body)
-        return struct.unpack_from("<i", receive(connection, 64), 56)[0]
 
 
 def records(cluster):
