@@ -72,23 +72,31 @@ static void add_point(struct inventory *inventory, size_t index, const struct ca
     point->source = repeats_policy(inventory, file) ? point[-1].source : source_of(inventory, map);
 }
 
-/* Moves the points that had not ended before a time to inventory->later. */
+/* Moves the points that had not ended before a time to inventory->later. Only its encryption proves
+ * a point's time, and a thief of an admin's key can sign the policy in a backdated one. */
 static int set_later_aside(struct inventory *inventory, uint64_t until_ms, struct ops_error *error)
 {
     struct catalog *catalog = &inventory->catalog, *later = &inventory->later;
     struct small_text time;
     size_t kept = 0;
+    int rc = 0;
     for (size_t i = 0; i < catalog->count; i++) {
         const struct catalog_entry entry = catalog->entries[i];
         struct catalog_file file = {.entry = NULL};
-        if (catalog_find(later, entry.collection, 0) != NULL ||
-            (catalog_file_open(&file, &entry, NULL) == 0 && file.reader.point.ended_ms >= until_ms))
+        bool is_later = catalog_find(later, entry.collection, 0) != NULL;
+        if (rc == 0 && !is_later && catalog_file_open(&file, &entry, NULL) == 0) {
+            rc = catalog_check_encrypted(&entry, file.reader.point.encrypted, error);
+            is_later = file.reader.point.ended_ms >= until_ms;
+        }
+        if (is_later)
             *ARRAY_PUSH(later->entries, later->count) = entry;
         else
             catalog->entries[kept++] = entry;
         catalog_file_close(&file);
     }
     catalog->count = kept;
+    if (rc != 0)
+        return advise_removal(error);
     return kept > 0 ? 0
                     : ops_fail(error, KHO_ENOCOLLECTION,
                                "%s holds no backup from before %s; see 'kho backup ls'",

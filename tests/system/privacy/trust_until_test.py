@@ -38,6 +38,10 @@ def test_a_restore_ignores_all_that_a_thief_has_done(clusters):
     assert "retention" in robbed.kho(*trusting, "aged", "--take-over", expect=2).text
     fresh = clusters.local(None, "fresh", service=False)
     assert "no backup from before" in fresh.kho(*restore, "--trust-until", "2020-01-01", expect=None).text
+    robbed.kho("backup", "create", "plain", "--unencrypted")
+    planted = shutil.copy(path("plain", "kho.policy.000001.full"), path("copied"))
+    assert "could be forged" in fresh.kho(*trusting, expect=5).text, "anybody can date an unencrypted point"
+    shutil.copy(path("backup", "kho.policy.000001.full"), planted)
     assert revoked["fingerprint"][:16] in fresh.kho(*trusting, "--plan").text
     result = fresh.kho(*trusting, "--json").json()
     assert result["later_revocations"] == [revoked["fingerprint"]]
