@@ -101,12 +101,14 @@ static int step_all(struct step *step, bool begin)
 int ledger_watch_step(struct ledger_watch *watch, struct job *job, const struct target *target,
                       const struct backup_options *options, bool begin)
 {
-    struct step step = {
-        .watch = watch,
-        .job = job,
-        .options = options,
-        .search = {.proceed = options->proceed, .arg = options->arg, .rotates = true},
-        .every_ms = kho_min(options->every_ms, STEP_MAX_MS)};
+    struct step step = {.watch = watch,
+                        .job = job,
+                        .options = options,
+                        .search = {.observer = options->observer,
+                                   .proceed = options->proceed,
+                                   .arg = options->arg,
+                                   .rotates = true},
+                        .every_ms = kho_min(options->every_ms, STEP_MAX_MS)};
     uint64_t elapsed_ms = watch->stepped_ms != 0 ? clock_ms() - watch->stepped_ms : step.every_ms;
     if ((!begin && elapsed_ms < step.every_ms) ||
         connection_create(target, &step.search.connection, &(struct ops_error){0}) != 0)

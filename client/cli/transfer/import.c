@@ -202,7 +202,8 @@ static int import_into_cluster(const struct args *args, struct import_options *o
     struct connection *connection = connection_open(args, &code);
     if (connection == NULL)
         return code;
-    struct guard guard = {.connection = connection, .collection = name};
+    struct guard guard = {
+        .connection = connection, .collection = name, .view.observer = &terminal_observer};
     options->guard = args_flag(args, "accept-erased") ? NULL : &guard;
     options->create = connection_collection_id(connection, name) == 0;
     if (options->create && !args_flag(args, "create")) {
@@ -236,7 +237,6 @@ static int import_command(const struct args *args)
 {
     struct record_failures failures = {0};
     struct import_options options = {.collection = args->words[0],
-
                                      .failed = record_failed_cb,
                                      .arg = &failures,
                                      .observer = &terminal_observer};

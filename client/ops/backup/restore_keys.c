@@ -278,6 +278,7 @@ int restore_keys_plan(struct restore_keys *keys, struct ops_error *error)
     object_store_init(&keys->store, keys->plan->remote.queue, &item->settings);
     keys->store.collection = item->name;
     keys->guard.collection = item->name;
+    keys->guard.view.observer = keys->plan->options->observer;
     ledger_add_all(&keys->guard.view.found, &item->ledger);
     list_absent(keys);
     if (rc == 0)

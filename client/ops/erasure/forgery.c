@@ -5,6 +5,7 @@
  * `point` is the collection's id, and `target` is the cursor.
  *
  * Failure: a mark that is missing, malformed, foreign or dated in the future counts as the start.
+ * Every job's key can forge a mark in kho.health, so a machine also remembers its own last one.
  */
 #include "client/ops/erasure/forgery.h"
 
@@ -12,13 +13,15 @@
 #include <internal/base/clock.h>
 
 #include "client/ops/base/escape.h"
+#include "client/ops/base/memory.h"
 #include "client/ops/cluster/collection.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/erasure/ledger_view.h"
 #include "client/ops/health/job_record.h"
 #include "client/ops/policy/document.h"
 
-enum { LISTED_AT_ONCE_MAX = 4000000 }; /* so many keys take about ten seconds */
+enum { LISTED_AT_ONCE_MAX = 4000000 };   /* so many keys take about ten seconds */
+enum { OWN_MARK_MS = 24 * 3600 * 1000 }; /* older deletions may have been purged */
 
 /* --- The records in kho.health ---------------------------------------------------------------- */
 
@@ -92,6 +95,43 @@ static bool eraser_can_mark(const struct connection *connection)
     return can;
 }
 
+/* --- This machine's own marks ----------------------------------------------------------------- */
+
+/* An own mark only makes a check begin earlier, so neither its loss nor damage is an error. */
+static FILE *own_mark_open(uint64_t hash, const char *mode)
+{
+    char *dir = ledger_cache_directory();
+    if (dir == NULL)
+        return NULL;
+    char *path = ops_format("%s/checked-%016llx", dir, (unsigned long long)hash);
+    FILE *file = fopen(path, mode);
+    free(path);
+    free(dir);
+    return file;
+}
+
+/* Returns the time of the own mark. A command ignores an old one, which would cause a listing. */
+static uint64_t own_mark_load(const struct forgery_search *search, uint64_t hash)
+{
+    uint64_t time_ms = 0;
+    FILE *file = own_mark_open(hash, "re");
+    if (file == NULL)
+        return UINT64_MAX;
+    bool found = fread(&time_ms, sizeof time_ms, 1, file) == 1;
+    (void)fclose(file);
+    bool old = time_ms != 0 && time_ms + OWN_MARK_MS < wall_clock_ms();
+    return found && (search->rotates || !old) ? time_ms : UINT64_MAX;
+}
+
+static void own_mark_store(uint64_t hash, uint64_t time_ms)
+{
+    FILE *file = own_mark_open(hash, "we");
+    if (file == NULL)
+        return;
+    (void)fwrite(&time_ms, sizeof time_ms, 1, file);
+    (void)fclose(file);
+}
+
 /* --- The check -------------------------------------------------------------------------------- */
 
 /* Spares the count a listing if it can. Returns false if the mark must not pass these entries. */
@@ -127,19 +167,26 @@ int forgery_check(struct forgery_search *search, const struct kho_collection_inf
     const bool trusted = !eraser_can_mark(connection);
     if (trusted && !search->whole && last.point == hash &&
         last.started_at_ms <= wall_clock_ms() + LEDGER_AHEAD_MS)
-        mark.until_ms = last.started_at_ms;
+        mark.until_ms = kho_min(last.started_at_ms, own_mark_load(search, hash));
 
     uint64_t count = 0;
-    bool from_start = mark.until_ms == 0;
+    const uint64_t from_ms = mark.until_ms;
     int rc = ledger_load_since(&ledger, connection, collection->dataset, &mark, error);
-    bool examined = rc == 0 && (from_start || narrow(search, &ledger, collection->name));
+    /* An entry that is ahead also covers writes that are yet to come, so it must be checked again.
+     */
+    if (rc == 0 && ledger.newest > version_counter_at(connection_date_ms(connection)))
+        mark.until_ms = kho_max(from_ms, mark.until_ms - 2ull * LEDGER_AHEAD_MS);
+    bool examined = rc == 0 && (from_ms == 0 || narrow(search, &ledger, collection->name));
     if (rc == 0)
         rc = ledger_count_suppressed(&ledger, connection, collection->name, &count, error);
-    const struct run_record next = {.point = hash, .started_at_ms = mark.until_ms};
-    if (count > 0 && from_start) /* a stored mark would hide the finding from later checks */
-        (void)record_store(connection, key, (struct run_record){.point = 0});
-    else if (rc == 0 && count == 0 && examined && (from_start || ledger.count > 0))
-        search->unmarked |= !trusted || !record_store(connection, key, next);
+    /* After a finding, both marks return to where this check began, so later ones find it too. */
+    const struct run_record next = {.point = hash,
+                                    .started_at_ms = count > 0 ? from_ms : mark.until_ms};
+    if (count > 0 || (rc == 0 && examined)) {
+        own_mark_store(hash, next.started_at_ms);
+        if (from_ms == 0 || ledger.count > 0)
+            search->unmarked |= !record_store(connection, key, next) || !trusted;
+    }
     search->suppressed += count;
     ledger_fini(&ledger);
     return rc;
@@ -163,7 +210,8 @@ int forgery_rotate(struct forgery_search *search, const struct kho_collection_in
                    struct forgery_position *position, uint64_t listed_max, struct ops_error *error)
 {
     KHO_ASSERT(position->id <= collection->id && search->listed < listed_max);
-    struct rotating rotating = {.view.found = {.proceed = search->proceed, .arg = search->arg}};
+    struct rotating rotating = {.view.observer = search->observer,
+                                .view.found = {.proceed = search->proceed, .arg = search->arg}};
     struct walk walk = {.visit = rotating_visit,
                         .arg = &rotating,
                         .proceed = search->proceed,

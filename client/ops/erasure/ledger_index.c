@@ -1,17 +1,19 @@
 /* ledger_index.c: see ledger_index.h.
  *
- * The file is an SQLite database with one table of ids, bodies and checksums. An entry's id is its
- * subject and separator, and its body is a `struct row`. The summary has the empty id, and
- * this machine's byte order. A checksum binds its body to these ledgers and this format.
+ * The file is an SQLite database with one table of ids, bodies and checksums, in this machine's
+ * byte order. An entry's body is a `struct row`, and its id is a salted hash of its subject and
+ * separator. Integer ids keep the tree so flat that a lookup reads about one page. A checksum binds
+ * its body to these ledgers and this format.
  *
  * Failure: a lost row would let an erased record return, and SQLite has no checksums. Each row
  * therefore names the next id, from a first row with the id zero. The row before an
  * absent id thus proves that absence, and every answer is verified. Entries and the summary's time
- * are committed together. */
+ * are committed together. If two ids collide, the index fails, and is rebuilt with a new salt. */
 #include "client/ops/erasure/ledger_index.h"
 
 #include <sqlite3.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 
 #include <internal/base/lineage.h>
@@ -20,11 +22,12 @@
 #include "client/ops/base/memory.h"
 #include "client/ops/policy/policy.h"
 
-enum { FORMAT = 1, ID_SIZE = SHA256_DIGEST_LENGTH + 2, BUSY_MS = 10000 };
+enum { FORMAT = 2, SUMMARY_ID = -1, BUSY_S = 10, BUSY_POLLS_PER_S = 50 };
+enum { NAME_SIZE = SHA256_DIGEST_LENGTH + 2 }; /* the subject and the separator begin an entry */
 
 struct row {
-    uint8_t entry[LEDGER_ENTRY_SIZE]; /* it begins with the id */
-    uint8_t next[ID_SIZE];            /* zero in the last row */
+    int64_t id, next;                     /* `next` is zero in the last row */
+    uint8_t entry[LEDGER_ENTRY_SIZE + 2]; /* the extra bytes leave no padding */
 };
 
 static const struct row first_row;
@@ -50,12 +53,11 @@ static int64_t checksum_of(const struct ledger_index *index, const void *body, i
 
 /* Reads the body with the highest id up to `id`. Returns false if there is none or it has failed.
  */
-static bool body_read(struct ledger_index *index, const void *id, int id_len, void *ret_body,
-                      int len)
+static bool body_read(struct ledger_index *index, int64_t id, void *ret_body, int len)
 {
     if (index->failed)
         return false;
-    sqlite3_bind_blob(index->select, 1, id, id_len, SQLITE_STATIC);
+    sqlite3_bind_int64(index->select, 1, id);
     int result = sqlite3_step(index->select);
     const void *body = result == SQLITE_ROW ? sqlite3_column_blob(index->select, 0) : NULL;
     bool intact = body != NULL && sqlite3_column_bytes(index->select, 0) == len &&
@@ -68,27 +70,37 @@ static bool body_read(struct ledger_index *index, const void *id, int id_len, vo
     return intact;
 }
 
-/* Stores a body, whose first `id_len` bytes are its id. */
-static void body_write(struct ledger_index *index, const void *body, int id_len, int len)
+static void body_write(struct ledger_index *index, int64_t id, const void *body, int len)
 {
     if (index->failed)
         return;
-    sqlite3_bind_blob(index->replace, 1, body, id_len, SQLITE_STATIC);
+    sqlite3_bind_int64(index->replace, 1, id);
     sqlite3_bind_blob(index->replace, 2, body, len, SQLITE_STATIC);
     sqlite3_bind_int64(index->replace, 3, checksum_of(index, body, len));
     expect(index, sqlite3_step(index->replace), SQLITE_DONE);
     sqlite3_reset(index->replace);
 }
 
-/* Returns true if the id has a row. *ret_row is that row, or else the one before it. */
-static bool row_find(struct ledger_index *index, const uint8_t *id, struct row *ret_row)
+/* Returns the id for an encoded entry, which is not negative. */
+static int64_t id_of(const struct ledger_index *index, const uint8_t *entry)
 {
+    uint8_t salted[sizeof index->summary.salt + NAME_SIZE], hash[SHA256_DIGEST_LENGTH];
+    kho_store64(salted, index->summary.salt);
+    memcpy(salted + sizeof index->summary.salt, entry, NAME_SIZE);
+    kho_sha256(salted, sizeof salted, hash);
+    return (int64_t)(kho_load64(hash) >> 1);
+}
+
+/* Returns true if the entry's subject has a row. *ret_row is that row, or the one before it. */
+static bool row_find(struct ledger_index *index, const uint8_t *entry, struct row *ret_row)
+{
+    int64_t id = id_of(index, entry);
     *ret_row = first_row;
-    bool read = body_read(index, id, ID_SIZE, ret_row, sizeof *ret_row);
-    bool is_last = memcmp(ret_row->next, first_row.next, ID_SIZE) == 0;
-    int order = memcmp(ret_row->entry, id, ID_SIZE);
-    index->failed |= !read || order > 0 || (!is_last && memcmp(id, ret_row->next, ID_SIZE) >= 0);
-    return !index->failed && order == 0;
+    bool read = body_read(index, id, ret_row, sizeof *ret_row);
+    bool found = ret_row->id == id && memcmp(ret_row->entry, entry, NAME_SIZE) == 0;
+    bool absent = ret_row->id < id && (ret_row->next == 0 || id < ret_row->next);
+    index->failed |= !read || !(found || absent);
+    return !index->failed && found;
 }
 
 void ledger_index_fetch(struct ledger_index *index, const void *key, size_t key_len,
@@ -97,18 +109,26 @@ void ledger_index_fetch(struct ledger_index *index, const void *key, size_t key_
     for (size_t i = 0; i < index->summary.separator_count; i++) {
         struct ledger_entry entry =
             ledger_entry_of(index->summary.separators[i], key, key_len, (struct version){0});
-        uint8_t id[LEDGER_ENTRY_SIZE];
+        uint8_t wanted[LEDGER_ENTRY_SIZE];
         struct row row;
-        ledger_entry_encode(&entry, id);
-        if (row_find(index, id, &row) && ledger_entry_decode(row.entry, sizeof row.entry, &entry))
+        ledger_entry_encode(&entry, wanted);
+        if (row_find(index, wanted, &row) &&
+            ledger_entry_decode(row.entry, LEDGER_ENTRY_SIZE, &entry))
             ledger_add_entry(ledger, entry);
     }
 }
 
 /* --- The file --------------------------------------------------------------------------------- */
 
-/* Returns the directory for the caller to free, or NULL. Only this user may have access to it. */
-static char *directory_prepare(void)
+/* Returns true if no other user can replace what this user has in the directory. */
+static bool is_safe_parent(const char *dir)
+{
+    struct stat status;
+    return stat(dir, &status) == 0 && status.st_uid == geteuid() &&
+           ((status.st_mode & (S_IWGRP | S_IWOTH)) == 0 || (status.st_mode & S_ISVTX) != 0);
+}
+
+char *ledger_cache_directory(void)
 {
     static const char *const places[][2] = {
         {"CACHE_DIRECTORY", ""}, {"XDG_CACHE_HOME", ""}, {"HOME", "/.cache"}};
@@ -119,9 +139,9 @@ static char *directory_prepare(void)
             (stat(base, &status) == 0 && status.st_uid != geteuid()))
             continue;
         char *parent = ops_format("%s%s", base, places[i][1]), *dir = ops_format("%s/kho", parent);
-        bool usable = directory_create(parent) == 0 && directory_create(dir) == 0 &&
-                      stat(dir, &status) == 0 && status.st_uid == geteuid() &&
-                      (status.st_mode & 077) == 0;
+        bool usable = directory_create(parent) == 0 && is_safe_parent(parent) &&
+                      directory_create(dir) == 0 && lstat(dir, &status) == 0 &&
+                      status.st_uid == geteuid() && (status.st_mode & 077) == 0;
         free(parent);
         if (usable)
             return dir;
@@ -137,10 +157,15 @@ static char *path_prepare(const struct connection *connection, uint64_t dataset,
     unsigned long long owner =
         XXH3_64bits_withSeed(map.cluster, sizeof map.cluster, lineage_line(dataset));
     struct path_list files = {0};
-    char *dir = directory_prepare();
+    char *dir = ledger_cache_directory();
     if (dir == NULL)
         return NULL;
-    char *path = ops_format("%s/ledger-%016llx-%016llx", dir, owner, (unsigned long long)identity);
+    /* A clone of the cluster has the same ids and other entries, so an address tells them apart. */
+    struct kho_map_node node;
+    kho_map_node(&map, 0, &node);
+    unsigned long long source =
+        XXH3_64bits_withSeed(node.address, strlen(node.address), identity + node.port);
+    char *path = ops_format("%s/ledger-%016llx-%016llx", dir, owner, source);
     char *pattern = ops_format("ledger-%016llx-*", owner);
     (void)directory_list(dir, pattern, &files);
     for (size_t i = 0; i < files.count; i++)
@@ -150,6 +175,16 @@ static char *path_prepare(const struct connection *connection, uint64_t dataset,
     free(pattern);
     free(dir);
     return path;
+}
+
+/* Waits for another process for as long as that keeps writing. Otherwise, all tasks of a parallel
+ * load would read the ledger into memory while the first one builds the index. */
+static int busy_cb(void *path, int polls)
+{
+    struct stat status;
+    sqlite3_sleep(1000 / BUSY_POLLS_PER_S);
+    return polls < BUSY_S * BUSY_POLLS_PER_S ||
+           (stat(path, &status) == 0 && llabs(time(NULL) - status.st_mtime) < BUSY_S);
 }
 
 static void index_open(struct ledger_index *index, const struct connection *connection,
@@ -163,9 +198,10 @@ static void index_open(struct ledger_index *index, const struct connection *conn
     index->failed = index->path == NULL || sqlite3_open(index->path, &index->db) != SQLITE_OK;
     if (index->failed)
         return;
-    sqlite3_busy_timeout(index->db, BUSY_MS);
-    execute(index, "CREATE TABLE IF NOT EXISTS entries (id BLOB PRIMARY KEY, body BLOB, checksum "
-                   "INTEGER) WITHOUT ROWID");
+    sqlite3_busy_handler(index->db, busy_cb, index->path);
+    execute(index,
+            "CREATE TABLE IF NOT EXISTS entries (id INTEGER PRIMARY KEY, body BLOB, checksum "
+            "INTEGER)");
     if (index->failed)
         return;
     expect(index, sqlite3_prepare_v2(index->db, SELECT, -1, &index->select, NULL), SQLITE_OK);
@@ -188,8 +224,9 @@ void ledger_index_close(struct ledger_index *index)
 /* Reads the summary, which another process may have changed. Returns false if the file is new. */
 static bool summary_read(struct ledger_index *index)
 {
-    bool found = body_read(index, "", 0, &index->summary, sizeof index->summary);
-    index->failed |= !found && index->summary.count > 0;
+    uint64_t count = index->summary.count;
+    bool found = body_read(index, SUMMARY_ID, &index->summary, sizeof index->summary);
+    index->failed |= (found ? index->summary.count : 0) < count; /* it has been reverted */
     return found;
 }
 
@@ -216,19 +253,20 @@ static void entry_visit(void *arg, const struct kho_result *record)
         execute(index, "BEGIN IMMEDIATE");
         if (!summary_read(index)) {
             execute(index, "DELETE FROM entries");
-            body_write(index, &first_row, ID_SIZE, sizeof first_row);
+            sqlite3_randomness(sizeof index->summary.salt, &index->summary.salt);
+            body_write(index, first_row.id, &first_row, sizeof first_row);
         }
     }
     if (!row_find(index, record->key, &row)) {
         struct row previous = row;
-        memcpy(previous.next, record->key, ID_SIZE);
-        body_write(index, &previous, ID_SIZE, sizeof previous);
-    } else if (ledger_entry_decode(row.entry, sizeof row.entry, &known) &&
+        previous.next = row.id = id_of(index, record->key);
+        body_write(index, previous.id, &previous, sizeof previous);
+    } else if (ledger_entry_decode(row.entry, LEDGER_ENTRY_SIZE, &known) &&
                version_compare(known.version, entry.version) >= 0) {
         return;
     }
-    memcpy(row.entry, record->key, sizeof row.entry);
-    body_write(index, &row, ID_SIZE, sizeof row);
+    memcpy(row.entry, record->key, LEDGER_ENTRY_SIZE);
+    body_write(index, row.id, &row, sizeof row);
     summary_add(&index->summary, &entry);
 }
 
@@ -250,7 +288,7 @@ int ledger_index_update(struct ledger_index *index, const struct ledger *owner,
     index->failed |= index->mark.identity != identity; /* the ledgers have changed meanwhile */
     if (!index->failed && !sqlite3_get_autocommit(index->db)) {
         index->summary.until_ms = kho_max(index->summary.until_ms, index->mark.until_ms);
-        body_write(index, &index->summary, 0, sizeof index->summary);
+        body_write(index, SUMMARY_ID, &index->summary, sizeof index->summary);
         execute(index, "COMMIT");
     }
     return rc;

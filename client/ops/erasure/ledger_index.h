@@ -17,6 +17,7 @@ struct ledger_index {
     struct ledger_mark mark; /* it has all entries up to here */
     struct ledger_index_summary {
         uint64_t until_ms, count;
+        uint64_t salt;   /* of the rows' ids */
         uint64_t newest; /* the highest counter */
         uint64_t separator_count;
         uint16_t separators[260]; /* the distinct ones, of at most 258 */
@@ -30,6 +31,9 @@ struct ledger_index {
     bool busy; /* it has failed because of another process's lock */
 };
 
+/* Creates the cache's directory, and returns its path for the caller to free. Returns NULL if there
+ * is no place that other users can neither read nor replace. */
+char *ledger_cache_directory(void);
 /* Opens or creates the index of the ledgers in the client's map, and adds the entries that it
  * lacks. `owner` supplies its `proceed`. Returns like ledger_walk_since(). */
 int ledger_index_update(struct ledger_index *index, const struct ledger *owner,

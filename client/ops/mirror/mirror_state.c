@@ -61,11 +61,12 @@ static char *state_encode(const struct mirror_state *state, const char *holder)
         (json_int_t)state->copy_id, "copied_until_ms", (json_int_t)state->copied_until_ms,
         "staging_id", (json_int_t)state->staging_id, "hold_id", (json_int_t)state->hold_id,
         "hold_cursor", hold_cursor, "dataset", (json_int_t)state->dataset));
-    json_object_set_new(
-        json, "ledgers",
-        json_pack("[I, I, I, I, I]", (json_int_t)state->applied.identity,
-                  (json_int_t)state->applied.until_ms, (json_int_t)state->stored.identity,
-                  (json_int_t)state->stored.until_ms, (json_int_t)state->stored_in));
+    json_object_set_new(json, "ledgers",
+                        json_pack("[I, I, I, I, I, i]", (json_int_t)state->applied.identity,
+                                  (json_int_t)state->applied.until_ms,
+                                  (json_int_t)state->stored.identity,
+                                  (json_int_t)state->stored.until_ms, (json_int_t)state->stored_in,
+                                  state->deletions_copied));
     lanes_encode(state, json);
     char *text = abort_if_null(json_dumps(json, JSON_COMPACT));
     json_decref(json);
@@ -106,6 +107,7 @@ static int state_decode(const struct kho_result *record, struct mirror_state *re
         state.applied = (struct ledger_mark){ledgers_number(json, 0), ledgers_number(json, 1)};
         state.stored = (struct ledger_mark){ledgers_number(json, 2), ledgers_number(json, 3)};
         state.stored_in = ledgers_number(json, 4);
+        state.deletions_copied = ledgers_number(json, 5) != 0;
         lanes_decode(json, &state);
         *ret_state = state;
     }

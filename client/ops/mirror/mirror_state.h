@@ -39,6 +39,7 @@ struct mirror_state {
     struct ledger_mark applied; /* while `erasing`, the target's entries up to here are applied */
     struct ledger_mark stored;  /* the target has the source's entries up to here */
     uint64_t stored_in;         /* the ledger_identity() of the target's ledgers that have them */
+    bool deletions_copied;      /* for ledger_apply_new(), about the unapplied entries */
 };
 
 /* A process that holds states. */

@@ -390,9 +390,13 @@ static int secure_copy(struct promotion *promotion, struct promotion_copy *copy,
         return 0;
     remote_refresh(remote);
     struct ledger_mark mark = copy->claim.state.applied;
+    /* Without a valid mark, there may be entries that the mirror has not read from its source. */
+    bool deletions_copied =
+        copy->claim.state.deletions_copied &&
+        mark.identity == ledger_identity(remote->connection, copy->claim.dataset);
     rc = ledger_load_since(&ledger, remote->connection, copy->claim.dataset, &mark, error);
     if (rc == 0)
-        rc = ledger_apply_new(&ledger, remote->connection, copy->name, false,
+        rc = ledger_apply_new(&ledger, remote->connection, copy->name, deletions_copied,
                               promotion->options->observer, NULL, error);
     ledger_fini(&ledger);
     return rc;

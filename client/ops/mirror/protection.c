@@ -375,6 +375,7 @@ static int update_view(struct track *track)
 {
     struct mirror *mirror = track->mirror;
     track->erased.lasting = true;
+    track->erased.observer = mirror->options->observer;
     with_heartbeat(&track->erased.found, mirror);
     int rc = ledger_view_update(&track->erased, session_target(mirror), track->claim.dataset,
                                 mirror->error);
@@ -429,6 +430,7 @@ static int store_entries(struct track *track, struct ledger *entries)
     ledger_add_all(&track->ledger, entries);
     track->erased_current = false;
     state->erasing = 1;
+    state->deletions_copied = false;
     rc = session_save(track);
     return rc == 0 ? ledger_store(entries, session_target(mirror), dataset, mirror->error) : rc;
 }

@@ -358,6 +358,8 @@ static int copy_ledgers(struct track *track)
 static int erase(struct track *track, const char *name)
 {
     bool urgent = track->trash_unerased || track->mirror->options->once || track->erased_s == 0;
+    track->claim.state.deletions_copied =
+        track->records.from_id != 0 && !track->ledger_whole && !track->trash_unerased;
     if (!track->claim.state.erasing || (!urgent && copy_now_s() - track->erased_s < ERASE_S))
         return 1;
     /* A replaced collection may have got further entries just before the switch. */

@@ -4,6 +4,7 @@ import contextlib
 import hashlib
 import json
 import os
+import shutil
 import sqlite3
 import struct
 import time
@@ -90,9 +91,9 @@ def test_no_damage_to_the_index_lets_an_erased_record_return(cluster):
         assert load(cluster, ["old/new"])["erased"] == 1
         return next(Path(os.environ["CACHE_DIRECTORY"], "kho").glob("ledger-*"), None)
 
-    of_group = "WHERE substr(id, 33) = x'2f00'"
-    for damage in (f"DELETE FROM entries {of_group}", f"UPDATE entries SET body = zeroblob(80) {of_group}",
-                   "DELETE FROM entries WHERE length(id) = 0"):
+    of_group = "WHERE id > 0 AND substr(body, 49, 2) = x'2f00'"
+    for damage in (f"DELETE FROM entries {of_group}", f"UPDATE entries SET body = zeroblob(64) {of_group}",
+                   "DELETE FROM entries WHERE id = -1"):
         with contextlib.closing(sqlite3.connect(index(), isolation_level=None)) as db:
             assert db.execute(damage).rowcount == 1
         index()
@@ -101,18 +102,38 @@ def test_no_damage_to_the_index_lets_an_erased_record_return(cluster):
     os.chmod(Path(os.environ["CACHE_DIRECTORY"], "kho"), 0o777)
     os.environ.update(HOME="", XDG_CACHE_HOME="")
     assert index() is None, "a directory that others can write is not used"
+    os.chmod(Path(os.environ["CACHE_DIRECTORY"], "kho"), 0o700)
+    os.chmod(os.environ["CACHE_DIRECTORY"], 0o777)
+    assert index() is None, "nor is one that others can replace"
+    assert "into memory" in cluster.kho("import", "people", "-", "--format", "jsonl", stdin=b'{"id": "a"}').text
+
+
+def test_an_entry_that_is_forged_before_its_record_is_found(cluster):
+    with raw_objects.connect(cluster, cluster.admin) as client:
+        version = client.delete("people", "next/a").version
+        forge_entry(client, "people", "next/a", type(version)(version.counter + (40000 << 20), 0))
+        time.sleep(0.5)
+        cluster.kho("verify", expect=None)
+        client.put("people", "next/a", "new")
+    assert cluster.kho("verify", "--json", expect=5).json()["suppressed"] == {"people": 1}
 
 
 def test_the_rotation_and_a_deep_verification_find_what_a_forged_mark_hides(cluster):
-    def hide():
+    def forge_mark():
         with raw_objects.connect(cluster, cluster.admin) as client:
             client.put("kho.health", key, json.dumps({**mark, "started_at_ms": int(time.time() * 1000) + 20000}))
+
+    def hide():
+        forge_mark()
+        shutil.rmtree(os.environ["CACHE_DIRECTORY"])
         cluster.kho("verify")
 
     cluster.kho("verify")
     key, = (key for key in records(cluster, "kho.health") if key.startswith("job/check/"))
     mark = cluster.kho("get", "kho.health", key).json()
     forge(cluster, "1/a")
+    forge_mark()
+    cluster.kho("verify", expect=5)  # This machine remembers how far it has checked.
     hide()
     cluster.kho("verify", "--deep", expect=5)
     cluster.kho("verify", expect=5)
@@ -140,7 +161,7 @@ def test_a_mirror_and_a_failover_apply_only_new_erasures(cluster, clusters):
         cluster.kho("mirror", "sync", *to)
 
     spare.stop("c")  # The entries stay new while a node has not accepted the recompaction.
-    erase(cluster, 2)
+    erase(cluster, 2, "empty")
     cluster.kho("mirror", "sync", *to)
     spare.start("c")
     spare.kho("repair")
