@@ -63,12 +63,13 @@ static json_t *summary_json(const struct undo_options *options, const struct out
     json_t *counts = json_object();
     for (int i = UNDO_REVERTED; i < UNDO_OUTCOMES; i++)
         json_object_set_new(counts, outcomes[i].name, json_integer((json_int_t)output->counts[i]));
-    return json_pack("{s:I, s:I, s:o, s:b, s:b, s:b, s:I, s:I, s:I}", "since_ms",
+    return json_pack("{s:I, s:I, s:o, s:b, s:b, s:b, s:I, s:I, s:I, s:I}", "since_ms",
                      (json_int_t)options->since_ms, "until_ms", (json_int_t)options->until_ms,
                      "counts", counts, "deletions_lost", output->result.deletions_lost,
                      "writes_missed", output->result.writes_missed, "unsettled",
                      output->result.unsettled, "undated", (json_int_t)output->counts[UNDO_UNDATED],
-                     "first_write_ms", (json_int_t)output->result.first_ms, "last_write_ms",
+                     "assumed_later", (json_int_t)output->result.assumed_later, "first_write_ms",
+                     (json_int_t)output->result.first_ms, "last_write_ms",
                      (json_int_t)output->result.last_ms);
 }
 
@@ -228,7 +229,8 @@ const struct command command_undo = {
         "counted. 'kho restore --escaped' accepts the keys as they are printed.\n\n"
         "Without --archive, the time of a write is that of its version, which can be 10 s late "
         "after a node's restart, and more after a clock fault. The keys that were changed that "
-        "soon after the period are listed as undated, and the exit code is 8. This command undoes "
+        "soon after the period are listed as undated, and the exit code is 8. A warning counts "
+        "the keys with still later versions. This command undoes "
         "mistakes; a hostile writer can disguise its writes.",
     .examples = "kho undo /srv/backup people --since 14:05 --service tax --archive /srv/audit\n"
                 "kho undo /srv/backup people --since 14:05 --until 14:20 --plan",

@@ -7,6 +7,7 @@
 #include <internal/base/clock.h>
 
 #include "client/ops/base/memory.h"
+#include "client/ops/base/text.h"
 #include "client/ops/repair/repair_run.h"
 #include "client/ops/undo/revert.h"
 
@@ -69,6 +70,7 @@ static int collection_undo(struct history *history, struct ops_error *error)
     struct connection *connection = history->remote->connection;
     struct guard guard = {.connection = connection,
                           .collection = settings->name,
+                          .view.observer = options->observer,
                           .view.found.date_ms = connection_date_ms(connection)};
     if (settings->retention_s != 0)
         ops_warn(options->observer,
@@ -80,6 +82,9 @@ static int collection_undo(struct history *history, struct ops_error *error)
         rc = revert_part(history, &guard, error);
         for (const struct changed_key *key = history->keys; key != NULL; key = key->next) {
             KHO_ASSERT(key->affected || key->undated || key->outcome == UNDO_PENDING);
+            history->result->assumed_later +=
+                options->archive == NULL && !key->affected && !key->undated &&
+                object_version_ms(key->newest.version) > options->until_ms;
             if (key->outcome == UNDO_PENDING || (!key->affected && key->outcome != UNDO_UNDATED))
                 continue;
             history->result->found |= key->affected;
@@ -129,6 +134,12 @@ int undo_run(const struct target *target, const struct undo_options *options,
         ops_warn(options->observer,
                  "warning: some writes have kept a version from before the period "
                  "(KHO_IF_NEWER), so they stay; restore those keys with 'kho restore --point'");
+    if (result->assumed_later > 0)
+        ops_warn(options->observer,
+                 "warning: the undo leaves out %llu key%s with a version after the period; if a "
+                 "clock fault or several restarts had put versions ahead, it is incomplete, so "
+                 "check with --archive, or with a later --until and --plan",
+                 (unsigned long long)result->assumed_later, plural(result->assumed_later));
     free(histories);
     remote_fini(&remote);
     inventory_fini(&inventory);

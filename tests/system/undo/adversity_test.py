@@ -71,7 +71,9 @@ def test_a_version_that_is_far_ahead_is_no_success(office, monkeypatch):
     office.end()
     assert office.undo(writer=None, expect=PARTIAL) == {"plain": "reverted", "ahead": "undated"}
     assert office.undo(writer=None, expect=PARTIAL) == {"plain": "same", "ahead": "undated"}
-    assert office.summary["undated"] == 1
+    assert office.summary["undated"] == 1 and office.summary["assumed_later"] == 0
+    text = with_clock(office, 2 * HOUR, *office.words(writer=None), "--plan").text
+    assert "leaves out 1 key" in text, "a lead that has passed without a trace is not ignored silently"
 
 
 @pytest.mark.slow
