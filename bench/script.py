@@ -121,9 +121,8 @@ class Nodes:
 
     def cpu_seconds(self):
         """Returns the kernel's count of the CPU time of all nodes."""
-        fields = (Path(f"/proc/{int(pid.read_text())}/stat").read_text().rpartition(")")[2].split()
-                  for pid in Path(self.scratch).glob("nodes/*/pid"))
-        return sum(int(field[11]) + int(field[12]) for field in fields) / os.sysconf("SC_CLK_TCK")
+        # These are the ids of clock_getcpuclockid(). The ticks in /proc are too coarse for a short command.
+        return sum(time.clock_gettime(~int(pid.read_text()) << 3 | 2) for pid in Path(self.scratch).glob("nodes/*/pid"))
 
     def compacted_stats(self):
         """Waits until compaction has ended on all nodes, and returns the first one's statistics."""

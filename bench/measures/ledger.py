@@ -49,7 +49,7 @@ def backup_round(nodes, backup, event):
 
 def costs(bench, erased):
     """Yields the name, the Cost and the records read of each step, after `erased` citizens of three times as many."""
-    with (bench.cluster() as main, bench.cluster() as spare,
+    with (bench.fresh_cluster() as main, bench.fresh_cluster() as spare,
           mock.patch.dict(os.environ, CACHE_DIRECTORY=f"{main.scratch}/cache")):
         backup = f"{main.scratch}/backup", "--key-file", f"{main.scratch}/backup.keys"
         to = "--to", spare.cluster, "--to-certs", admin_certs(spare)
@@ -98,12 +98,13 @@ def costs(bench, erased):
 def measure_ledger(bench):
     """An import, verify, a restore's plan, the backup job, a mirror and a failover after one more erasure.
 
-    The backup's check also verifies every file, so its CPU time and its bytes grow with the backup.
+    The backup job has no goal: its check verifies every file, and its round reads the alarm's census.
     """
     erased, over = max(bench.scaled(1000), 20), "a quarter"
     for (name, small, few), (_, large, many) in zip(list(costs(bench, erased)), list(costs(bench, 4 * erased))):
-        yield Row(f"{name}: CPU with the nodes'", large.total_cpu_s, "s", small.total_cpu_s, over, at_most=1.25)
-        yield Row(f"{name}: own CPU", large.cpu_s, "s", small.cpu_s, over, at_most=1.25)
-        yield Row(f"{name}: memory", large.peak_bytes, "B", small.peak_bytes, over, at_most=1.25)
-        yield Row(f"{name}: bytes read", large.read_bytes, "B", small.read_bytes, over, at_most=1.25)
-        yield Row(f"{name}: nodes' reads", many, "records", few, over, at_most=1.25)
+        goal = None if name.startswith("backup") else 1.25
+        yield Row(f"{name}: CPU with the nodes'", large.total_cpu_s, "s", small.total_cpu_s, over, at_most=goal)
+        yield Row(f"{name}: own CPU", large.cpu_s, "s", small.cpu_s, over, at_most=goal)
+        yield Row(f"{name}: memory", large.peak_bytes, "B", small.peak_bytes, over, at_most=goal)
+        yield Row(f"{name}: bytes read", large.read_bytes, "B", small.read_bytes, over, at_most=goal)
+        yield Row(f"{name}: nodes' reads", many, "records", few, over, at_most=goal)
