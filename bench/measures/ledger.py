@@ -49,7 +49,7 @@ def backup_round(nodes, backup, event):
 
 def costs(bench, erased):
     """Yields the name, the Cost and the records read of each step, after `erased` citizens of three times as many."""
-    with (bench.fresh_cluster() as main, bench.fresh_cluster() as spare,
+    with (bench.cluster() as main, bench.cluster() as spare,
           mock.patch.dict(os.environ, CACHE_DIRECTORY=f"{main.scratch}/cache")):
         backup = f"{main.scratch}/backup", "--key-file", f"{main.scratch}/backup.keys"
         to = "--to", spare.cluster, "--to-certs", admin_certs(spare)
@@ -82,6 +82,9 @@ def costs(bench, erased):
             "mirrored erasure": lambda: cost(main, "mirror", "sync", *to),
         }.items():
             step()  # The first run builds the index, or stores the mark.
+            if name in ("small import", "mirrored erasure"):  # These follow a bulk load, which the nodes then sort.
+                main.compacted_stats()
+                spare.compacted_stats()
             runs = []
             for _ in range(RUNS):
                 erase(main, next(citizens))
@@ -90,7 +93,7 @@ def costs(bench, erased):
         # A mirror applies the first erasure at once, and leaves the second to the promotion.
         with job(main, "mirror", *to):
             for _ in range(2):
-                erase(main, next(citizens))
+                erase(main, next(citizens), "nobody")
                 time.sleep(3)
         yield "failover", *measured(lambda: cost(spare, "mirror", "promote", "--no-rules", "--yes"))
 
