@@ -106,6 +106,7 @@ void node_dir_restore(struct node *node)
 {
     KHO_ASSERT(!node->up && node->cloned);
     struct cluster *cluster = node->cluster;
+    CLUSTER_OBSERVE(cluster, wiping, node);
     size_t count = cluster->unused_disk_count + node->shard_count;
     cluster->unused_disks = realloc(cluster->unused_disks, count * sizeof(struct vdisk *));
     KHO_ASSERT(cluster->unused_disks != NULL);

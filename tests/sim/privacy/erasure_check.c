@@ -136,10 +136,28 @@ static void search_piece(void *arg, struct file_name name, const uint8_t *bytes,
     }
 }
 
+/* A node that runs on a recent snapshot still speaks for the directory that the snapshot has
+ * replaced, so that directory loses the values that the node has removed. If the node returns to
+ * the snapshot once more, those values come from the admin's copy, and do not count again. */
+static void snapshot_search(struct workload *w, const struct node *node, bool excuses)
+{
+    struct directory snapshot = {.node = node->name};
+    struct search s = {.w = w, .directory = &snapshot, .excuses = excuses};
+    for (; s.shard < node->shard_count; s.shard++) {
+        s.disk = node->shards[s.shard].disk;
+        vdisk_visit(s.disk, search_piece, &s);
+    }
+    struct directory *replaced = directory_of(w->erasure, &node->incarnation);
+    for (uint32_t marker = 0; marker < MARKERS_MAX; marker++)
+        replaced->holds[marker] &= snapshot.holds[marker];
+}
+
 /* Searches the node's own data directory. A copy that an admin has made is out of kho's reach. */
 static const struct directory *directory_search(struct workload *w, const struct node *node,
                                                 bool excuses)
 {
+    if (node->cloned && w->recent.daemon != NULL)
+        snapshot_search(w, node, excuses);
     const struct kho_id *own = node->cloned ? &node->own_identity.incarnation : &node->incarnation;
     struct search s = {.w = w, .directory = directory_of(w->erasure, own), .excuses = excuses};
     s.directory->node = node->name;
