@@ -85,11 +85,16 @@ def costs(bench, erased):
             if name in ("small import", "mirrored erasure"):  # These follow a bulk load, which the nodes then sort.
                 main.compacted_stats()
                 spare.compacted_stats()
+            if name == "mirrored erasure":  # Its index gets the earlier steps' entries only with the next erasure.
+                erase(main, next(citizens))
+                step()
             runs = []
             for _ in range(RUNS):
                 erase(main, next(citizens))
                 runs.append(measured(step))
-            yield name, *min(runs, key=lambda run: run[0].total_cpu_s)
+            cheapest, reads = min(runs, key=lambda run: run[0].total_cpu_s)
+            cheapest.read_bytes = sum(run[0].read_bytes for run in runs) // RUNS  # The index's pages split at random.
+            yield name, cheapest, reads
         # A mirror applies the first erasure at once, and leaves the second to the promotion.
         with job(main, "mirror", *to):
             for _ in range(2):

@@ -199,6 +199,7 @@ static void index_open(struct ledger_index *index, const struct connection *conn
     if (index->failed)
         return;
     sqlite3_busy_handler(index->db, busy_cb, index->path);
+    execute(index, "PRAGMA page_size = 2048"); /* nearly every lookup is in another page */
     execute(index,
             "CREATE TABLE IF NOT EXISTS entries (id INTEGER PRIMARY KEY, body BLOB, checksum "
             "INTEGER)");
