@@ -18,7 +18,7 @@
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
 #include "client/ops/cluster/reserved.h"
-#include "client/ops/watch/directory_watch.h"
+#include "client/ops/health/directory_watch.h"
 
 enum { RETRY_MS = 1000, SKIP_AFTER_S = 600, VERIFY_EVERY_MS = 7 * DAY_S * 1000 };
 /* Verifying a full volume takes over a second, so the old ones take at most half a core. */

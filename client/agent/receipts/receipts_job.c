@@ -15,8 +15,8 @@
 #include "client/agent/receipts/selection.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/erasure/erase.h"
+#include "client/ops/health/directory_watch.h"
 #include "client/ops/health/job_record.h"
-#include "client/ops/watch/directory_watch.h"
 
 /* The nodes have 72 hours for an erasure, so a receipt should be complete a day after that. */
 enum { EVERY_MS = 3600 * 1000, RETRY_MS = 60000, OVERDUE_MS = 96 * 3600 * 1000 };

@@ -14,7 +14,7 @@
 
 #include <internal/api/event.h>
 
-#include "client/lib/admin/verify/verify.h"
+#include "client/lib/admin/verify.h"
 #include "client/lib/api/async.h"
 #include "client/lib/api/queue_internal.h"
 #include "client/lib/rpc/cause.h"

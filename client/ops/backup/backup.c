@@ -31,9 +31,9 @@
 #include "client/ops/cluster/trash.h"
 #include "client/ops/cluster/unused_copy.h"
 #include "client/ops/copy/copy.h"
+#include "client/ops/health/directory_watch.h"
 #include "client/ops/policy/entries.h"
 #include "client/ops/repair/purge_delay.h"
-#include "client/ops/watch/directory_watch.h"
 
 /* A ledger can get a point per minute, so chains are limited in length too. A job reads all headers
  * of a chain only once per CHAIN_CHECK_POINTS. */

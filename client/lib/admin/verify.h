@@ -1,6 +1,6 @@
 /* verify.h: the call that collects the digests of the replicas and compares them. */
-#ifndef KHO_CLIENT_LIB_ADMIN_VERIFY_VERIFY_H
-#define KHO_CLIENT_LIB_ADMIN_VERIFY_VERIFY_H
+#ifndef KHO_CLIENT_LIB_ADMIN_VERIFY_H
+#define KHO_CLIENT_LIB_ADMIN_VERIFY_H
 
 #include "client/lib/base/result.h"
 

@@ -9,8 +9,8 @@
  * No other directory of a client needs this. The repair job and the mirror keep their state in the
  * clusters, the monitor keeps none, and a gateway brings its key tables up to date from the feed.
  */
-#ifndef KHO_CLIENT_OPS_WATCH_DIRECTORY_WATCH_H
-#define KHO_CLIENT_OPS_WATCH_DIRECTORY_WATCH_H
+#ifndef KHO_CLIENT_OPS_HEALTH_DIRECTORY_WATCH_H
+#define KHO_CLIENT_OPS_HEALTH_DIRECTORY_WATCH_H
 
 #include "client/ops/cluster/connection.h"
 

@@ -8,7 +8,7 @@
  * current map yet, the call queries it again for up to client->unavailable_after_ns. The call fails
  * only if there is no map, memory runs out, the collection does not exist, or the deadline passes.
  */
-#include "client/lib/admin/verify/verify.h"
+#include "client/lib/admin/verify.h"
 
 #include "client/lib/admin/admin_call.h"
 #include "client/lib/base/quorum.h"

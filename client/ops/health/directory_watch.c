@@ -1,6 +1,6 @@
 /* directory_watch.c: see directory_watch.h. It reads the report before it counts the files. Another
  * process may therefore add files and report them at any time, without causing a false warning. */
-#include "client/ops/watch/directory_watch.h"
+#include "client/ops/health/directory_watch.h"
 
 #include <errno.h>
 #include <sys/statvfs.h>

@@ -14,7 +14,7 @@
  * A page is used only when it is complete, so a failed request is simply repeated. The call refers
  * to nodes by name and to collections by id, so it continues in a new map. If a node keeps failing,
  * its remaining collections get the error, and the other nodes are still checked and compared. */
-#include "client/lib/admin/verify/verify_deep.h"
+#include "client/lib/admin/verify_deep.h"
 
 #include "client/lib/admin/admin_call.h"
 #include "client/lib/reconcile/fetch.h"

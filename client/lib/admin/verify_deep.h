@@ -1,6 +1,6 @@
 /* verify_deep.h: the call that reads and checks the records of every replica. */
-#ifndef KHO_CLIENT_LIB_ADMIN_VERIFY_VERIFY_DEEP_H
-#define KHO_CLIENT_LIB_ADMIN_VERIFY_VERIFY_DEEP_H
+#ifndef KHO_CLIENT_LIB_ADMIN_VERIFY_DEEP_H
+#define KHO_CLIENT_LIB_ADMIN_VERIFY_DEEP_H
 
 #include "client/lib/base/result.h"
 
