@@ -69,6 +69,8 @@ static void links_create(const struct catalog *catalog, const struct alarm *alar
 /* Removes the directory `links` with its files, if it exists. Returns 0 or -errno. */
 static int links_remove(const char *links)
 {
+    const char *suffix = strrchr(links, '.');
+    KHO_ASSERT(suffix != NULL && strcmp(suffix, LINKS_SUFFIX) == 0);
     int fd = links_open(links);
     if (fd < 0)
         return errno == ENOENT ? 0 : -errno;

@@ -294,6 +294,8 @@ void catalog_remove_abandoned(const struct catalog *catalog,
                               bool (*exists)(const void *arg, const char *collection),
                               const void *arg)
 {
+    /* Without the lock, the pieces of a running backup could look abandoned. */
+    KHO_ASSERT(catalog->lock >= 0);
     struct path_list list = {0};
     (void)directory_list(catalog->dir,
                          "*@(" PIECE_INFIX "|" INDEX_INFIX ")+([0-9])?(" PART_SUFFIX ")", &list);

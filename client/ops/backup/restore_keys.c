@@ -361,6 +361,7 @@ static int is_as_planned(const struct object *current, void *arg)
 static int write_object(struct restore_keys *keys, struct restored_key *key,
                         struct ops_error *error)
 {
+    KHO_ASSERT(key->action <= KEY_OVERWRITE && key->head.body != NULL);
     struct kho_item required = {0};
     guard_condition(&key->guarded, &required);
     const struct object_write_options options = {.condition = {is_as_planned, key},
@@ -402,6 +403,7 @@ static int observe_absent(const struct restore_keys *keys, struct restored_key *
 static int write_key(const struct restore_keys *keys, struct restored_key *key,
                      struct ops_error *error)
 {
+    KHO_ASSERT(key->action <= KEY_OVERWRITE && key->head.body == NULL);
     struct kho_item item = {.value = key->saved.value,
                             .value_len = key->saved.value_len,
                             .expires_s = key->saved.expires_s};

@@ -139,6 +139,8 @@ static void consult_alarms(struct upkeep *upkeep)
  * failure. */
 static bool remove_points(struct upkeep *upkeep, const char *const *paths, size_t count)
 {
+    /* Pruning was requested, and the alarms have been consulted. */
+    KHO_ASSERT(upkeep->options->keep_s != 0 && upkeep->alarmed != NULL);
     struct ops_error failure;
     size_t removed = 0;
     int locks[2];

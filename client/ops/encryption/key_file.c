@@ -155,5 +155,7 @@ int key_file_add(const char *path, struct ops_error *error)
 
 int key_file_remove(const char *path, const struct cipher_key *key, struct ops_error *error)
 {
+    /* Without a key, the change would add one. */
+    KHO_ASSERT(key != NULL);
     return change_run(path, key, error);
 }

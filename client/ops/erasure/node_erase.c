@@ -120,6 +120,7 @@ static void warn_if_lost(const struct rebalance *rebalance, const uint8_t incarn
 
 int node_erase_and_remove(struct rebalance *rebalance, const struct kho_node_change *wanted)
 {
+    KHO_ASSERT(wanted->verb == KHO_NODE_REMOVE && !wanted->plan);
     struct kho *client = rebalance->connection->client;
     struct kho_node_change removal = *wanted;
     struct kho_map_node node = {0};

@@ -134,6 +134,7 @@ static int replace_lost_authority(const struct rebalance *rebalance,
 static int remove_each(struct rebalance *rebalance, const struct kho_node_change *wanted,
                        struct ops_error *error)
 {
+    KHO_ASSERT(wanted->verb == KHO_NODE_REMOVE);
     bool unchanged = true;
     int rc = 0;
     for (const struct kho_node_change *one = wanted; rc == 0 && one != NULL; one = one->next) {

@@ -171,6 +171,7 @@ static int match_trash(struct track *track)
 /* Repeats a drop in the source. */
 static int match_drop(struct track *track, const struct view *view)
 {
+    KHO_ASSERT(view->source == NULL || view->owned);
     struct mirror *mirror = track->mirror;
     first_copy_stop(track);
     stream_close(&track->records);
@@ -233,6 +234,7 @@ static int publish(struct track *track, const struct view *view)
 /* Begins a new copy. The first round of a feed omits old deletions, so it needs an empty one. */
 static int restart(struct track *track, const struct view *view)
 {
+    KHO_ASSERT(view->source != NULL);
     struct mirror *mirror = track->mirror;
     struct mirror_state *state = &track->claim.state;
     first_copy_stop(track);

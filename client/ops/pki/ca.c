@@ -584,6 +584,7 @@ static int keep_retired(const struct ca *ca, const char *name, struct ops_error 
 
 int ca_drop_old(struct ca *ca, bool stolen, struct ops_error *error)
 {
+    KHO_ASSERT(ca->lock_fd >= 0);
     if (stolen && sk_X509_num(ca->roots) == 1)
         return ops_fail(error, OPS_EUSAGE,
                         "%s has no root to retire; run 'kho ca rotate' first, or, if the stolen "

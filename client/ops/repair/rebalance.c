@@ -104,6 +104,7 @@ bool rebalance_keeps_name(const struct kho_node_change *wanted)
  * run of the change shows whether the node is complete anyway. */
 static int rebuild_node(struct rebalance *rebalance, const struct kho_node_change *wanted)
 {
+    KHO_ASSERT(rebalance_keeps_name(wanted));
     struct kho_node_change remaining = *wanted;
     remaining.plan = 1;
     int rc = commit_if_room(rebalance, wanted);

@@ -162,6 +162,8 @@ static void note_write(const struct revert *revert, struct kho_version version)
 
 static int batch_write(struct revert *revert, struct batch *batch, enum kho_operation operation)
 {
+    KHO_ASSERT(batch->count == 0 || !revert->history->options->plan);
+    KHO_ASSERT(batch == (operation == KHO_OP_PUT ? &revert->puts : &revert->deletes));
     const struct kho_request request = {.operation = operation,
                                         .flags = KHO_REQUEST_KEPT_EXPIRY,
                                         .items = batch->items,
@@ -206,6 +208,7 @@ static int chunk_permit(void *arg)
 static int chunk_write(struct revert *revert, struct changed_key *key,
                        const struct object_key_fields *chunk, const struct kho_result *record)
 {
+    KHO_ASSERT(!revert->history->options->plan && key->writer == WRITER_SELECTED);
     struct object_store *store = &revert->history->store;
     const struct object_head marker = {.info.time_ms = wall_clock_ms()};
     int rc = kho_id_is_zero(&key->upload)
@@ -229,6 +232,8 @@ static int commit_check(const struct object *current, void *arg)
 static int head_write(struct revert *revert, struct changed_key *key, const struct kho_item *item,
                       enum undo_outcome outcome)
 {
+    KHO_ASSERT(!revert->history->options->plan && revert->history->settings.objects);
+    KHO_ASSERT(key->outcome == UNDO_PENDING);
     struct kho_version written = {0};
     const struct object_write_options options = {.condition = {commit_check, revert},
                                                  .expires_s = item->expires_s,
@@ -346,6 +351,8 @@ static int queue_flush(struct revert *revert, int rc)
 
 static int queue_add(struct revert *revert, struct changed_key *key, const void *value, size_t len)
 {
+    /* No other key may be overwritten or deleted. */
+    KHO_ASSERT(key->affected || key->undated);
     bool objects = revert->history->settings.objects;
     key->queued = true;
     key->outcome = UNDO_PENDING;

@@ -159,6 +159,7 @@ static void volume_close(struct writer *writer)
 
 static int volume_create(struct writer *writer, struct crypto_bytes checkpoint)
 {
+    KHO_ASSERT(writer->volume_fd < 0);
     struct checkpoint *head = &writer->head;
     struct path path;
     writer->volume_fd = directory_open_file(volume_path(writer->dir, ++head->volume, &path),
@@ -195,6 +196,8 @@ static int volume_advance(struct writer *writer)
  */
 static int volume_unseal(const struct writer *writer)
 {
+    /* This may replace the file, so writes to an open descriptor would be lost. */
+    KHO_ASSERT(writer->head.volume > 0 && writer->volume_fd < 0);
     const struct checkpoint *head = &writer->head;
     struct path path;
     struct periods periods;
