@@ -37,6 +37,14 @@ static const struct wording key_wordings[] = {
     [KEY_EXPIRED] = {"expired", "its retention or expiry time has passed", KHO_ENOTFOUND},
     [KEY_CHANGED] = {"changed", "it was written meanwhile; run the command again", KHO_ECHANGED}};
 
+/* The backups cannot tell which key was stolen, because a thief can revoke keys too. */
+static const char stolen_key_warning[] =
+    "This cluster trusts the robbed cluster's CA, so THE STOLEN KEY WORKS HERE until it is revoked "
+    "here.\n"
+    "Unless you have done that, run this now, with your CA's directory and the key's role and "
+    "name:\n"
+    "    kho cert revoke pki/issued/ROLE.NAME.*.pem";
+
 static void print_item(FILE *out, const struct restore_plan *plan, const struct restore_item *item)
 {
     const struct point *point = &item->chain.point;
@@ -88,6 +96,16 @@ static json_t *later_revocations_json(const struct restore_plan *plan)
     return list;
 }
 
+/* Returns true if the restore follows a theft, and the target trusts the robbed cluster's CA. A
+ * saved map has a signer only if that CA has verified it, even if the map was then refused. */
+static bool trusts_robbed_ca(const struct restore_plan *plan)
+{
+    for (size_t i = 0; restore_distrusts(plan) && i < plan->inventory.source_count; i++)
+        if (plan->inventory.sources[i].signer.name[0] != '\0')
+            return true;
+    return false;
+}
+
 static void print_distrust(FILE *out, const struct restore_plan *plan)
 {
     struct small_text date, kept, ignored;
@@ -97,7 +115,9 @@ static void print_distrust(FILE *out, const struct restore_plan *plan)
                 plan->inventory.later.count, plural(plan->inventory.later.count),
                 zoned_time(plan->options->trust_until_ms, &date));
     for (size_t i = 0; i < json_array_size(revoked); i++)
-        fprintf(out, "The key %.16s was revoked later. If that was genuine, revoke it again.\n",
+        fprintf(out,
+                "The key %.16s was revoked later, but not in this cluster. If that was genuine, "
+                "revoke it again.\n",
                 json_string_value(json_array_get(revoked, i)));
     json_decref(revoked);
     for (size_t i = 0; i < plan->item_count; i++) {
@@ -146,6 +166,8 @@ void restore_print_plan(FILE *out, const struct restore_plan *plan, const struct
         fprintf(out, "The retention of a restored record starts again, as after any write.\n");
     if (restore_distrusts(plan))
         print_distrust(out, plan);
+    if (trusts_robbed_ca(plan))
+        fprintf(out, "%s\n", stolen_key_warning);
     for (size_t i = 0; i < plan->item_count; i++)
         if (plan->items[i].at_stake > 0)
             fprintf(
@@ -181,6 +203,8 @@ void restore_print_result(const struct restore_plan *plan, const struct restore_
         if (item->replaced[0] != '\0')
             printf("the previous collection is in the trash, as %s\n", item->replaced);
     }
+    if (trusts_robbed_ca(plan))
+        puts(stolen_key_warning);
 }
 
 json_t *restore_json(const struct restore_plan *plan, const struct restore_keys *keys)
@@ -220,6 +244,8 @@ json_t *restore_json(const struct restore_plan *plan, const struct restore_keys 
                                                (json_int_t)plan->trusted_ms, "later_points",
                                                (json_int_t)plan->inventory.later.count,
                                                "later_revocations", later_revocations_json(plan)));
+    if (trusts_robbed_ca(plan))
+        json_object_set_new(json, "stolen_key_warning", json_string(stolen_key_warning));
     return json;
 }
 

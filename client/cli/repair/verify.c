@@ -158,6 +158,7 @@ struct verifying {
     struct waited_status waited;
     int exit;
     json_t *suppressed; /* per collection, the number of live records that its ledger suppresses */
+    json_t *partial;    /* the names of the collections whose ledgers were not checked completely */
 };
 
 /* Looks for live records that a restore would leave out. Returns an exit code. */
@@ -178,6 +179,8 @@ static int check_ledgers(struct verifying *verifying, struct connection *connect
             continue;
         if (forgery_check(&search, one, &error) != 0)
             code = more_serious_exit_code(code, report_failure(&error));
+        if (search.partial)
+            json_array_append_new(verifying->partial, json_string(one->name));
         uint64_t count = search.suppressed;
         if (count == 0)
             continue;
@@ -274,12 +277,17 @@ static void report_results(struct kho *client, struct verifying *verifying, int 
         for (size_t i = 0; i < count; i++)
             json_array_append_new(list, verify_json(&results[i]));
         bool equal = code == EXIT_OK && (deep == NULL || deep->found.conflicts_found == 0);
-        json_t *json = abort_if_null(json_pack("{s:b, s:o, s:O}", "equal", equal, "collections",
-                                               list, "suppressed", verifying->suppressed));
+        json_t *json = abort_if_null(
+            json_pack("{s:b, s:o, s:O, s:O}", "equal", equal, "collections", list, "suppressed",
+                      verifying->suppressed, "ledgers_partly_checked", verifying->partial));
         print_json_result(add_reads_json(verifying, json), true);
     } else {
         if (count > 0)
             print_results(results, count);
+        for (size_t i = 0; i < json_array_size(verifying->partial); i++)
+            printf("The earlier erasures of %s were not checked for forgeries; 'kho verify --deep' "
+                   "checks all.\n",
+                   json_string_value(json_array_get(verifying->partial, i)));
         if (deep != NULL && deep->found.check_count > 0) {
             putchar('\n');
             deep_print(deep);
@@ -356,6 +364,7 @@ static int verify_run(const struct args *args)
     bool lists = role_check(args, "certs", ROLES_ADMIN | 1u << KHO_ROLE_SERVICE,
                             &(struct ops_error){0}) == 0;
     verifying.suppressed = abort_if_null(json_object());
+    verifying.partial = abort_if_null(json_array());
     code = rc == 0 && lists ? check_ledgers(&verifying, connection) : EXIT_OK;
     if (rc == 0)
         rc = kho_verify(connection->client, collection, connection->deadline_ms, verify_cb,
@@ -368,6 +377,7 @@ static int verify_run(const struct args *args)
     connection_close(connection);
     verify_run_fini(&reads);
     json_decref(verifying.suppressed);
+    json_decref(verifying.partial);
     return more_serious_exit_code(code, verifying.exit);
 }
 

@@ -42,13 +42,3 @@ uint64_t kho_feed_identity(struct kho *client, const char *collection)
                        : XXH3_64bits_withSeed(map->cluster.bytes, sizeof map->cluster.bytes,
                                               (uint64_t)found.loss_epoch << 32 | found.id);
 }
-
-int kho_feed_continues(struct kho *client, const char *collection,
-                       const struct kho_feed_cursor *cursor)
-{
-    struct map_collection found;
-    struct cursor decoded;
-    const struct map *map = map_with(client, collection, &found);
-    return map != NULL && cursor_decode(cursor, &decoded) == 0 && decoded.collection != 0 &&
-           cursor_check(&decoded, map, &found) == 0;
-}

@@ -134,7 +134,7 @@ static void count_later_erasures(struct restore_plan *plan, struct restore_item 
     struct ops_error error;
     bool failed = ledger_load(&all, plan->remote.connection, item->settings.dataset, &error) != 0;
     if (plan->options->trusted_point != 0)
-        failed |= inventory_load_ledger(&plan->inventory, dataset, NULL, &all, &error) != 0;
+        failed |= inventory_load_ledger(&plan->inventory, dataset, &all, &error) != 0;
     for (size_t i = 0; i < later->count; i++) {
         struct point point;
         if (catalog_header(&later->entries[i], &point, &error) != 0)

@@ -7,7 +7,6 @@
  * admin must choose that, by moving the file away. */
 #include "client/ops/backup/inventory.h"
 
-#include <internal/api/feed_cursor.h>
 #include <internal/base/base.h>
 #include <internal/base/hash.h>
 #include <internal/base/lineage.h>
@@ -440,19 +439,8 @@ static bool is_distrusted(const struct inventory *inventory, const struct point 
     return false;
 }
 
-static bool cluster_has(const struct connection *connection, uint64_t dataset,
-                        const struct point *point)
-{
-    const struct kho_collection_info *found;
-    for (size_t i = 0; (found = ledger_find(connection, dataset, i)) != NULL; i++)
-        if (kho_feed_continues(connection->client, found->name, &point->to))
-            return true;
-    return false;
-}
-
 int inventory_load_ledger(const struct inventory *inventory, uint64_t dataset,
-                          const struct connection *except, struct ledger *ledger,
-                          struct ops_error *error)
+                          struct ledger *ledger, struct ops_error *error)
 {
     const struct catalog *catalog = &inventory->catalog;
     const struct inventory_head *head = inventory_decider(inventory, dataset);
@@ -465,10 +453,7 @@ int inventory_load_ledger(const struct inventory *inventory, uint64_t dataset,
             is_distrusted(inventory, &inventory_point(inventory, last)->header))
             continue;
         found = true;
-        bool needed = except == NULL;
-        for (const struct catalog_entry *entry = first; !needed && entry <= last; entry++)
-            needed = !cluster_has(except, dataset, &inventory_point(inventory, entry)->header);
-        rc = needed ? load_points(inventory, first, last, ledger, error) : 0;
+        rc = load_points(inventory, first, last, ledger, error);
     }
     /* The signed policy shows which ledgers there should be. The target has its own at hand. */
     bool lacking = !found && head != NULL && head->source != NULL;

@@ -69,12 +69,10 @@ const struct catalog_entry *inventory_latest(const struct inventory *inventory, 
 /* Does the same among the points that ended before a time. The time 0 allows all. */
 const struct catalog_entry *inventory_latest_before(const struct inventory *inventory,
                                                     uint64_t dataset, uint64_t before_ms);
-/* Adds the entries of all points of the data set's ledgers. Unless `except` is NULL, it skips a
- * ledger if that cluster has written all its points, still has it, and has lost none of its data
- * since. Returns 0 or an error of the catalog. */
+/* Adds the entries of all points of the data set's ledgers. The cluster's own ledger is no
+ * substitute, because an admin can remove entries from it. Returns 0 or an error of the catalog. */
 int inventory_load_ledger(const struct inventory *inventory, uint64_t dataset,
-                          const struct connection *except, struct ledger *ledger,
-                          struct ops_error *error);
+                          struct ledger *ledger, struct ops_error *error);
 /* A moment in the backups of a cluster, by the clock of their machine and by that of the nodes. */
 struct inventory_moment {
     const uint8_t *cluster;

@@ -500,10 +500,9 @@ static bool omits(const struct restore_item *item, uint64_t dataset)
 static int load_saved(struct restore_plan *plan, struct restore_item *item, uint64_t dataset,
                       struct ops_error *error)
 {
-    const struct connection *except = omits(item, dataset) ? plan->remote.connection : NULL;
     return item->trusted != NULL
                ? distrust_load_ledger(plan, item, dataset, error)
-               : inventory_load_ledger(&plan->inventory, dataset, except, &item->ledger, error);
+               : inventory_load_ledger(&plan->inventory, dataset, &item->ledger, error);
 }
 
 /* Works like ledger_count_at_stake() for the target's own entries, without loading the old ones. */

@@ -187,6 +187,7 @@ int forgery_check(struct forgery_search *search, const struct kho_collection_inf
         if (from_ms == 0 || ledger.count > 0)
             search->unmarked |= !record_store(connection, key, next) || !trusted;
     }
+    search->partial |= from_ms != 0;
     search->suppressed += count;
     ledger_fini(&ledger);
     return rc;

@@ -23,6 +23,7 @@ struct forgery_search {
 
     uint64_t suppressed; /* the live records that the calls have found */
     uint64_t listed;     /* the keys that the rotation has compared */
+    bool partial;        /* a check has relied on a mark, and so may have missed a forgery */
     bool unmarked;       /* the next check must repeat some work, because no mark could be stored */
 };
 

@@ -76,8 +76,7 @@ static int collection_undo(struct history *history, struct ops_error *error)
         ops_warn(options->observer,
                  "the retention of the reverted records in %s starts again, as after any write",
                  settings->name);
-    int rc = inventory_load_ledger(history->inventory, settings->dataset, connection,
-                                   &guard.view.found, error);
+    int rc = inventory_load_ledger(history->inventory, settings->dataset, &guard.view.found, error);
     while (rc == 0 && (rc = history_next_part(history, error)) > 0) {
         rc = revert_part(history, &guard, error);
         for (const struct changed_key *key = history->keys; key != NULL; key = key->next) {

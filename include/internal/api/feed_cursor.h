@@ -12,8 +12,5 @@ KHO_API int kho_feed_cursor_at(struct kho *client, const char *collection, uint6
 /* Returns a hash of the cluster, the collection's id and its last accepted loss of data, or 0 if
  * there is no such collection. A remembered time is valid only while this stays the same. */
 KHO_API uint64_t kho_feed_identity(struct kho *client, const char *collection);
-/* Returns 1 if the cursor comes from this collection, and its feed would accept it, and else 0. */
-KHO_API int kho_feed_continues(struct kho *client, const char *collection,
-                               const struct kho_feed_cursor *cursor);
 
 #endif

@@ -1,4 +1,4 @@
-"""Hashes and sends cluster maps without the client library, as an attacker would."""
+"""Hashes and sends cluster maps and other requests without the client library, as an attacker would."""
 
 import ctypes
 import struct
@@ -20,16 +20,20 @@ xxh64.argtypes = xxh128.argtypes = [ctypes.c_char_p, ctypes.c_size_t, ctypes.c_u
 
 
 def push(port, certs, commit, current, forged):
-    """Sends a map to one node, and returns the status (include/internal/proto/wire.h)."""
+    """Sends a map to one node, and returns the status."""
+    return request(port, certs, current, MAP_PUSH, current[24:40] + struct.pack("<B7x", commit) + forged)
+
+
+def request(port, certs, current, kind, body, flags=0, map_id=b""):
+    """Sends a frame with one entry to one node, and returns the status (include/internal/proto/wire.h)."""
     connection = tls_context(certs).wrap_socket(connect(port)) if certs else connect(port)
     with connection:
         connection.sendall(hello())
         status = struct.unpack_from("<i", receive(connection, 128), 8)[0]
         if status != 0:
             return status
-        body = current[24:40] + struct.pack("<B7x", commit) + forged
-        start = struct.pack("<IBBH", 64 + len(body), MAP_PUSH, 0, 1)
-        rest = struct.pack("<Q16x16s8x", 1, current[8:24])
+        start = struct.pack("<IBBH", 64 + len(body), kind, flags, 1)
+        rest = struct.pack("<Q16s16s8x", 1, map_id, current[8:24])
         checksum = xxh64(body, len(body), xxh64(start + rest, 56, 0))
         connection.sendall(start + struct.pack("<Q", checksum) + rest + body)
         return struct.unpack_from("<i", receive(connection, 64), 56)[0]

@@ -12,13 +12,15 @@ from pathlib import Path
 
 import pytest
 
+import raw_maps
 import raw_objects
 from copies import forge_entry, jobs, records
-from harness import AGENT, KHO, STATUS, Program, path, run, wait_for
+from harness import AGENT, KHO, STATUS, Program, moment, path, run, wait_for
 
 pytestmark = pytest.mark.unsanitized
 
 KEY = "--key-file", "backup.keys"
+WRITE, COPY = 2, 2  # a frame's type and flag
 ERASED = 1000  # records; twice as many remain
 
 
@@ -41,6 +43,7 @@ def cluster(clusters):
     cluster.kho("status", expect=None)  # This creates kho.health.
     load(cluster, [f"{group}/{n}" for group in ("old", "kept", "other") for n in range(ERASED)] +
          [f"{group}/{n}" for group in range(5) for n in "ab"])
+    cluster.kho("backup", "create", "early", *KEY)  # It has no entries, which every restore would have to read.
     erase(cluster, "old")
     return cluster
 
@@ -68,22 +71,53 @@ def forge(cluster, key, group=False):
 
 def test_commands_examine_only_new_erasures_and_find_the_forged_ones(cluster):
     def findings(code):
-        plan = cluster.kho("restore", "backup", "people", "--take-over", "--plan", "--json", *KEY).json()
+        plan = cluster.kho("restore", "early", "people", "--take-over", "--plan", "--json", *KEY).json()
         result = cluster.kho("verify", "--json", expect=code).json()
         return plan["collections"][0]["records_at_stake"], result["suppressed"].get("people", 0)
 
-    cluster.kho("backup", "create", "backup", *KEY)
     assert findings(0) == (0, 0) and load(cluster, ["old/1"])["erased"] == 1
     erase(cluster, 0)
     with few_reads(cluster):
         assert findings(0) == (0, 0)
         assert load(cluster, ["old/new", "0/a", "new/a"])["erased"] == 2
-        assert "was erased" in cluster.kho("restore", "backup", "people", "0/a", *KEY, expect=1).text
+        assert "was erased" in cluster.kho("restore", "early", "people", "0/a", *KEY, expect=1).text
     forge(cluster, "1", group=True)
     with few_reads(cluster):
         assert findings(5) == (2, 2)
     forge(cluster, "2/a")
     assert findings(5) == (3, 3)
+
+
+def test_saved_entries_apply_after_an_admin_has_removed_them(clusters):
+    cluster = clusters.local("people", service=False)
+    run(KHO, "key", "add", KEY[1])
+    load(cluster, ["erased", "forged"])
+    cluster.kho("backup", "create", "backup", *KEY)
+    since = moment()
+    cluster.kho("erase", "people", "erased", "--receipt", "receipts")
+    until = moment()
+    forge(cluster, "forged")
+    cluster.kho("backup", "create", "backup", *KEY)
+    cluster.kho("cluster", "map", "--out", path("map"), "--yes")
+    ledger, = (one for one in cluster.kho("cluster", "map", "--json").json()["collections"] if "kho.erased." in one["name"])
+    current = Path(path("map")).read_bytes()
+    with raw_objects.connect(cluster, cluster.admin) as client:
+        for entry in sum(client.list(ledger["name"]), []):
+            version = struct.pack("<QI", entry.version.counter + 1, 1)
+            tombstone = struct.pack("<8xIHBx12s28x", ledger["id"], len(entry.key), 1, version)
+            tombstone += entry.key + version + bytes(12)
+            for node in cluster.local_status().values():
+                assert raw_maps.request(node["port"], cluster.admin, current, WRITE, tombstone, COPY, current[24:40]) == 0
+    assert records(cluster, ledger["name"]) == {}
+    shutil.rmtree(os.environ["CACHE_DIRECTORY"], ignore_errors=True)
+
+    plan = cluster.kho("restore", "backup", "people", "--take-over", "--plan", "--json", *KEY).json()
+    undo = cluster.kho("undo", "backup", "people", "--since", since, "--until", until, "--yes", *KEY, expect=None)
+    restore = cluster.kho("restore", "backup", "people", "erased", "--point", "1", "--yes", "--accept-erasures", *KEY,
+                          expect=None)
+    assert "erased" not in records(cluster, "people")
+    assert undo.code == 0 and "was erased" in restore.text
+    assert plan["collections"][0]["records_at_stake"] == 1
 
 
 def test_no_damage_to_the_index_lets_an_erased_record_return(cluster):
@@ -126,16 +160,17 @@ def test_the_rotation_and_a_deep_verification_find_what_a_forged_mark_hides(clus
     def hide():
         forge_mark()
         shutil.rmtree(os.environ["CACHE_DIRECTORY"])
-        cluster.kho("verify")
+        assert "erasures of people were not checked" in cluster.kho("verify").text
+        assert cluster.kho("verify", "--json").json()["ledgers_partly_checked"] == ["people"]
 
-    cluster.kho("verify")
+    assert "not checked" not in cluster.kho("verify").text
     key, = (key for key in records(cluster, "kho.health") if key.startswith("job/check/"))
     mark = cluster.kho("get", "kho.health", key).json()
     forge(cluster, "1/a")
     forge_mark()
     cluster.kho("verify", expect=5)  # This machine remembers how far it has checked.
     hide()
-    cluster.kho("verify", "--deep", expect=5)
+    assert "not checked" not in cluster.kho("verify", "--deep", expect=5).text
     cluster.kho("verify", expect=5)
     hide()
     load(cluster, (f"{n}/more" for n in range(10, 8000)))  # The rotation needs several steps.

@@ -1,6 +1,7 @@
 """One restore brings back what the backups had before the theft of an admin's key."""
 
 import shutil
+from pathlib import Path
 
 from copies import records
 from harness import KHO, moment, path, run
@@ -44,6 +45,7 @@ def test_a_restore_ignores_all_that_a_thief_has_done(clusters):
     shutil.copy(path("backup", "kho.policy.000001.full"), planted)
     assert revoked["fingerprint"][:16] in fresh.kho(*trusting, "--plan").text
     result = fresh.kho(*trusting, "--json").json()
+    assert "stolen_key_warning" not in result, "this cluster has another CA"
     assert result["later_revocations"] == [revoked["fingerprint"]]
     assert {one["collection"]: one["later_erasures"] for one in result["collections"] if "later_erasures" in one} == {
         "erased": 2, "copy": 2, "aged": 0, "dropped": 0}
@@ -60,3 +62,26 @@ def test_a_restore_ignores_all_that_a_thief_has_done(clusters):
     assert records(fresh, "erased").keys() == set("ab"), "only the earlier erasure applies to later restores"
     robbed.kho(*trusting, "erased", "--take-over")
     assert records(robbed, "erased").keys() == set("ab")
+
+
+def test_a_restore_under_the_same_ca_says_that_the_stolen_key_works(clusters):
+    robbed = clusters.local("people", service=False)
+    thief = robbed.issue("admin", "lan")
+    run(KHO, "key", "add", KEY[1])
+    robbed.kho("backup", "create", "backup", *KEY)
+    node = clusters.member("d", certs=robbed.issue("node", "d"))
+    node.start()
+    run(KHO, "cluster", "init", node.address, "--certs", robbed.admin)
+
+    def fresh(*args, certs=robbed.admin, **options):
+        return run(KHO, *args, "--cluster", node.address, "--certs", certs, **options)
+
+    warning, files = "THE STOLEN KEY WORKS HERE", "issued/ROLE.NAME.*.pem"
+    restore = "restore", "backup", *KEY, "--trust-until", moment()
+    assert warning not in fresh("restore", "backup", *KEY, "--plan").text
+    assert "kho cert revoke pki/" + files in fresh(*restore, "--plan").text
+    assert warning in fresh(*restore, "--plan", "--no-rules", "--json").json()["stolen_key_warning"]
+    assert fresh(*restore, "--yes").text.count(warning) == 2, "both the plan and the result say it"
+    fresh("collection", "ls", certs=thief)
+    fresh("cert", "revoke", *map(str, Path(robbed.ca).glob(files.replace("ROLE.NAME", "admin.lan"))))
+    assert "revoked" in fresh("collection", "ls", certs=thief, expect=None).text
