@@ -279,6 +279,7 @@ static int fill_and_seal(struct adding *adding)
 {
     const struct hold_options *options = adding->options;
     struct kho_cluster_info info;
+    KHO_ASSERT(strncmp(adding->result.copy, KHO_HOLD_PREFIX, strlen(KHO_HOLD_PREFIX)) == 0);
     int rc = options->key_count > 0 ? copy_found(adding) : copy_all(adding);
     ops_progress(options->observer, NULL);
     struct connection *connection = refreshed(adding->remote, &info);
