@@ -283,12 +283,9 @@ static void test_collection_dropped(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_passes),
-        cmocka_unit_test(test_sources_do_not_overlap),
-        cmocka_unit_test(test_overwritten),
-        cmocka_unit_test(test_source_lost),
-        cmocka_unit_test(test_at_once),
-        cmocka_unit_test(test_collection_dropped),
+        cmocka_unit_test(test_passes),      cmocka_unit_test(test_sources_do_not_overlap),
+        cmocka_unit_test(test_overwritten), cmocka_unit_test(test_source_lost),
+        cmocka_unit_test(test_at_once),     cmocka_unit_test(test_collection_dropped),
         cmocka_unit_test(test_slow_link),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -85,7 +85,7 @@ def test_objects_in_lanes_stay_whole(clusters):
 
 @pytest.mark.threads
 def test_the_other_jobs_in_lanes(clusters):
-    """Their own tests need a shifted clock or the agent, so ThreadSanitizer sees them only here."""
+    """ThreadSanitizer sees the lanes of an export, an expiry, a verification and a mirror."""
     main, spare = one_node(clusters, "a"), one_node(clusters, "b")
     main.kho("collection", "create", "permits", "--retention", "20d", "--yes")
     load(main, "permits", range(5000), "first")
