@@ -50,8 +50,10 @@ static int alarm_command(const struct args *args)
     if (args->command == &command_backup_release)
         code = release(args, &selected);
     else if (selected.count > 0)
-        code = report_error(OPS_EUNHEALTHY,
-                            "restore what was lost by mistake, and then run 'kho backup release'");
+        code =
+            report_error(OPS_EUNHEALTHY,
+                         "if you suspect a theft, keep the alarm and follow runbook.md; otherwise "
+                         "restore what was lost by mistake, and then run 'kho backup release'");
     else if (!json)
         puts("There is no alarm.");
     json_decref(rows);

@@ -7,7 +7,8 @@
  *
  * The turnover reveals junk that takes the place of records. Each value that is replaced or deleted
  * adds its age. N records together grow older by N seconds per second, so no steady load can add
- * more than that, however heavy it is. The turnover drains at that rate. */
+ * more than that, however heavy it is. The turnover drains at that rate. That balance needs a value
+ * to age only while the census counts it, so a new value's age begins at its point. */
 #include "client/ops/backup/census.h"
 
 #include <stdlib.h>
@@ -130,6 +131,7 @@ static struct census_entry follow(const struct census_entry *old, const struct c
         return *old;
     struct census_entry next = seen != NULL ? *seen : (struct census_entry){0};
     next.expires_s = (uint32_t)kho_max(next.expires_s, old->expires_s);
+    next.changed_s = (uint32_t)point->time_s;
     if (next.value_hash == old->value_hash) {
         next.changed_s = old->changed_s;
     } else if (old->expires_s <= point->time_s + CLOCK_SKEW_S) {
@@ -183,12 +185,16 @@ struct census_verdict census_apply(struct census *census, struct census_point *p
     /* A full point lets the sample of a collection that has shrunk become denser again. */
     struct census_sample merged = {.shift = point->link == CENSUS_CHANGES ? shift : seen->shift};
     struct counts counts = {0};
+    bool is_first = census->totals.time_s == 0; /* its values keep the ages of their versions */
     for (size_t i = 0, k = 0; i < old->count || k < seen->count;) {
         struct census_entry next = {0};
         if (i == old->count ||
             (k < seen->count && seen->entries[k].key_hash < old->entries[i].key_hash)) {
             next = seen->entries[k++];
-            counts.created += next.value_hash != 0 && is_sampled(next.key_hash, shift);
+            bool created = next.value_hash != 0 && is_sampled(next.key_hash, shift);
+            counts.created += created;
+            if (created && !is_first)
+                next.changed_s = (uint32_t)point->time_s;
         } else {
             const struct census_entry *known = &old->entries[i++];
             bool found = k < seen->count && seen->entries[k].key_hash == known->key_hash;

@@ -20,7 +20,7 @@ struct census_entry {
     uint64_t key_hash, counter;
     uint32_t writer;
     uint32_t value_hash; /* 0 for a deletion */
-    uint32_t changed_s;  /* when the key got this value */
+    uint32_t changed_s;  /* when this value's age began */
     uint32_t expires_s;  /* the latest expiry time that it has ever had; UINT32_MAX for never */
 };
 

@@ -169,6 +169,20 @@ static void steady_load(void **state)
     }
 }
 
+/* The time between a write and its point must not count for both the old value and the new one. */
+static void writes_long_before_their_points(void **state)
+{
+    (void)state;
+    begin_with(100);
+    for (uint32_t day = 2; day <= 400; day += 2) {
+        add(0, 50, day, day - 1);
+        add(25 * day, 25 * day + 50, DELETED, day - 1);
+        add(25 * day + 50, 25 * day + 100, 1, day - 1);
+        assert_int_equal(end_point(CENSUS_CHANGES, day), QUIET);
+        assert_true(census.totals.turnover < DAY);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -179,6 +193,7 @@ int main(void)
         cmocka_unit_test_setup(expiry, reset),
         cmocka_unit_test_setup(junk, reset),
         cmocka_unit_test_setup(steady_load, reset),
+        cmocka_unit_test_setup(writes_long_before_their_points, reset),
     };
     return cmocka_run_group_tests(tests, NULL, reset);
 }
