@@ -455,6 +455,8 @@ static int catalog_piece_open(struct catalog_file *file, const struct catalog_en
 {
     int rc = index == point->pieces ? catalog_file_open(file, entry, error)
                                     : open_piece(file, entry, index, error);
+    if (rc == 0 && point->encrypted && index == point->pieces)
+        rc = catalog_check_encrypted(entry, file->reader.point.encrypted, error);
     if (rc == 0 && !is_piece_of(&file->reader.point, point, index))
         return ops_fail(error, KHO_EDAMAGED,
                         "%s does not belong to %s; replace it with an intact copy", file->path,
