@@ -68,6 +68,11 @@ def test_the_guide_and_the_check_agree_with_the_room_of_a_secured_shard(clusters
         assert ("suits only a trial" in node.log()) == (memory_mib == 128), "the start agrees"
 
 
+def shown_room(cluster):
+    details = cluster.kho(*STATUS, "--details", expect=None).text
+    return int(re.search(r"^NODE +KEY ROOM .*\na +([\d,]+) ", details, re.M)[1].replace(",", ""))
+
+
 def test_memory_warns_in_time_and_a_full_node_restarts_and_gets_room_from_a_drop(clusters):
     cluster = clusters.loopback("a", options=("--memory", "112M"))
     node, = cluster
@@ -78,9 +83,8 @@ def test_memory_warns_in_time_and_a_full_node_restarts_and_gets_room_from_a_drop
     say("the warning comes while the node still takes keys, and the reported room is real")
     add_keys(cluster, "second", room * 85 // 100)
     assert limits(cluster) == ["memory_filling"]
-    details = cluster.kho(*STATUS, "--details", expect=None).text
-    shown = int(re.search(r"^NODE +KEY ROOM .*\na +([\d,]+) ", details, re.M)[1].replace(",", ""))
-    assert abs(shown - stats(cluster)["key_room"]) < 1000, "the room varies a little with the buffers in use"
+    # The room varies with the buffers in use, so two readings agree only once the node is idle.
+    wait_for("the status to show the room", lambda: abs(shown_room(cluster) - stats(cluster)["key_room"]) < 1000)
     add_keys(cluster, "third", stats(cluster)["key_room"])
     last = add_keys(cluster, "fourth", 200000, expect=6)
     assert last["code"] == "EFULL" and last["stored"] < 100000, "little more fits: %s" % last

@@ -59,9 +59,9 @@ def check_audit_job(site):
     job = Program("sh", "-c", 'exec "$@" >audit.log 2>&1', "sh", os.path.join(BIN, "kho-agent"), "audit", "audit",
                   "--cluster", site.seeds, "--certs", installed("auditor", "main"))
     wait_for("the verification", lambda: not job.running() or
-             run("grep", "-E", "is intact|has flaws", "audit.log", expect=None).code == 0)
+             run("grep", "-E", "are intact|has flaws", "audit.log", expect=None).code == 0)
     job.process.terminate()
-    assert job.wait(expect=None).code == 0 and "is intact" in run("cat", "audit.log").text, run("cat", "audit.log")
+    assert job.wait(expect=None).code == 0 and "are intact" in run("cat", "audit.log").text, run("cat", "audit.log")
     os.remove(path("audit.log"))
 
 
