@@ -156,12 +156,16 @@ static const char *suggest_command(const char *word, const char *next, bool word
         suggestion_consider(&single, "help", "help");
         suggestion_consider(&single, "version", "version");
     }
+    /* The first of equally close commands wins, so "status" comes before "backup status". */
+    for (size_t i = 0; i < COMMANDS; i++) {
+        const char *name = commands[i].command->words;
+        if (strchr(name, ' ') == NULL)
+            suggestion_consider(&single, name, name);
+    }
     for (size_t i = 0; i < COMMANDS; i++) {
         const char *name = commands[i].command->words, *second = strchr(name, ' ');
-        if (second == NULL) {
-            suggestion_consider(&single, name, name);
+        if (second == NULL)
             continue;
-        }
         suggestion_consider(&pair, name, name);
         /* The first word may be missing ("drain") or wrong ("node rebalance"). */
         suggestion_consider(&single, second + 1, name);
