@@ -28,7 +28,7 @@ class Clock:
     def step(self, seconds):
         """Advances the clocks. As after the pause of a machine, the calls in flight may time out."""
         check(seconds >= 0, "a monotonic clock never goes back")
-        self.offsets_ns[:] = [self.offsets_ns[0] + int(seconds * 1e9)] * 2
+        self.offsets_ns[:] = [offset + int(seconds * 1e9) for offset in self.offsets_ns]
 
 
 class Job:
