@@ -4,6 +4,8 @@ client/doc/recipes.md shows how to use it, and explains the order of its writes.
 
     citizens    CITIZEN                  the fields as a JSON object, or nothing while a registration is unfinished
     history     CITIZEN/VERSION/NONCE    the fields that the record had at that version
+                CITIZEN/VERSION/until-TIME/NONCE
+                                         nothing; a note of the expiry time, or 0, that an update of that version gave
     index       HASH/NONCE               a claim, "CITIZEN/VERSION": an update of that version has asked for a value
                 "settings"               a keyed hash of the indexed fields' names, or nothing during a rebuild
     backlinks   CITIZEN/HASH/NONCE       nothing; the key leads an erasure to the claim
@@ -34,6 +36,7 @@ Hashes = dict[str, str]  # Maps the HASH of a value to its field.
 
 CLAIM_KEY = re.compile(rb"[0-9a-f]{32}/[0-9a-f]{32}")
 ERASE_KEYS_MAX = 256  # A receipt has room for thousands, but lists a key again for each restored copy.
+NOTE_KEY = re.compile(rb"[^/]+/(?P<version>[^/]+)/until-(?P<time>[0-9]+)/[^/]+")
 RETRY_SECONDS = 30
 SETTINGS_KEY = b"settings"
 
@@ -162,7 +165,7 @@ class Registry:
         """Replace the record `old` by `value`, or raise _Retry or an error of update()."""
         undo: list[tuple[str, str]] = []
         try:
-            self._prepare(citizen, old, [_new_key(hashed) for hashed in added], undo)
+            self._prepare(citizen, old, [_new_key(hashed) for hashed in added], expires, undo)
             self._require_allowed(citizen, added)
             self._commit(citizen, old, value, expires)
         except kho.InDoubtError:
@@ -173,15 +176,19 @@ class Registry:
                     self.client.delete(collection, key)
             raise
 
-    def _prepare(self, citizen: str, old: kho.Record, claims: list[str], undo: list[tuple[str, str]]) -> None:
+    def _prepare(self, citizen: str, old: kho.Record, claims: list[str], expires: float | None,
+                 undo: list[tuple[str, str]]) -> None:
         """Store the claims and the history. `undo` receives the keys to delete if the attempt fails."""
         entries = {("index", key): (_stamp(citizen, old), None) for key in claims}
         if old.value:
             entries["history", _new_key(_stamp(citizen, old))] = old.value, _expiry(old)
-        undo.extend(entries)
+        notes = []
+        if expires or old.expires:  # With this note, clean_up() can tell an expiry from a loss.
+            notes.append(("history", _new_key(f"{_stamp(citizen, old)}/until-{int(expires or 0)}")))
+        undo.extend([*entries, *notes])
         backlinks = [("backlinks", f"{citizen}/{key}") for key in claims]
         # An erasure either fails the check of the record, or finds these empty keys and fails the writes to them.
-        reserved = {place: self._put(*place, b"") for place in [*backlinks, *entries]}
+        reserved = {place: self._put(*place, b"") for place in [*backlinks, *notes, *entries]}
         current = self.client.stat("citizens", citizen)
         if not current:
             undo.extend(backlinks)  # Otherwise they stay, because a deleted claim remains on disks and in backups.
@@ -288,10 +295,11 @@ def erase(client: kho.Client, citizen: str, receipts: Path, also: Sequence[str] 
             return
 
 
-def clean_up(client: kho.Client, receipts: Path) -> None:
+def clean_up(client: kho.Client, receipts: Path) -> list[str]:
     """Remove what expired records and unfinished updates have left. Run it daily, while the registry is in use.
 
     It lists the keys of all four collections, and stores receipts as erase() does. It keeps every registered citizen.
+    Returns the citizens whose history it has kept because their record is missing, but is not known to have expired.
     """
     def listed(collection: str) -> Iterator[kho.Record]:
         return itertools.chain.from_iterable(client.list(collection))
@@ -305,10 +313,15 @@ def clean_up(client: kho.Client, receipts: Path) -> None:
     for collection, record in empty:
         with suppress(kho.ChangedError):  # Its writer has filled it meanwhile.
             client.delete(collection, record.key, if_version=record.version)
+    missing = []
     for citizen in sorted(unregistered):
         eraser = _Eraser(client, _checked(citizen), receipts)
         history, backlinks = eraser.keys("history"), eraser.keys("backlinks")
         if client.stat("citizens", citizen):  # Otherwise, none of the listed keys belongs to a new registration.
+            continue
+        entries = (client.stat("history", key.decode()) for key in history)
+        if not _has_expired(history) and any(entry and entry.length for entry in entries):
+            missing.append(citizen)
             continue
         try:
             eraser.erase_keys("history", history)
@@ -316,6 +329,16 @@ def clean_up(client: kho.Client, receipts: Path) -> None:
         except kho.Error as error:
             if error.name != "EHELD":  # One citizen's legal hold must not preserve the others.
                 raise
+    return missing
+
+
+def _has_expired(history: list[bytes]) -> bool:
+    """Return True if the keys of a citizen's history show that the last update gave an expiry time that has passed."""
+    last_version = max((key.split(b"/")[1] for key in history), default=None)
+    notes = filter(None, map(NOTE_KEY.fullmatch, history))
+    # Rival attempts may have left several notes, and any of them may be the one that has succeeded.
+    times = [int(note["time"]) for note in notes if note["version"] == last_version]
+    return bool(times) and all(0 < expires <= time.time() for expires in times)
 
 
 @dataclass

@@ -64,10 +64,10 @@ class Case(unittest.TestCase):
     def erase(self, citizen):
         erase(self.eraser.client, citizen, self.receipts)
 
-    def clean_up(self):
+    def clean_up(self, missing=()):
         with connect("clean-up").client as client:
             receipts = Path(tempfile.mkdtemp(dir="."), "new")
-            clean_up(client, receipts)
+            self.assertEqual(clean_up(client, receipts), list(missing))
         self.assertEqual({file.stat().st_mode & 0o077 for file in (receipts, *receipts.iterdir())}, {0})
 
     @contextlib.contextmanager
@@ -104,9 +104,12 @@ class Calls(Case):
         self.assertEqual([self.find("phone", phone) for phone in ("+8490", "+8491")], [[], ["AN"]])
         self.assertEqual(self.history("AN"), [{"phone": "+8490"}])
         self.assertEqual(self.admin.get_record("citizens", "AN").expires, expires)
-        self.assertEqual([entry.expires for entry in next(self.admin.list("history", values=True))], [expires])
+        entries = next(self.admin.list("history", values=True))
+        self.assertCountEqual([(bool(entry.value), entry.expires) for entry in entries],
+                              [(True, expires), (False, None), (False, None)])  # Each update notes the expiry time.
         before = self.stored()
-        self.assertEqual([name for name, _, _ in before], ["backlinks"] * 3 + ["citizens", "history"] + ["index"] * 2)
+        self.assertEqual([name for name, _, _ in before],
+                         ["backlinks"] * 3 + ["citizens"] + ["history"] * 3 + ["index"] * 2)
         self.assertEqual([key for _, key, _ in before if b"+84" in key or b"example" in key], [])
         self.assertRaises(TakenError, self.set, "BINH", phone="+8491", email="an@example.org")
         self.assertEqual(self.stored(), before)
@@ -191,6 +194,19 @@ class Calls(Case):
         self.assertEqual((self.find("phone", "1"), self.history("AN")), ([], []))
         self.clean_up()
         self.assertEqual((self.stored("AN"), self.find("email", "x")), ([], ["BINH"]))
+
+    def test_a_clean_up_keeps_the_history_of_a_record_that_has_not_expired(self):
+        soon = time.time() + 1000
+        lives = {"AN": [None], "BINH": [soon + 9999], "CHI": [soon, 0], "DUNG": [soon, soon + 9999], "EM": [soon, None]}
+        for citizen, times in lives.items():
+            for phone, expires in enumerate([None, *times]):
+                self.set(citizen, expires, phone=phone)
+            self.admin.delete("citizens", citizen)
+        expired = self.stored("EM")
+        kept = [record for record in self.stored() if record not in expired]
+        with mock.patch("registry.time", time=lambda: soon + 2):
+            self.clean_up(missing=["AN", "BINH", "CHI", "DUNG"])
+        self.assertEqual(self.stored(), kept)
 
     def test_a_paused_writer_loses_its_claim_but_keeps_its_record(self):
         expires = int(time.time()) + 9999
@@ -345,11 +361,11 @@ class Restores(Case):
         self.assertEqual(self.stored(), before)
 
     def test_a_clean_up_continues_after_a_held_history(self):
-        for key in "HELD/1/1", "LAN/1/1":
+        for key in "HELD/1/until-1/1", "LAN/1/until-1/1":
             self.admin.put("history", key, "{}")
         command("hold", "add", "case-2", "history", "--group", "HELD")
         self.clean_up()
-        self.assertEqual(self.stored(), [("history", b"HELD/1/1", b"{}")])
+        self.assertEqual(self.stored(), [("history", b"HELD/1/until-1/1", b"{}")])
 
 
 class LongLife(Case):

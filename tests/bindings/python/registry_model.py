@@ -206,7 +206,13 @@ def check_store(store):
 def check_clean_up(store):
     """Checks what a clean-up without earlier receipts leaves if all actors crash now."""
     citizens, store = records(store), {place: store[place] for place in store if place[0] != "receipts"}
-    registry.clean_up(alone(store), RECEIPTS)
+    history = {key: value for key, value in live(store, "history").items() if value}
+    missing = registry.clean_up(alone(store), RECEIPTS)
+    # No record of the model has an expiry time, so each missing one may have been lost.
+    assert history.items() <= live(store, "history").items(), "a clean-up erases a history"
+    assert set(missing) == {key.partition("/")[0] for key in history} - citizens.keys(), "a clean-up's report is wrong"
+    for citizen in missing:
+        registry.erase(alone(store), citizen, RECEIPTS)
     assert records(store) == citizens, "a clean-up changes a citizen"
     assert all(live(store, "index").values()), "a clean-up leaves an empty claim"
     for citizen in {"AN", "BINH", "CHI"} - citizens.keys():
