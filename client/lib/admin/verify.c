@@ -78,6 +78,8 @@ static void verify_partition(const struct client *client, const struct verify *v
         const struct wire_digest_entry *entry =
             digest_set_find(digest_set, node, collection->id, partition);
         entry = entry != NULL ? entry : &empty_digest;
+        /* A writer of objects gets no sums, so its result must not say that replicas are equal. */
+        unreached |= entry->count > 0 && (entry->sum_low | entry->sum_high) == 0;
         damaged |= digest_set_damaged(digest_set, node, partition);
         if (previous != NULL)
             differing |= previous->count != entry->count || previous->sum_low != entry->sum_low ||

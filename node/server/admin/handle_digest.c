@@ -34,6 +34,14 @@ enum frame_result handle_digest(struct conn *conn, const struct wire_header *hea
     return FRAME_DONE;
 }
 
+/* Returns false for a service that may only measure the collection for its quota. The difference of
+ * two sums would let it test guesses of the key that was written, without an audit entry. */
+static bool may_see_sums(const struct request *request)
+{
+    return access_permits(request->conn, request->query.collection, ACCESS_OBSERVE) ||
+           access_permits(request->conn, request->query.collection, ACCESS_LIST);
+}
+
 static void digest_write(struct request *request, const struct wire_digest_entry *entry)
 {
     uint8_t *to =
@@ -62,6 +70,8 @@ static uint32_t digest_partition(struct request *request, uint32_t partition)
             !access_is_replica(server, partition, policy.replicas) ||
             !store_digest(server->store, ids[i], partition, &entry))
             continue;
+        if (!may_see_sums(request))
+            entry.sum_low = entry.sum_high = 0;
         entry.collection = ids[i];
         entry.partition = partition;
         digest_write(request, &entry);

@@ -316,6 +316,42 @@ static void an_insecure_node_allows_everything(void **state)
     check_table(KHO_SECURITY_OFF);
 }
 
+/* A writer of objects gets the sizes for its quota, but not the sums, which depend on the keys. */
+static void only_a_lister_gets_the_sums_of_objects(void **state)
+{
+    const struct kho_collection_info settings = {.name = "scans", .separator = '/', .objects = 1};
+    struct story *s = begin(KHO_SECURITY_ENFORCED, 1);
+    struct call_result r = {0};
+    struct map_collection scans;
+    struct fake_crypto desk;
+    (void)state;
+    int rc = submit_collection_create_with(&r, s->client, &settings, 0);
+    assert_int_equal(wait_status(s->client, &r, rc), 0);
+    map_collection(first_map(s->cluster), first_map(s->cluster)->collection_count - 1u, &scans);
+    fake_crypto_init(&desk, KHO_ROLE_SERVICE, "desk", 0);
+    for (int lists = 0; lists <= 1; lists++) {
+        struct message write = {.type = WIRE_WRITE}, digest = {.type = WIRE_DIGEST};
+        struct wire_digest_entry entry;
+        struct raw raw;
+        story_grant(s, "desk", scans.id,
+                    KHO_RIGHT_WRITE | (lists ? KHO_RIGHT_LIST : KHO_RIGHT_GROUP));
+        story_run_ms(s, 100);
+        open_as(s, &raw, &desk);
+        add_record(&write, make_record(s, scans.id, "42/passport", "secret"));
+        assert_int_equal(status_of(ask(&raw, &write), 0), 0);
+        uint8_t *request = add_entry(&digest, WIRE_DIGEST_REQUEST);
+        kho_store32(request, scans.id);
+        kho_store32(request + 8, first_map(s->cluster)->partitions);
+        struct reply reply = ask(&raw, &digest);
+        assert_int_equal(reply.header.count, 1);
+        wire_digest_entry_decode(reply.body, &entry);
+        assert_true(entry.count == 1 && entry.bytes > 0);
+        assert_int_equal((entry.sum_low | entry.sum_high) != 0, lists);
+        raw_close(&raw);
+    }
+    story_end(s);
+}
+
 /* Checks the table for a service with all rights on collections in this state. */
 static void check_state(enum kho_collection_state state)
 {
@@ -927,6 +963,7 @@ int main(void)
         cmocka_unit_test(every_request_type_has_a_row),
         cmocka_unit_test(a_secured_node_follows_the_table),
         cmocka_unit_test(an_insecure_node_allows_everything),
+        cmocka_unit_test(only_a_lister_gets_the_sums_of_objects),
         cmocka_unit_test(a_state_limits_the_rights),
         cmocka_unit_test(a_state_limits_the_right_for_a_group),
         cmocka_unit_test(the_right_for_a_group_waits_for_its_feature),
