@@ -94,10 +94,14 @@ static int check_room(const struct policy_plan *plan, const struct map *map,
                                map_is_signed(map) && !recovers ? MAP_RESERVE_BYTES : 0);
     if (excess == 0)
         return 0;
+    const char *advice = policy_room_advice(&map->additions, map->previous_count > 0);
+    /* Nobody can remove a grant from a cluster that is lost. */
+    if (recovers && feature_is_on(&map->additions, FEATURE_GRANTS))
+        advice = "the cluster map is full; remove this cluster's unused grants, or use --no-rules "
+                 "and then apply a smaller policy that has all revocations and auditors";
     return ops_fail(error, KHO_ETOOLARGE,
                     "the policy is too large by %zu bytes, or %zu of its %zu grants: %s", excess,
-                    (excess + MAP_GRANT - 1) / MAP_GRANT, policy->grant_count,
-                    policy_room_advice(&map->additions, map->previous_count > 0));
+                    (excess + MAP_GRANT - 1) / MAP_GRANT, policy->grant_count, advice);
 }
 
 int fit_check(const struct policy_plan *plan, const struct connection *connection,

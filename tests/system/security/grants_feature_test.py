@@ -109,6 +109,11 @@ def test_equal_cluster_recovers_a_policy_whose_revocations_have_used_the_reserve
         refused(apply(cluster, room + 5, collections=1, expect=None), "ETOOLARGE")
         cluster.kho("cert", "revoke", issue("service", "s0"))
 
+    # More partitions leave less room, but the records can still be restored.
+    cramped = clusters.of([clusters.member("d")], partitions=4096)
+    refused(cramped.kho("restore", "backup", "--yes", "--json", expect=None), "ETOOLARGE", "--no-rules")
+    cramped.kho("restore", "backup", "--no-rules", "--yes")
+
 
 def test_upgraded_cluster_needs_the_feature_for_the_right_and_the_room(upgraded):
     refused(try_grant(upgraded, "group"), "EFEATURE", ENABLE)
