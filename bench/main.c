@@ -2,9 +2,9 @@
  * failed or a record differed, and 2 for a usage error. */
 #include <stdio.h>
 #include <string.h>
-#include <sys/resource.h>
 
 #include <internal/base/base.h>
+#include <internal/base/file_limit.h>
 #include <internal/base/std_fds.h>
 #include <internal/program/help.h>
 #include <kho/kho.h>
@@ -62,24 +62,13 @@ static void print_usage(FILE *file)
     fputs(usage_end, file);
 }
 
-/* Raises the limit on open files. A client needs a socket for each shard of each node, and
- * --connect runs many clients. */
-static void raise_file_limit(void)
-{
-    struct rlimit files;
-    if (getrlimit(RLIMIT_NOFILE, &files) == 0) {
-        files.rlim_cur = files.rlim_max;
-        (void)setrlimit(RLIMIT_NOFILE, &files);
-    }
-}
-
 int main(int argc, char **argv)
 {
     const char *command = argc > 1 ? argv[1] : "";
     bool help = args_mention(argc, argv, "--help") || args_mention(argc, argv, "-h");
     kho_std_fds_open();
     setvbuf(stdout, NULL, _IOLBF, 0); /* Progress must show in a pipe or a file too. */
-    raise_file_limit();
+    (void)file_limit_raise();
     if (strcmp(command, "help") == 0) {
         help = true;
         command = argc > 2 ? argv[2] : "";

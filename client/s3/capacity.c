@@ -3,8 +3,8 @@
 #include "client/s3/capacity.h"
 
 #include <sched.h>
-#include <sys/resource.h>
 
+#include <internal/base/file_limit.h>
 #include <internal/program/logger.h>
 
 #include "client/s3/api/api.h"
@@ -21,21 +21,18 @@ enum {
 
 struct s3_capacity s3_capacity_plan(uint64_t memory_bytes)
 {
-    struct rlimit files;
-    KHO_ASSERT(memory_bytes >= S3_MEMORY_MIN && getrlimit(RLIMIT_NOFILE, &files) == 0);
-    files.rlim_cur = files.rlim_max;
-    (void)setrlimit(RLIMIT_NOFILE, &files);
+    KHO_ASSERT(memory_bytes >= S3_MEMORY_MIN);
+    uint64_t files = file_limit_raise();
     cpu_set_t cpus;
     unsigned cores = sched_getaffinity(0, sizeof cpus, &cpus) == 0 ? (unsigned)CPU_COUNT(&cpus)
                                                                    : API_CLIENTS_MAX;
     uint64_t eighth = (memory_bytes - S3_MEMORY_MIN) / 8;
     /* Further clients may take a quarter of the files. */
-    uint64_t clients =
-        kho_min(kho_min(cores, API_CLIENTS_MAX),
-                1 + kho_min(eighth / CLIENT_BYTES, files.rlim_cur / 4 / CLIENT_FILES));
+    uint64_t clients = kho_min(kho_min(cores, API_CLIENTS_MAX),
+                               1 + kho_min(eighth / CLIENT_BYTES, files / 4 / CLIENT_FILES));
     uint64_t wanted = kho_min(REQUESTS_MIN + eighth / REQUEST_BYTES, REQUESTS_MAX) + PEERS_SPARE;
     uint64_t others = S3_CLOSING_MAX + clients * CLIENT_FILES;
-    unsigned count = (unsigned)kho_min(wanted, kho_max(files.rlim_cur, others) - others);
+    unsigned count = (unsigned)kho_min(wanted, kho_max(files, others) - others);
     if (count < wanted && count > PEERS_SPARE)
         logger_event(LEVEL_WARNING, "few_files", 0, NULL,
                      "the limit on open files allows only %u connections; raise it to %u", count,

@@ -10,6 +10,8 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
+#include <internal/base/file_limit.h>
+
 #include "node/shard.h"
 
 static const uint64_t MIB = 1u << 20;
@@ -193,30 +195,24 @@ uint32_t capacity_clients(uint32_t wanted, uint32_t shards, char *ret_text)
 {
     /* File descriptors for segments, and for sockets that have not sent their HELLO yet. */
     const uint64_t other_files = 4096;
-    struct rlimit limit;
-    if (getrlimit(RLIMIT_NOFILE, &limit) != 0)
-        return wanted;
-    if (limit.rlim_cur < limit.rlim_max) {
-        limit.rlim_cur = limit.rlim_max;
-        setrlimit(RLIMIT_NOFILE, &limit);
-    }
+    uint64_t limit = file_limit_raise();
     uint64_t needed = ((uint64_t)wanted + CAPACITY_ADMIN_CONNECTIONS) * shards + other_files;
-    if (limit.rlim_max >= needed)
+    if (limit >= needed)
         return wanted;
-    uint64_t sockets = (limit.rlim_max - kho_min(other_files, limit.rlim_max / 2)) / shards;
+    uint64_t sockets = (limit - kho_min(other_files, limit / 2)) / shards;
     uint64_t clients = kho_min(wanted, sockets - kho_min(CAPACITY_ADMIN_CONNECTIONS, sockets / 2));
     clients = kho_max(clients, 1);
     if (clients == wanted) {
         snprintf(ret_text, CAPACITY_TEXT_MAX,
                  "the limit of open files is %llu, which leaves few for the segments of a large "
                  "node; raise it to %llu (LimitNOFILE, ulimit -n)",
-                 (unsigned long long)limit.rlim_max, (unsigned long long)needed);
+                 (unsigned long long)limit, (unsigned long long)needed);
         return wanted;
     }
     snprintf(ret_text, CAPACITY_TEXT_MAX,
              "the limit of open files is %llu, but --connections %u needs %llu: serving only "
              "%llu clients at once; raise the limit (LimitNOFILE, ulimit -n)",
-             (unsigned long long)limit.rlim_max, wanted, (unsigned long long)needed,
+             (unsigned long long)limit, wanted, (unsigned long long)needed,
              (unsigned long long)clients);
     return (uint32_t)clients;
 }

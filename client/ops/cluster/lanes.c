@@ -5,9 +5,9 @@
 #include "client/ops/cluster/lanes.h"
 
 #include <signal.h>
-#include <sys/resource.h>
 
 #include <internal/base/clock.h>
+#include <internal/base/file_limit.h>
 #include <internal/base/units.h>
 
 #include "client/ops/base/memory.h"
@@ -16,7 +16,6 @@
 enum { SECOND_NS = 1000000000, SUPERVISE_NS = SECOND_NS / 20 };
 enum { LANE_RATE = 16 << 20 }; /* the bytes per second that one lane moves even on a slow core */
 enum { CLIENT_FILES = 16 };    /* a client's event loop and its lane's files, without connections */
-enum { FILES_WANTED = 1 << 19 };
 
 unsigned lanes_of_machine(uint64_t lane_bytes)
 {
@@ -30,18 +29,12 @@ unsigned lanes_of_machine(uint64_t lane_bytes)
 static uint64_t lanes_of_file_limit(const struct kho_map *map)
 {
     uint64_t client_files = CLIENT_FILES;
-    struct rlimit limit;
     for (uint32_t i = 0; i < map->node_count; i++) {
         struct kho_map_node node;
         kho_map_node(map, i, &node);
         client_files += node.shards;
     }
-    if (getrlimit(RLIMIT_NOFILE, &limit) != 0)
-        return 1;
-    const struct rlimit raised = {kho_min(limit.rlim_max, FILES_WANTED), limit.rlim_max};
-    if (raised.rlim_cur > limit.rlim_cur && setrlimit(RLIMIT_NOFILE, &raised) == 0)
-        limit = raised;
-    return kho_max(limit.rlim_cur / (2 * client_files), 3) - 2;
+    return kho_max(file_limit_raise() / (2 * client_files), 3) - 2;
 }
 
 unsigned lanes_choose(const struct connection *connection, uint64_t lane_bytes)
