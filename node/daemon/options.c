@@ -79,7 +79,8 @@ static const struct spec init_specs[] = {
      KIND_SIZE, COMMAND_LINE, FIELD(segment_bytes), 32 * MIB, 256 * MIB},
     {{"shards", "N",
       "Number of shards, 1 to 256. It cannot be changed later. Each shard has its own thread and "
-      "log, so use one per CPU core that the node may use. Default: 1."},
+      "log. Use one per 100 million keys of the node, rounded up to a power of two, and at most "
+      "one per CPU core. Default: 1."},
      KIND_NUMBER, COMMAND_LINE, FIELD(shards), 1, DATADIR_SHARDS_MAX},
     {{"key-file", "FILE",
       "Create an encrypted directory, which then never starts without its master key; see run."},

@@ -178,7 +178,7 @@ static const struct option_spec init_options[] = {
     {"names", "A,B,C",
      "Node names, one per address (default: those in their certificates, or a,b,c,...)."},
     {"zones", "X,Y,Z",
-     "Zones (racks or sites that can fail as a whole), one per address (default: each node is in "
+     "Zones (racks or sites that can fail as a whole), one per address (default: each machine is "
      "its own zone)."},
     {"replicas", "R", "Nodes that hold each record (default: 3, or all nodes if there are fewer)."},
     {"partitions", "P",

@@ -9,6 +9,7 @@
  *   backup/NAME  the same for the backup of the collection NAME; also mirror/NAME
  *   backup/to:N  the same for one of the backup jobs' targets; also backup/check:N and mirror/to:N
  *   backup/alarm:N  the most serious alarm of such a target (backup/alarm.h)
+ *   backup/unfinished:  the points that delay the purge of tombstones; see repair/purge_delay.h
  *   audit/NAME   the same for the collector of the auditor NAME; also archive/NAME
  *   directory/N  what a directory holds; also an auditor's volumes/NAME; see directory_watch.h
  *   restore/NAME how far the restore of the collection NAME has come; see backup/restore_plan.h
