@@ -137,7 +137,7 @@ static int confirm_and_undo(const struct args *args, const struct target *target
         code = run_and_print(target, options, &output);
     if (code == EXIT_OK && !options.plan &&
         (output.unresolved > 0 || output.result.deletions_lost || output.result.writes_missed ||
-         output.result.unsettled))
+         output.result.unsettled || output.result.assumed_later > 0))
         code = report_error(OPS_EUNHEALTHY, "some keys need your attention; see above");
     return code;
 }
@@ -229,9 +229,9 @@ const struct command command_undo = {
         "counted. 'kho restore --escaped' accepts the keys as they are printed.\n\n"
         "Without --archive, the time of a write is that of its version, which can be 10 s late "
         "after a node's restart, and more after a clock fault. The keys that were changed that "
-        "soon after the period are listed as undated, and the exit code is 8. A warning counts "
-        "the keys with still later versions. This command undoes "
-        "mistakes; a hostile writer can disguise its writes.",
+        "soon after the period are listed as undated, and a warning counts "
+        "the keys with still later versions. In both cases, the exit code is 8. This command "
+        "undoes mistakes; a hostile writer can disguise its writes.",
     .examples = "kho undo /srv/backup people --since 14:05 --service tax --archive /srv/audit\n"
                 "kho undo /srv/backup people --since 14:05 --until 14:20 --plan",
     .options = undo_options,

@@ -81,8 +81,9 @@ static int collection_undo(struct history *history, struct ops_error *error)
         rc = revert_part(history, &guard, error);
         for (const struct changed_key *key = history->keys; key != NULL; key = key->next) {
             KHO_ASSERT(key->affected || key->undated || key->outcome == UNDO_PENDING);
+            bool stays = key->outcome == UNDO_LATER || (!key->affected && !key->undated);
             history->result->assumed_later +=
-                options->archive == NULL && !key->affected && !key->undated &&
+                options->archive == NULL && stays &&
                 object_version_ms(key->newest.version) > options->until_ms;
             if (key->outcome == UNDO_PENDING || (!key->affected && key->outcome != UNDO_UNDATED))
                 continue;

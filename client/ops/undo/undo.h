@@ -55,7 +55,7 @@ struct undo_options {
 
 struct undo_result {
     uint64_t first_ms, last_ms; /* the period of the undo's own writes, or 0 if it has made none */
-    uint64_t assumed_later;     /* unreported keys that only their versions date after the period */
+    uint64_t assumed_later;     /* keys that stay only because their versions follow the period */
     bool found;                 /* a key that is not merely undated has been reported */
     bool writes_missed;         /* some writes of the period have older versions, and so stay */
     bool unsettled;             /* a replica may have a write in doubt that can still appear */

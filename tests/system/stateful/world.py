@@ -426,7 +426,8 @@ class World:
                                *(() if writer == "all" else ("--service", writer, "--archive", self.main.archive)),
                                *self.key, "--yes")
         # The model has no clock, so it cannot tell which later writes are close enough to the period to be undated.
-        causes = set(re.findall(r"^(unsaved|gap|suppressed|undated|kho: warning)\b", self.output[start:], re.M))
+        output = self.output[start:].replace("kho: warning: the undo leaves out", "undated")
+        causes = set(re.findall(r"^(unsaved|gap|suppressed|undated|kho: warning)\b", output, re.M))
         if writer == "all" and causes == {"undated"}:
             same("the undo with undated keys", outcome, PARTIAL)
             outcome = 0

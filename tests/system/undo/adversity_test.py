@@ -62,18 +62,21 @@ def test_a_period_has_the_versions_that_a_restart_has_put_ahead(office, is_open)
 
 
 def test_a_version_that_is_far_ahead_is_no_success(office, monkeypatch):
-    office.begin(good("ahead plain"))
+    office.begin(good("ahead twice plain"))
     version = office.civil.stat("people", "ahead").version
-    spoil(office, "plain")
+    spoil(office, "twice plain")
+    office.back_up()
     monkeypatch.setattr("kho._native.IF_VERSION", IF_NEWER)
-    raw_objects.connect(office.cluster).put("people", "ahead", "bad",
-                                            if_version=type(version)(version.counter + (HOUR * 1000 << 20), 0))
+    for key in "ahead", "twice":
+        raw_objects.connect(office.cluster).put("people", key, "bad",
+                                                if_version=type(version)(version.counter + (HOUR * 1000 << 20), 0))
     office.end()
-    assert office.undo(writer=None, expect=PARTIAL) == {"plain": "reverted", "ahead": "undated"}
-    assert office.undo(writer=None, expect=PARTIAL) == {"plain": "same", "ahead": "undated"}
-    assert office.summary["undated"] == 1 and office.summary["assumed_later"] == 0
-    text = with_clock(office, 2 * HOUR, *office.words(writer=None), "--plan").text
-    assert "leaves out 1 key" in text, "a lead that has passed without a trace is not ignored silently"
+    for outcome in "reverted", "same":
+        assert office.undo(writer=None, expect=PARTIAL) == {"plain": outcome, "ahead": "undated", "twice": "undated"}
+    assert office.summary["undated"] == 2 and office.summary["assumed_later"] == 0
+    text = with_clock(office, 2 * HOUR, *office.words(writer=None), "--yes", expect=PARTIAL).text
+    assert "leaves out 2 keys" in text and text.count("warning") == 1 and "undated" not in text, \
+        "a lead that has passed without a trace is not ignored silently"
 
 
 @pytest.mark.slow
