@@ -38,12 +38,16 @@ static const struct wording key_wordings[] = {
     [KEY_CHANGED] = {"changed", "it was written meanwhile; run the command again", KHO_ECHANGED}};
 
 /* The backups cannot tell which key was stolen, because a thief can revoke keys too. */
-static const char stolen_key_warning[] =
-    "This cluster trusts the robbed cluster's CA, so THE STOLEN KEY WORKS HERE until it is revoked "
-    "here.\n"
-    "Unless you have done that, run this now, with your CA's directory and the key's role and "
-    "name:\n"
-    "    kho cert revoke pki/issued/ROLE.NAME.*.pem";
+static const char *stolen_key_warning(const struct restore_plan *plan)
+{
+    if (plan->has_new_revocation)
+        return "This cluster trusts the robbed cluster's CA, and has a new revocation.\n"
+               "Check that 'kho cluster map' lists every stolen key as revoked.";
+    return "This cluster trusts the robbed cluster's CA, so THE STOLEN KEY WORKS HERE until it is "
+           "revoked here.\n"
+           "Run this now, with your CA's directory and the key's role and name:\n"
+           "    kho cert revoke pki/issued/ROLE.NAME.*.pem";
+}
 
 static void print_item(FILE *out, const struct restore_plan *plan, const struct restore_item *item)
 {
@@ -167,7 +171,7 @@ void restore_print_plan(FILE *out, const struct restore_plan *plan, const struct
     if (restore_distrusts(plan))
         print_distrust(out, plan);
     if (trusts_robbed_ca(plan))
-        fprintf(out, "%s\n", stolen_key_warning);
+        fprintf(out, "%s\n", stolen_key_warning(plan));
     for (size_t i = 0; i < plan->item_count; i++)
         if (plan->items[i].at_stake > 0)
             fprintf(
@@ -203,8 +207,6 @@ void restore_print_result(const struct restore_plan *plan, const struct restore_
         if (item->replaced[0] != '\0')
             printf("the previous collection is in the trash, as %s\n", item->replaced);
     }
-    if (trusts_robbed_ca(plan))
-        puts(stolen_key_warning);
 }
 
 json_t *restore_json(const struct restore_plan *plan, const struct restore_keys *keys)
@@ -245,7 +247,7 @@ json_t *restore_json(const struct restore_plan *plan, const struct restore_keys 
                                                (json_int_t)plan->inventory.later.count,
                                                "later_revocations", later_revocations_json(plan)));
     if (trusts_robbed_ca(plan))
-        json_object_set_new(json, "stolen_key_warning", json_string(stolen_key_warning));
+        json_object_set_new(json, "stolen_key_warning", json_string(stolen_key_warning(plan)));
     return json;
 }
 

@@ -169,6 +169,19 @@ static void find_later_revocations(struct restore_plan *plan)
     policy_fini(&known);
 }
 
+static bool has_new_revocation(const struct restore_plan *plan)
+{
+    const struct kho_policy *target = &plan->inventory.heads[0].policy;
+    const struct catalog_entry *last = catalog_find(&plan->inventory.catalog, POLICY_POINTS, 0);
+    struct kho_policy trusted =
+        policy_in(plan->options->trusted_point != 0 ? plan->items[0].trusted : last);
+    bool found = false;
+    for (size_t i = 0; i < target->revocation_count; i++)
+        found |= policy_revocation(&trusted, target->revocations[i].fingerprint) == NULL;
+    policy_fini(&trusted);
+    return found;
+}
+
 void distrust_review(struct restore_plan *plan)
 {
     for (size_t i = 0; i < plan->item_count; i++) {
@@ -178,6 +191,7 @@ void distrust_review(struct restore_plan *plan)
         count_later_erasures(plan, &plan->items[i]);
     }
     find_later_revocations(plan);
+    plan->has_new_revocation = has_new_revocation(plan);
 }
 
 /* --- The new data set ------------------------------------------------------------------------- */

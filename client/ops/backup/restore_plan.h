@@ -87,6 +87,7 @@ struct restore_plan {
     /* These two are set if restore_distrusts(). */
     uint64_t trusted_ms;     /* all erasures before this time are kept */
     struct kho_policy later; /* has only the revocations that are ignored */
+    bool has_new_revocation; /* the target has one that the trusted points lack */
     bool adopts_rules;       /* `wanted` has grants, limits, auditors or revocations that are new */
 };
 

@@ -67,6 +67,7 @@ def test_a_restore_ignores_all_that_a_thief_has_done(clusters):
 def test_a_restore_under_the_same_ca_says_that_the_stolen_key_works(clusters):
     robbed = clusters.local("people", service=False)
     thief = robbed.issue("admin", "lan")
+    robbed.kho("cert", "revoke", robbed.issue("service", "early"))
     run(KHO, "key", "add", KEY[1])
     robbed.kho("backup", "create", "backup", *KEY)
     node = clusters.member("d", certs=robbed.issue("node", "d"))
@@ -81,7 +82,10 @@ def test_a_restore_under_the_same_ca_says_that_the_stolen_key_works(clusters):
     assert warning not in fresh("restore", "backup", *KEY, "--plan").text
     assert "kho cert revoke pki/" + files in fresh(*restore, "--plan").text
     assert warning in fresh(*restore, "--plan", "--no-rules", "--json").json()["stolen_key_warning"]
-    assert fresh(*restore, "--yes").text.count(warning) == 2, "both the plan and the result say it"
+    assert fresh(*restore, "--yes").text.count(warning) == 1
     fresh("collection", "ls", certs=thief)
+    assert warning in fresh(*restore, "--plan").text, "a restored revocation is from before the theft"
     fresh("cert", "revoke", *map(str, Path(robbed.ca).glob(files.replace("ROLE.NAME", "admin.lan"))))
     assert "revoked" in fresh("collection", "ls", certs=thief, expect=None).text
+    text = fresh(*restore, "--plan").text
+    assert warning not in text and "lists every stolen key" in text
