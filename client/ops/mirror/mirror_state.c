@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include <internal/base/base.h>
+#include <internal/base/clock.h>
 #include <internal/base/lineage.h>
 #include <jansson.h>
 
@@ -298,11 +299,16 @@ const char *mirror_staging_name(uint64_t dataset, char ret_name[COLLECTION_NAME_
     return ret_name;
 }
 
+void mirror_state_date(struct mirror_state *state)
+{
+    state->copied_until_ms = kho_min(kho_feed_cursor_time_ms(&state->cursor), wall_clock_ms());
+}
+
 void mirror_state_adopt(struct mirror_state *state, uint32_t current_id)
 {
     if (current_id != state->staging_id)
         return;
     state->copy_id = current_id;
-    state->copied_until_ms = kho_feed_cursor_time_ms(&state->cursor);
+    mirror_state_date(state);
     state->staging_id = 0;
 }

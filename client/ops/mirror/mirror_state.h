@@ -89,6 +89,9 @@ struct kho_collection_info mirror_settings(const struct kho_collection_info *sou
                                            const struct kho_collection_info *copy);
 /* Returns the name under which a new copy of the data set is filled. */
 const char *mirror_staging_name(uint64_t dataset, char ret_name[COLLECTION_NAME_SIZE]);
+/* Sets `copied_until_ms` from the cursor, but not to a future time. A restart or a clock fault in
+ * the source can put the cursor ahead (R8.3, R15). */
+void mirror_state_date(struct mirror_state *state);
 /* Notes that the collection with this id is the data set's current one in the target. If that is
  * the new copy, it becomes the complete one. */
 void mirror_state_adopt(struct mirror_state *state, uint32_t current_id);

@@ -331,6 +331,23 @@ static void warn_of_uncopied(const struct promotion *promotion, const struct kho
     }
 }
 
+/* The target learns of a fence only if the mirror has run since. */
+static void warn_of_unfenced(const struct promotion *promotion, const struct kho_policy *source)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < promotion->copy_count; i++) {
+        const struct kho_collection_info *original =
+            policy_current(source, promotion->copies[i].claim.dataset);
+        count += original != NULL ? !original->fenced : promotion->options->without_rules;
+    }
+    if (count > 0)
+        ops_warn(promotion->options->observer,
+                 "warning: the source of %zu collection%s is not known to be fenced, and its "
+                 "further writes would be lost; if it works, first run 'kho cluster fence' there "
+                 "and 'kho mirror sync', and otherwise fence it as soon as it returns",
+                 count, plural(count));
+}
+
 int promotion_init(struct promotion *promotion, struct remote *remote,
                    const struct promotion_options *options, struct ops_error *error)
 {
@@ -346,6 +363,7 @@ int promotion_init(struct promotion *promotion, struct remote *remote,
         want_copy(promotion, &target, &source, promotion->copies[i].name);
     if (rc == 0) {
         warn_of_uncopied(promotion, &target, &source);
+        warn_of_unfenced(promotion, &source);
         want_holds(promotion, &target, &source);
     }
     /* A promotion cannot be repeated, so a forgotten option must not lock out every service. */

@@ -41,9 +41,9 @@ struct promotion {
     bool keeps_own; /* the target's own auditors and grants on kho.health stay */
 };
 
-/* Plans a promotion, and changes nothing. It warns of what the mirror has not copied, and of the
- * access in which the clusters will differ. `target` and `options` are borrowed until
- * promotion_fini(), which the caller calls in any case.
+/* Plans a promotion, and changes nothing. It warns of what the mirror has not copied, of a source
+ * that may still take writes, and of the access in which the clusters will differ. `target` and
+ * `options` are borrowed until promotion_fini(), which the caller calls in any case.
  *
  * Returns 0, -EBUSY if a mirror is running, KHO_ENOCOLLECTION if there is no complete copy,
  * OPS_EUSAGE if the copies have several sources or would get none of the source's grants, or an

@@ -78,12 +78,22 @@ int session_fail(struct mirror *mirror, const struct side *side, int status)
 
 /* --- The maps --------------------------------------------------------------------------------- */
 
+/* Fences are no entries of a policy, but a promotion looks for them in the stored map. */
+static bool fences_equal(const struct kho_policy *a, const struct kho_policy *b)
+{
+    bool same = a->collection_count == b->collection_count;
+    for (size_t i = 0; same && i < a->collection_count; i++)
+        same = a->collections[i].fenced == b->collections[i].fenced;
+    return same;
+}
+
 static void side_install(struct mirror *mirror, struct side *side, const void *map, size_t len)
 {
     if (len == side->map_len && memcmp(map, side->map, len) == 0)
         return;
     struct kho_policy policy = policy_of_cluster(side->remote.connection);
     side->policy_serial += side->map == NULL || !policy_equal(&policy, &side->policy) ||
+                           !fences_equal(&policy, &side->policy) ||
                            !policy_additions_equal(map, len, side->map, side->map_len);
     policy_fini(&side->policy);
     free(side->map);

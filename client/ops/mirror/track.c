@@ -340,7 +340,7 @@ static int write_page(struct track *track, const struct page *page)
         track->mirror->saved_s = 0; /* the heartbeat then stores it before the next write */
     state->cursor = *read->feed_cursor;
     if (state->staging_id == 0)
-        state->copied_until_ms = kho_feed_cursor_time_ms(&state->cursor);
+        mirror_state_date(state);
     return 0;
 }
 

@@ -1,6 +1,7 @@
 """After a failover, the old site says that it is outdated, and one command takes it out of service."""
 
 import signal
+import time
 
 import pytest
 
@@ -9,7 +10,8 @@ from clusters import issue
 from copies import records
 from failover_test import FAIL_OVER, as_mirror, certs, code_of, erase, main, mirror_once, spare  # noqa: F401
 from gateway import Gateway, error_of
-from harness import AGENT, Program, path, say, wait_for
+from harness import AGENT, KHO, Program, path, run, say, wait_for
+from preloading import clock_ahead
 
 FENCE = "cluster", "fence", "--yes"
 
@@ -22,7 +24,7 @@ def service_codes(cluster, certs, name="people"):
 def test_the_old_site_is_reported_and_fenced_until_the_failback(main, spare, certs):
     mirror_once(main, spare, certs)
     assert "no live collection" in spare.kho(*FENCE, expect=None).text
-    spare.kho(*FAIL_OVER)
+    assert "2 collections is not known to be fenced" in spare.kho(*FAIL_OVER).text
     main.kho("put", "people", "lost/name", "lost")
     main.kho("waiver", "add", "mirror")
     assert "kho cluster fence" in Program(AGENT, "mirror", *as_mirror(main, spare, certs)).wait(expect=6).text
@@ -42,7 +44,7 @@ def test_the_old_site_is_reported_and_fenced_until_the_failback(main, spare, cer
     spare.kho("put", "people", "last/name", "last")
     spare.kho(*FENCE)
     mirror_once(spare, main, certs)
-    main.kho("mirror", "promote", "--yes")
+    assert "to be fenced" not in main.kho("mirror", "promote", "--yes").text
     assert records(main, "people") == records(spare, "people")
     assert (service_codes(main, certs), service_codes(spare, certs)) == ({"OK"}, {"EDENIED"})
     mirror_once(main, spare, certs, "--take-over")
@@ -50,6 +52,34 @@ def test_the_old_site_is_reported_and_fenced_until_the_failback(main, spare, cer
     main.kho("collection", "undrop", "people", "--as", "people-old")
     assert main.kho("get", "people-old", "lost/name").out == b"lost"
     assert not [code for site in (main, spare) for code in findings(snapshot(site)) if code.startswith("site_")]
+
+
+def test_a_fence_and_a_promotion_do_what_their_plans_say(main, spare, certs):
+    main.kho("collection", "create", "dropped")
+    main.kho("collection", "drop", "dropped", "--yes")
+    promote, copied = ("mirror", "promote", "--accept-grants"), records(main, "people")
+    mirror_once(main, spare, certs)
+    run(KHO, "mirror", "sync", *as_mirror(main, spare, certs), environment=clock_ahead(seconds=-60))
+    for one in spare.kho(*promote, "--plan", "--json").json()["collections"]:
+        assert one["copied_until_ms"] <= (time.time() - 60) * 1000, "a cursor that is ahead promises no future writes"
+    before_ms = (time.time() - 30) * 1000  # A cursor may lag a little (R9.1).
+    mirror_once(main, spare, certs)
+    after_ms = time.time() * 1000
+    main.kho("put", "people", "lost/name", "lost")
+
+    for names, count, orders in (("people",), 1, "OK"), ((), 2, "EDENIED"):
+        assert f"out of {count} collection" in main.kho("cluster", "fence", *names, expect=2).text
+        assert len(main.kho(*FENCE, *names, "--json").json()["collections"]) == count
+        assert (service_codes(main, certs), service_codes(main, certs, "orders")) == ({"EDENIED"}, {orders})
+
+    planned = spare.kho(*promote, "--plan", "--json").json()
+    assert "the mirror of 2 collections" in spare.kho(*promote, expect=2).text
+    assert spare.kho(*FAIL_OVER, "--json").json() == planned
+    until_ms = {one["name"]: one["copied_until_ms"] for one in planned["collections"]}
+    assert until_ms.keys() == {"people", "orders"}
+    assert before_ms <= until_ms["people"] <= after_ms and records(spare, "people") == copied
+    assert service_codes(spare, certs) == service_codes(spare, certs, "orders") == {"OK"}
+    assert sum("grant" in step.values() for step in planned["plan"]) == len(spare.kho("grant", "ls", "--json").json()["grants"])
 
 
 @pytest.mark.slow
@@ -167,6 +197,9 @@ def test_a_mirror_that_is_no_admin_of_its_source_reports_the_promotion(main, spa
     mirror = AGENT, "mirror", *as_mirror(main, spare, certs)[:-1], key
     job = Program(*mirror)
     wait_for("the copy", lambda: records(spare, "people") == records(main, "people") and records(spare, "orders") == {}, 120)
+    for verb, warns in ("fence", False), ("unfence", True):
+        main.kho("cluster", verb, "--yes")
+        wait_for("the copy of the " + verb, lambda: ("to be fenced" in spare.kho("mirror", "promote", "--plan").text) == warns, 120)
     job.process.send_signal(signal.SIGSTOP)
     spare.kho(*FAIL_OVER, within=120)
     job.process.send_signal(signal.SIGCONT)
