@@ -234,9 +234,12 @@ double node_change_seconds(const struct rebalance *rebalance, const struct kho_n
 {
     if (rebalance->max_rate == KHO_RATE_UNLIMITED)
         return -1;
-    return rebalance_seconds((double)rebalance->change.bytes,
-                             topology_fewest_shards(rebalance->connection->client),
-                             wanted->verb == KHO_NODE_REPLACE, rebalance->max_rate);
+    const struct kho_node_change_result *plan = &rebalance->change;
+    bool restores = rebalance_keeps_name(wanted) ||
+                    plan->partitions_at_risk >= (uint64_t)plan->partitions + plan->partitions_left;
+    return rebalance_seconds((double)plan->bytes,
+                             topology_fewest_shards(rebalance->connection->client), restores,
+                             rebalance->max_rate);
 }
 
 int node_readmit(struct connection *connection, const char *name, struct ops_error *error)

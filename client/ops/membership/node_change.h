@@ -21,8 +21,8 @@ int node_change_run(struct rebalance *rebalance, struct kho_node_change wanted,
                     struct ops_error *error);
 /* Tells the observer what is left to do after a change that has been applied. */
 void node_change_warn(const struct rebalance *rebalance, const struct kho_node_change *wanted);
-/* Estimates how long a change takes under load. It assumes that a node is replaced because it is
- * lost. Returns -1 if the rate is unlimited. */
+/* Estimates how long a change takes under load. It assumes the rate of a planned move, unless all
+ * of its partitions lack a replica. Returns -1 if the rate is unlimited. */
 double node_change_seconds(const struct rebalance *rebalance, const struct kho_node_change *wanted);
 
 /* Accepts a node whose data directory was reinitialised. Returns 0, -EALREADY if the map already

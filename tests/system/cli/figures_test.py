@@ -3,6 +3,8 @@
 import re
 import time
 
+import pytest
+
 from copies import delete, load, records
 
 USAGE = 2
@@ -81,9 +83,17 @@ def test_a_retention_an_expiry_and_a_sweep(clusters):
 
 def test_a_drain_with_a_collection_of_fewer_replicas(clusters):
     cluster = clusters.of([clusters.member(name) for name in "abcd"], partitions=16)
+    *_, leaving = cluster
     cluster.kho("collection", "create", "cache", "--replicas", "1")
     for name in "records", "cache":
         load(cluster, name, range(200), "moved")
     cluster.kho("repair")
+    replace = "node", "replace", "d", "e", clusters.member("e").start().address, "--plan", "--json"
+    working = cluster.kho(*replace).json()
+    leaving.stop()
+    lost = cluster.kho(*replace).json()
+    leaving.start()
+    assert lost["bytes"] / lost["seconds"] == pytest.approx(4 * working["bytes"] / working["seconds"], rel=0.01), \
+        "a planned move has a quarter of the rate"
     planned, done = (cluster.kho("node", "drain", "d", "--json", *options).json() for options in (("--plan",), ()))
     assert planned["records"] == done["records_copied"] > 0
