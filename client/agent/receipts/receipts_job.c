@@ -154,7 +154,7 @@ static bool configure(struct job *job, const struct args *args)
 
 static const struct option_spec job_options[] = {
     {"interval", "TIME", "Ask the nodes this often (default: 1h)."},
-    {"ca", "FILE", "The trusted CA certificates (default: ca.pem in the directory of --certs)."},
+    {"ca", "FILE", "The trusted CA certificates (default: ca.pem and ca.old.pem of --certs)."},
     JOB_OPTIONS,
     {NULL, NULL, NULL},
 };

@@ -161,7 +161,7 @@ static int rotate_ca(const struct args *args, uint32_t lifetime_s)
     if (status != 0)
         return cert_exit_code(status, &error);
     status = begin ? ca_rotate(&ca, lifetime_s, &terminal_observer, &error)
-                   : ca_drop_old(&ca, args_flag(args, "stolen"), &error);
+                   : ca_drop_old(&ca, args_flag(args, "stolen"), &terminal_observer, &error);
     if (status == 0 && args_flag(args, "json"))
         print_json_result(
             json_pack("{s:s, s:i}", "domain", ca.domain, "roots", sk_X509_num(ca.roots)), false);
@@ -274,8 +274,8 @@ const struct command command_ca_rotate = {
 
 static const struct option_spec retire_options[] = {
     {"stolen", NULL,
-     "Move the root to ca.stolen.pem instead of ca.old.pem, so that it verifies no audit archive. "
-     "Each auditor must then begin a new archive."},
+     "Move the root to ca.stolen.pem instead of ca.old.pem, so that it verifies no audit archive "
+     "and no receipt. Each auditor must then begin a new archive."},
     {NULL, NULL, NULL},
 };
 

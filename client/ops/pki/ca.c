@@ -565,6 +565,48 @@ static int check_renewed(const struct ca *ca, const char *directory, struct ops_
     return status;
 }
 
+/* Returns true if the current root has issued a certificate to this party. */
+static bool is_renewed(const struct ca *ca, const struct certificate_name *party)
+{
+    struct path_list copies = {0};
+    struct ops_error ignored;
+    bool found = false;
+    (void)ca_list_copies(ca->directory, party->role, party->name, &copies, &ignored);
+    for (size_t i = 0; !found && i < copies.count; i++) {
+        X509 *copy = NULL;
+        found = cert_file_read(copies.paths[i], &copy, &ignored) == 0 &&
+                X509_verify(copy, ca->issuer.key) == 1;
+        X509_free(copy);
+    }
+    path_list_fini(&copies);
+    return found;
+}
+
+/* Warns of each valid certificate in issued/ whose party has none from the current root. That
+ * includes the parties whose directories are elsewhere. Returns their number, or an error. */
+static int warn_of_unrenewed(const struct ca *ca, const struct ops_observer *observer,
+                             struct ops_error *error)
+{
+    struct path_list copies = {0};
+    int count = 0, status = list_entries(ca->directory, CA_ISSUED, "*.pem", &copies, error);
+    for (size_t i = 0; status == 0 && i < copies.count; i++) {
+        struct certificate_name party;
+        X509 *copy = NULL;
+        if (!ca_has_signed(ca->directory, copies.paths[i]))
+            continue;
+        status = cert_file_read(copies.paths[i], &copy, error);
+        if (status == 0 && expiry_s(copy) >= now_s() && certificate_name(copy, &party) == 0 &&
+            !is_renewed(ca, &party)) {
+            ops_warn(observer, "warning: %s %s has a certificate only from the old root: %s",
+                     kho_role_name(party.role), party.name, copies.paths[i]);
+            count++;
+        }
+        X509_free(copy);
+    }
+    path_list_fini(&copies);
+    return status != 0 ? status : count;
+}
+
 /* Adds ca->roots to the retired roots in the file `name`. Audit archives need all of them, and an
  * admin needs the one that has issued the map's signer. */
 static int keep_retired(const struct ca *ca, const char *name, struct ops_error *error)
@@ -582,7 +624,8 @@ static int keep_retired(const struct ca *ca, const char *name, struct ops_error 
     return cert_files_write(ca->directory, &file, 1, error);
 }
 
-int ca_drop_old(struct ca *ca, bool stolen, struct ops_error *error)
+int ca_drop_old(struct ca *ca, bool stolen, const struct ops_observer *observer,
+                struct ops_error *error)
 {
     KHO_ASSERT(ca->lock_fd >= 0);
     if (stolen && sk_X509_num(ca->roots) == 1)
@@ -593,6 +636,15 @@ int ca_drop_old(struct ca *ca, bool stolen, struct ops_error *error)
     int status = visit_parties(ca, check_renewed, error);
     if (status != 0)
         return status;
+    int unrenewed = warn_of_unrenewed(ca, observer, error);
+    if (unrenewed < 0)
+        return unrenewed;
+    if (unrenewed > 0 && !stolen)
+        return ops_fail(
+            error, -EBUSY,
+            "%d certificate%s would stop working; renew each with 'kho cert issue "
+            "--renew', or, if it is unused or revoked, move its copy out of %s/" CA_ISSUED,
+            unrenewed, plural((uint64_t)unrenewed), ca->directory);
     X509 *current = sk_X509_delete(ca->roots, issuer_position(ca));
     if (sk_X509_num(ca->roots) > 0)
         status = keep_retired(ca, stolen ? CA_STOLEN : CREDENTIALS_OLD_CAS, error);

@@ -3,7 +3,7 @@
  *   ca-key.pem      the private key that issues certificates, followed by its root certificate
  *   ca-key.old.pem  the previous ca-key.pem, during a rotation
  *   ca.pem          the roots that the parties trust; during a rotation, the old and the new one
- *   ca.old.pem      the roots that rotations have removed, which still verify audit archives
+ *   ca.old.pem      the roots that rotations have removed, which verify archives and receipts
  *   ca.stolen.pem   the roots that were removed as stolen, which no program reads by itself
  *   issued/         a copy of each certificate, so that one can be revoked after it is lost
  *   csr/            the last certificate of each party that keeps its own key, as ROLE.NAME.pem
@@ -75,8 +75,10 @@ int ca_ensure(const char *directory, enum kho_role role, const char *name,
 int ca_rotate(struct ca *ca, uint32_t lifetime_s, const struct ops_observer *observer,
               struct ops_error *error);
 /* Ends a rotation: removes the old root from the same files, and deletes its key. It refuses while
- * a ROLE/NAME has an unexpired certificate from the old root. */
-int ca_drop_old(struct ca *ca, bool stolen, struct ops_error *error);
+ * a ROLE/NAME has an unexpired certificate from the old root. It also refuses while issued/ has one
+ * whose party was not renewed. If the root is `stolen`, it only warns of those. */
+int ca_drop_old(struct ca *ca, bool stolen, const struct ops_observer *observer,
+                struct ops_error *error);
 
 /* The functions below need neither an open CA nor its key. */
 

@@ -35,7 +35,7 @@ int credentials_load(const char *directory, const uint8_t *node_secret, uint64_t
 int credentials_load_cas(const char *path, struct credentials **ret_credentials,
                          char ret_error[CREDENTIALS_ERROR_SIZE]);
 /* Makes newly loaded credentials also trust the retired CAs in the ca.old.pem of `directory`, if
- * there is such a file. This is only for an audit archive, whose signatures outlast their CAs, so
+ * there is such a file. This is only for audit archives and receipts, which outlast their CAs, so
  * never connect with such credentials. An invalid file is ignored, and those signatures fail. */
 void credentials_trust_retired(struct credentials *credentials, const char *directory);
 struct credentials *credentials_ref(struct credentials *credentials);

@@ -160,6 +160,8 @@ def test_each_directory_is_usable_at_every_step_of_a_ca_rotation():
     cert(*ISSUE, "node", "a", "b", "c", "--renew")
     refused("EBUSY", "pki/admin/lan is from the old root", "ca", "retire", "pki")
     cert(*ISSUE, "admin", "lan", "--renew")
+    assert "service tax has a certificate only from the old root" in run(KHO, "ca", "retire", "pki", expect=6).text
+    cert(*ISSUE, "service", "tax", "--csr", "tax.csr", "--out", "for-tax", "--renew")
     for _ in range(2):
         cert("ca", "retire", "pki")
         assert [old["subject"] for old in shown("pki/ca.old.pem")] == [root["subject"]], \
@@ -195,14 +197,20 @@ def test_every_retired_root_is_kept():
 
 
 @pytest.mark.parametrize("stolen", [False, True])
-def test_a_retired_root_verifies_an_archive_unless_it_was_stolen(clusters, stolen):
+def test_a_retired_root_verifies_an_archive_and_a_receipt_unless_it_was_stolen(clusters, stolen):
     ca = CA("retiring")
     os.environ["KHO_CERTS"] = ca.issue("admin", "lan", out="lan")
     cluster = clusters.of([clusters.member("a", certs=ca.issue("node", "a", out="certs-a"))], partitions=16)
     cluster.kho("audit", "collect", "archive", "--certs", ca.issue("auditor", "main", out="auditor"))
     assert "has no root to retire" in run(KHO, "ca", "retire", ca.dir, "--stolen", expect=2).text
+    cluster.kho("erase", "records", "key", "--receipt", "receipts")
     ca.rotate()
-    run(KHO, "ca", "retire", ca.dir, *(["--stolen"] if stolen else []))
+    if stolen:
+        assert "auditor main has" in run(KHO, "ca", "retire", ca.dir, "--stolen").text
+    else:
+        shutil.move(ca.dir + "/issued", path("unused"))
+        ca.drop_old()
+    assert run(KHO, "receipt", "verify", "receipts", "--ca", ca.dir, expect=None).code in ((5,) if stolen else (0, 11))
     run(KHO, "audit", "verify", "archive", "--ca", ca.dir, expect=5 if stolen else 0)
     if stolen:
         run(KHO, "audit", "verify", "archive", "--ca", ca.dir + "/ca.stolen.pem")
