@@ -57,13 +57,6 @@ static int merge_collection(struct policy_plan *plan, struct kho_collection_info
     return 0;
 }
 
-static bool has_grant(const struct kho_policy *policy, const struct kho_policy_grant *wanted)
-{
-    const struct kho_grant *grant = policy_grant(policy, wanted->collection, &wanted->grant);
-    return grant != NULL && grant->rights == wanted->grant.rights &&
-           grant->until_s == wanted->grant.until_s;
-}
-
 static void remove_grants(struct kho_policy *policy, const char *name)
 {
     size_t kept = 0;
@@ -87,12 +80,18 @@ static void merge_grants(struct policy_plan *plan)
             remove_grants(result, one->name);
     }
     for (size_t i = 0; i < wanted->grant_count; i++) {
-        const struct kho_policy_grant *grant = &wanted->grants[i];
-        const struct kho_collection_info *one = policy_collection(result, grant->collection);
-        /* A name in the trash may stand for other records in another cluster. */
-        if (one != NULL && (in_trash || one->state != KHO_COLLECTION_TRASHED ||
-                            (replaces && has_grant(&plan->current, grant))))
-            *ARRAY_PUSH(result->grants, result->grant_count) = *grant;
+        struct kho_policy_grant grant = wanted->grants[i];
+        const struct kho_collection_info *one = policy_collection(result, grant.collection);
+        if (one == NULL)
+            continue;
+        /* A name in the trash may stand for other records in another cluster, so it gains nothing.
+         */
+        if (one->state == KHO_COLLECTION_TRASHED && !in_trash) {
+            const struct kho_grant *own = policy_grant(&plan->current, one->name, &grant.grant);
+            if (!replaces || !policy_grant_restrict(&grant.grant, own))
+                continue;
+        }
+        *ARRAY_PUSH(result->grants, result->grant_count) = grant;
     }
 }
 
@@ -206,8 +205,13 @@ static void list_left(struct policy_plan *plan, struct entries after)
             step_add(plan, POLICY_LEAVE, entry)->reason = reason_to_stay(entry);
     }
     for (size_t i = 0; i < wanted.count; i++) {
-        const struct policy_entry *entry = &wanted.items[i];
-        if (strcmp(entry->word, "hold") == 0 && entries_find(after, entry) == NULL)
+        const struct policy_entry *entry = &wanted.items[i], *result = entries_find(after, entry);
+        const struct kho_collection_info *one = policy_collection(&plan->result, entry->collection);
+        if (entry->subject == POLICY_GRANT && one != NULL && one->state == KHO_COLLECTION_TRASHED &&
+            (result == NULL || strcmp(result->value, entry->value) != 0))
+            step_add(plan, POLICY_LEAVE, entry)->reason =
+                "a collection in the trash gains no access; undrop it first";
+        if (strcmp(entry->word, "hold") == 0 && result == NULL)
             step_add(plan, POLICY_LEAVE, entry)->reason =
                 "the cluster lacks it, and only 'kho hold add' or a restore copies its records";
     }

@@ -1,6 +1,7 @@
 """An admin keeps the policy in a file, and learns which nodes have missed a withdrawal of access."""
 
 import os
+import re
 import subprocess
 import time
 
@@ -241,6 +242,10 @@ def test_grants_in_the_trash_follow_the_file(cluster):
     exported = export(cluster)
     assert "[trash kho.trash.2]\ngrant = application" in exported
     assert apply(cluster, exported).text == "nothing to change\n"
+    extended = apply(cluster, re.sub(r"until=\S+", "until=2099-12-31", exported)).text
+    assert "gains no access" in extended and "nothing to change" in extended
+    apply(cluster, re.sub(r"rights=\S+", "rights=read", exported))
+    assert re.search(r"\[trash kho.trash.2\]\ngrant = application .*rights=read ", export(cluster))
     assert apply(cluster, exported.replace("application", "intruder"), "--yes", "--json").json()["changes"] == 1
     cluster.kho("collection", "undrop", "records")
     assert cluster.kho("grant", "ls", "--json").json()["grants"] == []
