@@ -84,12 +84,18 @@ void audit_retention_acknowledge(struct audit_state *state, const char *name, ui
         auditor->acknowledged = kho_max(auditor->acknowledged, sequence);
 }
 
+static bool any_is_listed(const struct audit_state *state)
+{
+    for (uint32_t i = 0; i < state->auditor_count; i++)
+        if (state->auditors[i].removed_ms == 0)
+            return true;
+    return false;
+}
+
 uint64_t audit_retention_held(const struct audit_state *state, const struct audit_file *file)
 {
-    bool any_listed = false;
+    bool any_listed = any_is_listed(state);
     uint64_t held_from = file->next;
-    for (uint32_t i = 0; i < state->auditor_count; i++)
-        any_listed |= state->auditors[i].removed_ms == 0;
     for (uint32_t i = 0; i < state->auditor_count; i++) {
         const struct audit_auditor *auditor = &state->auditors[i];
         if (KHO_MUTATION(audit_freed_early) && auditor->acknowledged + 1 >= file->next)
@@ -112,9 +118,10 @@ uint64_t audit_retention_backlog(const struct audit_state *state, const struct a
 uint64_t audit_retention_removed_bytes(const struct audit_state *state,
                                        const struct audit_auditor *auditor)
 {
+    bool any_listed = any_is_listed(state);
     uint64_t bytes = 0;
     for (const struct audit_file *f = state->files; f < state->files + state->file_count; f++)
-        if (auditor->removed_ms != 0 && f->first <= auditor->removed_at &&
+        if (auditor->removed_ms != 0 && (!any_listed || f->first <= auditor->removed_at) &&
             f->next > auditor->acknowledged + 1)
             bytes += f->bytes;
     return bytes;

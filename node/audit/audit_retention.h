@@ -25,8 +25,7 @@ void audit_retention_acknowledge(struct audit_state *state, const char *name, ui
 uint64_t audit_retention_held(const struct audit_state *state, const struct audit_file *file);
 /* Like audit_retention_held(), but counts only the blocks that a listed auditor lacks. */
 uint64_t audit_retention_backlog(const struct audit_state *state, const struct audit_file *file);
-/* Returns the size of the files from before an auditor's removal that are kept for it, or 0 if it
- * is listed. */
+/* Returns the size of the files that are kept for a removed auditor, or 0 if it is listed. */
 uint64_t audit_retention_removed_bytes(const struct audit_state *state,
                                        const struct audit_auditor *auditor);
 

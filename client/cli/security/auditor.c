@@ -17,7 +17,9 @@ static void print_changed(const struct connection *connection, const char *name,
             "auditor %s is no longer listed; the nodes keep what it has not collected for 30 days",
             name);
     if (kho_map_auditor_count(&map) == 0)
-        report_message("no auditor is listed now, so nobody is known to keep the audit log");
+        report_message("warning: no auditor is listed now, so the nodes keep all new audit entries "
+                       "for 30 days, and a full log stops your services; list another auditor with "
+                       "'kho auditor add'");
 }
 
 static int auditor_commit(const struct args *args, struct connection *connection,
@@ -98,7 +100,9 @@ const struct command command_auditor_rm = {
     .summary = "Remove an auditor from the list.",
     .details =
         "The nodes keep the blocks that the auditor has not collected for another 30 days, so "
-        "that an admin cannot hide an access by removing it. Its certificate can still read "
+        "that an admin cannot hide an access by removing it. Without another auditor, they also "
+        "keep all new blocks for that time, and a full log stops your services, so add the "
+        "successor first. The removed auditor's certificate can still read "
         "the logs until it expires or is revoked.",
     .examples = "kho auditor rm inspectorate",
     .run = auditor_rm_run,

@@ -133,7 +133,8 @@ static bool accept_effects(const struct args *args, struct connection *connectio
             return false;
     }
     if (plan->current.auditor_count > 0 && plan->result.auditor_count == 0 &&
-        !accept_effect(args, "the file has no auditor, so nobody would collect the audit log"))
+        !accept_effect(args, "the file has no auditor, so nobody would collect the audit log, "
+                             "and a full log would stop your services for up to 30 days"))
         return false;
     if (plan->current.grant_count == 0 || plan->result.grant_count > 0)
         return accept_stopped_job(args, plan);

@@ -73,7 +73,7 @@ static const struct field collection_fields[] = {
     {80, "first epoch"}, {84, "retention in seconds"}, {88, "keep-deletes in seconds"},
     {92, "epoch of accepted loss"}, {93, "expiry flag"}, {94, "unaudited flag"},
     {95, "reserved byte"}, {96, "zstd flag"}, {104, "quota in bytes"}, {112, "data set"},
-    {120, "time of the drop"}, {121, "kind"}, {122, "state"}, {123, "inherited flag"},
+    {120, "time of the drop"}, {121, "kind"}, {122, NULL}, {123, "inherited flag"},
     {124, "mirrored flag"}, {125, "fenced flag"}, {126, "quarantined flag"},
     {KHO_MAP_COLLECTION, "reserved bytes"}, {0, NULL}};
 static const struct field security_fields[] = {
@@ -162,6 +162,14 @@ static void nodes_compare(struct changes *changes)
     }
 }
 
+static const char *collection_state_name(const struct map_collection *collection)
+{
+    return collection->state == KHO_COLLECTION_LIVE      ? "live"
+           : collection->state == KHO_COLLECTION_FILLING ? "filling"
+           : collection->state == KHO_COLLECTION_TRASHED ? "trashed"
+                                                         : "mirrored";
+}
+
 static void collections_compare(struct changes *changes)
 {
     struct map_collection old, collection;
@@ -195,9 +203,7 @@ static void collections_compare(struct changes *changes)
             add(changes, "collection '%s' renamed to '%s'", old.name, collection.name);
         else if (old.state != collection.state)
             add(changes, "collection '%s' is now %s", collection.name,
-                collection.state == KHO_COLLECTION_LIVE      ? "live"
-                : collection.state == KHO_COLLECTION_FILLING ? "filling"
-                                                             : "mirrored");
+                collection_state_name(&collection));
         if (old.retention_s != collection.retention_s || old.expiry != collection.expiry ||
             old.keep_deletes_s != collection.keep_deletes_s ||
             old.quota_bytes != collection.quota_bytes)
@@ -486,13 +492,18 @@ static void details_compare(struct changes *changes, const int16_t *indexes)
     fields_compare(changes, header_fields, before->bytes, after->bytes, "the", "map");
     node_details_compare(changes, indexes);
     for (size_t i = 0; i < before->collection_count; i++) {
-        struct map_collection collection;
+        struct map_collection collection, next;
         map_collection(before, (uint32_t)i, &collection);
         int index = map_collection_by_id(after, collection.id);
-        if (index >= 0)
-            fields_compare(changes, collection_fields, before->collections + i * KHO_MAP_COLLECTION,
-                           after->collections + (size_t)index * KHO_MAP_COLLECTION, "collection",
-                           collection.name);
+        if (index < 0)
+            continue;
+        map_collection(after, (uint32_t)index, &next);
+        if (collection.state != next.state)
+            add(changes, "state of collection %s set to %s (was %s)", collection.name,
+                collection_state_name(&next), collection_state_name(&collection));
+        fields_compare(changes, collection_fields, before->collections + i * KHO_MAP_COLLECTION,
+                       after->collections + (size_t)index * KHO_MAP_COLLECTION, "collection",
+                       collection.name);
     }
     if (old->level != KHO_SECURITY_OFF && s->level != KHO_SECURITY_OFF)
         fields_compare(changes, security_fields, old->grants - MAP_SECURITY_HEADER,

@@ -143,16 +143,17 @@ static void erase_finish(struct request *request, int status)
 static int log_request(const struct request *request, const struct erasure_request *asked)
 {
     struct server *server = server_of(request->conn);
-    char text[96];
+    char text[160];
     if (asked->kind != ERASURE_BOUNDARY && !asked->now)
         return 0;
     if (server->auditing.refusing) {
         server->auditing.refusals++;
         return KHO_EAUDIT;
     }
-    snprintf(text, sizeof text, "asked for %s with %u keys%s",
+    snprintf(text, sizeof text, "asked for %s with %u keys%s%s",
              asked->kind == ERASURE_BOUNDARY ? "an erasure boundary" : "an erasure's progress",
-             request->count, asked->now ? ", and for the recompaction to start at once" : "");
+             request->count, request->count > 1 ? ", counted once per copy of the collection" : "",
+             asked->now ? ", and for the recompaction to start at once" : "");
     auditing_event(request->conn, AUDIT_ACTION_ADMIN,
                    asked->collection != KHO_ALL ? asked->collection : 0, text);
     return 0;

@@ -118,6 +118,7 @@ def test_the_runbook_recovers_the_records_and_keeps_the_genuine_erasures(kho, cl
 
     cluster.kho("audit", "collect", "archive", "--certs", cluster.issue("auditor", "court"))
     events = " ".join(cluster.kho("audit", "events", "archive").text.split())
+    assert "set to trashed (was live)" in events and "keys, counted once per copy" in events
     assert "erasures of 'people' distrusted" in events and "collection 'people' reopened" in events
 
 
