@@ -155,6 +155,7 @@ class Bench:
     def scaled(self, count):
         return max(1, round(count * self.size))
 
-    def cluster(self, *options):
-        """Returns a context manager for secured and audited Nodes. The options are those of `kho local up`."""
-        return local_nodes(self.programs, "--secure", *options)
+    def cluster(self, *options, programs=None):
+        """Returns a context manager for secured and audited Nodes. The options are those of `kho local up`.
+        `programs` selects another build."""
+        return local_nodes(programs or self.programs, "--secure", *options)

@@ -25,7 +25,8 @@ def measure_backup_lanes(bench):
     """A full backup, its check and its restore of 2 million records in 16 lanes, over a single lane or --before."""
     records, runs = bench.scaled(2_000_000), []
     single = ("--lanes", 1) if bench.before == bench.programs else ()
-    with bench.cluster("--shards", LANES) as nodes:
+    # An earlier build restores nothing into a cluster with features that it lacks.
+    with bench.cluster("--shards", LANES, programs=bench.before) as nodes:
         load(nodes, "people", records)
         backup = backup_words(nodes)
         time.sleep(3)  # A point repeats the writes that are within the feed's lag.
