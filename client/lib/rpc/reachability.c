@@ -54,12 +54,44 @@ bool session_unusable(const struct session *session)
     return session->unreachable || wrong_node(session);
 }
 
+static bool endpoint_failing(const struct endpoint *endpoint)
+{
+    for (uint32_t shard = 0; shard < endpoint->shards; shard++) {
+        const struct session *session = endpoint->sessions[shard];
+        if (session != NULL && (session->failing || session_unusable(session)))
+            return true;
+    }
+    return false;
+}
+
+/* Returns true if a quorum cannot spare this node in addition to the others that are failing. */
+static bool quorum_needs(const struct client *client, const struct endpoint *endpoint)
+{
+    uint32_t failing = 0;
+    for (uint32_t i = 0; i < client->endpoint_count; i++)
+        failing += client->endpoints[i] != endpoint && endpoint_failing(client->endpoints[i]);
+    return failing >= map_failures_tolerated(&client->map);
+}
+
+/* Returns when a node that refuses our epoch becomes unavailable, or CLIENT_NEVER. A node to which
+ * we relay the map may only be slow to store it. If calls need that node, it therefore gets at
+ * least the default deadline. */
+static uint64_t epoch_timeout_at(const struct client *client, const struct session *session)
+{
+    if (session->epoch_refused_since_ns == 0)
+        return CLIENT_NEVER;
+    uint64_t wait_ns = client->unavailable_after_ns;
+    bool behind = session->epoch != 0 && session->epoch < client->map.epoch;
+    if (behind && client->relay_enabled && quorum_needs(client, session->endpoint))
+        wait_ns = kho_max(wait_ns, client->default_deadline_ms * CLIENT_MS_NS);
+    return session->epoch_refused_since_ns + wait_ns;
+}
+
 bool session_unavailable(const struct client *client, const struct session *session,
                          struct kho_now now)
 {
     return session->unreachable || (wrong_node(session) && client->seeds == NULL) ||
-           (session->epoch_refused_since_ns != 0 &&
-            now.mono_ns >= session->epoch_refused_since_ns + client->unavailable_after_ns);
+           now.mono_ns >= epoch_timeout_at(client, session);
 }
 
 bool session_lost(const struct client *client, const struct session *session, struct kho_now now)
@@ -87,16 +119,6 @@ static bool attempt_accepted(const struct session *session)
 {
     return session->state == SESSION_HELLO ||
            (session->state == SESSION_CONNECTING && session->connect_op.accepted);
-}
-
-static bool endpoint_failing(const struct endpoint *endpoint)
-{
-    for (uint32_t shard = 0; shard < endpoint->shards; shard++) {
-        const struct session *session = endpoint->sessions[shard];
-        if (session != NULL && (session->failing || session_unusable(session)))
-            return true;
-    }
-    return false;
 }
 
 /* Returns true if calls may need this failing node: the session is an ad hoc connection, there is
@@ -165,8 +187,11 @@ static uint64_t failing_at(const struct session *session)
 
 uint64_t reachability_deadline(const struct client *client, const struct session *session)
 {
-    return kho_min(kho_min(timeout_at(client, session), unreachable_at(client, session)),
-                   failing_at(session));
+    uint64_t at = kho_min(timeout_at(client, session), unreachable_at(client, session));
+    bool serves_calls = !session->endpoint->seed || session->endpoint->adhoc;
+    if (serves_calls && !session->unavailable)
+        at = kho_min(at, epoch_timeout_at(client, session));
+    return kho_min(at, failing_at(session));
 }
 
 void reachability_reset(struct session *session, struct kho_now now)

@@ -638,7 +638,5 @@ uint64_t session_deadline(const struct client *client, const struct session *ses
         at = kho_min(at, session->paused_until_ns);
     if (!session->unavailable && session->unreachable)
         at = kho_min(at, session->state_since_ns);
-    if (!session->unavailable && session->epoch_refused_since_ns != 0)
-        at = kho_min(at, session->epoch_refused_since_ns + client->unavailable_after_ns);
     return kho_min(at, client->hooks->session_deadline(client, session));
 }

@@ -114,6 +114,19 @@ static void test_missed_change(void **state)
     }
 }
 
+/* While n2 is down, n1 needs five seconds to store a map. The calls wait for it. */
+static void test_needed_node_stores_map_slowly(void **state)
+{
+    (void)state;
+    struct story *s = begin(3, false);
+    create_reaches_only(s, 0);
+    node_kill(&s->nodes[2]);
+    vdisk_faults(s->nodes[1].disk)->hung_until_ns = s->sim.now_ns + 5 * SIM_S;
+    sim_client_start(s->client);
+    story_expect_filled(s, s->client, "a", 20);
+    story_end(s);
+}
+
 /* The admin is killed when only one node has the committed map. Then one node dies, a different one
  * in each run. A new client can still read and write. */
 static void test_interrupted_change(void **state)
@@ -376,6 +389,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_missed_change),
+        cmocka_unit_test(test_needed_node_stores_map_slowly),
         cmocka_unit_test(test_interrupted_change),
         cmocka_unit_test(test_interrupted_change_of_five),
         cmocka_unit_test(test_uncommitted_map),

@@ -5,6 +5,7 @@ pytest runs this file only if it is named. tests/upgrade builds the releases, an
 
 import glob
 import os
+import signal
 import types
 
 import pytest
@@ -45,10 +46,15 @@ def restart_jobs(jobs, version):
         job.start()
 
 
-def roll(site, load, version):
-    """Installs a version on one node after the other."""
+def roll(site, load, version, repair):
+    """Installs a version on one node after the other.
+
+    The job `repair` pauses meanwhile, because it changes the map once a node has been away for some seconds. The
+    library of 0.1.0 then gives the other nodes only 2 s to store that map, which a busy machine can exceed."""
     for node in site.nodes:
+        repair.process.send_signal(signal.SIGSTOP)
         site.install(node, version.node, load.advance)
+        repair.process.send_signal(signal.SIGCONT)
         load.advance()
         versions = {one.name: (PRESENT if one.program == PRESENT.node else site.older).number for one in site.nodes}
         status = site.status()
@@ -66,7 +72,7 @@ def test_upgrade_rollback_and_features_fail_no_call(clusters, release):
     load, jobs = Load(site), start_jobs(site, spare)
     load.advance()
 
-    roll(site, load, PRESENT)
+    roll(site, load, PRESENT, jobs["repair"])
     check_jobs(site, spare, jobs, "upgraded")
     for name in "registry", "gateway":
         assert f"service {name} ({release.number})" in site.warnings()["libraries_old"]
@@ -79,7 +85,7 @@ def test_upgrade_rollback_and_features_fail_no_call(clusters, release):
     wait_for("a complete receipt", lambda: site.next("receipt", "advance", "receipts", expect=None).code == 0, 120)
     check_jobs(site, spare, jobs, "new-jobs")
     restart_jobs(jobs, release)
-    roll(site, load, release)
+    roll(site, load, release, jobs["repair"])
     check_jobs(site, spare, jobs, "rolled-back")
     assert site.old("get", "scans", "new-object").out == b"page" * 10000
     site.old("get", "upgraded", "key", *certs("service", "registry"), expect=1)
@@ -88,7 +94,7 @@ def test_upgrade_rollback_and_features_fail_no_call(clusters, release):
     for command in ("backup", "verify", *site.backup), ("audit", "verify", "audit"), ("receipt", "verify", "receipts"):
         site.old(*command)
 
-    roll(site, load, PRESENT)
+    roll(site, load, PRESENT, jobs["repair"])
     for feature in site.new_features():
         site.next("feature", "enable", feature, "--yes")
         load.advance()
