@@ -12,13 +12,14 @@
 #include <string.h>
 
 #include <internal/base/base.h>
+#include <kho/observe.h>
 
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
 #include "client/ops/cluster/node_conditions.h"
 #include "client/ops/cluster/peers.h"
 
-enum { CLOSE_GRACE_MS = 300, CLOSE_SILENT_MS = 20, SLOW_MS = 2000 };
+enum { CLOSE_GRACE_MS = 300, CLOSE_SILENT_MS = 20, CLOSE_LAGGING_MS = 2000, SLOW_MS = 2000 };
 
 static struct connection *closing_connections; /* connections that did not close in time */
 static pthread_mutex_t closing_mutex = PTHREAD_MUTEX_INITIALIZER; /* guards that list */
@@ -141,6 +142,23 @@ static void closed_cb(struct kho *client, int status, void *arg)
     connection->client = NULL;
 }
 
+/* Returns true if the closing client retains a write, and can reach every node. A replica then only
+ * has a busy disk, and a little more time saves a repair. */
+static bool awaits_busy_replica(const struct connection *connection)
+{
+    if (connection->closed || connection->node_silent ||
+        kho_peer_errors(connection->client, NULL, 0) > 0)
+        return false;
+    size_t count = kho_counters(connection->client, NULL, 0);
+    struct kho_counter *counters = abort_if_null(calloc(count + 1, sizeof *counters));
+    bool retains = false;
+    kho_counters(connection->client, counters, count);
+    for (size_t i = 0; i < count; i++)
+        retains |= strcmp(counters[i].name, "retained_bytes") == 0 && counters[i].value > 0;
+    free(counters);
+    return retains;
+}
+
 void connection_close(struct connection *connection)
 {
     if (connection == NULL)
@@ -148,13 +166,17 @@ void connection_close(struct connection *connection)
     if (connection->client != NULL && program_hooks.closing != NULL &&
         !is_lane(&connection->target))
         program_hooks.closing(connection);
-    timer_begin(connection, connection->node_silent ? CLOSE_SILENT_MS : CLOSE_GRACE_MS);
     if (connection->client != NULL)
         kho_close(connection->client, closed_cb, connection);
     else
         connection->closed = true;
-    while (!connection->closed && (connection->target.lingers || !connection->timed_out))
-        uv_run(&connection->loop, UV_RUN_ONCE);
+    uv_update_time(&connection->loop);
+    uint64_t until_ms = uv_now(&connection->loop) + CLOSE_LAGGING_MS;
+    do {
+        timer_begin(connection, connection->node_silent ? CLOSE_SILENT_MS : CLOSE_GRACE_MS);
+        while (!connection->closed && (connection->target.lingers || !connection->timed_out))
+            uv_run(&connection->loop, UV_RUN_ONCE);
+    } while (uv_now(&connection->loop) < until_ms && awaits_busy_replica(connection));
     if (!connection->closed) {
         pthread_mutex_lock(&closing_mutex);
         connection->next = closing_connections;

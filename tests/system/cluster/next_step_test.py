@@ -97,6 +97,7 @@ def test_a_slow_disk_is_reported_and_not_relied_on_for_as_long_as_it_is_slow(clu
     assert problems(cluster) == []
     slow.touch()
     wait_for("the report", lambda: problems(cluster) == [("disk_slow", "c", "check_slow_disk")], 180)
+    wait_for("a put that waits for the slow replica", lambda: cluster.kho("put", "records", "k", "v").seconds > 1.5)
     wait_for("the refusal", lambda: may_stop("a") == (False, "c"), 180)
     assert may_stop("c") == (True, None)
     slow.unlink()
