@@ -206,6 +206,23 @@ static void test_source_lost(void **state)
     }
 }
 
+/* While no node responds, the scan finds no source, and a page fails. It later returns all records.
+ */
+static void test_no_source(void **state)
+{
+    (void)state;
+    struct story *s = story_begin(NULL, 3);
+    write_keys(s, "records", 0, KEYS, 'a', SMALL);
+    struct scanning scanning = scan_open(s, 0);
+    for (uint32_t node = 0; node < s->cluster->options.nodes; node++)
+        node_pause(&s->nodes[node], 60 * SIM_S);
+    while (page(&scanning) == 0)
+        assert_false(scanning.done);
+    story_run_ms(s, 60000);
+    expect(&scanning, 0, KEYS, 'a');
+    story_end(s);
+}
+
 /* Four clients scan at once, so that two share a source node. None has to read records
  * individually. */
 static void test_at_once(void **state)
@@ -283,9 +300,13 @@ static void test_collection_dropped(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_passes),      cmocka_unit_test(test_sources_do_not_overlap),
-        cmocka_unit_test(test_overwritten), cmocka_unit_test(test_source_lost),
-        cmocka_unit_test(test_at_once),     cmocka_unit_test(test_collection_dropped),
+        cmocka_unit_test(test_passes),
+        cmocka_unit_test(test_sources_do_not_overlap),
+        cmocka_unit_test(test_overwritten),
+        cmocka_unit_test(test_source_lost),
+        cmocka_unit_test(test_no_source),
+        cmocka_unit_test(test_at_once),
+        cmocka_unit_test(test_collection_dropped),
         cmocka_unit_test(test_slow_link),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -59,27 +59,36 @@ static int put_submit(struct kho_queue *queue, uint64_t number, size_t value_len
 
 enum { SCAN_RECORDS = 20000, SCAN_BATCH = 500, SCAN_VALUE = 1000, SCAN_FAILURES = 3 };
 
+/* The values are random. If they compressed well, the scan would read all of them ahead. */
+static uint64_t scan_values[SCAN_RECORDS][SCAN_VALUE / sizeof(uint64_t)];
+
 static void scan_fill(struct kho_blocking *client)
 {
+    struct kho_random random;
+    kho_random_init(&random, 2);
     uint64_t numbers[SCAN_BATCH];
     struct kho_item items[SCAN_BATCH];
     for (uint64_t first = 0; first < SCAN_RECORDS; first += SCAN_BATCH) {
         for (size_t i = 0; i < SCAN_BATCH; i++) {
             numbers[i] = first + i;
             items[i] = item_of(&numbers[i], SCAN_VALUE);
+            items[i].value = scan_values[first + i];
+            for (size_t word = 0; word < KHO_COUNT_OF(scan_values[0]); word++)
+                scan_values[first + i][word] = kho_random_next(&random);
         }
         CHECK(kho_blocking_batch(client, KHO_OP_PUT, collection, items, SCAN_BATCH, 0, NULL) == 0);
     }
 }
 
-/* The nodes are suspended until a page fails, at the start and again after each of the next pages
- * that has records. Every record must still appear exactly once. */
+/* The nodes are suspended until a page fails: once the first page has chosen a source, and again
+ * after each of the next pages that has records. Every record must still appear exactly once.
+ * Without a source, the pages would be empty until each replica in turn had timed out. */
 static void story_scan(struct kho_blocking *client)
 {
     static bool seen[SCAN_RECORDS];
     struct kho_request scan = {.operation = KHO_OP_SCAN, .collection = collection, .scan = 1};
     size_t records = 0, failures = 0;
-    bool suspended = true;
+    bool suspended = false;
     scan_fill(client);
     for (bool done = false; !done;) {
         struct kho_completion page;
@@ -92,11 +101,13 @@ static void story_scan(struct kho_blocking *client)
             uint64_t number;
             memcpy(&number, record->key, KEY_SIZE);
             CHECK(number < SCAN_RECORDS && !seen[number]);
-            CHECK(record->value_len == SCAN_VALUE && memcmp(record->value, value, SCAN_VALUE) == 0);
+            CHECK(record->value_len == SCAN_VALUE &&
+                  memcmp(record->value, scan_values[number], SCAN_VALUE) == 0);
             seen[number] = true;
         }
         failures += status != 0;
-        suspended = status == 0 && (suspended || page.count > 0) && failures < SCAN_FAILURES;
+        bool due = suspended || failures == 0 || page.count > 0;
+        suspended = status == 0 && due && failures < SCAN_FAILURES;
         done = page.done;
         kho_completions_release(&page, 1);
     }
