@@ -7,6 +7,7 @@ import re
 import signal
 import sys
 import threading
+import time
 import types
 
 import pytest
@@ -105,6 +106,14 @@ def gateway(cluster):
     """An S3 gateway of `cluster` with the service's certificate. `gateway.s3` is a boto3 client."""
     from gateway import Gateway  # Only the tests of S3 need boto3.
     return Gateway(cluster)
+
+
+@pytest.fixture
+def one_day():
+    """Keeps a short test away from midnight in UTC, when the audit archive begins a new volume."""
+    left = -time.time() % 86400
+    if left < 60:
+        time.sleep(left)
 
 
 @pytest.fixture(params=["uring", "posix"])

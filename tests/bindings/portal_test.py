@@ -104,6 +104,7 @@ def test_from_registration_to_erasure(python, settings):
     os.mkdir(path("receipts"))
     for name, link in browser.evaluate("[...document.links].map(link => [link.download, link.href])"):
         Path(path("receipts"), name).write_bytes(base64.b64decode(link.partition(",")[2]))
+    run(KHO, "repair", "--dir", cluster)
     check = KHO, "receipt", "advance", "receipts", "--now", "--dir", cluster
     wait_for("complete receipts", lambda: run(*check, expect=None).code == 0, 120)
 

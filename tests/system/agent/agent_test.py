@@ -176,7 +176,7 @@ def test_auditors_clock_alone_does_not_expire_the_archive(clusters):
     assert not os.path.exists(path("archive", "0000000001.log")), "a majority of the nodes agrees"
 
 
-def test_audit_job_notices_a_deleted_volume(cluster):
+def test_audit_job_notices_a_deleted_volume(cluster, one_day):
     certs = cluster.issue("auditor", "main")
     first, second = (pathlib.Path(path("kho-audit", "%010d.log" % number)) for number in (1, 2))
     job = Instance("audit", settings_of("audit", cluster.seeds(), certs))

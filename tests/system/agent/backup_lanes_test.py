@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from copies import check_equal, delete, load, records, refused, unfinish
+from copies import check_equal, delete, load, records, refused, size, unfinish
 from harness import KHO, Program, moment, path, run, wait_for
-from restarts_test import HOUR, PATIENCE, clock, cluster, fill, one_node, size  # noqa: F401 (fixtures)
+from restarts_test import HOUR, PATIENCE, clock, cluster, fill, one_node  # noqa: F401 (fixtures)
 
 BACKUP = "backup", "records", "--key-file", "keys"
 

@@ -17,6 +17,7 @@ def clock():
 def fill(cluster, clock):
     cluster.kho("collection", "create", "permits", "--retention", "20d", "--expiry", "on", "--yes")
     load(cluster, "permits", range(RECORDS), "first")
+    cluster.kho("repair")  # A pass would rewrite a record that a replica lacks, and the next would read it again.
     clock.step(MINUTE)  # A feed's cursor lags the latest writes.
     return cluster
 

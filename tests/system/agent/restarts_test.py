@@ -8,7 +8,7 @@ import os
 import pytest
 
 from clusters import issue
-from copies import check_equal, records, refused
+from copies import check_equal, records, refused, size
 from harness import KHO, moment, path, run, wait_for
 from passing_time import HOUR, MINUTE, Clock, Job
 
@@ -50,10 +50,6 @@ def first_event(job, name, **facts):
 def repair_record(cluster):
     result = cluster.kho("get", "kho.health", "job/repair", expect=None)
     return result.json() if result.code == 0 else {}
-
-
-def size(file):
-    return os.path.getsize(file) if os.path.exists(file) else 0
 
 
 def test_backup_continues_a_point(clock, cluster):

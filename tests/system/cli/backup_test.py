@@ -13,7 +13,7 @@ import struct
 
 import pytest
 
-from copies import check_equal, collections, delete, jobs, load, records, refused
+from copies import check_equal, collections, delete, jobs, load, records, refused, size
 from copies import settings as settings_of
 from harness import AGENT, KHO, Program, moment, path, run, say, wait_for
 
@@ -28,7 +28,7 @@ def back_up(cluster, *args):
 
 
 def files():
-    return {name: os.path.getsize(path(DIR, name)) for name in os.listdir(path(DIR))}
+    return {name: size(path(DIR, name)) for name in os.listdir(path(DIR))}
 
 
 def flip(file):

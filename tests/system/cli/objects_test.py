@@ -132,6 +132,7 @@ def test_an_interrupted_put_shows_progress_and_stores_nothing(cluster):
     put.stdin.close()
     assert put.wait(60) != 0
     cluster.kho("get", "scans", "scan", expect=1)
+    cluster.kho("repair")
     wait_for("an empty collection", lambda: (stats := cluster.status()["a"]["stats"])["records"] == stats["tombstones"] > 0)
     os.close(screen)
     os.close(terminal)

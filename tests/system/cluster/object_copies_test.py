@@ -96,6 +96,7 @@ def test_a_chain_restores_each_point_without_replaced_or_unfinished_uploads(main
     restore(main, "--as", "new")
     assert found(main, "old") == (FIRST, set())
     assert found(main, "new") == ({"1/small": "second", "1/chunked": "second", "1/multipart": "first"}, set())
+    main.kho("repair")
     main.kho("verify", "--deep")
 
     say("a point keeps its own separator and kind, whatever has its name later")

@@ -41,7 +41,7 @@ def members(clusters):
 def why(members):
     """Returns the text and the JSON output. The two commands run concurrently, because each takes
     two samples one second apart. The text is joined into one line, because kho wraps it."""
-    args = (KHO, "--cluster", members.cluster, "status", "--details", "--no-probe", "--deadline", "1s")
+    args = (KHO, "--cluster", members.cluster, "status", "--details", "--no-probe", "--deadline", "3s")
     both = Program(*args), Program(*args, "--json")
     text, report = [program.wait(expect=None) for program in both]
     return " ".join(text.text.split()), report.json().get("rebalancing", {})

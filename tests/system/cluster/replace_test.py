@@ -117,7 +117,7 @@ def test_a_removed_node_works_as_a_seed_although_its_map_is_outdated(clusters):
     cluster.kho("node", "add", "y", fresh[1].address)
     cluster.kho("collection", "create", "later")
     cluster.kho("put", "later", "k", "v")
-    for args in (("node", "set-weight", "y", "50"), ("verify", "later"), ("repair", "later"),
+    for args in (("node", "set-weight", "y", "50"), ("repair", "later"), ("verify", "later"),
                  ("ls", "later", "--keys"), ("export", "later", "--format", "lines"),
                  ("import", "later", path("map"), "--format", "lines", "--encoding", "binary"),
                  ("collection", "drop", "later", "--yes")):

@@ -88,6 +88,7 @@ def test_holds_ledgers_and_the_trash_follow(clusters):
     members.kho("cluster", "set-replicas", "8", expect=2)
 
     add_nodes(clusters, members, "de")
+    members.kho("repair")
     before = counts(members)
     plan = members.kho("cluster", "set-replicas", "5", "--plan", "--json").json()
     assert (plan["partitions"], plan["replicas"], plan["at_risk"]) == (64, 128, 0)

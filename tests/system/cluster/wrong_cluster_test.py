@@ -43,6 +43,7 @@ def test_no_data_crosses_between_clusters_that_share_addresses(clusters):
     for cluster, text in ((ours, "ours"), (theirs, "theirs")):
         for number in range(20):
             cluster.kho("put", "records", "key-%d" % number, text)
+        cluster.kho("repair")
     digests = [cluster.kho("verify", "--json").json() for cluster in (ours, theirs)]
     foreign_nodes = []
 

@@ -19,6 +19,7 @@ def load(cluster):
     pathlib.Path(path("scan")).write_bytes(SCAN)
     cluster.kho("put", "records", "scan", "@scan")
     cluster.kho("put", "records", "small", "value")
+    cluster.kho("repair")
     return cluster
 
 

@@ -38,6 +38,14 @@ def check_equal(found, expected, what):
     check(not differing, "%s, but %d records differ: %s" % (what, len(differing), differing[:3]))
 
 
+def size(file):
+    """Returns the size of a file, or 0 if it does not exist. A running job may rename it at any moment."""
+    try:
+        return os.path.getsize(file)
+    except FileNotFoundError:
+        return 0
+
+
 def unfinish(directory, name, lost):
     """Turns the first point of a collection into an interrupted one, which lacks the pieces `lost`."""
     for file in glob.glob(name + ".000001.*", root_dir=directory):

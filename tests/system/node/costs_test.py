@@ -91,6 +91,7 @@ def export_reads(cluster):
 
 def erase(cluster, person):
     as_service(cluster, "erase", "people", str(person), "--receipt", path("receipts"))
+    cluster.kho("repair")
     wait_for("a complete receipt", lambda: cluster.kho(
         "receipt", "advance", path("receipts"), "--now", expect=None).code == 0, 120)
 

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 import locked_bucket
-from copies import jobs, load, records
+from copies import jobs, load, records, size
 from guide import Site, blocks
 from harness import AGENT, KHO, ROOT, STATUS, Program, moment, path, run, say, wait_for
 from locked_bucket import BUCKET, offsite
@@ -88,7 +88,7 @@ def protect(cluster):
     backup = *SAVED, "--certs", cluster.issue("service", "backup")
     audit = "vault/audit", "--certs", cluster.issue("auditor", "vault")
     job = cluster.agent("backup", *backup, "scans", "--max-rate", "1M")
-    wait_for("a part of the objects", lambda: sum(map(os.path.getsize, saved("scans.*"))) > 3 * 10 ** 6, PATIENCE)
+    wait_for("a part of the objects", lambda: sum(map(size, saved("scans.*"))) > 3 * 10 ** 6, PATIENCE)
     job.stop(within=PATIENCE)
     job = cluster.agent("backup", *backup)
     wait_for("the first backup", lambda: saved("checked"), PATIENCE)

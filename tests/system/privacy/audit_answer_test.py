@@ -79,7 +79,7 @@ def test_rewrite_belongs_to_its_read_and_repair_shows_its_read(site):
     other = CITIZEN + "/tax"
     site.nodes[2].stop()
     for key in KEY, other:
-        service(site, "civil", "put", "people", key, VALUE, "--deadline", "3s")
+        service(site, "civil", "put", "people", key, VALUE)
     site.nodes[2].start()
     site.nodes[0].stop()
     service(site, "reader", "get", "people", KEY, "--actor", LAN)

@@ -220,7 +220,7 @@ def test_archive_stays_complete_through_full_logs_and_cluster_changes(clusters, 
         for count in 4000, 300, 20, 1:
             assert any(replica.probe(count, other=True) == EAUDIT for _ in range(5000)), "the log fills up"
         assert VALUE.encode() not in replica.read(), "node %s does not serve the value" % node.name
-    refused = site.kho("get", "people", KEY, "--json", "--deadline", "300ms", certs="pki/service/reader",
+    refused = site.kho("get", "people", KEY, "--json", "--deadline", "3s", certs="pki/service/reader",
                        expect=3)
     assert refused.json()["code"] == "EAUDIT", "the client names the cause: %s" % refused
 

@@ -27,6 +27,7 @@ def follow(heading, cluster, certs, **options):
 
 
 def complete(cluster, directory):
+    cluster.kho("repair")
     wait_for("complete receipts in " + directory,
              lambda: cluster.kho("receipt", "advance", directory, "--now", expect=None).code == 0)
 

@@ -30,8 +30,9 @@ def load(cluster, keys, *options):
 
 
 def erase(cluster, *groups):
-    """Also waits until a feed's fence has passed the entries."""
+    """Also brings the deletions to every replica, and waits until a feed's fence has passed the entries."""
     cluster.kho("erase", "people", "--group", *map(str, groups), "--receipt", "receipts")
+    cluster.kho("repair")
     time.sleep(0.5)
 
 

@@ -45,6 +45,7 @@ def erase(cluster, *words, **options):
 
 
 def complete(cluster):
+    cluster.kho("repair")
     wait_for("complete receipts", lambda: cluster.kho("receipt", "advance", "receipts", "--now", expect=None).code == 0, 90)
 
 
@@ -108,6 +109,7 @@ def test_a_binding_erases_in_parts_and_leaves_no_hole(main):
         with open(path("%d.receipt" % part), "wb") as file:
             file.write(receipt.data)
     assert found(main) == (OTHERS, set())
+    main.kho("repair")
     wait_for("complete receipts", lambda: main.kho("receipt", "advance", *glob.glob(path("*.receipt")), "--now",
                                                    expect=None).code == 0, 90)
     assert on_disk(main) == set(OTHERS.values())
@@ -128,7 +130,6 @@ def test_a_receipt_that_waits_for_a_node_keeps_a_later_upload(main):
     erase(main, "1/scan", within=120)
     store(main.s3, "scans", "1/scan", "later", CHUNKED)
     main.start("c")
-    main.kho("repair")
     complete(main)
     assert on_disk(main) == {"later", *OTHERS.values()}
     assert found(main) == ({**OTHERS, "1/scan": "later"}, set())

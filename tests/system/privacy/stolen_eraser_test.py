@@ -70,6 +70,7 @@ def problems(cluster):
 def test_no_command_drops_the_records_under_a_forged_entry_silently(kho, cluster):
     back_up(cluster)
     erase(cluster, "4/name")
+    cluster.kho("repair")
     assert cluster.kho("verify", "--json").json()["suppressed"] == {}, "a genuine erasure is no finding"
     forge(kho, cluster, "1/name")
     back_up(cluster)
@@ -277,6 +278,7 @@ def test_erasures_are_repeated_since_the_backup_of_the_ledger_that_is_furthest_b
 def test_a_complete_receipt_is_not_confirmed_during_a_quarantine(cluster):
     back_up(cluster)
     erase(cluster, "3/name")
+    cluster.kho("repair")
     advance = "receipt", "advance", "receipts"
     wait_for("a complete receipt", lambda: cluster.kho(*advance, "--now", expect=None).code == 0)
     cluster.kho(*DISTRUST)

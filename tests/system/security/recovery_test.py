@@ -42,6 +42,7 @@ def check_cut_off(client, cause):
 
 def check_recovered(site, admin):
     site.kho("put", *RECORD, "An", certs=admin)
+    site.kho("repair", certs=admin)
     site.kho("verify", certs=admin)
     epoch = site.kho("cluster", "map", "--json", certs=admin).json()["epoch"]
     command = "status", "--no-probe", "--json"

@@ -2,15 +2,21 @@
 
 import os
 import shlex
+import socket
 
 import pytest
 
 from etcd_cluster import EtcdCluster, missing
 from guide import blocks
-from harness import Program
+from harness import Program, wait_for
 from members import free_ports
 
 pytestmark = pytest.mark.skipif(missing(), reason="etcd is not installed (Debian package etcd-server)")
+
+
+def listens(port):
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
 def test_a_key_can_be_revoked_after_the_guide_has_replaced_etcd(clusters):
@@ -24,6 +30,7 @@ def test_a_key_can_be_revoked_after_the_guide_has_replaced_etcd(clusters):
     script = "".join(blocks("etcd.md", "Replace a stolen etcd"))
     start, *commands = map(shlex.split, script.replace("12379", client_port).replace("12380", peer_port).splitlines())
     temporary = Program(*start)
+    wait_for("the temporary etcd", lambda: listens(int(client_port)), 60)
     for command in commands:
         cluster.kho(*command[1:])
     temporary.process.kill()

@@ -157,6 +157,7 @@ def test_a_gap_in_the_archive_leaves_the_key_alone(office, cause):
     shutil.copytree(path("audit"), path("outdated"))
     if cause == "crash":
         office.civil.get("people", "early")
+        office.kho("repair")
         office.kho("verify", "--deep")
         office.cluster.kill("b", "c")
         office.cluster.start("b", "c")
@@ -170,7 +171,7 @@ def test_a_gap_in_the_archive_leaves_the_key_alone(office, cause):
     if cause == "lag":
         shutil.copytree(path("outdated"), path("audit"), dirs_exist_ok=True)
     if cause == "truncated":
-        (volume,) = glob.glob(path("audit", "*.log"))
+        volume = max(glob.glob(path("audit", "*.log")))
         os.truncate(volume, os.path.getsize(volume) - 1)
     assert office.undo(expect=PARTIAL) == {"early": "reverted" if cause in ("lag", "crash") else "gap", "late": "gap"}
     assert office.people()["late"] == "bad"
@@ -336,6 +337,7 @@ def test_purged_deletions_return_if_a_point_has_them(clusters, new_chain):
         office.back_up()
     # The recompaction removes the deleted values, which would keep their tombstones (R7).
     office.kho("erase", "people", "other", "--now", "--receipt", "receipts")
+    office.kho("repair")
     wait_for("the receipt", lambda: office.kho("receipt", "advance", "receipts", "--now", expect=None).code == 0)
     office.cluster.stop(*"abc")
     clock.step(3 * DAY)

@@ -271,6 +271,7 @@ class Tour:
             kho ls people --actor 'kho expiry'
             kho hold release case-2 --yes
             kho erase people 2 --group --receipt receipts --now --show-keys
+            until kho repair
             until kho receipt advance receipts --now
             kho receipt verify receipts --show-keys
             kho erase people 3/name --receipt open-receipts --show-keys
