@@ -386,7 +386,10 @@ static int update_view(struct track *track)
 int protection_write_page(struct track *track, const struct page *page)
 {
     const struct kho_result *records = page->completion.records;
-    if (track->ledger_whole || page->completion.count == 0)
+    bool has_value = false; /* deletions revive nothing, so they need no index */
+    for (size_t i = 0; i < page->completion.count; i++)
+        has_value |= !records[i].deleted;
+    if (track->ledger_whole || !has_value)
         return stream_write(track->mirror, &track->records, page, &track->ledger);
     do {
         int rc = track->erased_current ? 0 : update_view(track);
