@@ -279,7 +279,7 @@ int restore_keys_plan(struct restore_keys *keys, struct ops_error *error)
     keys->store.collection = item->name;
     keys->guard.collection = item->name;
     keys->guard.view.observer = keys->plan->options->observer;
-    ledger_add_all(&keys->guard.view.found, &item->ledger);
+    keys->guard.view.saved = &item->ledger;
     list_absent(keys);
     if (rc == 0)
         rc = ask_guard(keys, keys->keys, keys->count, false, error);

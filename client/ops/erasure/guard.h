@@ -24,7 +24,7 @@ struct guard {
      * at least as new as that of the observations. */
     struct connection *connection;
     const char *collection;
-    struct ledger_view view; /* the caller adds the entries from its backups to `view.found` */
+    struct ledger_view view; /* the caller gives it the entries from its backups */
 };
 
 /* The caller sets the first four members before step 2. If it skips step 1, the key must be new. */
