@@ -4,11 +4,20 @@
  * warns and goes on with the next collection. */
 #include "client/agent/backup/ledger_watch.h"
 
+#include <fcntl.h>
+#include <unistd.h>
+
 #include <internal/base/clock.h>
 
+#include "client/ops/base/atomic_file.h"
+#include "client/ops/base/memory.h"
 #include "client/ops/cluster/collection.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/policy/document.h"
+
+/* This file in the backup directory has the position of a running rotation. In the cluster, a thief
+ * could move that past the forged entries. Without the file, the next rotation starts afresh. */
+#define POSITION_FILE "checking-erasures"
 
 /* At this rate, the rotation covers 10^10 keys within a week. */
 enum { KEYS_PER_MS = 20, STEP_MAX_MS = 5 * 60 * 1000, POLL_MS = 100 };
@@ -21,6 +30,16 @@ struct step {
     uint64_t every_ms, listed_max;
     bool rotating; /* the rotation has passed all collections before the current one */
 };
+
+static void position_load(struct forgery_position *position, const char *path)
+{
+    int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    if (fd < 0)
+        return;
+    if (read(fd, position, sizeof *position) != sizeof *position)
+        *position = (struct forgery_position){0};
+    close(fd);
+}
 
 /* A large group is erased in parts, of which the first writes its entry. So suppressed records
  * count only once their number stops falling. */
@@ -54,6 +73,12 @@ static int step_collection(struct step *step, const struct kho_collection_info *
         return rc;
     const struct forgery_position before = *position;
     search->suppressed = 0;
+    /* A check that fails, perhaps because of a forged mark, must not hold up the rotation. */
+    if (rc != 0 && rc != KHO_ERECEIPT && rc != KHO_ECANCELED) {
+        ops_warn(search->observer, "forged erasures may go unnoticed: %s", error->message);
+        search->unmarked |= rc == KHO_EDAMAGED;
+        rc = 0;
+    }
     if (rc == 0 && search->listed < step->listed_max)
         rc = forgery_rotate(search, collection, position, step->listed_max, error);
     if (search->suppressed > 0)
@@ -113,8 +138,9 @@ int ledger_watch_step(struct ledger_watch *watch, struct job *job, const struct 
     if ((!begin && elapsed_ms < step.every_ms) ||
         connection_create(target, &step.search.connection, &(struct ops_error){0}) != 0)
         return 0; /* the backups report an outage */
+    char *path = ops_format("%s/" POSITION_FILE, options->dir);
     if (watch->stepped_ms == 0)
-        watch->position = forgery_position_load(step.search.connection);
+        position_load(&watch->position, path);
     watch->stepped_ms = clock_ms();
     const bool was_running = watch->position.begun_at_ms != 0;
     if (begin) {
@@ -125,11 +151,17 @@ int ledger_watch_step(struct ledger_watch *watch, struct job *job, const struct 
     step.listed_max = kho_max(kho_min(elapsed_ms, 2 * step.every_ms), step.every_ms) * KEYS_PER_MS;
     step.rotating = begin || was_running;
     int rc = step_all(&step, begin);
+    if (begin && was_running) /* the machine may be too slow for KEYS_PER_MS */
+        watch->rotation_ms = kho_max(
+            watch->rotation_ms, job_age_s(watch->position.begun_at_ms, wall_clock_ms()) * 1000);
     watch->paused |= rc == KHO_ERECEIPT || step.search.unmarked;
     if (step.rotating && rc != KHO_ECANCELED)
         watch->position = (struct forgery_position){0};
-    if (was_running || watch->position.begun_at_ms != 0)
-        forgery_position_store(step.search.connection, watch->position);
+    if (watch->position.begun_at_ms != 0)
+        (void)atomic_file_write_for_job(path, &watch->position, sizeof watch->position);
+    else if (was_running)
+        (void)unlink(path);
+    free(path);
     connection_close(step.search.connection);
     return rc;
 }

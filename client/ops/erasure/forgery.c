@@ -1,18 +1,19 @@
 /* forgery.c: see forgery.h.
  *
  * A mark is stored as a run_record. Its `started_at_ms` is the mark's time, and its `point` is a
- * hash of the identities of the collection and its ledgers. In the record of the rotation,
- * `point` is the collection's id, and `target` is the cursor.
+ * hash of the identities of the collection and its ledgers. The rotation stores the time of its
+ * latest step in a collection as a run_record too.
  *
  * Failure: a mark that is missing, malformed, foreign or dated in the future counts as the start.
  * Every job's key can forge a mark in kho.health, so a machine also remembers its own last one.
+ * A forged report of the rotation expires, and the next check then repeats what the marks have
+ * skipped.
  */
 #include "client/ops/erasure/forgery.h"
 
 #include <internal/api/feed_cursor.h>
 #include <internal/base/clock.h>
 
-#include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/collection.h"
 #include "client/ops/cluster/reserved.h"
@@ -20,8 +21,9 @@
 #include "client/ops/health/job_record.h"
 #include "client/ops/policy/document.h"
 
-enum { LISTED_AT_ONCE_MAX = 4000000 };   /* so many keys take about ten seconds */
-enum { OWN_MARK_MS = 24 * 3600 * 1000 }; /* older deletions may have been purged */
+enum { LISTED_AT_ONCE_MAX = 4000000 };      /* so many keys take about ten seconds */
+enum { OWN_MARK_MS = 24 * 3600 * 1000 };    /* older deletions may have been purged */
+enum { ROTATION_VALID_S = 15 * 24 * 3600 }; /* a national rotation can take two weekly checks */
 
 /* --- The records in kho.health ---------------------------------------------------------------- */
 
@@ -60,21 +62,20 @@ static bool record_store(struct connection *connection, const char *key, struct 
     return stored;
 }
 
-struct forgery_position forgery_position_load(struct connection *connection)
+static const char *rotation_key(const struct kho_collection_info *collection,
+                                char ret_key[HEALTH_KEY_SIZE])
 {
-    const struct run_record record = record_load(connection, HEALTH_KEY_ROTATION);
-    struct forgery_position position = {.begun_at_ms = record.started_at_ms,
-                                        .id = (uint32_t)record.point};
-    bool valid = position.begun_at_ms != 0 &&
-                 hex_decode(record.target, position.cursor.bytes, sizeof position.cursor);
-    return valid ? position : (struct forgery_position){0};
+    snprintf(ret_key, HEALTH_KEY_SIZE, HEALTH_KEY_ROTATION "/%u", collection->id);
+    return ret_key;
 }
 
-void forgery_position_store(struct connection *connection, struct forgery_position position)
+/* Returns true if a job's rotation has recently worked on the collection. */
+static bool is_rotated(struct connection *connection, const struct kho_collection_info *collection)
 {
-    struct run_record record = {.point = position.id, .started_at_ms = position.begun_at_ms};
-    hex_encode(position.cursor.bytes, sizeof position.cursor, record.target);
-    (void)record_store(connection, HEALTH_KEY_ROTATION, record);
+    char key[HEALTH_KEY_SIZE];
+    uint64_t step_ms = record_load(connection, rotation_key(collection, key)).started_at_ms;
+    uint64_t now_ms = wall_clock_ms();
+    return step_ms <= now_ms + LEDGER_AHEAD_MS && now_ms < step_ms + ROTATION_VALID_S * 1000ull;
 }
 
 /* Returns true if one service's key could forge both an entry and the mark that hides it. */
@@ -97,6 +98,11 @@ static bool eraser_can_mark(const struct connection *connection)
 
 /* --- This machine's own marks ----------------------------------------------------------------- */
 
+struct own_mark {
+    uint64_t checked_ms; /* where the last check has ended */
+    uint64_t proven_ms;  /* up to here, the checks have left no entry to anybody else */
+};
+
 /* An own mark only makes a check begin earlier, so neither its loss nor damage is an error. */
 static FILE *own_mark_open(uint64_t hash, const char *mode)
 {
@@ -110,38 +116,42 @@ static FILE *own_mark_open(uint64_t hash, const char *mode)
     return file;
 }
 
-/* Returns the time of the own mark. A command ignores an old one, which would cause a listing. */
-static uint64_t own_mark_load(const struct forgery_search *search, uint64_t hash)
+/* A command ignores an old `checked_ms`, which would cause a listing. */
+static struct own_mark own_mark_load(const struct forgery_search *search, uint64_t hash)
 {
-    uint64_t time_ms = 0;
+    const struct own_mark none = {.checked_ms = UINT64_MAX};
+    struct own_mark own;
     FILE *file = own_mark_open(hash, "re");
     if (file == NULL)
-        return UINT64_MAX;
-    bool found = fread(&time_ms, sizeof time_ms, 1, file) == 1;
+        return none;
+    if (fread(&own, sizeof own, 1, file) != 1)
+        own = none;
     (void)fclose(file);
-    bool old = time_ms != 0 && time_ms + OWN_MARK_MS < wall_clock_ms();
-    return found && (search->rotates || !old) ? time_ms : UINT64_MAX;
+    if (!search->rotates && own.checked_ms != 0 && own.checked_ms < wall_clock_ms() - OWN_MARK_MS)
+        own.checked_ms = none.checked_ms;
+    return own;
 }
 
-static void own_mark_store(uint64_t hash, uint64_t time_ms)
+static void own_mark_store(uint64_t hash, struct own_mark own)
 {
     FILE *file = own_mark_open(hash, "we");
     if (file == NULL)
         return;
-    (void)fwrite(&time_ms, sizeof time_ms, 1, file);
+    (void)fwrite(&own, sizeof own, 1, file);
     (void)fclose(file);
 }
 
 /* --- The check -------------------------------------------------------------------------------- */
 
 /* Spares the count a listing if it can. Returns false if the mark must not pass these entries. */
-static bool narrow(const struct forgery_search *search, struct ledger *ledger, const char *name)
+static bool narrow(const struct forgery_search *search, bool rotated, struct ledger *ledger,
+                   const char *name)
 {
     const struct ledger_unlocated unlocated = ledger_locate(ledger, search->connection, name);
     ledger->located_only =
         unlocated.keys == 0 &&
         (unlocated.groups == 0 ||
-         collection_measure(search->connection, name).records > LISTED_AT_ONCE_MAX);
+         (rotated && collection_measure(search->connection, name).records > LISTED_AT_ONCE_MAX));
     if (!ledger->located_only || unlocated.groups == 0 || search->rotates)
         return true;
     ops_warn(search->observer,
@@ -165,9 +175,11 @@ int forgery_check(struct forgery_search *search, const struct kho_collection_inf
         (mark.identity ^ kho_feed_identity(connection->client, collection->name)) >> 1;
     const struct run_record last = record_load(connection, key);
     const bool trusted = !eraser_can_mark(connection);
+    const bool rotated = search->rotates || is_rotated(connection, collection);
+    struct own_mark own = own_mark_load(search, hash);
     if (trusted && !search->whole && last.point == hash &&
         last.started_at_ms <= wall_clock_ms() + LEDGER_AHEAD_MS)
-        mark.until_ms = kho_min(last.started_at_ms, own_mark_load(search, hash));
+        mark.until_ms = kho_min(last.started_at_ms, rotated ? own.checked_ms : own.proven_ms);
 
     uint64_t count = 0;
     const uint64_t from_ms = mark.until_ms;
@@ -176,14 +188,17 @@ int forgery_check(struct forgery_search *search, const struct kho_collection_inf
      */
     if (rc == 0 && ledger.newest > version_counter_at(connection_date_ms(connection)))
         mark.until_ms = kho_max(from_ms, mark.until_ms - 2ull * LEDGER_AHEAD_MS);
-    bool examined = rc == 0 && (from_ms == 0 || narrow(search, &ledger, collection->name));
+    bool examined = rc == 0 && (from_ms == 0 || narrow(search, rotated, &ledger, collection->name));
     if (rc == 0)
         rc = ledger_count_suppressed(&ledger, connection, collection->name, &count, error);
     /* After a finding, both marks return to where this check began, so later ones find it too. */
     const struct run_record next = {.point = hash,
                                     .started_at_ms = count > 0 ? from_ms : mark.until_ms};
     if (count > 0 || (rc == 0 && examined)) {
-        own_mark_store(hash, next.started_at_ms);
+        own.checked_ms = next.started_at_ms;
+        if (from_ms <= own.proven_ms && (count > 0 || !search->rotates))
+            own.proven_ms = next.started_at_ms;
+        own_mark_store(hash, own);
         if (from_ms == 0 || ledger.count > 0)
             search->unmarked |= !record_store(connection, key, next) || !trusted;
     }
@@ -228,6 +243,10 @@ int forgery_rotate(struct forgery_search *search, const struct kho_collection_in
         position->id = collection->id + walk.complete;
         position->cursor = walk.complete ? (struct kho_cursor){{0}} : walk.cursor;
     }
+    char key[HEALTH_KEY_SIZE];
+    if (rc == 0)
+        (void)record_store(search->connection, rotation_key(collection, key),
+                           (struct run_record){.started_at_ms = wall_clock_ms()});
     search->listed += walk.records;
     search->suppressed += rotating.suppressed;
     ledger_view_fini(&rotating.view);

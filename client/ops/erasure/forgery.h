@@ -3,7 +3,8 @@
  *
  * A *check* examines the entries since the last one that found nothing, whose mark is in
  * kho.health. The *rotation* relies on no mark, and compares all keys with all entries in small
- * steps.
+ * steps. Unless a job has recently rotated through the collection, a check leaves nothing to the
+ * rotation, and relies only on what this machine has checked.
  *
  * The functions block, and need the right `list`. They return 0, or a negative status with `error`
  * filled in. */
@@ -45,8 +46,5 @@ struct forgery_position {
  * reaches `listed_max`. At the collection's end, position->id is above its id. */
 int forgery_rotate(struct forgery_search *search, const struct kho_collection_info *collection,
                    struct forgery_position *position, uint64_t listed_max, struct ops_error *error);
-/* These keep the rotation's position in kho.health, if they can. */
-struct forgery_position forgery_position_load(struct connection *connection);
-void forgery_position_store(struct connection *connection, struct forgery_position position);
 
 #endif

@@ -154,9 +154,11 @@ def test_an_entry_that_is_forged_before_its_record_is_found(cluster):
 
 
 def test_the_rotation_and_a_deep_verification_find_what_a_forged_mark_hides(cluster):
-    def forge_mark():
+    def forge_mark(rotated_days_ago=0):
         with raw_objects.connect(cluster, cluster.admin) as client:
             client.put("kho.health", key, json.dumps({**mark, "started_at_ms": int(time.time() * 1000) + 20000}))
+            client.put("kho.health", key.replace("check", "check/rotation"),
+                       json.dumps({**mark, "started_at_ms": int(time.time() - rotated_days_ago * 86400) * 1000}))
 
     def hide():
         forge_mark()
@@ -171,6 +173,9 @@ def test_the_rotation_and_a_deep_verification_find_what_a_forged_mark_hides(clus
     forge_mark()
     cluster.kho("verify", expect=5)  # This machine remembers how far it has checked.
     hide()
+    forge_mark(rotated_days_ago=16)
+    cluster.kho("verify", expect=5)  # Without a rotation, it returns to what it has skipped.
+    hide()
     assert "not checked" not in cluster.kho("verify", "--deep", expect=5).text
     cluster.kho("verify", expect=5)
     hide()
@@ -180,6 +185,17 @@ def test_the_rotation_and_a_deep_verification_find_what_a_forged_mark_hides(clus
     wait_for("the finding", lambda: "live records" in cluster.kho(*STATUS, "--json", expect=None).text, within=90)
     assert {"key": "job/check", "seconds": 7 * 86400} in jobs(cluster)["rotations"]
     cluster.kho("verify", expect=5)
+
+
+def test_the_rotation_continues_after_a_restart_and_spares_other_machines_the_listing(cluster):
+    position = Path(path("backup", "checking-erasures"))
+    cluster.kho("backup", "create", "backup", *KEY)
+    Path(path("backup", "checked")).touch()  # No new rotation is due.
+    position.write_bytes(struct.pack("=Q24x", int(time.time() * 1000)))
+    Program(AGENT, "backup", path("backup"), *KEY, "--interval", "1s", "--cluster", cluster.seeds(), "--certs", cluster.admin)
+    wait_for("the end of the rotation", lambda: not position.exists(), within=90)
+    os.environ["CACHE_DIRECTORY"] = path("other-machine")
+    assert cluster.kho("verify", "people", "--json", expect=None).json()["ledgers_partly_checked"] == ["people"]
 
 
 def test_a_mirror_and_a_failover_apply_only_new_erasures(cluster, clusters):
