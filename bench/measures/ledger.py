@@ -107,6 +107,7 @@ def measure_ledger(bench):
     """An import, verify, a restore's plan, the backup job, a mirror and a failover after one more erasure.
 
     The backup job has no goal: its check verifies every file, and its round reads the alarm's census.
+    A restore's plan misses its goal, because it must read all saved entries: an admin can remove those in the cluster.
     """
     erased, over = max(bench.scaled(1000), 20), "a quarter"
     for (name, small, few), (_, large, many) in zip(list(costs(bench, erased)), list(costs(bench, 4 * erased))):

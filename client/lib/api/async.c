@@ -13,6 +13,7 @@
 #include <errno.h>
 
 #include <internal/api/label.h>
+#include <internal/api/lane_list.h>
 
 #include "client/lib/api/options.h"
 #include "client/lib/io/etcd_http.h"
@@ -508,8 +509,8 @@ int kho_list(struct kho *client, const char *collection, const struct kho_cursor
              kho_call_id *ret_call)
 {
     static const struct kho_cursor start = {{0}};
-    bool valid =
-        collection != NULL && limit >= 1 && limit <= KHO_BATCH_MAX && flags <= KHO_LIST_WITH_VALUES;
+    bool valid = collection != NULL && limit >= 1 && limit <= KHO_BATCH_MAX &&
+                 (flags <= KHO_LIST_WITH_VALUES || flags == LIST_OWN_LANE);
     struct submission s =
         submission_begin(client, valid, (struct callback){.list = cb, .arg = arg});
     if (s.error == 0)

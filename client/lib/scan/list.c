@@ -43,6 +43,7 @@
 #include "client/lib/scan/list_group.h"
 #include "client/lib/scan/list_order.h"
 
+#include <internal/api/lane_list.h>
 #include <internal/base/object_access.h>
 #include <internal/proto/value_codec.h>
 
@@ -85,6 +86,7 @@ struct list {
     /* Number of ranges that timed out; each doubles the timeout, to allow for slow nodes. */
     uint32_t timeouts;
     struct list_part *part; /* the partitions that a scan wants, or NULL for all */
+    struct kho_lane lane;   /* zero without LIST_OWN_LANE */
     struct list_group group;
     /* NULL unless the page is in key order. In the second stage, results[i] belongs to its keys[i].
      */
@@ -648,6 +650,12 @@ static void list_enter_group(const struct client *client, struct list *list, uin
         list->range_entries = (uint32_t)kho_min(list->range_entries, LIST_CONFINED_ENTRIES);
 }
 
+static bool list_omits(const struct list *list, uint32_t partition)
+{
+    return list->part != NULL ? list->part->modes[partition] == LIST_MODE_SKIP
+                              : !kho_lane_has(list->lane, partition);
+}
+
 static void list_start_range(struct client *client, struct list *list, struct kho_now now)
 {
     const struct map *map = &client->map;
@@ -660,8 +668,7 @@ static void list_start_range(struct client *client, struct list *list, struct kh
             list_give_up(client, list, KHO_ENOCOLLECTION);
         return;
     }
-    while (list->cursor.partition < map->partitions && list->part != NULL &&
-           list->part->modes[list->cursor.partition] == LIST_MODE_SKIP)
+    while (list->cursor.partition < map->partitions && list_omits(list, list->cursor.partition))
         list->cursor = (struct position){list->cursor.partition + 1, {0}};
     if (list->cursor.partition >= map->partitions && list->selecting) {
         list->selecting = false;
@@ -691,6 +698,8 @@ static void list_start_range(struct client *client, struct list *list, struct kh
     }
     if (list->group.key_len > 0)
         list_enter_group(client, list, collection.id, now);
+    if (list->lane.count > 1)
+        list->range_partitions = 1;
     list->collection = collection.id;
     list->replicas = collection.replicas;
     list_set_phase(list, LIST_MERGE);
@@ -834,7 +843,7 @@ static int list_submit(struct client *client, const char *collection, const void
     struct list_cursor at;
     int rc = list_cursor_decode(from, &at);
     if (rc != 0 || limit < 1 || limit > LIST_LIMIT_MAX ||
-        (flags & ~(unsigned)(KHO_LIST_WITH_VALUES | LIST_HEADS_ONLY)) != 0)
+        (flags & ~(unsigned)(KHO_LIST_WITH_VALUES | LIST_HEADS_ONLY | LIST_OWN_LANE)) != 0)
         return -EINVAL;
     if (collection == NULL || !key_name_valid(collection, strlen(collection)))
         return KHO_ECOLLECTIONNAME;
@@ -863,6 +872,8 @@ static int list_submit(struct client *client, const char *collection, const void
         memcpy(list->group.key, key, key_len);
         list->group.key_len = (uint16_t)key_len;
         list->range_entries = LIST_GROUP_ENTRIES;
+    } else if ((flags & LIST_OWN_LANE) != 0) {
+        list->lane = client->lane;
     }
     if (ret_call != NULL)
         *ret_call = list->call.done.call;

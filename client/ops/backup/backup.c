@@ -27,6 +27,7 @@
 #include "client/ops/backup/succession.h"
 #include "client/ops/base/directory.h"
 #include "client/ops/base/memory.h"
+#include "client/ops/cluster/lanes.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/cluster/trash.h"
 #include "client/ops/cluster/unused_copy.h"
@@ -42,6 +43,7 @@ enum { SHORT_ROUND_MS = 60000, RULES_WAIT_MS = 15000 };
 /* A cursor is valid only for the collection's --keep-deletes, which is one day by default. So a
  * collection without changes still gets an empty point this often. */
 enum { IDLE_MS = 6 * 3600 * 1000 };
+enum { ABANDONED_MS = 24 * 3600 * 1000 };
 
 struct backup {
     const struct backup_options *options;
@@ -420,6 +422,31 @@ static int write_full(struct backup *backup, struct point fresh, struct ops_erro
     return rc;
 }
 
+/* Removes an unfinished full point that nobody has continued for a day. Otherwise the next full
+ * point would adopt its pieces, and so keep erased records for the time of another chain. */
+static void discard_abandoned(struct backup *backup, struct point point)
+{
+    struct point piece;
+    uint64_t written_ms = 0;
+    point.parent = 0;
+    char *path = catalog_unfinished_path(backup->catalog, &point);
+    for (uint32_t i = 0, last = 0; i <= last; i++) {
+        if (!catalog_piece_header(backup->catalog, path, i, &piece))
+            continue;
+        written_ms = kho_max(written_ms, piece.ended_ms);
+        last = i + LANES_MAX;
+    }
+    if (written_ms != 0 && written_ms + ABANDONED_MS < point.started_ms &&
+        reserve_full(backup, &point, &(struct ops_error){0}) == 0) {
+        catalog_remove_pieces(path);
+        ops_warn(
+            backup->options->observer,
+            "%s: an unfinished full point was removed, because nobody has continued it for a day",
+            point.collection);
+    }
+    free(path);
+}
+
 static int back_up(struct backup *backup, const struct kho_collection_info *collection,
                    struct ops_error *error)
 {
@@ -450,9 +477,13 @@ static int back_up(struct backup *backup, const struct kho_collection_info *coll
     bool incremental = !full && next.point.parent != 0;
     if (rc != 0)
         return rc;
-    if (incremental &&
-        (rc = write_changes(backup, &next, is_optional(backup, &next), error)) != KHO_ECURSOR)
-        return rc;
+    if (incremental) {
+        rc = write_changes(backup, &next, is_optional(backup, &next), error);
+        if (rc == 0 && !next.renew)
+            discard_abandoned(backup, next.point);
+        if (rc != KHO_ECURSOR)
+            return rc;
+    }
     if ((rc = reserve_full(backup, &next.point, error)) != 0)
         return rc == -EBUSY && options->every_ms != 0 ? 0 : rc; /* a job gets its turn later */
     if (incremental)

@@ -7,11 +7,14 @@
  * admin must choose that, by moving the file away. */
 #include "client/ops/backup/inventory.h"
 
+#include <pthread.h>
+
 #include <internal/base/base.h>
 #include <internal/base/hash.h>
 #include <internal/base/lineage.h>
 
 #include "client/object/key.h"
+#include "client/ops/backup/point_check.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
 #include "client/ops/cluster/reserved.h"
@@ -505,12 +508,14 @@ int inventory_load_ledger_until(const struct inventory *inventory, uint64_t data
 struct search {
     bool objects; /* only heads count, because a chain has no deletions of chunks */
     struct ledger ledger;
+    pthread_mutex_t mutex;    /* guards the members after it */
     struct ledger latest;     /* has the highest version of each key that has an entry */
     struct kho_result *found; /* the suppressed values, which own their keys */
     size_t found_count;
 };
 
-static bool search_cb(void *arg, const struct point_block *block)
+/* The order of the blocks does not matter, so the lanes call this concurrently. */
+static void search_cb(void *arg, const struct point_block *block)
 {
     struct search *search = arg;
     for (const struct kho_result *one = block->records; one < block->records + block->count;
@@ -518,6 +523,7 @@ static bool search_cb(void *arg, const struct point_block *block)
         if ((search->objects && !object_key_is_head(one->key, one->key_len)) ||
             !ledger_suppresses(&search->ledger, one->key, one->key_len, (struct kho_version){0}))
             continue;
+        pthread_mutex_lock(&search->mutex);
         ledger_add_object(&search->latest, one->key, one->key_len, one->version);
         if (!one->deleted &&
             ledger_suppresses(&search->ledger, one->key, one->key_len, one->version))
@@ -525,14 +531,17 @@ static bool search_cb(void *arg, const struct point_block *block)
                 (struct kho_result){.key = ops_copy(one->key, one->key_len),
                                     .key_len = one->key_len,
                                     .version = one->version};
+        pthread_mutex_unlock(&search->mutex);
     }
-    return true;
 }
 
-uint64_t inventory_count_at_stake(const struct inventory *inventory, uint64_t dataset, bool objects)
+uint64_t inventory_count_at_stake(const struct inventory *inventory, uint64_t dataset, bool objects,
+                                  unsigned lanes)
 {
     const struct catalog_entry *last = inventory_latest(inventory, dataset);
-    struct search search = {.objects = objects};
+    struct search search = {.objects = objects, .mutex = PTHREAD_MUTEX_INITIALIZER};
+    const struct point_check check = {
+        .lanes = lanes, .visit = search_cb, .arg = &search, .observer = inventory->observer};
     struct point_chain chain;
     struct ops_error ignored; /* damage in the latest chain must not block the restore of another */
     uint64_t count = 0, saved_ms = 0;
@@ -541,8 +550,7 @@ uint64_t inventory_count_at_stake(const struct inventory *inventory, uint64_t da
         chain.point.dataset == dataset &&
         inventory_load_ledger_until(inventory, dataset, inventory_moment_of(&chain.point),
                                     &search.ledger, &saved_ms, &ignored) == 0 &&
-        search.ledger.count > 0 &&
-        catalog_read_chain(&chain, search_cb, &search, inventory->observer, &ignored) == 0;
+        search.ledger.count > 0 && point_check_chain(check, &chain, &ignored) == 0;
     for (size_t i = 0; i < search.found_count; i++) {
         const struct kho_result *one = &search.found[i];
         count +=

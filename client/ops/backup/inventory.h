@@ -88,9 +88,9 @@ int inventory_load_ledger_until(const struct inventory *inventory, uint64_t data
                                 uint64_t *saved_ms, struct ops_error *error);
 /* Counts the records that the data set's latest point has, although entries that suppress them were
  * saved before it. A genuine erasure would have deleted them. It reads the point's chain if there
- * are any entries, and returns 0 if that fails. */
-uint64_t inventory_count_at_stake(const struct inventory *inventory, uint64_t dataset,
-                                  bool objects);
+ * are any entries, and returns 0 if that fails. `lanes` is 0 for the default. */
+uint64_t inventory_count_at_stake(const struct inventory *inventory, uint64_t dataset, bool objects,
+                                  unsigned lanes);
 /* Calls ledger_name_after() with the latest policy that has the data set. */
 void inventory_name_ledger(const struct inventory *inventory, uint64_t dataset,
                            struct ledger *ledger);

@@ -21,7 +21,7 @@ struct reading {
 static bool proceed_cb(void *checking)
 {
     const struct point_check *check = ((struct checking *)checking)->check;
-    return check->proceed(check->arg);
+    return check->proceed == NULL || check->proceed(check->arg);
 }
 
 static bool block_cb(void *arg, const struct point_block *block)
@@ -74,4 +74,16 @@ int point_check_run(const struct point_check *check, struct ops_error *error)
                           .observer = check->observer,
                           .progress = {.what = "verify", .total = check->point->records}};
     return lanes_run(&lanes, error);
+}
+
+int point_check_chain(struct point_check check, const struct point_chain *chain,
+                      struct ops_error *error)
+{
+    struct point point;
+    check.point = &point;
+    int rc = catalog_check_encrypted(chain->last, chain->encrypted, error);
+    for (check.entry = chain->first; rc == 0 && check.entry <= chain->last; check.entry++)
+        if ((rc = catalog_header(check.entry, &point, error)) == 0)
+            rc = point_check_run(&check, error);
+    return rc;
 }

@@ -9,7 +9,7 @@ struct point_check {
     const struct catalog_entry *entry;
     const struct point *point;  /* from catalog_header() */
     unsigned lanes;             /* 0 for the default */
-    bool (*proceed)(void *arg); /* returns false to cancel */
+    bool (*proceed)(void *arg); /* returns false to cancel; NULL is allowed */
     /* These receive the point_file_id() of a file before it is read, and once it has proved intact.
      * The lanes call them, one at a time. NULL is allowed. */
     bool (*skips)(void *arg, uint64_t file_id);
@@ -22,5 +22,9 @@ struct point_check {
 
 /* Returns 0, KHO_ECANCELED or an error of catalog.h. */
 int point_check_run(const struct point_check *check, struct ops_error *error);
+/* Does the same for each point of a chain, after catalog_check_encrypted(). It sets `entry` and
+ * `point` itself. */
+int point_check_chain(struct point_check check, const struct point_chain *chain,
+                      struct ops_error *error);
 
 #endif

@@ -42,17 +42,11 @@ static int verify(struct restore_plan *plan, struct restore_item *item, struct o
 {
     if (item->action != RESTORE_COPY)
         return 0;
-    struct point point;
-    struct point_check check = {.point = &point,
-                                .lanes = plan->remote.connection->target.lanes,
-                                .proceed = proceed_cb,
-                                .arg = plan,
-                                .observer = plan->options->observer};
-    int rc = catalog_check_encrypted(item->chain.last, item->chain.encrypted, error);
-    for (check.entry = item->chain.first; rc == 0 && check.entry <= item->chain.last; check.entry++)
-        if ((rc = catalog_header(check.entry, &point, error)) == 0)
-            rc = point_check_run(&check, error);
-    return rc;
+    const struct point_check check = {.lanes = plan->remote.connection->target.lanes,
+                                      .proceed = proceed_cb,
+                                      .arg = plan,
+                                      .observer = plan->options->observer};
+    return point_check_chain(check, &item->chain, error);
 }
 
 /* Returns true if `name` is an unfinished copy that the item replaces. */

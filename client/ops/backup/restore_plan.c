@@ -563,7 +563,8 @@ static int judge_ledger(struct restore_plan *plan, struct restore_item *item,
     uint64_t source = inventory_current(inventory, item->chain.point.dataset);
     const struct kho_collection_info *original = policy_current(&target_head(plan)->policy, source);
     if (original == NULL && item->at_stake == 0)
-        item->at_stake = inventory_count_at_stake(inventory, source, item->settings.objects);
+        item->at_stake = inventory_count_at_stake(inventory, source, item->settings.objects,
+                                                  connection->target.lanes);
     /* A copy beside its original destroys nothing, so a warning is enough. */
     if (original != NULL && source != own && source != named) {
         struct forgery_search search = {.connection = connection};

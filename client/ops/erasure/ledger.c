@@ -184,8 +184,11 @@ void ledger_fini(struct ledger *ledger)
 static struct walk walk_for(const struct ledger *ledger,
                             void (*visit)(void *arg, const struct kho_result *record), void *arg)
 {
-    return (struct walk){
-        .visit = visit, .arg = arg, .proceed = ledger->proceed, .proceed_arg = ledger->arg};
+    return (struct walk){.visit = visit,
+                         .arg = arg,
+                         .selects_arg = ledger,
+                         .proceed = ledger->proceed,
+                         .proceed_arg = ledger->arg};
 }
 
 static void written_cb(struct kho *client, const struct kho_result *results, size_t count,
@@ -475,6 +478,12 @@ static bool slot_locate(struct ledger_slot *slot)
     return is_new;
 }
 
+static bool has_entry(const void *ledger, const struct kho_result *change)
+{
+    return ledger_suppresses(ledger, change->key, change->key_len, (struct kho_version){0});
+}
+
+/* Lanes call has_entry() meanwhile, so this must change no entry. */
 static void locate_visit(void *arg, const struct kho_result *change)
 {
     struct ledger *ledger = arg;
@@ -511,14 +520,15 @@ struct ledger_unlocated ledger_locate(struct ledger *ledger, struct connection *
         uint32_t margin_ms;
     } passes[] = {{{.headers_only = 1, .value_len_max = 1}, 1},
                   {{.headers_only = 1}, LEDGER_AHEAD_MS}};
+    struct walk walk = walk_for(ledger, locate_visit, ledger);
+    walk.selects = has_entry;
     uint64_t oldest_ms;
     struct ledger_unlocated unlocated = count_unlocated(ledger, &oldest_ms);
     for (size_t i = 0;
          i < KHO_COUNT_OF(passes) && (unlocated.keys > 0 || (i == 0 && unlocated.groups > 0));
          i++) {
         uint64_t time_ms = oldest_ms > passes[i].margin_ms ? oldest_ms - passes[i].margin_ms : 1;
-        (void)walk_changes(walk_for(ledger, locate_visit, ledger), connection, name,
-                           &passes[i].options, &time_ms);
+        (void)walk_changes_in_lanes(walk, connection, name, &passes[i].options, time_ms);
         unlocated = count_unlocated(ledger, &oldest_ms);
     }
     return unlocated;
@@ -559,44 +569,41 @@ static int walk_located(const struct ledger *ledger, struct walk walk,
     return status;
 }
 
-/* Visits at least the records of the collection that the ledger may suppress. */
-static int walk_candidates(const struct ledger *ledger, struct walk walk,
+static bool is_suppressed(const void *ledger, const struct kho_result *record)
+{
+    return ledger_suppresses(ledger, record->key, record->key_len, record->version);
+}
+
+/* Visits the records of the collection that the ledger suppresses. */
+static int walk_suppressed(const struct ledger *ledger, struct walk walk,
                            struct connection *connection, const char *name)
 {
     const struct kho_collection_info *collection = connection_collection(connection, name);
     bool located = ledger->located_only && collection != NULL;
     if (ledger->count == 0)
         return 0;
+    walk.selects = is_suppressed;
     /* The records under an entry with another separator may be in any of the collection's groups.
      */
     for (size_t i = 0; located && i < ledger->separator_count; i++)
         located = ledger->separators[i] == collection->separator ||
                   (ledger->separators[i] == LEDGER_OBJECT && collection->objects);
     return located ? walk_located(ledger, walk, connection, name, (uint16_t)collection->separator)
-                   : walk_list(&walk, connection, name);
+                   : walk_list_in_lanes(walk, connection, name);
 }
 
 /* --- Counting --------------------------------------------------------------------------------- */
 
-struct counting {
-    const struct ledger *ledger;
-    uint64_t count;
-};
-
-static void counting_visit(void *arg, const struct kho_result *record)
+static void count_visit(void *count, const struct kho_result *record)
 {
-    struct counting *counting = arg;
-    counting->count +=
-        ledger_suppresses(counting->ledger, record->key, record->key_len, record->version);
+    (void)record;
+    ++*(uint64_t *)count;
 }
 
 int ledger_count_suppressed(const struct ledger *ledger, struct connection *connection,
                             const char *name, uint64_t *count, struct ops_error *error)
 {
-    struct counting counting = {.ledger = ledger};
-    int status =
-        walk_candidates(ledger, walk_for(ledger, counting_visit, &counting), connection, name);
-    *count += counting.count;
+    int status = walk_suppressed(ledger, walk_for(ledger, count_visit, count), connection, name);
     return status == 0
                ? 0
                : ops_fail(error, status, "cannot list '%s': %s", name, ops_strerror(status));
@@ -639,8 +646,8 @@ static void applying_add(struct applying *applying, const void *key, size_t key_
 static void applying_visit(void *arg, const struct kho_result *record)
 {
     struct applying *applying = arg;
-    if (ledger_suppresses(applying->ledger, record->key, record->key_len, record->version))
-        applying_add(applying, record->key, record->key_len);
+    KHO_ASSERT(is_suppressed(applying->ledger, record));
+    applying_add(applying, record->key, record->key_len);
 }
 
 static int applying_receipt(int status, const struct kho_receipt *receipt, void *arg)
@@ -688,7 +695,7 @@ static int applying_run(struct applying *applying, struct connection *connection
     struct walk walk = walk_for(applying->ledger, applying_visit, applying);
     size_t located = applying->keys.count;
     walk.observer = observer;
-    int status = walk_candidates(applying->ledger, walk, connection, name);
+    int status = walk_suppressed(applying->ledger, walk, connection, name);
     /* A kill could come between the deletes and the recompaction, so first tell ledger_catch_up().
      */
     if (status == 0 && !recompaction && applying->keys.count > 0)

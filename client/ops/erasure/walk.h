@@ -11,6 +11,9 @@
 struct walk {
     void (*visit)(void *arg, const struct kho_result *record);
     void *arg;
+    /* If this is set, only the records that it accepts are visited. */
+    bool (*selects)(const void *selects_arg, const struct kho_result *record);
+    const void *selects_arg;
     bool (*proceed)(void *proceed_arg); /* is called after each page, and returns false to cancel */
     void *proceed_arg;
 
@@ -23,6 +26,7 @@ struct walk {
     bool complete;
 
     /* Private state. */
+    struct lane *lane; /* NULL on the caller's thread */
     uint64_t until_ms;
     struct waited_status waited;
 };
@@ -36,5 +40,12 @@ int walk_keys(struct walk walk, struct connection *connection, const char *name,
  * before the call. On success, it raises *time_ms to where the next call must begin. */
 int walk_changes(struct walk walk, struct connection *connection, const char *name,
                  const struct kho_feed_options *options, uint64_t *time_ms);
+
+/* These two work like walk_list() without a group or a pause, and like walk_changes(), but divide a
+ * long walk among lanes. Those call `selects` concurrently, and `visit` one at a time. The caller's
+ * thread calls `proceed` meanwhile. */
+int walk_list_in_lanes(struct walk walk, struct connection *connection, const char *name);
+int walk_changes_in_lanes(struct walk walk, struct connection *connection, const char *name,
+                          const struct kho_feed_options *options, uint64_t time_ms);
 
 #endif

@@ -11,7 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from copies import check_equal, delete, load, records, refused, size, unfinish
+import raw_objects
+from copies import check_equal, delete, forge_entry, load, records, refused, size, unfinish
 from harness import KHO, Program, moment, path, run, wait_for
 from restarts_test import HOUR, PATIENCE, clock, cluster, fill, one_node  # noqa: F401 (fixtures)
 
@@ -92,10 +93,52 @@ def test_the_other_jobs_in_lanes(clusters):
     lanes = "--lanes", "3"
     assert len(main.kho("export", "permits", "--format", "json", *lanes).json()) == 5000
     assert main.kho("expire", "--max-rate", "unlimited", "--json", *lanes).json()["deleted"] == 0
+    main.kho("erase", "permits", "absent", "--receipt", "receipts")  # The lanes then compare all keys with the ledger.
     main.kho("verify", "permits", "--deep", *lanes)
     main.kho("mirror", "sync", "permits", "--to", spare.cluster, "--to-certs", os.environ["KHO_CERTS"], *lanes,
              "--max-rate", "600K", within=PATIENCE)  # The rate makes the pages small, so that the copy is divided.
     check_equal(records(spare, "permits"), records(main, "permits"), "the mirror is equal")
+
+
+@pytest.mark.unsanitized
+def test_lanes_find_each_suppressed_record_once(clusters):
+    """The lanes compare a ledger with a collection, with its trash, with a backup and with a mirror's first copy."""
+    def at_stake(site):
+        return site.kho(*restore, "--plan", "--json").json()["collections"][0]["records_at_stake"]
+
+    main, spare = clusters.local(service=False), clusters.local(None, "spare", service=False)
+    run(KHO, "key", "add", "keys")
+    fill(main, "records", 9000, 2)
+    main.kho("erase", "records", "k1", "--receipt", "receipts")
+    forged, lanes = {"k%d" % number for number in range(0, 9000, 100)}, ("--lanes", "3")
+    kept, restore = set(records(main, "records")) - forged, ("restore", *BACKUP, "--take-over", *lanes)
+    with raw_objects.connect(main) as client:
+        for key in forged:
+            forge_entry(client, "records", key, version := client.stat("records", key).version)
+        # The mirror divides its search for the deletions only if an entry is old.
+        forge_entry(client, "records", "k2", type(version)(version.counter - (2 * HOUR * 1000 << 20), 0))
+    moment()
+    main.kho("backup", "create", *BACKUP, *lanes)
+    assert at_stake(main) == len(forged)
+    main.kho("mirror", "sync", "records", "--to", spare.seeds(), "--to-certs", spare.admin, *lanes, within=PATIENCE)
+    main.kho(*restore, "--accept-erasures", "--yes", within=PATIENCE)
+    assert set(records(main, "records")) == set(records(spare, "records")) == kept
+    assert at_stake(main) == 0, "the trash has lost them too"
+    main.kho("collection", "drop", "records", "--yes")
+    assert at_stake(main) == len(forged), "only the backup still has them"
+
+
+def test_an_abandoned_full_point_is_removed_after_a_day(clock, cluster):
+    run(KHO, "key", "add", "keys")
+    load(cluster, "records", range(500), "first")
+    cluster.kho("backup", "create", *BACKUP, "--lanes", "2")
+    for name in glob.glob(path("backup", "records.000001.piece.*")):
+        os.link(name, name.replace(".000001.piece", ".000000.piece"))
+    for stays in True, False:
+        clock.step(13 * HOUR)
+        cluster.kho("backup", "create", *BACKUP)
+        assert bool(files("000000.*")) == stays
+    check_restore(cluster, "copy")
 
 
 @pytest.mark.parametrize("limit, all_fit", [("-Sn", True), ("-n", False)])
