@@ -181,9 +181,9 @@ KHO_API int kho_receipt_advance(struct kho *client, const void *bytes, size_t le
                                 kho_call_id *ret_call);
 
 /* Decodes a receipt, and verifies it against the CA certificates in the PEM file `ca_file`.
- * `ca_file` may also be a certificate directory; the map's signer must then be in its domain. With
- * NULL, nothing is verified. The bytes are copied. The caller frees *ret_receipt with
- * kho_receipt_free.
+ * `ca_file` may also be a certificate directory; the map's signer must then be in its domain, and
+ * the retired CAs in its ca.old.pem count too. With NULL, nothing is verified. The bytes are
+ * copied. The caller frees *ret_receipt with kho_receipt_free.
  *
  * Returns 0, -ENOMEM, KHO_ECERTFILES, or KHO_ERECEIPT if the receipt is damaged, edited or forged.
  * After an error, `ret_error` has a sentence that names the cause. */

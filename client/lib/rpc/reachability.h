@@ -33,8 +33,9 @@ uint64_t session_not_serving_since(const struct session *session);
  * that the map names. */
 bool session_unusable(const struct session *session);
 /* Returns true if the node cannot count towards a quorum: session_unusable() is true, or the node
- * has refused our epoch for `unavailable_after`. A wrong peer may mean that our map is outdated, so
- * while seeds are being queried, it is unavailable only once it is unreachable. */
+ * has refused our epoch for `unavailable_after`, or for longer if calls need it. A wrong peer may
+ * mean that our map is outdated, so while seeds are being queried, it is unavailable only once it
+ * is unreachable. */
 bool session_unavailable(const struct client *client, const struct session *session,
                          struct kho_now now);
 /* Returns true if the node is unavailable and not merely slow. A call that needs the node keeps
