@@ -75,14 +75,17 @@ static bool quorum_needs(const struct client *client, const struct endpoint *end
 
 /* Returns when a node that refuses our epoch becomes unavailable, or CLIENT_NEVER. A node to which
  * we relay the map may only be slow to store it. If calls need that node, it therefore gets at
- * least the default deadline. */
-static uint64_t epoch_timeout_at(const struct client *client, const struct session *session)
+ * least the default deadline. That is decided only once the usual time has passed, because it
+ * examines all sessions, and most of them are briefly behind after each change of the map. */
+static uint64_t epoch_timeout_at(const struct client *client, const struct session *session,
+                                 struct kho_now now)
 {
     if (session->epoch_refused_since_ns == 0)
         return CLIENT_NEVER;
     uint64_t wait_ns = client->unavailable_after_ns;
     bool behind = session->epoch != 0 && session->epoch < client->map.epoch;
-    if (behind && client->relay_enabled && quorum_needs(client, session->endpoint))
+    bool overdue = now.mono_ns >= session->epoch_refused_since_ns + wait_ns;
+    if (behind && overdue && client->relay_enabled && quorum_needs(client, session->endpoint))
         wait_ns = kho_max(wait_ns, client->default_deadline_ms * CLIENT_MS_NS);
     return session->epoch_refused_since_ns + wait_ns;
 }
@@ -91,7 +94,7 @@ bool session_unavailable(const struct client *client, const struct session *sess
                          struct kho_now now)
 {
     return session->unreachable || (wrong_node(session) && client->seeds == NULL) ||
-           now.mono_ns >= epoch_timeout_at(client, session);
+           now.mono_ns >= epoch_timeout_at(client, session, now);
 }
 
 bool session_lost(const struct client *client, const struct session *session, struct kho_now now)
@@ -190,7 +193,7 @@ uint64_t reachability_deadline(const struct client *client, const struct session
     uint64_t at = kho_min(timeout_at(client, session), unreachable_at(client, session));
     bool serves_calls = !session->endpoint->seed || session->endpoint->adhoc;
     if (serves_calls && !session->unavailable)
-        at = kho_min(at, epoch_timeout_at(client, session));
+        at = kho_min(at, epoch_timeout_at(client, session, client->observed.now));
     return kho_min(at, failing_at(session));
 }
 
