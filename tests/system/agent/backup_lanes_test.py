@@ -5,6 +5,7 @@ import glob
 import itertools
 import json
 import os
+import re
 import signal
 import time
 from pathlib import Path
@@ -12,7 +13,8 @@ from pathlib import Path
 import pytest
 
 import raw_objects
-from copies import check_equal, delete, forge_entry, load, records, refused, size, unfinish
+from copies import check_equal, delete, forge_entry, ledger_entry, load, records, refused, size, unfinish
+from guide import Client, hexed
 from harness import KHO, Program, moment, path, run, wait_for
 from restarts_test import HOUR, PATIENCE, clock, cluster, fill, one_node  # noqa: F401 (fixtures)
 
@@ -86,7 +88,7 @@ def test_objects_in_lanes_stay_whole(clusters):
 
 @pytest.mark.threads
 def test_the_other_jobs_in_lanes(clusters):
-    """ThreadSanitizer sees the lanes of an export, an expiry, a verification and a mirror."""
+    """ThreadSanitizer sees the lanes of an export, an expiry, a verification, a mirror and a restore's plan."""
     main, spare = one_node(clusters, "a"), one_node(clusters, "b")
     main.kho("collection", "create", "permits", "--retention", "20d", "--yes")
     load(main, "permits", range(5000), "first")
@@ -94,10 +96,20 @@ def test_the_other_jobs_in_lanes(clusters):
     assert len(main.kho("export", "permits", "--format", "json", *lanes).json()) == 5000
     assert main.kho("expire", "--max-rate", "unlimited", "--json", *lanes).json()["deleted"] == 0
     main.kho("erase", "permits", "absent", "--receipt", "receipts")  # The lanes then compare all keys with the ledger.
+    ledger = re.search(r"kho\.erased\.\w+", main.kho("cluster", "map", "--json").text)[0]
+    client = Client(main.cluster, os.environ["KHO_CERTS"])
+    for number in range(6):  # These entries are too old to suppress anything, and make the lanes search for their keys.
+        entry = ledger_entry("k/%d" % number, int(time.time() - 2 * HOUR) * 1000 << 20)
+        assert client.call(f"put {hexed(ledger)} {entry.hex()} -")[-1] == "ok"
+    client.close()
     main.kho("verify", "permits", "--deep", *lanes)
     main.kho("mirror", "sync", "permits", "--to", spare.cluster, "--to-certs", os.environ["KHO_CERTS"], *lanes,
              "--max-rate", "600K", within=PATIENCE)  # The rate makes the pages small, so that the copy is divided.
     check_equal(records(spare, "permits"), records(main, "permits"), "the mirror is equal")
+    main.kho("backup", "create", "backup", "permits", "--unencrypted", *lanes)
+    main.kho("collection", "drop", "permits", "--yes")
+    plan = main.kho("restore", "backup", "permits", "--plan", "--json", *lanes).json()
+    assert plan["collections"][0]["records_at_stake"] == 0
 
 
 @pytest.mark.unsanitized

@@ -75,10 +75,15 @@ def jobs(cluster):
     return cluster.kho("status", "--no-probe", "--deadline", "10s", "--json", expect=None).json()["jobs"]
 
 
-def forge_entry(client, name, key, version, objects=False):
-    """Writes an entry that suppresses `version` into a collection's ledger, and deletes nothing (proto/erasure.h)."""
+def ledger_entry(key, counter, writer=0, objects=False):
+    """Returns the key of an entry that suppresses the lower versions of `key` (proto/erasure.h)."""
     separator = struct.pack("<H", 0x100 if objects else 0xFFFF)
     subject = hashlib.sha256(b"kho erased" + separator + key.encode()).digest()
+    return subject + separator + struct.pack("<QI", counter, writer)
+
+
+def forge_entry(client, name, key, version, objects=False):
+    """Writes an entry that suppresses `version` into a collection's ledger, and deletes nothing."""
     ledger = next(info.ledgers[0] for info in client.collections() if info.name == name)
     lead = 100 if objects else 1  # Each sweep can give an object's head the next higher version.
-    client.put(ledger, subject + separator + struct.pack("<QI", version.counter, version.writer + lead), b"")
+    client.put(ledger, ledger_entry(key, version.counter, version.writer + lead, objects), b"")
