@@ -31,7 +31,8 @@ tidy              full   clang-tidy
 portable          full   builds with Make, without the node, and for arm64
 packages          full   the packages, the wheel, the jar, and the installation guide under systemd
 image             full   the container image under podman, with and without its seccomp profile
-deployment        full   the Ansible playbooks, on servers with systemd and under load'
+deployment        full   the Ansible playbooks, on servers with systemd and under load
+rollout           full   the playbooks upgrade two sites of the last release, and roll them back'
 
 release=$KHO_ROOT/build-release asan=$KHO_ROOT/build-asan tsan=$KHO_ROOT/build-tsan
 
@@ -158,6 +159,7 @@ stage_features() {
 
 stage_upgrade() {
     build_release
+    [ "$tier" = full ] || export PYTEST_ADDOPTS="-m 'not slow'"
     tests/upgrade "$release"
 }
 
@@ -261,3 +263,4 @@ stage_packages() {
 
 stage_image() { tests/image; }
 stage_deployment() { tests/deployment; }
+stage_rollout() { tests/rollout; }

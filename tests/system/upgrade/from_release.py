@@ -3,7 +3,9 @@
 pytest runs this file only if it is named. tests/upgrade builds the releases, and lists them in KHO_RELEASES.
 """
 
+import contextlib
 import glob
+import json
 import os
 import signal
 import types
@@ -11,7 +13,7 @@ import types
 import pytest
 
 import copies
-from harness import BIN, ROOT, path, run, wait_for
+from harness import BIN, ROOT, moment, path, run, wait_for
 from passing_time import Job
 from preloading import clock_ahead
 from tour import Tour
@@ -135,6 +137,47 @@ def test_old_tools_manage_new_nodes(clusters, release):
 
 def test_new_tools_manage_old_nodes(clusters, release):
     Tour(clusters, nodes=release.bin).take()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("story", ["old new", "old new old", "new old", "new old new"])
+def test_full_backup_survives_an_upgrade_and_a_rollback(clusters, release, story):
+    """The nodes and the job change their version in the middle of one point. A low rate keeps all but the last job from
+    finishing it. The records that change meanwhile include some that the point already has."""
+    def saved_bytes():
+        with contextlib.suppress(FileNotFoundError):  # The job renames its files.
+            return sum(map(os.path.getsize, glob.glob(path("backup", "people.*"))))
+        return 0
+
+    site = Site(clusters, release, PRESENT)
+    old = types.SimpleNamespace(kho=site.old)
+    lines = (json.dumps({"id": "k/%d" % number, "text": os.urandom(50000).hex()}) for number in range(600))
+    site.old("import", "people", "-", "--format", "jsonl", "--key", "id", "--no-compare", stdin="\n".join(lines).encode())
+    moment()
+    versions = [release if word == "old" else PRESENT for word in story.split()]
+    for step, version in enumerate(versions, 1):
+        for node in site.nodes:
+            if node.program != version.node:
+                site.install(node, version.node)
+        options = "--cluster", site.cluster.cluster, *(("--lanes", "2") if version is PRESENT else ())
+        if step == len(versions):
+            job = Job("last", "backup", *site.backup, *options, program=version.agent).start()
+            wait_for("the point", lambda: os.path.exists(path("backup", "people.000001.full")), 120)
+            job.stop()
+            break
+        before = saved_bytes()
+        job = Job("slow%d" % step, "backup", *site.backup, *options, "--max-rate", "500K", program=version.agent).start()
+        wait_for("some progress", lambda: saved_bytes() > before + 5 * 10 ** 6, 120)
+        job.stop()
+        assert glob.glob(path("backup", "people.000000.piece.*")) and not glob.glob(path("backup", "people.*.full"))
+        copies.delete(old, "people", range(step, 600, 20))
+        copies.load(old, "people", range(10 + step, 700, 20), step)
+
+    site.old("backup", "create", *site.backup)
+    for name, tool in ("by-old", site.old), ("by-new", site.next):
+        tool("backup", "verify", *site.backup)
+        tool("restore", *site.backup, "people", "--as", name, "--yes")
+        copies.check_equal(copies.records(old, name), copies.records(old, "people"), "all is restored")
 
 
 def test_release_uses_points_that_were_written_in_lanes(clusters, release):
