@@ -17,7 +17,8 @@ access.json, beside the inventory, has these members:
     targets   for each mirror's target, the revoked certificates that it is known to refuse
     lacking   for each node that has missed a withdrawal, the cluster's id and the epoch that the node needs
     etcd      for each cluster, the addresses of its etcd, or ""
-    policy    the cluster's id, its collections' ids, and the grants and auditors after the last run
+    policy    the cluster's id, its collections' ids, the grants and auditors after the last run, and the
+              collections that its policy file lacked
 """
 
 import contextlib
@@ -335,13 +336,28 @@ def was_reduced(step, current, previous):
                for name in map(step_name, [step, *renamed]) if name in previous["access"])
 
 
+def check_unlisted(steps, previous):
+    """Returns the collections that the policy lacks. Refuses to remove the grants of one that it did not have at the
+    last run either, because a failover brings such collections. A mirror's copy may lose its grants."""
+    unlisted = {step["collection"]: step.get("value") for step in steps
+                if (step["action"], step["entry"]) == ("leave", "collection") and not step["collection"].startswith("kho.")}
+    for step in steps:
+        name = step.get("collection")
+        if step["action"] != "remove" or name not in unlisted or unlisted[name] == "mirrored":
+            continue
+        if step_name(step) not in previous["access"] or name in previous.get("unlisted", []):
+            raise Refusal(f"policy.conf lacks the collection {name}, so its services would lose their access. List it "
+                          "with the grants that it should keep. After a failover, run 'kho policy export >policy.conf'.")
+    return list(unlisted)
+
+
 def apply(policy):
     """Applies a policy file, unless that would give back what an admin has withdrawn since the last run."""
     current = policy_of(read_map()[0])
     previous = state["policy"] or current
     is_new = current["cluster"] != previous["cluster"]
-    undone = []
-    for step in json.loads(kho("policy", "apply", policy, "--plan", "--json"))["steps"]:
+    steps, undone = json.loads(kho("policy", "apply", policy, "--plan", "--json"))["steps"], []
+    for step in steps:
         if (is_new and settings["start_over"]) or not was_reduced(step, current, previous):
             continue
         if step["action"] == "add" or (step["action"] == "change" and
@@ -351,6 +367,7 @@ def apply(policy):
         raise Refusal(f"This access was withdrawn since the last run: {'; '.join(undone)}. Withdraw it in policy.conf "
                       "or the inventory too, or give it back with 'kho grant add' or 'kho auditor add'."
                       + (" If this new cluster will not be restored, add -e start_over=true." if is_new else ""))
+    unlisted = check_unlisted(steps, previous)
     try:
         print(kho("policy", "apply", policy), end="")
     except Undelivered as cause:
@@ -361,7 +378,7 @@ def apply(policy):
             print(cause, file=sys.stderr)
             sys.exit(EXIT_UNDELIVERED)
     finally:  # The change may be committed although the command has failed.
-        state["policy"] = policy_of(read_map()[0])
+        state["policy"] = policy_of(read_map()[0]) | {"unlisted": unlisted}
         save()
 
 

@@ -156,6 +156,21 @@ def test_a_withdrawal_outlasts_a_rename_and_a_restore(site):
     site.apply("citizens", start_over=True)
 
 
+@pytest.mark.slow
+def test_the_targets_policy_locks_no_service_out_after_a_failover(site):
+    source = site.new_cluster("source")
+    source.kho("collection", "create", "people")
+    source.grant("tax", "people", "read")
+    source.kho("mirror", "sync", "people", "--to", site.main.cluster)
+    site.apply("local")
+    site.main.kho("mirror", "promote", "people", "--accept-grants", "--yes")
+    for _ in range(2):
+        assert "lacks the collection people" in site.apply("local", expect=1)
+    site.apply("people")
+    grants = site.main.kho("grant", "ls").text
+    assert "people" in grants and "local" not in grants, "deleting a section still withdraws its grants"
+
+
 def test_a_mirror_is_an_admin_of_its_target_alone(site):
     spare, holder = site.new_cluster("spare"), "link admin mirror-link"
     site.targets.append(spare.cluster)
