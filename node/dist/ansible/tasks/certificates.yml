@@ -56,9 +56,9 @@
   delegate_to: localhost
   become: false
 
-- name: Install the retired roots, whose signatures the audit archive still has
+- name: Install the retired roots, whose signatures the audit archive and the receipts still have
   copy: {src: "{{ pki }}/ca.old.pem", dest: "{{ item.certs }}/ca.old.pem", mode: "644"}
-  loop: "{{ certified_parties if 'audit' in jobs and (pki ~ '/ca.old.pem') is exists else [] }}"
+  loop: "{{ certified_parties if ('audit' in jobs or 'receipts' in jobs) and (pki ~ '/ca.old.pem') is exists else [] }}"
   loop_control: {label: "{{ item.role }} {{ item.name }}"}
 
 - name: Install the CA's certificate
