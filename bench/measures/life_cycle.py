@@ -16,6 +16,7 @@ from measures.backup import backup_words
 from script import ROOT
 
 SHARDS = 2
+MEMORY_PER_KEY = 64  # the bytes that the sizing guide gives for such groups, with a margin
 CITIZENS_PER_IMPORT = 20_000
 LOAD_PAUSE_S = 0.2
 LIFETIME_S = 10
@@ -143,12 +144,12 @@ def run_jobs(nodes, load, erased, restored):
 def measure_life_cycle(bench):
     """30 million short records in groups go through erasures, a backup, expiry, a rebuild, the restore of a citizen
     and a full restore, unthrottled and beside a light load. Fails unless the collection and its restored copy equal
-    the source. The times include the nodes'. Needs python3-cffi, and about 12 GB of memory and 20 GB of disk."""
+    the source. The times include the nodes'. Needs python3-cffi, and about 12 GB of memory and 25 GB of disk."""
     count = max(bench.scaled(30_000_000) // RECORDS_PER_CITIZEN, 10)
     records, share = count * RECORDS_PER_CITIZEN, max(count // 3000, 1)
     restored, *others = random.sample(range(count), count)
     erased = [others[n * share:(n + 1) * share] for n in range(3)]
-    memory = f"{SHARDS * 600 + 2 * records * 48 // 2**20}M"
+    memory = f"{SHARDS * 600 + 2 * records * MEMORY_PER_KEY // 2**20}M"
     with bench.cluster("--shards", SHARDS, "--memory", memory, "--segment-size", "256M") as nodes:
         nodes.kho("collection", "create", "people", "--separator", "/", "--expiry", "on")
         nodes.kho("status")  # This creates kho.health.

@@ -85,6 +85,8 @@ static inline void store_complete_waiter(struct store *store, struct waiter *wai
 struct wire_list_entry store_list_entry(uint32_t partition, const struct index_entry *entry);
 /* Returns the error with which a repair of a new key would be refused now, or 0. */
 int store_copy_refusal_error(const struct store *store);
+/* Returns how much the index can still grow. */
+uint64_t store_index_room_bytes(const struct store *store);
 /* Clears the memory_full statistic if new keys fit again and none has been refused for a minute. */
 void store_memory_check(struct store *store, struct kho_now now);
 /* Passes the index to the log and the reader, once it exists. */

@@ -241,13 +241,14 @@ uint32_t store_markers(const struct store *store, struct wire_marker *ret, uint3
 /* --- Statistics ------------------------------------------------------------------------------- */
 
 /* Sets the statistics on the room that is left. It needs those on the index and the disk. */
-static void room_stats(const struct store_state *shared, uint64_t key_room, uint64_t *stats)
+static void room_stats(const struct store *store, uint64_t *stats)
 {
+    const struct store_state *shared = &store->shared;
     const struct shard_options *options = &shared->options;
     uint64_t index_bytes = stats[STAT_index_bytes], total = shared->disk_total;
-    stats[STAT_key_room] = key_room;
+    stats[STAT_key_room] = store_key_room(store);
     stats[STAT_memory_percent] =
-        stat_percent(index_bytes, index_bytes + key_room * INDEX_KEY_BYTES);
+        stat_percent(index_bytes, index_bytes + store_index_room_bytes(store));
     /* The disk fills in steps: all shards may create their next segments at the same time. */
     uint64_t used = total - stats[STAT_disk_free] + options->shard_count * options->segment_bytes;
     if (total > 0)
@@ -312,7 +313,7 @@ void store_stats(const struct store *store, uint64_t *stats)
     stats[STAT_purge_overdue] += store->scrub.purge_check.overdue;
     stats[STAT_erasure_pending_bytes] +=
         recompaction_marked_bytes(shared, manifest->erasure.boundary);
-    room_stats(shared, store_key_room(store), stats);
+    room_stats(store, stats);
     store_health_stats(store, stats);
 }
 

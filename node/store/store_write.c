@@ -146,7 +146,7 @@ static uint64_t borrowed_bytes(const struct store *store)
     return store->shared.env->transient_bytes + store->compaction.recluster.bytes;
 }
 
-uint64_t store_key_room(const struct store *store)
+uint64_t store_index_room_bytes(const struct store *store)
 {
     const struct store_state *shared = &store->shared;
     const struct shard_env *env = shared->env;
@@ -155,7 +155,14 @@ uint64_t store_key_room(const struct store *store)
     uint64_t kept = env->memory_bytes - borrowed_bytes(store) - cache_bytes(store->reader.cache) +
                     env->memory_max / 32;
     uint64_t limit = kho_min(memory_for_keys(env), kept - index_bytes + SLAB_TOTAL_BYTES_MAX);
-    return (limit - kho_min(kept, limit)) / INDEX_KEY_BYTES;
+    return limit - kho_min(kept, limit);
+}
+
+uint64_t store_key_room(const struct store *store)
+{
+    const struct index *index = store->shared.index;
+    uint64_t key_bytes = index != NULL ? index_key_bytes(index) : INDEX_KEY_BYTES;
+    return store_index_room_bytes(store) / key_bytes;
 }
 
 uint64_t store_key_capacity(const struct store *store)

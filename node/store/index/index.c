@@ -883,3 +883,12 @@ uint64_t index_memory(const struct index *index)
 {
     return sizeof *index + index->allocator.bytes;
 }
+
+uint64_t index_key_bytes(const struct index *index)
+{
+    enum { SAMPLE_KEYS_MIN = 1000000 };
+    if (index->totals.count < SAMPLE_KEYS_MIN)
+        return INDEX_KEY_BYTES;
+    uint64_t mean = index_memory(index) / index->totals.count;
+    return kho_min(kho_max(mean, INDEX_KEY_BYTES), INDEX_KEY_BYTES_MAX);
+}

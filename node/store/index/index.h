@@ -11,6 +11,9 @@
  * tombstone), location 6, value length 3, and some unused space. A value of exactly 16 MiB counts
  * as one byte shorter, on every replica alike.
  *
+ * The keys of a group share 16 bits, so a group that exceeds a bucket needs a full directory of
+ * 1 KiB. A table's groups share 256 such directories, so this matters only while it has few groups.
+ *
  * Each table maintains a digest: the record count, the bytes (record headers and values, without
  * keys), and the sum modulo 2^128 of XXH3-128(fingerprint, version), seeded with the cluster's
  * seed. It is a sum because XOR would hide a duplicated entry. Locations and damage do not affect
@@ -28,7 +31,8 @@ struct index;
 
 enum {
     INDEX_ENTRY_BYTES = 29,
-    INDEX_KEY_BYTES = 32,           /* what a key takes in total */
+    INDEX_KEY_BYTES = 32,           /* what a key normally takes in total */
+    INDEX_KEY_BYTES_MAX = 50,       /* the same, if every 65 keys need a full directory */
     INDEX_GROUP = 32,               /* keys per batched lookup; one bit each in the result mask */
     INDEX_VALUE_MAX = (1 << 24) - 1 /* longer values are recorded with this length */
 };
@@ -172,5 +176,8 @@ uint64_t index_collection_tombstones(const struct index *index, uint32_t collect
 /* Returns the sum of the digests of all tables. */
 void index_totals(const struct index *index, struct index_digest *ret_totals);
 uint64_t index_memory(const struct index *index);
+/* Estimates the memory of each further key from the present ones. A small index gives
+ * INDEX_KEY_BYTES, because its fixed costs would distort the mean. */
+uint64_t index_key_bytes(const struct index *index);
 
 #endif

@@ -377,6 +377,31 @@ static void test_large_group(void **state)
     fixture_destroy(f);
 }
 
+/* Tables with few groups of 100 keys need more memory per key, and the estimate predicts that. */
+static void test_estimate_for_sparse_groups(void **state)
+{
+    (void)state;
+    enum { SAMPLE = 1000000, FURTHER = 200000, PER_GROUP = 100, PER_TABLE = 50 * PER_GROUP };
+    struct fixture *f = fixture_create(UINT64_MAX, 32);
+    uint64_t group = 0, sample_bytes = 0, estimate = 0;
+    assert_int_equal(index_key_bytes(f->index), INDEX_KEY_BYTES);
+    for (uint32_t count = 0; count < SAMPLE + FURTHER; count++) {
+        if (count == SAMPLE) {
+            sample_bytes = index_memory(f->index);
+            estimate = index_key_bytes(f->index);
+        }
+        if (count % PER_GROUP == 0)
+            group = kho_random_next(&f->random) & KHO_GROUP_MASK;
+        struct index_entry e = random_entry(f, random_fingerprint(f, 0));
+        e.fingerprint.high = group | (e.fingerprint.high & ~KHO_GROUP_MASK);
+        assert_int_equal(put(f->index, 1 + count / PER_TABLE, 0, &e), 0);
+    }
+    uint64_t actual = (index_memory(f->index) - sample_bytes) / FURTHER;
+    assert_in_range(actual, 40, INDEX_KEY_BYTES_MAX);
+    assert_in_range(estimate, actual - 1, actual + 2);
+    fixture_destroy(f);
+}
+
 /* Dropping a partition removes its entries in all collections, and no other entries. */
 static void test_drop_partition(void **state)
 {
@@ -835,6 +860,7 @@ int main(void)
         cmocka_unit_test(test_agrees_with_a_model),
         cmocka_unit_test(test_clustered_fingerprints),
         cmocka_unit_test(test_large_group),
+        cmocka_unit_test(test_estimate_for_sparse_groups),
         cmocka_unit_test(test_drop_partition),
         cmocka_unit_test(test_drop_collection),
         cmocka_unit_test(test_collections_sorted),
