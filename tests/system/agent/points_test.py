@@ -113,7 +113,7 @@ def test_long_full_point_catches_up_before_it_takes_the_lock(clock, cluster):
                    "--cluster", cluster.cluster)
     pause_at(10 ** 5)
     clock.step(61)
-    fill(cluster, "records", 240, 100000)
+    fill(cluster, "records", 400, 100000)  # The file lags behind by the records that its index still sorts.
     moment()
     pause_at(25 * 10 ** 6)  # The first round cannot have so much.
     assert points() == ["000001.full"]
