@@ -21,7 +21,7 @@ def read_all(nodes, collection, memory):
 
 def per_record(bench, records, memory):
     """Works like read_all() for a new cluster, without the costs of an empty collection."""
-    with bench.cluster("--memory", f"{512 + records * 50 // 2**20}M", "--segment-size", "256M") as nodes:
+    with bench.cluster("--memory", f"{512 + records * 60 // 2**20}M", "--segment-size", "256M") as nodes:
         load(nodes, "empty", 0)
         fixed = read_all(nodes, "empty", memory)
         load(nodes, "people", records)
@@ -31,7 +31,7 @@ def per_record(bench, records, memory):
 
 def measure_scan(bench):
     """The rates of a scan and a full backup of 5 million freshly loaded records, over those of 3 % as many.
-    The scan's memory shrinks with the data. --size 20 is the real case, and needs 80 GB of disk and 17 GB of memory."""
+    The scan's memory shrinks with the data. --size 20 is the real case, and needs 80 GB of disk and 19 GB of memory."""
     records = bench.scaled(5_000_000)
     memory = min(SCAN_MEMORY, SCAN_MEMORY * records // 100_000_000)
     few, many = per_record(bench, max(1, records * 3 // 100), memory), per_record(bench, records, memory)
