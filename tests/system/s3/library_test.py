@@ -1,6 +1,7 @@
 """A service stores and reads objects through libkho, and shares them with S3 and the command line."""
 
 import asyncio
+import contextlib
 import gc
 import hashlib
 import io
@@ -42,6 +43,14 @@ def store(site, name, data, collection="scans", **options):
     with site.client.create_object(collection, name, **options) as file:
         file.write(data)
     return file.info
+
+
+@contextlib.contextmanager
+def writing_to_all_replicas(site):
+    """Lends a new client. A flush of the shared one would also report the writes that earlier changes of the map cut short."""
+    with connect(site, site.service, refuse_objects=None) as client:
+        yield client
+        client.flush()
 
 
 def fails(name):
@@ -289,8 +298,8 @@ def readers(site, collection, name):
 def test_only_a_response_with_data_is_audited_as_a_read(site, data):
     group = f"9-{len(data)}"
     name, client = group + "/scan", site.client
-    store(site, name, data)
-    client.flush()
+    with writing_to_all_replicas(site) as writer, writer.create_object("scans", name) as file:
+        file.write(data)
     with kho.acting_as("Lan"):
         assert [info.size for info in client.list_objects("scans", group=group)] == [len(data)]
         assert client.stat_object("scans", name).size == len(data)
@@ -310,8 +319,8 @@ def test_only_a_response_with_data_is_audited_as_a_read(site, data):
 
 
 def test_a_listing_of_records_is_a_read_only_with_values(site):
-    site.client.put("notes", "k", "secret")
-    site.client.flush()
+    with writing_to_all_replicas(site) as writer:
+        writer.put("notes", "k", "secret")
     for actor, values in ("Lan", False), ("Minh", True):
         with kho.acting_as(actor):
             assert [record.length for page in site.client.list("notes", values=values) for record in page] == [6]

@@ -275,11 +275,13 @@ def test_places_for_requests_follow_the_limit_on_open_files(cluster):
     assert "allows only 138 connections" in gateway.log()
     other, = add_callers(gateway, 1)
     stalled = [connect(gateway) for _ in range(8)]  # One caller gets 8 of the 10 places.
-    for connection in stalled:
+    await_active(gateway, 0)  # A request keeps its place for a moment after its response.
+    for count, connection in enumerate(stalled, 1):
         connection.sendall(put("stalled", 2) + b"1")
-    await_active(gateway, 8)
+        await_active(gateway, count)
     wait_for("a stalled request is replaced", lambda: send(gateway, put("urgent", 0)) == (200, b""), 15)
     assert response_on(stalled[0]) == (503, "SlowDown")
+    await_active(gateway, 7)
 
     say("requests that wait for the cluster keep their places")
     pids = [cluster.pid(name) for name in cluster.names]
