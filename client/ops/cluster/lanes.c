@@ -49,7 +49,7 @@ unsigned lanes_choose(const struct connection *connection, uint64_t lane_bytes)
     count = kho_min(count, lanes_of_machine(lane_bytes));
     if (target->bulk_rate != NULL && units_parse_size(target->bulk_rate, &rate))
         count = kho_min(count, rate / LANE_RATE + 1);
-    while (topology_fewest_shards(connection->client) % count != 0)
+    while (count > 1 && topology_fewest_shards(connection->client) % count != 0)
         count--;
     return (unsigned)count;
 }

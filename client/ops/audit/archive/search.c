@@ -517,10 +517,10 @@ static void row_prefetch(const struct index_row *row, struct crypto_bytes volume
 static bool rows_select(struct search *search, struct crypto_bytes index, struct period period,
                         struct crypto_bytes volume)
 {
-    for (uint16_t bucket = 0; bucket < INDEX_BUCKETS; bucket++) {
+    for (unsigned bucket = 0; bucket < INDEX_BUCKETS; bucket++) {
         if (search->wanted[bucket] &&
             periods_overlap(period, period_of(search, bucket == BUCKET_EVENTS)) &&
-            !index_lookup(index, bucket, row_consider, search)) {
+            !index_lookup(index, (uint16_t)bucket, row_consider, search)) {
             search->candidate_count = 0;
             return false;
         }
