@@ -256,9 +256,8 @@ def test_a_forgotten_writer_is_reported(site, warnings, program):
 
 @contextmanager
 def hanging_quorum(site):
-    for node in "ab":
-        site.signal(node, signal.SIGSTOP)
     try:
+        site.pause("a", "b")
         yield
     finally:
         for node in "ab":

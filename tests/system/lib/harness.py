@@ -445,6 +445,16 @@ class Cluster(Access):
     def signal(self, name, number):
         os.kill(self.pid(name), number)
 
+    def pause(self, *names):
+        """Stops nodes until SIGCONT. Their shards still respond until one thread has taken the signal."""
+        def has_stopped(name):
+            with open("/proc/%d/stat" % self.pid(name), encoding="ascii") as stat:
+                return ") T " in stat.read()
+
+        for name in names:
+            self.signal(name, signal.SIGSTOP)
+        wait_for("the nodes have stopped", lambda: all(map(has_stopped, names)))
+
     def kill(self, *names):
         for name in names:
             self.kho("local", "kill", name)

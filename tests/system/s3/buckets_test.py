@@ -22,6 +22,11 @@ def collections(cluster):
     return [entry["name"] for entry in cluster.kho("collection", "ls", "--all", "--json").json()["collections"]]
 
 
+def await_all_replicas(cluster, bucket):
+    """A put returns as soon as a quorum has it."""
+    wait_for("equal replicas", lambda: cluster.kho("verify", bucket, expect=None).code == 0)
+
+
 def test_grants_decide(cluster, gateway):
     s3 = gateway.s3
     for name in "readable", "secret":
@@ -146,6 +151,7 @@ def test_audit_log_names_who_has_listed(cluster):
     for bucket in "records", "scans":
         for key in "a", "b/1", "c":
             gateway.s3.put_object(Bucket=bucket, Key=key, Body=b"v")
+        await_all_replicas(cluster, bucket)  # Otherwise a look-up may have to read and rewrite a record.
         gateway.s3.list_objects_v2(Bucket=bucket, Prefix="none")
         page = gateway.client("minh").list_objects_v2(Bucket=bucket, Delimiter="/", MaxKeys=2)
         assert ([entry["Key"] for entry in page["Contents"]], page["CommonPrefixes"]) == (["a"], [{"Prefix": "b/"}])
@@ -165,6 +171,7 @@ def test_full_quota_and_outage(cluster, gateway):
     with pytest.raises(s3.exceptions.ClientError, match="QuotaExceeded"):
         for number in range(200):
             s3.put_object(Bucket="records", Key=str(number), Body=os.urandom(100000))
+            await_all_replicas(cluster, "records")  # A lagging one would accept the put that the others refuse.
     assert error_of(s3.get_object, Bucket="records", Key=str(number)) == (404, "NoSuchKey")
     cluster.kill("b", "c")
     for call in s3.get_object, s3.delete_object:

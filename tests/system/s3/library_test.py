@@ -134,9 +134,8 @@ def test_a_failed_write_is_final_and_a_failed_read_is_not(site):
     old = store(site, "5/a", DATA)
     writer = site.client.create_object("scans", "5/a", timeout=0.1)
     reader = site.client.open_object("scans", "5/a", timeout=3)
-    for node in "ab":
-        site.signal(node, signal.SIGSTOP)
     try:
+        site.pause("a", "b")
         for call in lambda: writer.write(DATA * 3), reader.read:
             with pytest.raises(kho.Error):
                 call()
@@ -298,8 +297,10 @@ def readers(site, collection, name):
 def test_only_a_response_with_data_is_audited_as_a_read(site, data):
     group = f"9-{len(data)}"
     name, client = group + "/scan", site.client
+    site.gateway.stop()  # If its key table's feed met the write in flight, that could cause a rewrite, which reads.
     with writing_to_all_replicas(site) as writer, writer.create_object("scans", name) as file:
         file.write(data)
+    site.gateway.start()
     with kho.acting_as("Lan"):
         assert [info.size for info in client.list_objects("scans", group=group)] == [len(data)]
         assert client.stat_object("scans", name).size == len(data)

@@ -286,8 +286,7 @@ def test_places_for_requests_follow_the_limit_on_open_files(cluster):
     say("requests that wait for the cluster keep their places")
     pids = [cluster.pid(name) for name in cluster.names]
     try:
-        for pid in pids:
-            os.kill(pid, signal.SIGSTOP)
+        cluster.pause(*cluster.names)
         for connection in stalled[1:]:
             connection.sendall(b"2")
         stalled[0] = connect(gateway)
