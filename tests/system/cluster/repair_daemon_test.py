@@ -111,14 +111,18 @@ def test_daemons_repair_take_over_and_outlast_an_outage(cluster):
     assert job(cluster)["holder"].endswith(":%d" % second.process.pid), "the job names its new holder"
 
     say("a single daemon repairs a node soon after it returns")
+    earlier = len(second.lines())
     cluster.kill("c")
     write(cluster, 3)
+    wait_for("the daemon misses the node", lambda: "node_unreachable" in second.events()[earlier:])
     cluster.start("c")
     returned = time.monotonic()
     wait_for("all replicas are equal", lambda: replicas_equal(cluster), 60)
     say("after %.1f s" % (time.monotonic() - returned))
 
     say("an idle daemon logs nothing")
+    # A periodic repair can end before the check that notices the node's return.
+    wait_for("the daemon logs the return", lambda: "node_reachable" in second.events()[earlier:])
     wait_for("the repair has finished", lambda: second.events().count("repair_started") <=
              second.events().count("repair_ended"))
     time.sleep(1)

@@ -86,8 +86,8 @@ def summary(answer):
     return [(row["service"], row["purpose"], row["action"]) for row in answer["accesses"]]
 
 
-def collector(site, certs=AUDITOR):
-    return Program(AGENT, "--cluster", site.seeds, "audit", "audit", "--certs", certs)
+def collector(site, certs=AUDITOR, prefix=()):
+    return Program(*prefix, AGENT, "--cluster", site.seeds, "audit", "audit", "--certs", certs)
 
 
 @pytest.fixture
@@ -213,6 +213,7 @@ def test_admin_who_turns_auditing_off_for_a_moment_appears_in_the_answer(site):
 
 def test_archive_stays_complete_through_full_logs_and_cluster_changes(clusters, site):
     site.kho("put", "people", KEY, VALUE, certs="pki/service/civil")
+    site.kho("repair")  # A command does not wait long for the last replica.
 
     say("nothing audited is served while the logs are full")
     for node in site.nodes:
@@ -226,8 +227,7 @@ def test_archive_stays_complete_through_full_logs_and_cluster_changes(clusters, 
 
     say("the collector outlasts a full disk, and then frees the logs")
     shutil.copytree(path(AUDITOR), path("installed"))
-    running = collector(site, "installed")
-    resource.prlimit(running.process.pid, resource.RLIMIT_FSIZE, (200000, resource.RLIM_INFINITY))
+    running = collector(site, "installed", prefix=("prlimit", "--fsize=200000:unlimited"))
     while b"retrying" not in running.process.stderr.readline():
         assert running.running(), "the collector keeps running"
     resource.prlimit(running.process.pid, resource.RLIMIT_FSIZE, (resource.RLIM_INFINITY,) * 2)
