@@ -25,7 +25,8 @@
 #include "client/lib/rpc/clock_relay.h"
 #include "client/lib/rpc/clock_skew.h"
 
-/* A replica may need a moment to receive a tombstone or a map that has already been sent. */
+/* A replica may need a moment to receive a tombstone or a map that has already been sent. The
+ * limit applies only while no catch-up makes progress, and the call can do without that replica. */
 #define RETRY_NS    (20 * CLIENT_MS_NS)
 #define RETRIES_MAX 5u
 
@@ -213,7 +214,7 @@ static int receipt_prepare(struct client *client, struct erasure_call *call, str
     if (!map_is_signed(&client->map))
         return KHO_EUNSIGNED;
     key_list_clear(client, &call->keys); /* discard the keys of an earlier attempt */
-    call->deleted = 0;
+    call->deleted = call->catch_up.checked = call->catch_up.lagging = 0;
     call->pass = ERASE_MARKERS;
     int status = call->started ? 0 : receipt_begin(client, call, now);
     if (status != 0)
@@ -329,10 +330,7 @@ static void shard_send(struct client *client, struct erasure_call *call,
 {
     if (!shard_is_asked(client, call, shard) || !shard_request(client, call, shard))
         return;
-    /* The request gets half of the remaining time, so a hung shard leaves time for later steps. */
-    uint64_t deadline_ns = call->base.call.deadline_ns;
-    shard->request.deadline_ns =
-        deadline_ns - (deadline_ns - kho_min(now.mono_ns, deadline_ns)) / 2;
+    shard->request.deadline_ns = erasure_halfway_ns(call, now);
     shard->request.label = &call->label;
     shard->request.frame = shard_frame;
     shard->request.end = shard_ended;
@@ -464,6 +462,26 @@ static int listing_ended(struct client *client, struct erasure_call *call)
     return call->started || call->has_deleted || call->conditional ? ERASE_AUTHORISE : ERASE_HOLDS;
 }
 
+static bool tombstones_are_missing(const struct erasure_call *call)
+{
+    return call->has_deleted && some_shard_has(call, KHO_ENOTDELETED);
+}
+
+/* The first attempt needs no catch-up, because the missing tombstones are usually in flight. */
+static int catch_up_continue(struct erasure_call *call)
+{
+    if (call->outdated || call->retries == 0 || !tombstones_are_missing(call))
+        return ERASE_DONE;
+    if (call->catch_up.checked < call->receipt->claim.key_count)
+        return ERASE_CATCH_UP;
+    uint32_t lagging = call->catch_up.lagging;
+    if (lagging > 0 && (call->catch_up.fewest == 0 || lagging < call->catch_up.fewest)) {
+        call->catch_up.fewest = lagging;
+        call->retries = 0;
+    }
+    return ERASE_DONE;
+}
+
 static int step_next(struct client *client, struct erasure_call *call, struct kho_now now)
 {
     int status = call->error;
@@ -503,6 +521,9 @@ static int step_next(struct client *client, struct erasure_call *call, struct kh
         await_restore(client, call);
         status = receipt_bind(client->crypto, call->receipt);
         return status != 0 ? status : ERASE_PROGRESS;
+    case ERASE_PROGRESS:
+    case ERASE_CATCH_UP:
+        return catch_up_continue(call);
     default:
         return ERASE_DONE;
     }
@@ -540,7 +561,9 @@ static void attempt_ended(struct client *client, struct erasure_call *call, int 
                           struct kho_now now)
 {
     bool lagging = some_shard_has(call, KHO_EBEHIND) || some_shard_has(call, KHO_EBUSY) ||
-                   (call->has_deleted && some_shard_has(call, KHO_ENOTDELETED));
+                   tombstones_are_missing(call);
+    bool needs_lagging =
+        lagging && (status != 0 || !is_authentic(call->receipt, &call->receipt->map));
     uint64_t retry_ns = now.mono_ns + (call->outdated ? 0 : RETRY_NS << call->retries);
     bool early = status == -EAGAIN && call->request.time_ms <= call->promised_ms;
     bool retry = early || (status == 0 && call->outdated);
@@ -551,9 +574,10 @@ static void attempt_ended(struct client *client, struct erasure_call *call, int 
     /* The ledger's replicas accept a version from far ahead once the clocks have been relayed. */
     lagging = (lagging && (status == 0 || status == KHO_EUNAVAILABLE)) ||
               (status == KHO_ETOOFAR && call->step == ERASE_RECORD);
-    if (lagging && call->retries < RETRIES_MAX) {
+    if (lagging && (needs_lagging || call->retries < RETRIES_MAX) &&
+        retry_ns < erasure_halfway_ns(call, now)) {
         retry = true;
-        call->retries++;
+        call->retries += call->retries < RETRIES_MAX;
     }
     if (status == 0 && !retry &&
         (call->clock_serial != 0 || !is_authentic(call->receipt, &call->receipt->map)))
@@ -613,7 +637,7 @@ static void step_ended(struct client *client, struct erasure_call *call, struct 
             ledger_create(client, call, now);
             return;
         }
-        if (next < ERASE_AUTHORISE || next > ERASE_RENEW) {
+        if ((next < ERASE_AUTHORISE || next > ERASE_RENEW) && next != ERASE_CATCH_UP) {
             step_send(client, call, now);
             continue;
         }

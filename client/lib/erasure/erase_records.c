@@ -6,12 +6,17 @@
  * finds later is deleted only if the ledger has the entry of its group, with the receipt's time. A
  * receipt alone therefore deletes nothing.
  *
- * A call that fails ends the erasure, and leaves the receipt as it was. */
+ * A delete needs only a quorum, but a replica signs only if it has every tombstone. Many deletes
+ * evict each other's promises, so each replica may refuse some. A catch-up rewrites those
+ * tombstones (R8.7). That keeps their origins, and cannot replace a newer record.
+ *
+ * Any other call that fails ends the erasure, and leaves the receipt as it was. */
 #include "client/lib/erasure/erasure_call.h"
 
 #include "client/lib/kv/items.h"
 #include "client/lib/kv/kv_call.h"
 #include "client/lib/kv/lifetime.h"
+#include "client/lib/kv/state/proposer.h"
 
 static void records_ended(struct client *client, struct kv_call *records, struct kho_now now);
 
@@ -23,8 +28,10 @@ static int records_start(struct client *client, struct erasure_call *call, struc
     KHO_ASSERT(call->authentic); /* R14.9 */
     records->is_erasure = true;
     records->label = call->label;
-    int status = kv_call_start_internal(client, records, collection, call->base.call.deadline_ns,
-                                        records_ended, now);
+    uint64_t deadline_ns =
+        records->is_catch_up ? erasure_halfway_ns(call, now) : call->base.call.deadline_ns;
+    int status =
+        kv_call_start_internal(client, records, collection, deadline_ns, records_ended, now);
     if (status != 0)
         return status;
     records->call.done.context = call;
@@ -224,10 +231,49 @@ static int delete_ended(const struct client *client, struct erasure_call *call,
     return status;
 }
 
+/* --- Catching up ------------------------------------------------------------------------------ */
+
+/* Starts a catch-up of the receipt's keys in the next collection. */
+static int catch_up_start(struct client *client, struct erasure_call *call, struct kho_now now)
+{
+    const struct receipt_claim *claim = &call->receipt->claim;
+    const struct kho_receipt_key *keys = claim->keys + call->catch_up.checked;
+    uint32_t id = receipt_scheme(claim, keys->copy).collection, count = 0;
+    uint64_t bytes = 0;
+    while (call->catch_up.checked + count < claim->key_count && keys[count].copy == keys->copy)
+        bytes += keys[count++].key_len;
+    call->catch_up.checked += count;
+    if (map_collection_by_id(&client->map, id) < 0)
+        return 0;
+    struct kv_call *stat = kv_call_create(client, CLIENT_STAT, count, bytes, false);
+    if (stat == NULL)
+        return -ENOMEM;
+    for (uint32_t i = 0; i < count; i++) {
+        const struct kho_item item = {.key = keys[i].key, .key_len = keys[i].key_len};
+        int status = items_set(client, stat, i, &item);
+        KHO_ASSERT(status == 0);
+    }
+    stat->is_catch_up = true;
+    int status = records_start(client, call, stat, id, now);
+    for (uint32_t i = 0; i < count && status > 0; i++)
+        proposer_of(&stat->key_ops[i])->search.at_least =
+            (struct version){keys[i].version.counter, keys[i].version.writer};
+    return status;
+}
+
+/* Ignores failures, because the next attempt shows which shards can sign. */
+static void catch_up_ended(struct erasure_call *call, const struct kv_call *stat)
+{
+    for (uint32_t i = 0; i < stat->count; i++)
+        call->catch_up.lagging += ballot_of(&stat->key_ops[i])->kind == BALLOT_REWRITE;
+}
+
 /* --- Interface -------------------------------------------------------------------------------- */
 
 int erasure_records_start(struct client *client, struct erasure_call *call, struct kho_now now)
 {
+    if (call->step == ERASE_CATCH_UP)
+        return catch_up_start(client, call, now);
     KHO_ASSERT(call->step >= ERASE_AUTHORISE && call->step <= ERASE_RENEW);
     if (call->step == ERASE_AUTHORISE)
         return authorise_start(client, call, now);
@@ -240,8 +286,13 @@ static void records_ended(struct client *client, struct kv_call *records, struct
     if (call == NULL)
         return;
     call->records = NULL;
-    bool of_keys = call->step == ERASE_DELETE || call->step == ERASE_RENEW;
-    int status = of_keys ? delete_ended(client, call, records) : ledger_ended(records);
+    int status = 0;
+    if (call->step == ERASE_CATCH_UP)
+        catch_up_ended(call, records);
+    else if (call->step == ERASE_DELETE || call->step == ERASE_RENEW)
+        status = delete_ended(client, call, records);
+    else
+        status = ledger_ended(records);
     erasure_records_ended(client, call, status, now);
 }
 

@@ -20,6 +20,7 @@ enum erasure_step {
     ERASE_RELIST,     /* check that the groups have got no further key */
     ERASE_BOUNDARIES, /* ask for the boundaries that are missing or outdated */
     ERASE_PROGRESS,   /* query each shard's progress again, now that the boundaries are signed */
+    ERASE_CATCH_UP,   /* rewrite the tombstones that replicas lack, for the next attempt */
     ERASE_DONE
 };
 
@@ -88,6 +89,12 @@ struct erasure_call {
     bool has_recorded;                /* an attempt of this new erasure has written its entries */
     char refusal[CLIENT_DENIAL_SIZE]; /* says which legal hold forbids the erasure */
 
+    struct {
+        uint32_t checked; /* how many of the receipt's keys this attempt has gone through */
+        uint32_t lagging; /* how many of those needed a rewrite */
+        uint32_t fewest;  /* the lowest `lagging` of the earlier attempts that had any, or 0 */
+    } catch_up;
+
     enum erasure_step step;
     unsigned retries;
     uint64_t map_hash;            /* hash of the map that this attempt uses */
@@ -96,6 +103,14 @@ struct erasure_call {
     uint32_t shard_count, waiting;
     int error; /* if not 0, the call fails with this error when the step ends */
 };
+
+/* Returns when half of the call's remaining time is over. A wait that a hung shard can prolong ends
+ * then, to leave time for the later steps. */
+static inline uint64_t erasure_halfway_ns(const struct erasure_call *call, struct kho_now now)
+{
+    uint64_t deadline_ns = call->base.call.deadline_ns;
+    return deadline_ns - (deadline_ns - kho_min(now.mono_ns, deadline_ns)) / 2;
+}
 
 /* --- erase.c ---------------------------------------------------------------------------------- */
 

@@ -264,7 +264,7 @@ int kv_call_start_internal(struct client *client, struct kv_call *call, uint32_t
         return -ENOMEM;
     }
     queue_push(&client->internal_calls, &call->call.link);
-    if (writes) {
+    if (kv_call_stores(call)) {
         call->serial = ++client->write_serial;
         client->unsettled_writes++;
     }

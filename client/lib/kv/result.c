@@ -37,7 +37,7 @@ void result_set_read(struct client *client, struct key_op *key_op, int status)
 {
     struct kho_result *result = &key_op->call->results[key_op->index];
     result->status = status;
-    if (status != 0 && key_op->call->is_catch_up)
+    if (status != 0 && key_op->call->is_catch_up && !key_op->call->is_erasure)
         result_count_abandoned(client, key_op);
     if (status == 0 || status == KHO_ENOTFOUND)
         result_set_version(key_op, record_origin(&key_op->record));

@@ -13,12 +13,8 @@ static struct sim_client *officer; /* a service with only the right `erase` */
 static struct fake_crypto officer_keys, other_keys;
 static struct kho_receipt *receipt; /* the latest one */
 
-static void begin(uint32_t nodes)
+static void begin_with(struct cluster_options options)
 {
-    struct cluster_options options;
-    cluster_options_init(&options);
-    options.nodes = nodes;
-    options.shards = 2;
     options.clients = 2;
     options.has_separator = true;
     options.level = KHO_SECURITY_ENFORCED;
@@ -31,6 +27,15 @@ static void begin(uint32_t nodes)
     story_put(s, "42/address", "Hue");
     story_put(s, "421/name", "Binh");
     story_flush(s);
+}
+
+static void begin(uint32_t nodes)
+{
+    struct cluster_options options;
+    cluster_options_init(&options);
+    options.nodes = nodes;
+    options.shards = 2;
+    begin_with(options);
 }
 
 static void end(void)
@@ -672,6 +677,79 @@ static void a_large_group_is_erased_in_parts(void **state)
     end();
 }
 
+/* Many collections leave each a small table of promises. The deletes evict each other's promises,
+ * so every replica refuses some tombstones. All but the `hung` nodes sign without a repair. */
+static void erase_with_evictions(uint8_t nodes, unsigned hung, bool as_admin, unsigned keys)
+{
+    struct cluster_options options;
+    cluster_options_init(&options);
+    options.nodes = options.replicas = nodes;
+    options.filler_collections = 200;
+    begin_with(options);
+    story_fill(s, "7/", keys);
+    story_flush(s);
+    for (unsigned i = 0; i < hung; i++)
+        node_pause(&s->nodes[i], 600 * SIM_S);
+    struct sim_client *eraser = as_admin ? s->client : officer;
+    assert_int_equal(erase(eraser, "7", KHO_ERASE_GROUPS), 0);
+    assert_true(observed(s, eraser->index)->cas_rewrites > 0);
+    assert_int_equal(receipt->key_count, keys);
+    for (unsigned i = hung; i < nodes; i++)
+        assert_in_range(receipt->nodes[i].wait, KHO_WAIT_NOTHING, KHO_WAIT_RECOMPACTION);
+    end();
+}
+
+static void evicted_promises_do_not_stop_an_admin(void **state)
+{
+    (void)state;
+    erase_with_evictions(3, 0, true, 600);
+}
+
+static void evicted_promises_do_not_stop_an_eraser_that_may_not_read(void **state)
+{
+    (void)state;
+    erase_with_evictions(3, 0, false, 1500);
+}
+
+static void evicted_promises_do_not_stop_a_majority(void **state)
+{
+    (void)state;
+    erase_with_evictions(3, 1, false, 600);
+    erase_with_evictions(5, 1, false, 600);
+}
+
+/* The last node refuses the final tombstone. A put during the catch-up is a new record. */
+static void a_catch_up_keeps_a_newer_record(void **state)
+{
+    const struct kho_item item = {.key = "42/name", .key_len = 7};
+    const struct kho_erasure erasure = {"records", &item, 1, .flags = 0};
+    struct call_result result = {0};
+    struct cluster_options options;
+    (void)state;
+    cluster_options_init(&options);
+    begin_with(options);
+    int submitted = submit_erase(&result, officer, &erasure, 30000);
+    const struct erasure_call *call =
+        KHO_CONTAINER_OF(officer->client->calls.next, struct erasure_call, base.call.link);
+    while (call->step != ERASE_RENEW)
+        assert_true(sim_step(&s->sim) && !result.done);
+    run_to_state(s, &officer->client->internal_calls, KEY_OP_PROPOSING);
+    reach(s, officer->index, N0 | N1);
+    fence(s, 2, counter_in(s, 2000));
+    reach(s, officer->index, ALL_NODES);
+    while (!call->started || call->records == NULL)
+        assert_true(sim_step(&s->sim) && !result.done);
+    run_to_state(s, &officer->client->internal_calls, KEY_OP_PROPOSING);
+    reach(s, officer->index, 0);
+    story_put(s, "42/name", "An again");
+    story_flush(s);
+    reach(s, officer->index, ALL_NODES);
+    assert_int_equal(await(&result, officer, submitted), 0);
+    complete();
+    story_expect(s, "42/name", "An again");
+    end();
+}
+
 /* In a mirror, a record's version is its origin, but the nodes compare ballots. */
 static void a_repeated_erasure_keeps_newer_records(void **state)
 {
@@ -854,6 +932,10 @@ int main(void)
         cmocka_unit_test(a_refused_erasure_deletes_nothing),
         cmocka_unit_test(a_group_needs_a_quorum),
         cmocka_unit_test(a_large_group_is_erased_in_parts),
+        cmocka_unit_test(evicted_promises_do_not_stop_an_admin),
+        cmocka_unit_test(evicted_promises_do_not_stop_an_eraser_that_may_not_read),
+        cmocka_unit_test(evicted_promises_do_not_stop_a_majority),
+        cmocka_unit_test(a_catch_up_keeps_a_newer_record),
         cmocka_unit_test(a_repeated_erasure_keeps_newer_records),
         cmocka_unit_test(a_put_that_follows_a_delete_in_doubt_is_kept),
         cmocka_unit_test(the_map_may_change_at_any_step),

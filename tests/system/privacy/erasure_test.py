@@ -193,7 +193,7 @@ def test_lost_data_directory_keeps_receipts_open_until_it_is_destroyed(clusters,
         "a large group is erased in two parts: %s" % parts
     assert cluster.kho("erase", "citizens", *many, "--receipt", "receipts", "--json").json()["open"] == 2, \
         "4,097 keys get two receipts"
-    cluster.kho("repair")  # So many deletions can evict each other's promises, and a replica then misses one.
+    cluster.kho("repair")  # An erasure leaves out a replica that stalls for seconds.
     assert after_recompactions(cluster) == {"e": "lost_directory"}, "only the lost directory is waited for"
     cluster.kho("node", "destroyed", "e", "--yes")
     assert not waits(cluster, *OFFICER), "all receipts are complete"

@@ -57,14 +57,14 @@ static bool ballot_was_overtaken(int status)
 }
 
 /* Returns true if the ballot should have the promises of all replicas. A receipt needs an erasure's
- * tombstone on each of them, and an eraser may not read, so it cannot catch up. Its first ballots
- * therefore give way to any replica, such as one whose promises are ahead after a restart. */
+ * tombstone on each of them, so its first ballots give way to any replica that can promise, such as
+ * one whose promises are ahead after a restart. After those, a quorum will do. */
 static bool ballot_wants_all(const struct key_op *key_op)
 {
     enum { ERASURE_LOSSES_MAX = 6 };
     const struct kv_call *call = key_op->call;
-    return call->is_catch_up || (call->is_erasure && call->verb == CLIENT_DEL &&
-                                 ballot_of(key_op)->losses < ERASURE_LOSSES_MAX);
+    return call->is_erasure ? !call->in_ledger && ballot_of(key_op)->losses < ERASURE_LOSSES_MAX
+                            : call->is_catch_up;
 }
 
 /* Returns true if this replica's response is worth waiting for after another replica has refused. A
@@ -336,7 +336,8 @@ static enum ballot_outcome ballot_await_all(struct client *client, struct key_op
     /* Limit the wait, because our promises block other writers. */
     ballot_contend(ballot_of(key_op), BALLOT_CONTENDED);
     struct ballot_view view = ballot_summarise(client, key_op, now);
-    if (view.able != placements_all(key_op->placements))
+    if (key_op->call->is_erasure ? (view.able & ~ballot_of(key_op)->promised) == 0
+                                 : view.able != placements_all(key_op->placements))
         return BALLOT_FAILED;
     return view.awaited != 0 ? BALLOT_WAITING_BRIEFLY : ballot_lose(client, key_op, now);
 }
@@ -349,9 +350,9 @@ enum ballot_outcome ballot_check_promises(struct client *client, struct key_op *
     if (ballot_is_unprepared(ballot))
         return BALLOT_SUCCEEDED;
     if (ballot_wants_all(key_op) && ballot->promised != placements_all(key_op->placements) &&
-        (key_op->call->is_catch_up || ballot_has_promises(key_op))) {
+        (!key_op->call->is_erasure || ballot_has_promises(key_op))) {
         enum ballot_outcome outcome = ballot_await_all(client, key_op, now);
-        if (outcome != BALLOT_FAILED || key_op->call->is_catch_up)
+        if (outcome != BALLOT_FAILED || !key_op->call->is_erasure)
             return outcome;
     }
     if (ballot_has_promises(key_op)) {

@@ -8,7 +8,10 @@
  * that all replicas have promised. The rewrite is retained like any write, so it may get a catch-up
  * of its own.
  *
- * The write is abandoned if the stat fails, or if a replica cannot answer or promise. */
+ * The write is abandoned if the stat fails, or if a replica cannot answer or promise.
+ *
+ * An erasure starts its own catch-ups (erase_records.c). They rewrite only tombstones. They leave
+ * out a replica that cannot answer or promise, because the others must still sign the receipt. */
 #include "client/lib/kv/quorum/catch_up.h"
 
 #include "client/lib/kv/quorum/read.h"
@@ -31,17 +34,21 @@ enum catch_up_outcome catch_up_check(struct client *client, struct key_op *key_o
                                      struct kho_now now)
 {
     struct version written = proposer_of(key_op)->search.at_least;
-    bool pending = false, hopeless = false;
+    replica_mask_t unable = 0;
+    bool pending = false;
     reader_probe_all(client, key_op, now);
     key_op->acks = 0;
     REPLICA_FOREACH (r, key_op) {
         if (r->report == REPORT_VERSION && version_compare(r->version, written) >= 0)
             key_op->acks |= replica_op_bit(r);
-        pending |= r->report != REPORT_VERSION;
-        hopeless |=
-            r->session->unavailable || (r->report != REPORT_VERSION && r->stage == REPLICA_OP_IDLE);
+        if (r->session->unavailable || (r->report != REPORT_VERSION && r->stage == REPLICA_OP_IDLE))
+            unable |= replica_op_bit(r);
+        else
+            pending |= r->report != REPORT_VERSION;
     }
-    if (key_op->acks == placements_all(key_op->placements))
+    replica_mask_t left_out = key_op->call->is_erasure ? unable : 0;
+    bool hopeless = unable != left_out;
+    if ((key_op->acks | left_out) == placements_all(key_op->placements))
         return CATCH_UP_COMPLETE;
     if (pending && !hopeless)
         return CATCH_UP_WAITING;

@@ -127,6 +127,14 @@ enum reader_outcome chosen_fetch_target(struct client *client, struct key_op *ke
                                         const struct reader_view *target, struct kho_now now)
 {
     uint32_t collection = key_op->call->collection;
+    /* An eraser may not read, but the header is all that it needs to rewrite a tombstone. */
+    if (key_op->call->is_erasure && !key_op->want_value) {
+        enum reader_outcome outcome = reader_fetch(client, key_op, target, now);
+        if (outcome != READER_SUCCEEDED || record_is_tombstone(&key_op->record))
+            return outcome;
+        if (key_op->call->is_catch_up) /* a newer value is left to its writer */
+            return reader_fail(key_op, KHO_ECHANGED);
+    }
     if (version_is_zero(target->highest)) {
         /* Rewriting an absent key writes a tombstone. That cannot be attested, so it needs the
          * right to delete. */

@@ -10,7 +10,9 @@
  * verdict. Later writes can hide the verdict for ever.
  *
  * That rewrite may be a tombstone, which a ledger refuses. A ledger's entry may be stored twice,
- * so it needs no verdict. It is put again, and stays in doubt until that succeeds. */
+ * so it needs no verdict. It is put again, and stays in doubt until that succeeds. The same goes
+ * for an erasure's unconditional delete, because an eraser may lack the right to rewrite a value.
+ */
 #include "client/lib/kv/quorum/doubt.h"
 
 #include "client/lib/kv/state/token.h"

@@ -309,16 +309,19 @@ static inline bool key_op_in_doubt(const struct key_op *key_op)
 {
     return key_op->doubt != DOUBT_NONE;
 }
-/* Returns true if the write must learn whether it was applied before it goes on (doubt.c). */
-static inline bool key_op_needs_verdict(const struct key_op *key_op)
-{
-    return key_op_in_doubt(key_op) && !key_op->call->in_ledger;
-}
 
 static inline struct key_condition key_op_condition(const struct key_op *key_op)
 {
     const struct key_condition *conditions = key_op->call->conditions;
     return conditions != NULL ? conditions[key_op->index] : (struct key_condition){0};
+}
+
+/* Returns true if the write must learn whether it was applied before it goes on (doubt.c). */
+static inline bool key_op_needs_verdict(const struct key_op *key_op)
+{
+    if (!key_op_in_doubt(key_op) || key_op->call->in_ledger)
+        return false;
+    return !key_op->call->is_erasure || key_op_condition(key_op).kind != KHO_ALWAYS;
 }
 /* Returns the condition that the key's present record must meet. */
 static inline struct key_condition key_op_requirement(const struct key_op *key_op)
