@@ -4,20 +4,21 @@
  * warns and goes on with the next collection. */
 #include "client/agent/backup/ledger_watch.h"
 
-#include <fcntl.h>
 #include <unistd.h>
 
 #include <internal/base/clock.h>
 
-#include "client/ops/base/atomic_file.h"
 #include "client/ops/base/memory.h"
+#include "client/ops/base/state_file.h"
 #include "client/ops/cluster/collection.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/policy/document.h"
 
-/* This file in the backup directory has the position of a running rotation. In the cluster, a thief
- * could move that past the forged entries. Without the file, the next rotation starts afresh. */
+/* This state file in the backup directory has the position of a running rotation: `begun_at_ms`,
+ * `id` and the 16 bytes of the cursor. In the cluster, a thief could move that past the forged
+ * entries. Without the file, the next rotation starts afresh. Damage restarts it at once. */
 #define POSITION_FILE "checking-erasures"
+enum { POSITION_COUNT = 4 };
 
 /* At this rate, the rotation covers 10^10 keys within a week. */
 enum { KEYS_PER_MS = 20, STEP_MAX_MS = 5 * 60 * 1000, POLL_MS = 100 };
@@ -33,12 +34,23 @@ struct step {
 
 static void position_load(struct forgery_position *position, const char *path)
 {
-    int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
-    if (fd < 0)
+    uint64_t *numbers;
+    int rc = state_file_read(path, POSITION_COUNT, &numbers);
+    if (rc == KHO_ECHECKSUM)
+        *position = (struct forgery_position){.begun_at_ms = wall_clock_ms()};
+    if (rc < 0)
         return;
-    if (read(fd, position, sizeof *position) != sizeof *position)
-        *position = (struct forgery_position){0};
-    close(fd);
+    position->begun_at_ms = numbers[0];
+    position->id = (uint32_t)numbers[1];
+    memcpy(position->cursor.bytes, numbers + 2, sizeof position->cursor.bytes);
+    free(numbers);
+}
+
+static void position_store(const struct forgery_position *position, const char *path)
+{
+    uint64_t numbers[POSITION_COUNT] = {position->begun_at_ms, position->id};
+    memcpy(numbers + 2, position->cursor.bytes, sizeof position->cursor.bytes);
+    state_file_write(path, numbers, POSITION_COUNT);
 }
 
 /* A large group is erased in parts, of which the first writes its entry. So suppressed records
@@ -158,7 +170,7 @@ int ledger_watch_step(struct ledger_watch *watch, struct job *job, const struct 
     if (step.rotating && rc != KHO_ECANCELED)
         watch->position = (struct forgery_position){0};
     if (watch->position.begun_at_ms != 0)
-        (void)atomic_file_write_for_job(path, &watch->position, sizeof watch->position);
+        position_store(&watch->position, path);
     else if (was_running)
         (void)unlink(path);
     free(path);

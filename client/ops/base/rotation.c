@@ -1,54 +1,45 @@
 /* rotation.c: see rotation.h. */
 #include "client/ops/base/rotation.h"
 
-#include <fcntl.h>
 #include <stdlib.h>
-#include <unistd.h>
 
 #include <internal/base/base.h>
-#include <internal/base/hash.h>
 
-#include "client/ops/base/atomic_file.h"
 #include "client/ops/base/memory.h"
+#include "client/ops/base/state_file.h"
 
-enum { HEADER_SIZE = 40, FILE_MAX = 64 << 20 };
+enum { FIXED_COUNT = 4 }; /* the numbers before the pending units */
 
 void rotation_load(struct rotation *rotation)
 {
     char *path = ops_format("%s/checked", rotation->dir);
-    int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    uint64_t *numbers;
+    int count = state_file_read(path, FIXED_COUNT, &numbers);
     free(path);
-    if (fd < 0)
+    if (count < 0)
         return;
-    size_t len = kho_min((uint64_t)lseek(fd, 0, SEEK_END), FILE_MAX);
-    uint8_t *from = abort_if_null(malloc(len + 1));
-    if (len >= HEADER_SIZE && pread(fd, from, len, 0) == (ssize_t)len &&
-        kho_load64(from) == XXH3_64bits(from + 8, len - 8)) {
-        rotation->mark = kho_load64(from + 8);
-        rotation->cursor = kho_load64(from + 16);
-        rotation->time_ms = kho_load64(from + 24);
-        rotation->inspected_ms = kho_load64(from + 32);
-        for (size_t at = HEADER_SIZE; at + 8 <= len; at += 8)
-            rotation_add_pending(rotation, kho_load64(from + at));
-    }
-    free(from);
-    close(fd);
+    rotation->mark = numbers[0];
+    rotation->cursor = numbers[1];
+    rotation->time_ms = numbers[2];
+    rotation->inspected_ms = numbers[3];
+    for (int i = FIXED_COUNT; i < count; i++)
+        rotation_add_pending(rotation, numbers[i]);
+    free(numbers);
 }
 
 void rotation_store(const struct rotation *rotation)
 {
     char *path = ops_format("%s/checked", rotation->dir);
-    size_t len = HEADER_SIZE + 8 * rotation->pending_count;
-    uint8_t *to = abort_if_null(malloc(len));
-    kho_store64(to + 8, rotation->mark);
-    kho_store64(to + 16, rotation->cursor);
-    kho_store64(to + 24, rotation->time_ms);
-    kho_store64(to + 32, rotation->inspected_ms);
+    size_t count = FIXED_COUNT + rotation->pending_count;
+    uint64_t *numbers = abort_if_null(calloc(count, sizeof *numbers));
+    numbers[0] = rotation->mark;
+    numbers[1] = rotation->cursor;
+    numbers[2] = rotation->time_ms;
+    numbers[3] = rotation->inspected_ms;
     for (size_t i = 0; i < rotation->pending_count; i++)
-        kho_store64(to + HEADER_SIZE + 8 * i, rotation->pending[i]);
-    kho_store64(to, XXH3_64bits(to + 8, len - 8));
-    (void)atomic_file_write_for_job(path, to, len);
-    free(to);
+        numbers[FIXED_COUNT + i] = rotation->pending[i];
+    state_file_write(path, numbers, count);
+    free(numbers);
     free(path);
 }
 

@@ -4,9 +4,8 @@
  * ones. The quota depends only on the time that has passed, so a round does not grow with the
  * directory. Instead, a rotation through all old units takes longer.
  *
- * The file "checked" in the directory has little-endian numbers of 8 bytes: the XXH3-64 of the
- * rest, `mark`, `cursor`, `time_ms`, `inspected_ms` and the pending units. If it is missing or
- * damaged, all units are new. */
+ * The state file (state_file.h) "checked" in the directory has `mark`, `cursor`, `time_ms`,
+ * `inspected_ms` and the pending units. If it is missing or damaged, all units are new. */
 #ifndef KHO_CLIENT_OPS_BASE_ROTATION_H
 #define KHO_CLIENT_OPS_BASE_ROTATION_H
 

@@ -15,6 +15,7 @@
 #include <internal/base/clock.h>
 
 #include "client/ops/base/memory.h"
+#include "client/ops/base/state_file.h"
 #include "client/ops/cluster/collection.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/erasure/ledger_view.h"
@@ -98,35 +99,34 @@ static bool eraser_can_mark(const struct connection *connection)
 
 /* --- This machine's own marks ----------------------------------------------------------------- */
 
+/* Its state file has these two numbers. */
 struct own_mark {
     uint64_t checked_ms; /* where the last check has ended */
     uint64_t proven_ms;  /* up to here, the checks have left no entry to anybody else */
 };
 
 /* An own mark only makes a check begin earlier, so neither its loss nor damage is an error. */
-static FILE *own_mark_open(uint64_t hash, const char *mode)
+static char *own_mark_path(uint64_t hash)
 {
     char *dir = ledger_cache_directory();
     if (dir == NULL)
         return NULL;
     char *path = ops_format("%s/checked-%016llx", dir, (unsigned long long)hash);
-    FILE *file = fopen(path, mode);
-    free(path);
     free(dir);
-    return file;
+    return path;
 }
 
 /* A command ignores an old `checked_ms`, which would cause a listing. */
 static struct own_mark own_mark_load(const struct forgery_search *search, uint64_t hash)
 {
     const struct own_mark none = {.checked_ms = UINT64_MAX};
-    struct own_mark own;
-    FILE *file = own_mark_open(hash, "re");
-    if (file == NULL)
-        return none;
-    if (fread(&own, sizeof own, 1, file) != 1)
-        own = none;
-    (void)fclose(file);
+    struct own_mark own = none;
+    char *path = own_mark_path(hash);
+    uint64_t *numbers = NULL;
+    if (path != NULL && state_file_read(path, 2, &numbers) > 0)
+        own = (struct own_mark){.checked_ms = numbers[0], .proven_ms = numbers[1]};
+    free(numbers);
+    free(path);
     if (!search->rotates && own.checked_ms != 0 && own.checked_ms < wall_clock_ms() - OWN_MARK_MS)
         own.checked_ms = none.checked_ms;
     return own;
@@ -134,11 +134,10 @@ static struct own_mark own_mark_load(const struct forgery_search *search, uint64
 
 static void own_mark_store(uint64_t hash, struct own_mark own)
 {
-    FILE *file = own_mark_open(hash, "we");
-    if (file == NULL)
-        return;
-    (void)fwrite(&own, sizeof own, 1, file);
-    (void)fclose(file);
+    char *path = own_mark_path(hash);
+    if (path != NULL)
+        state_file_write(path, (const uint64_t[]){own.checked_ms, own.proven_ms}, 2);
+    free(path);
 }
 
 /* --- The check -------------------------------------------------------------------------------- */

@@ -176,6 +176,11 @@ def test_the_rotation_and_a_deep_verification_find_what_a_forged_mark_hides(clus
     forge_mark(rotated_days_ago=16)
     cluster.kho("verify", expect=5)  # Without a rotation, it returns to what it has skipped.
     hide()
+    forge_mark(rotated_days_ago=16)
+    own, = Path(os.environ["CACHE_DIRECTORY"], "kho").glob("checked-*")
+    own.write_bytes(own.read_bytes()[:-1] + b"\1")
+    cluster.kho("verify", expect=5)  # A damaged mark of its own proves nothing.
+    hide()
     assert "not checked" not in cluster.kho("verify", "--deep", expect=5).text
     cluster.kho("verify", expect=5)
     hide()
@@ -188,12 +193,21 @@ def test_the_rotation_and_a_deep_verification_find_what_a_forged_mark_hides(clus
 
 
 def test_the_rotation_continues_after_a_restart_and_spares_other_machines_the_listing(cluster):
+    def rotates_from(contents):
+        position.write_bytes(contents)
+        job = Program(AGENT, "backup", path("backup"), *KEY, "--interval", "1s", "--cluster", cluster.seeds(),
+                      "--certs", cluster.admin)
+        wait_for("the end of the rotation", lambda: not position.exists(), within=90)
+        job.process.terminate()
+        job.process.wait()
+        return any(key.startswith("job/check/rotation/") for key in records(cluster, "kho.health"))
+
     position = Path(path("backup", "checking-erasures"))
     cluster.kho("backup", "create", "backup", *KEY)
     Path(path("backup", "checked")).touch()  # No new rotation is due.
-    position.write_bytes(struct.pack("=Q24x", int(time.time() * 1000)))
-    Program(AGENT, "backup", path("backup"), *KEY, "--interval", "1s", "--cluster", cluster.seeds(), "--certs", cluster.admin)
-    wait_for("the end of the rotation", lambda: not position.exists(), within=90)
+    past_people = struct.pack("<QQ16x", int(time.time() * 1000), 1000)
+    assert not rotates_from(struct.pack("<Q", raw_maps.xxh64(past_people, len(past_people), 0)) + past_people)
+    assert rotates_from(past_people + bytes(8)), "a damaged position restarts the rotation"
     os.environ["CACHE_DIRECTORY"] = path("other-machine")
     assert cluster.kho("verify", "people", "--json", expect=None).json()["ledgers_partly_checked"] == ["people"]
 

@@ -1,0 +1,43 @@
+/* state_file.c: see state_file.h. base.h guarantees that this machine is little-endian. */
+#include "client/ops/base/state_file.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include <internal/base/base.h>
+#include <internal/base/hash.h>
+#include <kho/error.h>
+
+#include "client/ops/base/atomic_file.h"
+#include "client/ops/base/memory.h"
+
+enum { FILE_MAX = 64 << 20 };
+
+int state_file_read(const char *path, size_t count_min, uint64_t **ret_numbers)
+{
+    int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    if (fd < 0)
+        return -errno;
+    size_t len = kho_min((uint64_t)lseek(fd, 0, SEEK_END), FILE_MAX);
+    uint64_t *file = abort_if_null(calloc(len / 8 + 1, sizeof *file));
+    bool intact = len / 8 > count_min && pread(fd, file, len, 0) == (ssize_t)len &&
+                  file[0] == XXH3_64bits(file + 1, len - 8);
+    close(fd);
+    if (!intact) {
+        free(file);
+        return KHO_ECHECKSUM;
+    }
+    *ret_numbers = memmove(file, file + 1, len - 8);
+    return (int)(len / 8 - 1);
+}
+
+void state_file_write(const char *path, const uint64_t *numbers, size_t count)
+{
+    uint64_t *file = abort_if_null(calloc(count + 1, sizeof *file));
+    file[0] = XXH3_64bits(numbers, 8 * count);
+    memcpy(file + 1, numbers, 8 * count);
+    (void)atomic_file_write_for_job(path, file, 8 * (count + 1));
+    free(file);
+}
