@@ -273,7 +273,9 @@ static void judge(struct snapshot *snapshot, const struct protection *protection
         state = ops_format("was last up to date %s ago", human_seconds((double)age_s, &age));
     else if (report->started_at_ms == 0 &&
              (concern = concern_of_missing(snapshot, protection, reliance)) != SILENT)
-        state = ops_format("has never been reported");
+        state = ops_format("%s", protection->optional
+                                     ? "is missing; a copy that is only a trial needs none"
+                                     : "has never been reported");
     if (state == NULL)
         return;
     const struct key_text collection = shell_word(protection->subject);

@@ -795,7 +795,8 @@ def test_a_trial_restore_degrades_nothing_until_the_copy_is_needed(old, new):
     erase(old, "k/1")
     check(0)
     old.restore("people", "--as", "trial")
-    assert "backup of trial" in old.kho("status", "--json").text, "it is healthy, with a warning"
+    warning = "backup of trial is missing; a copy that is only a trial needs none"
+    assert warning in old.kho("status", "--json").text, "it is healthy, with a warning"
     check(0)
     old.back_up("trial", expect=10)
     old.kho("backup", "create", "by-admin", *KEY)
