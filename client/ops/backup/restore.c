@@ -49,13 +49,6 @@ static int verify(struct restore_plan *plan, struct restore_item *item, struct o
     return point_check_chain(check, &item->chain, error);
 }
 
-/* Returns true if `name` is an unfinished copy that the item replaces. */
-static bool is_leftover(const struct restore_item *item, const char *name)
-{
-    return restore_creates(item) && item->action != RESTORE_FINISHED &&
-           (strcmp(name, item->filled) == 0 || remote_is_staging_name(name, item->name));
-}
-
 /* Makes an unfinished copy the item's own, or discards it. The rename comes before the journal is
  * read, because it stops a restore that is still filling the copy. */
 static int take_leftover(struct restore_plan *plan, struct restore_item *item,
@@ -63,7 +56,7 @@ static int take_leftover(struct restore_plan *plan, struct restore_item *item,
 {
     struct kho_collection_info now;
     const char *name = leftover->name;
-    KHO_ASSERT(leftover->state == KHO_COLLECTION_FILLING && is_leftover(item, name));
+    KHO_ASSERT(restore_is_leftover(item, leftover));
     /* While the admin read the plan, another restore may have finished this collection. */
     int rc = remote_find(&plan->remote, name, &now);
     if (rc != 0 || now.id != leftover->id || now.state != KHO_COLLECTION_FILLING)
@@ -91,7 +84,7 @@ static int commit_policy(struct restore_plan *plan, struct ops_error *error)
     for (size_t c = 0; c < current->collection_count; c++)
         for (size_t i = 0; i < plan->item_count; i++) {
             const struct kho_collection_info *one = &current->collections[c];
-            if (one->state != KHO_COLLECTION_FILLING || !is_leftover(&plan->items[i], one->name))
+            if (!restore_is_leftover(&plan->items[i], one))
                 continue;
             int rc = take_leftover(plan, &plan->items[i], one, error);
             if (rc != 0)

@@ -17,6 +17,7 @@
 
 #include "client/ops/backup/backup.h"
 #include "client/ops/backup/distrust.h"
+#include "client/ops/backup/restore_room.h"
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
@@ -135,6 +136,13 @@ static struct restore_item *item_add(struct restore_plan *plan, const char *name
     snprintf(item->name, sizeof item->name, "%s", name);
     snprintf(item->filled, sizeof item->filled, "%s", name);
     return item;
+}
+
+bool restore_is_leftover(const struct restore_item *item, const struct kho_collection_info *one)
+{
+    return one->state == KHO_COLLECTION_FILLING && restore_creates(item) &&
+           item->action != RESTORE_FINISHED &&
+           (strcmp(one->name, item->filled) == 0 || remote_is_staging_name(one->name, item->name));
 }
 
 static const struct policy_source *source_of(const struct restore_plan *plan,
@@ -732,6 +740,8 @@ int restore_plan_init(struct restore_plan *plan, const struct target *target,
     if (rc != 0)
         return rc;
     rc = options->collection == NULL ? plan_cluster(plan, error) : plan_collection(plan, error);
+    if (rc == 0)
+        rc = restore_room_check(plan, error);
     for (size_t i = 0; rc == 0 && i < plan->item_count; i++)
         warn_of_unsaved(plan, &plan->items[i]);
     if (rc == 0 && restore_distrusts(plan))

@@ -95,8 +95,8 @@ struct restore_plan {
  * of a live collection end before that time, it first takes another point.
  *
  * Returns 0, KHO_ENOCOLLECTION (there is no such point), KHO_ECOLLECTIONEXISTS, or an error of
- * inventory.h, backup_for_recovery(), policy_plan_init() or the cluster. Call restore_plan_fini()
- * in any case. The plan must not be moved. */
+ * inventory.h, backup_for_recovery(), room_check_load(), policy_plan_init() or the cluster. Call
+ * restore_plan_fini() in any case. The plan must not be moved. */
 int restore_plan_init(struct restore_plan *plan, const struct target *target,
                       const struct restore_options *options, struct ops_error *error);
 void restore_plan_fini(struct restore_plan *plan);
@@ -110,6 +110,9 @@ static inline bool restore_creates(const struct restore_item *item)
 {
     return item->action < RESTORE_EXISTS;
 }
+
+/* Returns true if the collection is an unfinished copy that the item continues or replaces. */
+bool restore_is_leftover(const struct restore_item *item, const struct kho_collection_info *one);
 
 /* The *journal* says how far each copy has come. A restore of the whole cluster keeps it in the
  * collection RESTORE_JOURNAL, which exists until that restore is finished. Others use kho.health.

@@ -8,6 +8,7 @@
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
 #include "client/ops/cluster/node_conditions.h"
+#include "client/ops/cluster/topology.h"
 
 /* A move may use this much of a node's room. The rest is for the writes during the move. A
  * replacement may use all of it, because a node of the same size must be able to take over. */
@@ -64,7 +65,24 @@ static void status_cb(struct kho *client, int status, const struct kho_node_stat
     waited_status_cb(client, status, &room->waited);
 }
 
-static int check_receiver(const struct room *room, const struct receiver *node, uint64_t percent,
+static void fetch_stats(struct room *room, struct connection *connection)
+{
+    int started = kho_status(connection->client, kho_min(connection->deadline_ms, STATUS_MS),
+                             status_cb, room);
+    (void)connection_await(connection, started, &room->waited);
+}
+
+/* Estimates the disk space of records. Their sizes omit their keys, so they may need more space
+ * than that. Only full segments show it, because the padding of the others is unknown. */
+static uint64_t bytes_on_disk(const struct room *room, uint64_t bytes)
+{
+    uint64_t stored = kho_max(kho_min(room->stored_bytes, room->record_bytes), room->sealed_bytes);
+    if (room->record_bytes == 0)
+        return bytes;
+    return (uint64_t)((double)bytes * (double)stored / (double)room->record_bytes);
+}
+
+static int check_receiver(const struct receiver *node, uint64_t percent,
                           char ret_shortage[ROOM_TEXT_SIZE])
 {
     struct small_text needed, available;
@@ -72,11 +90,6 @@ static int check_receiver(const struct room *room, const struct receiver *node, 
     uint64_t key_room = node->stats[STAT_key_room] * percent / 100;
     uint64_t disk_room =
         (free_bytes - kho_min(node->stats[STAT_disk_reserve], free_bytes)) * percent / 100;
-    /* The sizes of records omit their keys, so they may need more space than that. Only full
-     * segments show it, because the padding of the others is unknown. */
-    uint64_t stored = kho_max(kho_min(room->stored_bytes, room->record_bytes), room->sealed_bytes);
-    if (room->record_bytes > 0)
-        bytes = (uint64_t)((double)bytes * (double)stored / (double)room->record_bytes);
     if (node->shard_keys > key_room) {
         snprintf(ret_shortage, ROOM_TEXT_SIZE,
                  "node %s would receive %s keys in a shard, but has room for %s; raise its "
@@ -106,18 +119,57 @@ int room_check(struct connection *connection, const struct kho_node_change *want
         free(room.receivers);
         return rc == KHO_EDEADLINE ? rc : 0;
     }
-    int started = kho_status(connection->client, kho_min(connection->deadline_ms, STATUS_MS),
-                             status_cb, &room);
-    (void)connection_await(connection, started, &room.waited);
+    fetch_stats(&room, connection);
     bool replaces = wanted->verb == KHO_NODE_REPLACE;
     for (size_t i = 0; rc == 0 && i < room.count; i++) {
-        const struct receiver *node = &room.receivers[i];
+        struct receiver *node = &room.receivers[i];
+        node->bytes = bytes_on_disk(&room, node->bytes);
         if (node->stats[STAT_disk_total] > 0)
-            rc = check_receiver(&room, node, replaces ? 100 : USABLE_PERCENT, ret_shortage);
+            rc = check_receiver(node, replaces ? 100 : USABLE_PERCENT, ret_shortage);
         else
             ops_warn(observer, "node %s has not reported its room, so its new records may not fit",
                      node->name);
     }
+    free(room.receivers);
+    return rc;
+}
+
+/* Makes each node of the map a receiver of its share of the load. */
+static void spread_load(struct room *room, const struct kho_map *map, const struct room_load *load)
+{
+    room->count = map->node_count;
+    room->receivers = abort_if_null(calloc(room->count, sizeof *room->receivers));
+    for (uint32_t p = 0; p < map->partitions; p++) {
+        struct kho_map_partition partition;
+        kho_map_partition(map, p, &partition);
+        for (unsigned i = 0; i < partition.count; i++) {
+            room->receivers[partition.nodes[i]].shard_keys += load->keys[i] / map->partitions;
+            room->receivers[partition.nodes[i]].bytes += load->bytes[i] / map->partitions;
+        }
+    }
+    for (uint32_t i = 0; i < room->count; i++) {
+        struct receiver *receiver = &room->receivers[i];
+        struct kho_map_node node;
+        kho_map_node(map, i, &node);
+        snprintf(receiver->name, sizeof receiver->name, "%s", node.name);
+        receiver->shard_keys /= node.shards;
+    }
+}
+
+int room_check_load(struct connection *connection, const struct room_load *load, bool with_margin,
+                    char ret_shortage[ROOM_TEXT_SIZE])
+{
+    struct room room = {.count = 0};
+    struct kho_map map;
+    if (!topology_map(connection->client, &map))
+        return 0;
+    spread_load(&room, &map, load);
+    fetch_stats(&room, connection);
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < room.count; i++)
+        if (room.receivers[i].stats[STAT_disk_total] > 0)
+            rc = check_receiver(&room.receivers[i], with_margin ? USABLE_PERCENT : 100,
+                                ret_shortage);
     free(room.receivers);
     return rc;
 }

@@ -1,5 +1,5 @@
-/* room.h: checks that the nodes have room for what a change of the membership would send them. A
- * node that a move has filled refuses the services' writes too. */
+/* room.h: checks that the nodes have room for what a change of the membership or a restore would
+ * send them. A node that either has filled refuses the services' writes too. */
 #ifndef KHO_CLIENT_OPS_REPAIR_ROOM_H
 #define KHO_CLIENT_OPS_REPAIR_ROOM_H
 
@@ -14,5 +14,16 @@ enum { ROOM_TEXT_SIZE = 256 };
  * reports the error. It warns about a node whose room is unknown. */
 int room_check(struct connection *connection, const struct kho_node_change *wanted,
                const struct ops_observer *observer, char ret_shortage[ROOM_TEXT_SIZE]);
+
+/* New records that spread evenly over the partitions. Index i has the totals for the i-th replicas
+ * of all partitions. */
+struct room_load {
+    uint64_t keys[KHO_REPLICAS_MAX];
+    uint64_t bytes[KHO_REPLICAS_MAX]; /* after compression */
+};
+/* Returns 0, or a shortage like room_check(). If `with_margin` is set, some room must remain for
+ * other writes. It skips the nodes whose room is unknown. */
+int room_check_load(struct connection *connection, const struct room_load *load, bool with_margin,
+                    char ret_shortage[ROOM_TEXT_SIZE]);
 
 #endif

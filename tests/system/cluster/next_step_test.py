@@ -154,6 +154,25 @@ def test_no_move_begins_unless_its_receivers_have_disk_space(clusters):
     cluster.kho("node", "drain", "b", within=120)
 
 
+def test_no_restore_begins_that_would_fill_a_cluster_in_use(clusters):
+    node = clusters.member("a", options=("--reserve", "500M"), environment=poor_disk(KHO_DISK_FREE_MB="900"))
+    cluster = clusters.of([node])
+    for size in [1 << 18] * 4 + [2 << 20]:
+        cluster.kho("put", "records", "key", "-", stdin=os.urandom(size))
+        cluster.kho("backup", "create", "backup", "--unencrypted")
+    node.stop()
+    node.environment["KHO_DISK_FREE_MB"] = "501"
+    node.start()
+    wait_for("the node's room", lambda: (cluster.status()["a"]["stats"] or {}).get("disk_free") == 501 << 20)
+    restore = "restore", "backup", "records", "--as", "trial"
+    assert "has room for" not in cluster.kho(*restore, "--point", "1", "--plan").text
+    assert "may not fit" in cluster.kho(*restore, "--point", "4", "--plan").text
+    answer = cluster.kho(*restore, "--yes", "--json", expect=None).json()
+    assert answer["code"] == "ENOSPACE" and "but has room for 1.0 MiB" in answer["message"]
+    cluster.kho("collection", "drop", "records", "--yes")
+    assert "will probably fail" in cluster.kho("restore", "backup", "records", "--plan").text
+
+
 def test_a_replacement_needs_no_more_room_than_the_records_take(clusters):
     cluster = clusters.loopback("a")
     for key in range(15):
