@@ -14,7 +14,7 @@ import pytest
 
 from clusters import issue
 from copies import check_equal, delete, load, records
-from harness import KHO, moment, path, run, say, wait_for
+from harness import KHO, PROBE, moment, path, run, say, wait_for
 from members import free_ports
 from passing_time import Job
 from preloading import clock_ahead
@@ -30,7 +30,7 @@ class Site:
         self.address = "127.0.0.1:%d" % free_ports(1)[0]
         self.use(clusters, "a")
         run(KHO, "key", "add", path("keys"))
-        self.kho("status", expect=None)
+        self.kho(*PROBE, expect=None)
         self.grant("kho.health", "write")
         self.grant("records", "list")
 

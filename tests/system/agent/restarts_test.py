@@ -9,7 +9,7 @@ import pytest
 
 from clusters import issue
 from copies import check_equal, records, refused, size
-from harness import KHO, moment, path, run, wait_for
+from harness import KHO, PROBE, moment, path, run, wait_for
 from passing_time import HOUR, MINUTE, Clock, Job
 
 PATIENCE = 150
@@ -22,7 +22,7 @@ def clock():
 
 def one_node(clusters, name):
     cluster = clusters.of([clusters.member(name, options=("--busy-poll-us", "0"))], partitions=64)
-    cluster.kho("status", expect=None)  # This creates kho.health.
+    cluster.kho(*PROBE, expect=None)  # This creates kho.health.
     return cluster
 
 

@@ -227,7 +227,9 @@ def test_invalid_options_are_refused_before_the_run():
 
 
 def test_page_has_charts_and_is_refused_without_gnuplot():
-    command = BENCH, "put", "--batch", "1", "--rate", "100", *COMMON, "--interval", "0.5", "--html", path("page.html")
+    # A chart needs a completed call, so the run outlasts a stall of the machine.
+    command = (BENCH, "put", "--batch", "1", "--rate", "100", "--local", "3", "--seconds", "5", "--warmup", "0",
+               "--interval", "0.5", "--html", path("page.html"))
     result = run("env", "PATH=" + BIN, *command, expect=1)
     assert "needs gnuplot" in result.text and not result.out, "the run does not start: %s" % result
     run(*command, within=120)

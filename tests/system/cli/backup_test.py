@@ -15,7 +15,7 @@ import pytest
 
 from copies import check_equal, collections, delete, jobs, load, records, refused, size
 from copies import settings as settings_of
-from harness import AGENT, KHO, Program, moment, path, run, say, wait_for
+from harness import AGENT, KHO, PROBE, Program, moment, path, pause, run, say, wait_for
 
 DIR = "backup"  # in the directory of the test, where programs run
 PLAIN = "--unencrypted"  # so that the tests can change the files
@@ -80,7 +80,7 @@ def test_each_point_is_listed_and_restores_records_versions_and_settings(cluster
         "verifying needs no cluster"
     assert {job["collection"]: job["point"] for job in jobs(cluster)["backups"]} == {"people": 3, "logs": 2}, \
         "kho status has the latest points"
-    assert "2 of 2 collections" in cluster.kho("status", expect=None).text, "kho status shows the backups"
+    assert "2 of 2 collections" in cluster.kho(*PROBE, expect=None).text, "kho status shows the backups"
 
     for number, expected in enumerate(history, 1):
         cluster.kho("restore", DIR, "people", "--point", str(number), "--as", "point%d" % number)
@@ -128,8 +128,7 @@ def test_full_disk_kill_and_concurrent_backup_leave_the_chain_intact(cluster, hi
     assert files() == intact, "the failed backup has left nothing"
     # The backup cannot get its records while two nodes are paused.
     paused = [cluster.pid(name) for name in "bc"]
-    for pid in paused:
-        os.kill(pid, signal.SIGSTOP)
+    pause(*paused)
     stuck = cluster.kho_background("backup", "create", PLAIN, DIR, "people", "--deadline", "60s")
     wait_for("the partial file", lambda: "people.000004.incremental.part" in files())
     refused(cluster.kho("backup", "create", PLAIN, DIR, "logs", "--deadline", "3s", "--json", expect=6),

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import AGENT, KHO, ROOT, STATUS, path, run, say, wait_for
+from harness import AGENT, KHO, ROOT, STATUS, path, pause, run, say, wait_for
 
 UUID = "3f2b8c1e-9a47-0d65-b1c0-5e7a92d4f803"
 LOOKALIKE = UUID.replace("-", "%2D", 1)
@@ -542,8 +542,7 @@ def catches_interrupt(process):
 def test_interrupted_change_explains_how_to_resume_it(clusters):
     cluster = clusters.local()
     stopped = [cluster.pid("b"), cluster.pid("c")]
-    for pid in stopped:
-        os.kill(pid, signal.SIGSTOP)
+    pause(*stopped)
     process = subprocess.Popen([KHO, "--dir", cluster.dir, "node", "set-weight", "a", "50"],
                                stdout=subprocess.PIPE, stderr=subprocess.PIPE)
     wait_for("the command is running", lambda: catches_interrupt(process))

@@ -343,7 +343,7 @@ def test_import_stops_if_the_cluster_is_unavailable_and_can_be_resumed(clusters)
     cluster = clusters.local(None)
     write("many.txt", b"".join(b"record %d\n" % n for n in range(20000)))
     cluster.kho("collection", "create", "stopped")
-    importing = cluster.kho_background("import", "stopped", "many.txt", "--rate", "8000", "--json",
+    importing = cluster.kho_background("import", "stopped", "many.txt", "--rate", "500", "--json",
                                        "--deadline", "4s")
     wait_for("the first record is stored", lambda: cluster.kho(
         "get", "stopped", "many.txt:1", expect=None).code == 0)

@@ -55,6 +55,7 @@ def test_every_node_stores_text_compressed_and_random_bytes_uncompressed(cluster
     cluster = clusters.local(secure=False)
     put_all(cluster, values)
     check_all_records(cluster, values, "after the put")
+    cluster.kho("repair")
     for node in cluster.names:
         for each in ("text-700000", "text-%d" % (16 << 20)):
             assert not holds(cluster, node, values[each][100000:100400]), \

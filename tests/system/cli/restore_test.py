@@ -17,7 +17,7 @@ import pytest
 from certs import CA
 from copies import check_equal, collections, load, records, refused
 from guide import Site, blocks
-from harness import AGENT, KHO, Program, moment, path, run, say, wait_for
+from harness import AGENT, KHO, PROBE, Program, moment, path, run, say, wait_for
 from passing_time import DAY, Clock, Job
 from preloading import clock_ahead, preloaded
 
@@ -85,7 +85,7 @@ def new(clusters, ca):
 @pytest.fixture
 def old(new):
     cluster = new()
-    cluster.kho("status", expect=None)
+    cluster.kho(*PROBE, expect=None)
     cluster.grant("backup", "kho.health", "write", "backup")
     cluster.create("people")
     return cluster
@@ -134,7 +134,8 @@ def test_runbook_restores_records_a_collection_and_a_lost_cluster(clusters):
     site.follow("kho ca create pki --admin lan --node a,b,c; kho key add backup.keys\n"
                 "kho cert issue service tax --ca pki; kho cert issue service backup --ca pki", certs=None)
     site.start_secured()
-    site.follow("""kho cluster init 10.0.0.1:7700 10.0.0.2:7700 10.0.0.3:7700 --out first.map; kho status
+    site.follow("""kho cluster init 10.0.0.1:7700 10.0.0.2:7700 10.0.0.3:7700 --out first.map
+        kho status --deadline 10s
         kho collection create people --separator /
         kho grant add tax people write --purpose assessment --until 1y
         kho grant add backup people list --purpose backup --until 1y
@@ -173,7 +174,7 @@ def test_every_setting_and_rule_survives(clusters, ca):
     source.kho("collection", "set", "people", "--audit", "off", "--compression", "zstd", "--expiry", "on",
                "--keep-deletes", "7d", "--quota", "1G", "--retention", "5y")
     source.grant("tax", "people", "read")
-    source.kho("status", expect=None)
+    source.kho(*PROBE, expect=None)
     source.grant("backup", "kho.health", "write")
     source.kho("limit", "set", "tax", "--ops", "500")
     source.kho("auditor", "add", "main")
@@ -358,7 +359,7 @@ def test_copy_with_records_of_a_later_point_is_not_continued(old):
     add_bulk(old, "second")
     old.back_up()
     interrupt(old, ("people", "--as", "copy"), ("kho.health", "restore/copy")).wait(expect=-signal.SIGKILL)
-    assert "restore_incomplete" not in old.kho("status", "--json", expect=None).text, "no service waits for a trial"
+    assert "restore_incomplete" not in old.kho(*PROBE, "--json", expect=None).text, "no service waits for a trial"
     old.restore("people", "--as", "copy", "--point", "1")
     check_equal(records(old, "copy"), expected, "the copy has only point 1")
 
@@ -789,21 +790,21 @@ def test_a_trial_restore_degrades_nothing_until_the_copy_is_needed(old, new):
         old.back_up(expect=code)
         old.kho("mirror", "sync", "--to", spare.node.address, "--to-certs", spare.certs("admin/lan")[1],
                 who="service/backup", expect=code)
-        old.kho("status", expect=8 if code else 0)
+        old.kho(*PROBE, expect=8 if code else 0)
 
     spare = new()
     erase(old, "k/1")
     check(0)
     old.restore("people", "--as", "trial")
     warning = "backup of trial is missing; a copy that is only a trial needs none"
-    assert warning in old.kho("status", "--json").text, "it is healthy, with a warning"
+    assert warning in old.kho(*PROBE, "--json").text, "it is healthy, with a warning"
     check(0)
     old.back_up("trial", expect=10)
     old.kho("backup", "create", "by-admin", *KEY)
     assert os.path.exists(path("by-admin", "trial.000001.full"))
-    old.kho("status")
+    old.kho(*PROBE)
     old.back_up("trial", expect=10)
-    assert "backup of trial has failed" in old.kho("status", "--json", expect=8).text, "it has had a backup"
+    assert "backup of trial has failed" in old.kho(*PROBE, "--json", expect=8).text, "it has had a backup"
     old.grant("tax", "trial", "read")
     check(10)
     old.kho("grant", "rm", "tax", "trial")

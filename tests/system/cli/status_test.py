@@ -50,6 +50,7 @@ def start_cluster(clusters):
                            for name, port in zip(NAMES, free_ports(5))], zones=ZONES)
     members.kho("auditor", "add", "main")
     members.kho("put", "records", "key", "value")
+    members.kho("repair")
     return members
 
 
@@ -66,7 +67,7 @@ def test_first_probe_cannot_run_without_the_map_authority_which_is_not_a_failure
     hn1 = members.members[0]
     snapshot(members, "--no-probe", expect=0)
     hn1.kill()
-    report = members.kho("status", "--json", expect=8).json()
+    report = snapshot(members, expect=8)
     assert (report["quality"]["live"] == {"ok": None, "write_ms": None, "read_ms": None,
                                           "code": "EAUTHORITYUNREACHABLE"}), str(report["quality"])
     assert report["nodes"][0]["down_since_at_ms"] is None, "nobody saw hn1 stop"

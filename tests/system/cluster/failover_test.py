@@ -13,7 +13,7 @@ from clusters import issue
 from copies import collections, records, refused
 from decoder import Decoder
 from guide import blocks
-from harness import AGENT, BIN, Program, path, say, wait_for
+from harness import AGENT, BIN, PROBE, Program, path, say, wait_for
 from members import free_ports
 from preloading import clock_ahead
 
@@ -29,7 +29,7 @@ def site(clusters, names, **options):
     cluster = clusters.of([clusters.member(name, "127.0.0.1:%d" % port, options=("--erasure-period", "1s"), **options)
                            for name, port in zip(names, free_ports(3))], "first")
     cluster.kho("collection", "drop", "first", "--permanent", "--yes")
-    cluster.kho("status", expect=None)  # This creates kho.health.
+    cluster.kho(*PROBE, expect=None)  # This creates kho.health.
     return cluster
 
 

@@ -11,7 +11,7 @@ import time
 import pytest
 
 from copies import check_equal, collections, delete, jobs, load, records, refused
-from harness import AGENT, Program, say, wait_for
+from harness import AGENT, PROBE, Program, say, wait_for
 import copies
 
 PROMOTE = "--no-rules", "--yes"
@@ -101,7 +101,7 @@ def test_the_copy_converges_although_the_mirror_and_nodes_are_killed(main, spare
     for cluster, role in (main, "source"), (spare, "target"):
         wait_for("the lag in the status of the " + role, lambda: [
             job for job in jobs(cluster)["mirrors"] if (job["role"], job["filling"]) == (role, False)])
-    assert "the remote copy of people" in main.kho("status", expect=None).text, \
+    assert "the remote copy of people" in main.kho(*PROBE, expect=None).text, \
         "kho status shows the lag"
 
 

@@ -11,7 +11,7 @@ import time
 
 import pytest
 
-from harness import AGENT, path, say, start_subprocess, wait_for
+from harness import AGENT, PROBE, path, say, start_subprocess, wait_for
 from history import Story
 
 pytestmark = pytest.mark.unsanitized
@@ -77,7 +77,7 @@ def test_daemons_repair_take_over_and_outlast_an_outage(cluster):
         "the first line has the version: %s" % first.lines()
 
     say("the daemon logs a map change, and publishes its job once the reserved collection exists")
-    cluster.kho("status", expect=None)  # The probe creates kho.health.
+    cluster.kho(*PROBE, expect=None)  # The probe creates kho.health.
     wait_for("the daemon logs the new collection",
              lambda: any("collection 'kho.health' created" in line["message"]
                          for line in first.lines() if line["event"] == "map_changed"))

@@ -14,7 +14,7 @@ import shutil
 import signal
 import time
 
-from harness import say, wait_for
+from harness import pause, say, wait_for
 from history import OUTAGE_ERRORS, Story
 
 BLOCK = 4096
@@ -69,7 +69,7 @@ def test_a_reader_never_sees_corrupt_data(clusters, settings):
     story.wait_for_progress(load, 4000)
     for number in range(opts.rounds):
         # Pause the node, so that it has no writes in flight while the blocks are changed.
-        victim.signal(signal.SIGSTOP)
+        pause(victim.process.pid)
         time.sleep(0.2)
         blocks = [(file, at) for file in victim.segments() for at in used_blocks(file)]
         for file, at in random.sample(blocks, min(opts.flips, len(blocks))):

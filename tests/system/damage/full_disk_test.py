@@ -48,6 +48,7 @@ def start_cluster(clusters, directory, *options):
     cluster.kho("put", "public", "key", "value")
     for number in range(20):
         cluster.kho("put", "records", "key-%d" % number, "value %d" % number, within=20)
+    cluster.kho("repair")  # If the replicas differ, a read needs space for a rewrite.
     return cluster
 
 
@@ -71,6 +72,9 @@ def test_writes_are_refused_in_stages_and_resume_when_space_is_freed(clusters, d
 
     say("only the reserve is free: puts are refused, but deletes and reads succeed")
     fill(700 * MIB)
+    for node in cluster:
+        wait_for("node %s logs the change in free space" % node.name,
+                 lambda: "the disk is full to its reserve" in node.log())
     wait_refused(cluster, "a put is refused", "put", "records", "more", "v")
     for number in range(20):
         assert cluster.kho("get", "records", "key-%d" % number).out == b"value %d" % number, \
@@ -80,9 +84,6 @@ def test_writes_are_refused_in_stages_and_resume_when_space_is_freed(clusters, d
     cluster.kho("get", "records", "key-19", expect=1)
     result = cluster.kho("import", "records", "-", "--format", "lines", stdin=b"x\n" * 5, expect=6)
     assert "reserved space" in result.text, "an import reports the full disk: %s" % result
-    for node in cluster:
-        wait_for("node %s logs the change in free space" % node.name,
-                 lambda: "the disk is full to its reserve" in node.log())
     assert "disk low" in cluster.kho(*STATUS, expect=3).text, "kho status reports the full disk"
 
     say("less than half of the reserve is free: deletes are refused too")

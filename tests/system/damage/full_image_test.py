@@ -91,6 +91,7 @@ def test_no_acknowledged_write_is_lost_on_a_full_disk(io_engine, clusters, setti
     members.admit("probes")
     refusal = "EAUDIT" if audited else "ENOSPACE"
     members.kho("put", "others", "known", "before")
+    members.kho("repair")
     # A write to a full disk may fail like any other write, after which the shard is read-only (R4).
     story = Story("full_image", members, opts.seed, opts.json, value_max=4000000,
                   allowed=OUTAGE_ERRORS | {"ENOSPACE", "EREADONLY", refusal})

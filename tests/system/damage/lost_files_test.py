@@ -4,11 +4,12 @@ and save what they still have. Their other warnings reach `kho status` too."""
 import glob
 import os
 import shutil
+import signal
 import tempfile
 
 import pytest
 
-from harness import STATUS, add_cleanup, path, wait_for
+from harness import STATUS, add_cleanup, path, pause, wait_for
 
 
 def findings(members, code):
@@ -33,10 +34,13 @@ def replace(file):
 def test_the_records_survive_if_all_nodes_lose_their_files(clusters, harm, pattern):
     members = clusters.loopback()
     members.kho("put", "records", "before", "v")
+    members.kho("repair")
     for node in members:
+        pause(node.process.pid)  # Otherwise its rescue could remove a listed file.
         for file in glob.glob(os.path.join(node.data, "shard-000", pattern)):
             if not file.endswith(".new"):
                 harm(file)
+        node.signal(signal.SIGCONT)
     members.kho("put", "records", "after", "v")
     await_rescue(members, members)
     assert any("another program has" in text for text in findings(members, "node_warning"))

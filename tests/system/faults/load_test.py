@@ -24,7 +24,7 @@ def restart(cluster, name):
 
 
 def hang(cluster, name):
-    cluster.signal(name, signal.SIGSTOP)
+    cluster.pause(name)
     time.sleep(1)
     cluster.signal(name, signal.SIGCONT)
 

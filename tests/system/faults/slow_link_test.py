@@ -3,7 +3,6 @@
 
 import os
 import pathlib
-import signal
 
 import pytest
 
@@ -97,12 +96,12 @@ def test_rate_limit_is_kept_and_does_not_cause_a_timeout(clusters):
     assert "at least 64K" in cluster.kho("feed", "records", "--max-rate", "20", expect=2).text
 
 
-def test_a_job_that_makes_no_progress_still_fails(clusters):
-    cluster = load(clusters.local())
-    cluster.kho("export", "records", "records.kho")
-    job = cluster.kho_background("import", "copy", "records.kho", "--create", "--max-rate", "4M", *DEADLINE)
+def test_a_job_that_makes_no_progress_still_fails(cluster):
+    job = cluster.kho_background("import", "copy", "-", "--format", "lines", "--encoding", "binary", "--create",
+                                 "--max-rate", "4M", "--deadline", "4s")
+    job.process.stdin.write(SCAN.replace(b"\n", b" ") + b"\n")
+    job.process.stdin.flush()
     wait_for("the collection", lambda: "copy" in cluster.kho("collection", "ls").text)
-    for name in "ab":
-        cluster.signal(name, signal.SIGSTOP)
-    assert job.wait(expect=None).code != 0
+    cluster.pause("a", "b")
+    assert job.wait(stdin=b"The job cannot have finished before this line.", expect=None).code in (3, 4)
     cluster.kill("a", "b")

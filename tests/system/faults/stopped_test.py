@@ -47,13 +47,15 @@ def test_calls_succeed_in_time_while_each_node_hangs_in_turn(cluster):
     check_nothing_is_lost(cluster)
 
 
-def test_calls_end_in_time_while_two_nodes_hang(cluster):
-    cluster.signal("a", signal.SIGSTOP)
-    cluster.signal("b", signal.SIGSTOP)
-    result = get(cluster, "before-0", expect=3)
-    assert result.seconds < 12, "a get ends: %s" % result
-    result = put(cluster, "doubt", "value", expect=None)
-    assert result.code in (3, 4) and result.seconds < 12, "a put ends: %s" % result
+@pytest.mark.parametrize("options, seconds_max", [(("--deadline", "4s"), 9), pytest.param((), 12, marks=pytest.mark.slow)],
+                         ids=["own_deadline", "default_deadline"])
+def test_calls_end_in_time_while_two_nodes_hang(cluster, options, seconds_max):
+    """The first bound allows for a busy machine, but is still below the default deadline of 10 s."""
+    cluster.pause("a", "b")
+    result = cluster.kho("get", "records", "before-0", *options, expect=3)
+    assert result.seconds < seconds_max, "a get ends: %s" % result
+    result = cluster.kho("put", "records", "doubt", "value", *options, expect=None)
+    assert result.code in (3, 4) and result.seconds < seconds_max, "a put ends: %s" % result
     cluster.signal("a", signal.SIGCONT)
     cluster.signal("b", signal.SIGCONT)
     check_nothing_is_lost(cluster)

@@ -28,6 +28,8 @@ AGENT = os.path.join(BIN, "kho-agent")
 NODE = os.path.join(BIN, "kho-node")
 # `kho status` for tests that only observe: it writes nothing, and waits for a slow node.
 STATUS = ("status", "--no-probe", "--deadline", "10s")
+# The same with the test records, for which an admin's first run creates kho.health.
+PROBE = ("status", "--deadline", "10s")
 
 # The configuration of this machine must never lead a test to a real cluster.
 os.environ["KHO_CONFIG"] = os.devnull
@@ -235,6 +237,17 @@ def wait_for(what, condition, within=30):
             return result
         time.sleep(min(max(time.monotonic() - began, 0.02), 0.5))
     fail("timed out after %d s waiting for: %s" % (within, what))
+
+
+def pause(*pids):
+    """Stops processes until SIGCONT. Their threads still run until one of them has taken the signal."""
+    def has_stopped(pid):
+        with open("/proc/%d/stat" % pid, encoding="ascii") as stat:
+            return ") T " in stat.read()
+
+    for pid in pids:
+        os.kill(pid, signal.SIGSTOP)
+    wait_for("the processes have stopped", lambda: all(map(has_stopped, pids)))
 
 
 def moment():
@@ -446,14 +459,7 @@ class Cluster(Access):
         os.kill(self.pid(name), number)
 
     def pause(self, *names):
-        """Stops nodes until SIGCONT. Their shards still respond until one thread has taken the signal."""
-        def has_stopped(name):
-            with open("/proc/%d/stat" % self.pid(name), encoding="ascii") as stat:
-                return ") T " in stat.read()
-
-        for name in names:
-            self.signal(name, signal.SIGSTOP)
-        wait_for("the nodes have stopped", lambda: all(map(has_stopped, names)))
+        pause(*map(self.pid, names))
 
     def kill(self, *names):
         for name in names:

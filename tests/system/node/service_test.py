@@ -137,11 +137,12 @@ def test_spinning_shard_triggers_the_watchdog(io_engine, members, node, manager)
 
 def test_reload_changes_the_log_level_and_format(members, node, manager):
     reload_node(node, manager, "log-format = json\nlog-level = warning\n", "log-format from text to json")
-    members.kho("collection", "create", "quiet")
     with open(path("node.conf"), "wb") as file:
         file.write(b"\"\\\xff = 1\n")
     node.signal(signal.SIGHUP)
     await_log(node, manager, "unknown option")
+    # A reload sets the level after it has logged its line, so only the next reload proves that.
+    members.kho("collection", "create", "quiet")
     lines = [json.loads(line) for line in node.log()[node.log().index('{"time"'):].splitlines()]
     assert any(line["level"] == "error" and "unknown option '\"\\?'" in line["message"] for line in lines), \
         "quotes and invalid UTF-8 are escaped"

@@ -10,7 +10,7 @@ import time
 import pytest
 
 from certs import CA, trust
-from harness import AGENT, BIN, KHO, Node, Program, add_cleanup, path, run, wait_for
+from harness import AGENT, BIN, KHO, PROBE, Node, Program, add_cleanup, path, run, wait_for
 
 RIGHT = ("right '{0}' on the collection '{1}'; an admin can run "
          "'kho grant add tax {1} {0} --purpose PURPOSE --until DATE'")
@@ -134,12 +134,12 @@ def test_paused_service_is_told_of_its_limit_and_the_admin_sees_the_pause(member
     assert "add tax plain read,write --purpose census" in result.text, "no right is lost: %s" % result
     kho(members, admin, "limit", "set", "tax", "--ops", "1", "--bytes", "2")
     limit = "service 'tax' has a limit of 1 operation and 2 bytes per second"
-    kho(members, tax, "get", "plain", "k", "--deadline", "500ms", expect=None)  # This starts the pauses.
-    result = kho(members, tax, "get", "plain", "k", "--json", "--deadline", "700ms", expect=3)
+    kho(members, tax, "get", "plain", "k", "--deadline", "3s", expect=None)  # This starts the pauses.
+    result = kho(members, tax, "get", "plain", "k", "--json", "--deadline", "3s", expect=3)
     assert limit in result.json()["detail"], "the record's detail names the limit: %s" % result
-    result = kho(members, tax, "ls", "plain", "--deadline", "700ms", expect=3)
+    result = kho(members, tax, "ls", "plain", "--deadline", "3s", expect=3)
     assert "kho limit set tax --ops 1 --bytes 2" in result.text, "the command names the limit: %s" % result
-    text = " ".join(kho(members, admin, "status", expect=None).text.split())
+    text = " ".join(kho(members, admin, *PROBE, expect=None).text.split())
     assert "Throttled service tax" in text and " denied" in text, text
     kho(members, admin, "limit", "set", "tax", "--ops", "0", "--bytes", "0")
 
@@ -150,7 +150,7 @@ def test_open_client_uses_a_new_grant_at_once_and_is_told_when_it_has_expired(me
     assert "EDENIED" in call(driver, get), "the service has no grant yet"
     kho(members, admin, "grant", "add", "tax", "records", "read", "--purpose", "census", "--until", "1d")
     assert call(driver, get) == "ok", "the first call after the grant succeeds"
-    kho(members, admin, "grant", "add", "tax", "records", "read", "--purpose", "census", "--until", "2s")
+    kho(members, admin, "grant", "add", "tax", "records", "read", "--purpose", "census", "--until", "5s")
     wait_for("the grant expires", lambda: "the purpose 'census' has expired" in call(driver, get))
     end = next(grant["until_s"] for grant in kho(members, admin, "grant", "ls", "--json").json()["grants"]
                if grant["collection"] == "records")

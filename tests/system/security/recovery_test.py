@@ -10,7 +10,7 @@ import struct
 import pytest
 
 from guide import Client, Site, blocks, install, install_roots, installed
-from harness import BIN, KHO, NODE, Program, path, run, say, wait_for
+from harness import BIN, KHO, NODE, STATUS, Program, path, run, say, wait_for
 from preloading import clock_from
 
 pytestmark = pytest.mark.unsanitized
@@ -45,7 +45,7 @@ def check_recovered(site, admin):
     site.kho("repair", certs=admin)
     site.kho("verify", certs=admin)
     epoch = site.kho("cluster", "map", "--json", certs=admin).json()["epoch"]
-    command = "status", "--no-probe", "--json"
+    command = *STATUS, "--json"
     wait_for("the scrub to catch up with the skipped years",
              lambda: "scrub_overdue" not in site.kho(*command, certs=admin, expect=None).text)
     status = site.kho(*command, certs=admin, expect=None).json()

@@ -12,7 +12,7 @@ import pytest
 
 import raw_objects
 from guide import blocks
-from harness import moment, path, run, wait_for
+from harness import BIN, Program, moment, path, run, wait_for
 from office import KEY_FILE, Office, outwait, store
 from passing_time import DAY, Clock
 
@@ -132,8 +132,8 @@ def test_a_rewrite_is_no_write_and_one_node_may_be_away(office):
     office.begin(good("by-tax by-civil hidden"))
     office.cluster.stop("c")
     for client, key in (office.tax, "by-tax"), (office.civil, "by-civil"), (office.tax, "hidden"):
-        client.put("people", key, key, timeout=2)
-    time.sleep(2)  # The clients give up sending these writes to the node.
+        client.put("people", key, key, timeout=5)
+    time.sleep(5)  # The clients give up sending these writes to the node.
     office.cluster.start("c")
     office.cluster.stop("b")
     for service, key in ("tax", "by-civil"), ("civil", "by-tax"), ("civil", "hidden"):
@@ -150,7 +150,7 @@ def test_a_rewrite_is_no_write_and_one_node_may_be_away(office):
 
 
 @pytest.mark.parametrize("cause", ("lag", "crash", "unaudited", "truncated"))
-def test_a_gap_in_the_archive_leaves_the_key_alone(office, cause):
+def test_a_gap_in_the_archive_leaves_the_key_alone(one_day, office, cause):
     office.begin(good("early late"))
     spoil(office, "early")
     office.end()
@@ -310,10 +310,14 @@ def test_an_interrupted_undo_continues_in_little_memory(office, number):
 
 def test_writes_and_erasures_during_the_undo_prevail(office):
     keys = ["%d/a" % number for number in range(6000)]
-    undo = paused_undo(office, keys)
-    present = office.people()
-    waiting = [key for key in keys if key not in present]
-    erased, written = waiting[::200], waiting[1::20]
+    office.begin(dict.fromkeys(keys, "good"))
+    office.tax.delete_batch("people", keys)
+    office.end()
+    # Without a mutation, this program only stops itself, just before its first writes.
+    undo = Program(f"{BIN}/kho-mutated", "--dir", office.cluster.dir, *office.words(), "--yes", "--deadline", "2m",
+                   environment={"KHO_STOP": "AFTER_ADMISSION"})
+    assert os.waitid(os.P_PID, undo.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT).si_code == os.CLD_STOPPED
+    erased, written = keys[::200], keys[1::20]
     office.civil.erase_groups("people", [key.split("/")[0] for key in erased])
     office.civil.put_batch("people", dict.fromkeys(written, "civil"))
     undo.process.send_signal(signal.SIGCONT)
