@@ -1,10 +1,12 @@
 /* connect.c: see connect.h. */
 #include "client/cli/common/connect.h"
 
+#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
+#include <internal/base/base.h>
 #include <internal/security/credentials.h>
 
 #include "client/cli/common/peer_errors.h"
@@ -15,6 +17,12 @@
 #include "client/ops/cluster/topology.h"
 #include "client/ops/membership/authority.h"
 #include "client/ops/policy/withdrawal.h"
+
+enum { DELIVERY_MS = 3000 };
+
+/* The connection through which the command may change the map, or NULL, and its first epoch. */
+static struct connection *changing;
+static uint64_t epoch_before;
 
 /* Tells a user at a terminal that no node has responded yet. It does so only once, because a job
  * reconnects repeatedly. */
@@ -28,10 +36,39 @@ static void slow_cb(const struct connection *connection)
     reported = true;
 }
 
+static uint64_t epoch_of(const struct connection *connection)
+{
+    struct kho_map map;
+    return topology_map(connection->client, &map) ? map.epoch : 0;
+}
+
+/* A change needs only a majority. A node that was busy for a moment would keep the old map, and the
+ * cluster would be degraded until a client relays the new one. This gives such a node more time,
+ * unless a node has failed. */
+static void deliver_change(struct connection *connection)
+{
+    struct waited_status waited = {.done = false};
+    struct peers peers = peers_get(connection->client);
+    bool node_failed = false;
+    for (size_t i = 0; i < peers.count; i++)
+        node_failed |= peers.errors[i].kind == KHO_PEER_NODE && peers.errors[i].cause != -ETIMEDOUT;
+    free(peers.errors);
+    if (node_failed || connection->refresh_error != 0 || epoch_of(connection) == epoch_before)
+        return;
+    uv_update_time(&connection->loop);
+    int rc = kho_map_push(connection->client, kho_min(connection->deadline_ms, DELIVERY_MS),
+                          waited_status_cb, &waited);
+    (void)connection_await(connection, rc, &waited);
+}
+
 static void closing_cb(const struct connection *connection)
 {
     peers_save(connection);
     print_set_denial(kho_denial(connection->client));
+    if (connection == changing) {
+        deliver_change(changing);
+        changing = NULL;
+    }
 }
 
 void connect_init(void)
@@ -104,8 +141,11 @@ struct connection *connection_open(const struct args *args, int *ret_exit)
 struct connection *connection_open_admin(const struct args *args, int *ret_exit)
 {
     struct connection *connection = connection_open(args, ret_exit);
-    if (connection != NULL)
-        connection_refresh(connection);
+    if (connection == NULL)
+        return NULL;
+    connection_refresh(connection);
+    changing = connection;
+    epoch_before = epoch_of(connection);
     return connection;
 }
 
@@ -132,6 +172,7 @@ int report_way_out(const struct args *args, const struct connection *connection,
 int report_withdrawal(struct connection *connection)
 {
     char *names = withdrawal_deliver(connection);
+    changing = NULL; /* The nodes have had their time. */
     if (names == NULL)
         return EXIT_OK;
     int code =

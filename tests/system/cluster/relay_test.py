@@ -3,7 +3,7 @@ the committed map."""
 
 import pytest
 
-from harness import KHO, path, run, say, wait_for
+from harness import KHO, path, pause, run, say, wait_for
 
 pytestmark = pytest.mark.quick
 
@@ -21,6 +21,13 @@ def miss(members, *args, expect=0):
     c.kill()
     members.kho(*args, expect=expect)
     c.start()
+
+
+def test_a_change_waits_for_a_node_that_is_only_slow(members):
+    _, _, c = members
+    pause(c.process.pid)
+    assert members.kho("collection", "create", "late").seconds > 1.5
+    c.kill()
 
 
 def test_a_seed_that_missed_a_change_does_not_mislead_an_admin(members):
