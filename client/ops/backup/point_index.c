@@ -24,6 +24,7 @@ enum { FILTER_BYTES = 1280, FILTER_PROBES = 4, FILTER_STORED = ENVELOPE_HEADER +
 enum { TABLE_ROWS_AT = ENVELOPE_HEADER + 12, TABLE_ROW = 20 };
 enum { RUN_BYTES_MIN = 256 << 10, RUN_BYTES_MAX = 32 << 20 };
 enum { BATCH_BLOCKS = 8 }; /* filters are written in batches, and an index needs a full one */
+enum { PREFETCH_RECORDS = 8, PREFETCH_BYTES_MAX = 1024, CACHE_LINE_BYTES = 64 };
 
 /* A row of the table. */
 struct row {
@@ -119,6 +120,12 @@ static int seal_read(const struct seal *seal, int fd, size_t offset, uint8_t *en
 
 /* --- Writing ---------------------------------------------------------------------------------- */
 
+/* Describes a record of the run. */
+struct run_entry {
+    uint32_t offset;
+    uint16_t bucket, prefetch_bytes;
+};
+
 struct point_indexer {
     struct point_writer *writer;
     int separator;
@@ -127,11 +134,8 @@ struct point_indexer {
     uint64_t salt;
     struct atomic_file file; /* `out` is NULL until the first batch is full */
     struct point_buffer run;
-    /* The offsets in `run` of each bucket's records. */
-    struct run_bucket {
-        uint32_t *offsets;
-        size_t count;
-    } buckets[BUCKETS];
+    struct run_entry *entries; /* in the order of `run` */
+    size_t entry_count;
     struct row *rows;
     size_t row_count;
     uint8_t batch[BATCH_BLOCKS][FILTER_STORED]; /* the filters of the last `batched` rows */
@@ -147,11 +151,15 @@ int point_indexer_create(struct point_writer *writer, const struct keyring *keyr
     indexer->path = path;
     indexer->salt = remote_random_id();
     int rc = seal_init(&indexer->seal, keyring, &writer->point);
-    if (rc == 0)
-        *ret_indexer = indexer;
-    else
+    if (rc != 0) {
         free(indexer);
-    return rc;
+        return rc;
+    }
+    /* A growing buffer would be copied many times. Pages take no memory until they are used. */
+    indexer->run.bytes = abort_if_null(malloc(RUN_BYTES_MAX));
+    indexer->run.capacity = RUN_BYTES_MAX;
+    *ret_indexer = indexer;
+    return 0;
 }
 
 static int write_envelope(struct point_indexer *indexer, uint8_t *envelope, size_t size)
@@ -219,32 +227,58 @@ static int write_record(struct point_indexer *indexer, size_t offset)
     return point_writer_add(indexer->writer, &record);
 }
 
-static void run_clear(struct point_indexer *indexer)
+/* Returns a copy of the entries, for the caller to free. A stable counting sort orders it by
+ * bucket. */
+static struct run_entry *sort_entries(const struct run_entry *entries, size_t count)
 {
-    for (size_t i = 0; i < BUCKETS; i++)
-        free(indexer->buckets[i].offsets);
-    memset(indexer->buckets, 0, sizeof indexer->buckets);
-    indexer->run.len = 0;
+    struct run_entry *sorted = abort_if_null(calloc(count + 1, sizeof *sorted));
+    uint32_t starts[BUCKETS + 1] = {0};
+    for (size_t i = 0; i < count; i++)
+        starts[entries[i].bucket + 1]++;
+    for (size_t i = 1; i < BUCKETS; i++)
+        starts[i] += starts[i - 1];
+    for (size_t i = 0; i < count; i++)
+        sorted[starts[entries[i].bucket]++] = entries[i];
+    return sorted;
+}
+
+/* A run is larger than the CPU's cache, so each record would otherwise wait for the memory. */
+static void prefetch_run(const struct point_buffer *run, size_t offset, size_t len)
+{
+    size_t end = kho_min(offset + len + CACHE_LINE_BYTES, run->capacity);
+    for (size_t at = offset; at < end; at += CACHE_LINE_BYTES)
+        kho_prefetch(run->bytes + at);
 }
 
 int point_indexer_flush(struct point_indexer *indexer)
 {
+    const size_t count = indexer->entry_count;
+    struct run_entry *sorted = sort_entries(indexer->entries, count);
     int rc = 0;
-    for (const struct run_bucket *one = indexer->buckets; one < indexer->buckets + BUCKETS; one++)
-        for (size_t i = 0; rc == 0 && i < one->count; i++)
-            rc = write_record(indexer, one->offsets[i]);
-    run_clear(indexer);
+    for (size_t i = 0; rc == 0 && i < count; i++) {
+        const struct run_entry *ahead = &sorted[kho_min(i + PREFETCH_RECORDS, count - 1)];
+        prefetch_run(&indexer->run, ahead->offset, ahead->prefetch_bytes);
+        rc = write_record(indexer, sorted[i].offset);
+    }
+    free(sorted);
+    indexer->run.len = indexer->entry_count = 0;
     return rc;
 }
 
 int point_indexer_add(struct point_indexer *indexer, const struct kho_result *record)
 {
-    struct run_bucket *bucket =
-        &indexer->buckets[bucket_of(hash_group(record->key, record->key_len, indexer->separator))];
+    const size_t offset = indexer->run.len;
     uint64_t full = kho_min(kho_max(indexer->writer->point.size, RUN_BYTES_MIN), RUN_BYTES_MAX);
-    *ARRAY_PUSH(bucket->offsets, bucket->count) = (uint32_t)indexer->run.len;
     int rc = point_record_append(&indexer->run, record);
-    return rc == 0 && indexer->run.len >= full ? point_indexer_flush(indexer) : rc;
+    if (rc != 0)
+        return rc;
+    struct run_entry *entry = ARRAY_PUSH(indexer->entries, indexer->entry_count);
+    entry->offset = (uint32_t)offset;
+    entry->bucket = bucket_of(hash_group(record->key, record->key_len, indexer->separator));
+    entry->prefetch_bytes = (uint16_t)kho_min(indexer->run.len - offset, PREFETCH_BYTES_MAX);
+    /* Prefetch the space for the following records. */
+    prefetch_run(&indexer->run, offset + PREFETCH_BYTES_MAX, entry->prefetch_bytes);
+    return indexer->run.len >= full ? point_indexer_flush(indexer) : 0;
 }
 
 int point_indexer_destroy(struct point_indexer *indexer, const char *path, int error)
@@ -260,7 +294,7 @@ int point_indexer_destroy(struct point_indexer *indexer, const char *path, int e
         error = atomic_file_close(&indexer->file, error);
     }
     openssl_cipher_destroy(indexer->seal.cipher);
-    run_clear(indexer);
+    free(indexer->entries);
     free(indexer->run.bytes);
     free(indexer->rows);
     free(indexer);
