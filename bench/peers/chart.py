@@ -7,12 +7,14 @@ from systems import CASES, CONDITIONAL, KILLS
 
 
 def _panel(title, unit, bars):
-    """Returns the commands for one chart. A bar is (label, colour, value)."""
-    data = "\n".join(f'"{label}" {int(colour[1:], 16)} {value} "{number(value)}"' for label, colour, value in bars)
+    """Returns the commands for one chart. A bar is (label, colour, value, remark)."""
+    data = "\n".join(f'"{label}" {int(colour[1:], 16)} {value} "{number(value)}{remark}"'
+                     for label, colour, value, remark in bars)
+    room = 2 if any(remark for *_, remark in bars) else 1
     return f"""$bars << END\n{data}\nEND
         set label 1 "{title}" at graph 0,1 offset -22,2.2 font ",15"
         set label 2 "{unit}" at graph 0,1 offset -22,1 textcolor "#55606c"
-        set xrange [0:{max(value for _, _, value in bars) or 1}]
+        set xrange [0:{room * max(value for _, _, value, _ in bars) or 1}]
         plot $bars using 3:0:(0):3:($0-0.4):($0+0.4):2:ytic(1) with boxxyerror linecolor rgb variable, \
              $bars using 3:0:4 with labels left offset 0.5,0\n"""
 
@@ -35,7 +37,8 @@ def render(panels):
 
 def bars(results, systems, cases, row, divisor=1):
     """Returns a bar for each of the cases that a system has."""
-    return [(system.label_in(case), system.colour, value / divisor) for system in systems for case in cases
+    return [(system.label_in(case), system.colour, value / divisor, results.cold_mark(system.name, case))
+            for system in systems for case in cases
             if (value := results.median(system.name, case, row)) is not None]
 
 

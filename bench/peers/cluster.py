@@ -92,6 +92,7 @@ class Cluster:
 
     def close(self):
         self._stop(self._everything())
+        self.client = None
 
     def measure(self, options, kill, compile_seconds):
         """Does one run of the generator with these options, and returns its rows by name. If `kill` is

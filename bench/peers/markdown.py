@@ -23,7 +23,8 @@ def _cell(results, system, case):
 def _table(results):
     cases = results.cases
     lines = [["System", "Durable on", *(capitalise(CASES[case]) for case in cases)], ["---", "---", *["---:"] * len(cases)]]
-    lines += [[results.title(system), system.durable_on, *(_cell(results, system, case) for case in cases)]
+    lines += [[results.title(system), system.durable_on,
+               *(_cell(results, system, case) + results.cold_mark(system.name, case) for case in cases)]
               for system in results.systems]
     return "".join(f"| {' | '.join(line)} |\n" for line in lines)
 

@@ -1,16 +1,17 @@
 """Compares kho in production with a peer that gets calls of the same shape, and as many bytes in flight.
-`bench/compare --matched` runs `matched.py BIN [OPTION...]`. The two take turns, and each round gives a ratio."""
+`bench/compare --matched` runs `matched.py BIN [OPTION...]`. The two take turns, and each round gives a ratio.
+matched.json is saved after every round. If a system fails, the other cases go on, and the exit code is 1."""
 
 import argparse
 import contextlib
-import json
 import os
 import statistics
 from dataclasses import dataclass, replace
+from pathlib import Path
 
-from measure import Bench, describe_machine, progress
+from measure import Bench, new_report, progress, raise_failures, save, to_json
 from results import BUSY_COMPILER_CORES, factor, number
-from script import ignore_configuration, run_main, scratch_directory, selection
+from script import ROOT, ignore_configuration, run_main, scratch_directory, selection
 from stores import SecuredPostgreSQL, UncachedPostgreSQL
 from systems import PRODUCTION, READ_RECORDS, SYSTEMS, System, shape
 
@@ -45,16 +46,25 @@ CASES = {
 }
 
 
-def measure(bench, name):
-    """Returns the medians of a case, and the ratio of each round."""
+def measure(bench, report, name):
+    """Adds the medians of a case to the report, and the ratio of each round."""
     case, rounds = CASES[name], []
-    for _ in range(bench.options.rounds):
-        ours = bench.run(SYSTEMS[PRODUCTION], name, f"{case.ours} {case.both}")["rate"] * case.records_per_value
-        theirs = bench.run(case.peer, name, f"{case.both} {case.theirs}")
+    for round_number in range(1, bench.options.rounds + 1):
+        if not bench.can_run(case.peer):
+            return
+        step, ours, theirs = f"{name} in round {round_number}", None, None
+        with bench.isolated(SYSTEMS[PRODUCTION], step, report["failures"]):
+            ours = bench.run(SYSTEMS[PRODUCTION], name, f"{case.ours} {case.both}")["rate"] * case.records_per_value
+        with bench.isolated(case.peer, step, report["failures"]):
+            theirs = bench.run(case.peer, name, f"{case.both} {case.theirs}")
+        if ours is None or theirs is None:
+            continue
         rounds.append({"kho": ours, "peer": theirs["rate"], "compiler_cores": theirs["compiler.cores"]})
         progress(f"{name}: {number(ours)} records/s against {number(theirs['rate'])}")
-    return {**{row: statistics.median(one[row] for one in rounds) for row in rounds[0]},
-            "ratios": [one["kho"] / one["peer"] for one in rounds]}
+        report["cases"][name] = {"title": case.title, "peer_label": case.peer.label,
+                                 **{row: statistics.median(one[row] for one in rounds) for row in rounds[0]},
+                                 "ratios": [one["kho"] / one["peer"] for one in rounds]}
+        save(report, bench.options.out / "matched.json")
 
 
 def to_markdown(report):
@@ -73,13 +83,14 @@ def main():
     parser.add_argument("--seconds", type=float, default=2)
     parser.add_argument("--cases", type=selection(CASES), default=list(CASES))
     parser.add_argument("--jvm-warmup", type=float)
+    parser.add_argument("--out", type=Path, default=ROOT / "bench" / "report")
     parser.add_argument("--json", action="store_true")
     options = parser.parse_args(namespace=argparse.Namespace(warmup=0.5))
     if options.rounds < 1 or options.seconds <= 0:
         parser.error("--rounds and --seconds must be above 0")
     ignore_configuration()
     with scratch_directory() as work:
-        report = {"machine": describe_machine(work), "cases": {}}
+        report = {**new_report(options, work), "cases": {}}
         for peer in POSTGRESQL, UNCACHED, BOOKKEEPER:
             cases = {name: [f"{case.both} {case.theirs}"] for name, case in CASES.items()
                      if case.peer is peer and name in options.cases}
@@ -87,9 +98,15 @@ def main():
                 continue
             with contextlib.ExitStack() as cleanup:
                 bench = Bench(options, work, cleanup)
-                bench.prepare(replace(peer, cases=cases))
-                report["cases"].update({name: measure(bench, name) for name in cases})
-    print(json.dumps(report, indent=1) if options.json else to_markdown(report))
+                with bench.isolated(peer, "start and warm-up", report["failures"]):
+                    bench.prepare(replace(peer, cases=cases))
+                for name in cases:
+                    measure(bench, report, name)
+    report["unfinished"] = False
+    if report["cases"]:
+        save(report, options.out / "matched.json")
+        print(to_json(report) if options.json else to_markdown(report))
+    raise_failures(report)
 
 
 run_main("compare", main)

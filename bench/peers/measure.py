@@ -4,6 +4,8 @@ kho gets new nodes for each run, and cluster.py says what the peers keep. A run 
 not end in time raises RuntimeError."""
 
 import contextlib
+import datetime
+import json
 import os
 import platform
 import re
@@ -14,7 +16,8 @@ import tempfile
 import time
 from pathlib import Path
 
-from script import run
+from results import BUSY_COMPILER_CORES
+from script import ROOT, run
 from systems import KILLS, SATURATED
 
 TIMEOUT_SECONDS = 240  # of a run, in addition to its window
@@ -22,11 +25,16 @@ TIMEOUT_SECONDS = 240  # of a run, in addition to its window
 # The JVM optimises a method only after some 15,000 calls, and its compilers are idle before that too.
 # A peer is therefore primed with three times as many requests. A setting then counts as warmed up
 # when the compilers of all JVMs together stay below a small load.
-PRIMING_REQUESTS = 45000
+OPTIMISATION_CALLS = 15000
+PRIMING_REQUESTS = 3 * OPTIMISATION_CALLS
 QUIET_COMPILER_CORES = 0.05
-WARMUP_WINDOWS = 30  # A run of the warm-up takes this part of its time, but at least two seconds.
-# The longest time for the compilers after a run of the warm-up, and after a measured one.
-WARMUP_COMPILE_SECONDS, COMPILE_SECONDS = 12, 1
+WARMUP_WINDOWS = 30  # A run of the warm-up takes this part of its time.
+WINDOW_SECONDS_MIN = 2
+# The longest time for the compilers after a run. Work that they have left would fall into the next run.
+COMPILE_SECONDS = 12
+# Even a warm JVM compiles in bursts, whenever a rare branch invalidates optimised code. A run that
+# meets such a burst counts as warm-up, and is repeated.
+ATTEMPTS_MAX = 6
 
 
 def progress(text):
@@ -47,6 +55,33 @@ def describe_machine(work):
     file_system = output_of("findmnt", "--noheadings", "--output", "FSTYPE", "--target", work)
     return (f"{os.cpu_count()} cores of {cpu[1] if cpu else platform.machine()}, {memory_gib:.0f} GiB of memory, "
             f"{file_system}, {platform.freedesktop_os_release()['PRETTY_NAME']}, Linux {platform.release()}")
+
+
+def new_report(options, work):
+    """Returns the members that every report starts with."""
+    return {"date": datetime.date.today().isoformat(),
+            "commit": output_of("git", "-C", ROOT, "describe", "--always", "--dirty", "--exclude=*"),
+            "machine": describe_machine(work), "rounds": options.rounds, "seconds": options.seconds,
+            "unfinished": True, "failures": []}
+
+
+def to_json(report):
+    """Returns indented JSON in which each list of numbers takes one line."""
+    return re.sub(r"\[\n[\s\d.,e+-]+\]", lambda match: json.dumps(json.loads(match[0])),
+                  json.dumps(report, indent=1)) + "\n"
+
+
+def save(report, path):
+    """Replaces the file atomically, so that a full disk leaves the earlier results."""
+    path.parent.mkdir(parents=True, exist_ok=True)
+    draft = path.with_suffix(".tmp")
+    draft.write_text(to_json(report), encoding="utf-8")
+    draft.replace(path)
+
+
+def raise_failures(report):
+    if report["failures"]:
+        raise RuntimeError(f"these steps have failed, as shown above: {'; '.join(report['failures'])}")
 
 
 @contextlib.contextmanager
@@ -70,6 +105,21 @@ class Bench:
         self.options, self.work, self.cleanup = options, work, cleanup
         self.clusters = {}  # by the name of the peer
 
+    @contextlib.contextmanager
+    def isolated(self, system, step, failures):
+        """Prints an exception instead of raising it, and adds the step to `failures`. A peer is then
+        stopped, because its state is unknown."""
+        try:
+            yield
+        except Exception as error:
+            failures.append(f"{system.label}, {step}")
+            progress(f"FAILED: {failures[-1]}: {type(error).__name__}: {error}")
+            if system.name in self.clusters:
+                self.clusters.pop(system.name).close()
+
+    def can_run(self, system):
+        return not system.is_peer or system.name in self.clusters
+
     def prepare(self, system):
         """Builds a peer and warms it up. Returns the version of any system."""
         if not system.is_peer:
@@ -80,9 +130,10 @@ class Bench:
         version = cluster.build()
         seconds = system.warmup_seconds if self.options.jvm_warmup is None else self.options.jvm_warmup
         end = time.monotonic() + seconds
-        window = max(2, seconds / WARMUP_WINDOWS)
-        self._prime(system, 2 * window, end - seconds / 2)
-        self._warm_up(system, window, end)
+        window = max(WINDOW_SECONDS_MIN, seconds / WARMUP_WINDOWS)
+        loads = [settings for case in self.options.cases if case not in KILLS for settings in system.cases.get(case, [])]
+        self._prime(system, loads, window, end - seconds / 3)
+        self._warm_up(system, loads, window, end)
         return version
 
     def run(self, system, case, settings):
@@ -90,24 +141,33 @@ class Bench:
         options = self.options
         seconds = options.saturated_seconds if case == SATURATED else options.seconds
         kill = case.partition(".")[2] if case in KILLS else None
-        try:
+        stays_cold = kill or options.jvm_warmup == 0
+        for _ in range(ATTEMPTS_MAX):
             # The longer warm-up is for a node that was started again after the previous round.
-            rows = self._measure(system, settings, seconds, options.warmup * (2 if kill else 1), kill, COMPILE_SECONDS)
+            rows = self._measure(system, settings, seconds, options.warmup * (2 if kill else 1), kill,
+                                 1 if stays_cold else COMPILE_SECONDS)
             if not case.startswith("get") and rows["read_back"] == 0:  # Each get is checked at once.
                 raise RuntimeError("no record was read back")
-        except RuntimeError as error:
-            raise RuntimeError(f"{system.label}, {case}: {error}") from None
+            if stays_cold or rows.get("compiler.cores", 0) <= BUSY_COMPILER_CORES:
+                break
+            progress(f"{system.label} was still compiling in {case}, with {rows['compiler.cores']:.2f} cores")
         return rows
 
-    def _prime(self, system, window, end):
-        requests = 0
-        while requests < PRIMING_REQUESTS and time.monotonic() < end:
+    def _prime(self, system, loads, window, end):
+        """The JVM optimises only the branches that it has seen, and starts again when it meets another.
+        Each of the loads therefore runs briefly between the first windows."""
+        requests, unseen = 0, [settings for settings in loads if settings != system.priming]
+        # On a slow machine, the time can end before the compilers have begun. They would then look quiet.
+        requests_min = OPTIMISATION_CALLS if self.options.jvm_warmup is None else 0
+        while requests < requests_min or (requests < PRIMING_REQUESTS and time.monotonic() < end):
             requests += self._measure(system, system.priming, window)["stored"]
             progress(f"warming up {system.label}: {requests:,} of {PRIMING_REQUESTS:,} requests")
+            if unseen:
+                self._measure(system, unseen.pop(0), WINDOW_SECONDS_MIN)
 
-    def _warm_up(self, system, window, end):
-        """Repeats each setting until the compilers are quiet during it, or the time is over."""
-        pending = [settings for case in self.options.cases if case not in KILLS for settings in system.cases.get(case, [])]
+    def _warm_up(self, system, loads, window, end):
+        """Repeats each load until the compilers are quiet during it, or the time is over."""
+        pending = list(loads)
         while pending and time.monotonic() < end:
             settings = pending.pop(0)
             rows = self._measure(system, settings, window)
@@ -116,7 +176,7 @@ class Bench:
             if rows["compiler.cores"] > QUIET_COMPILER_CORES:
                 pending.append(settings)
 
-    def _measure(self, system, settings, seconds, warmup=0, kill=None, compile_seconds=WARMUP_COMPILE_SECONDS):
+    def _measure(self, system, settings, seconds, warmup=0, kill=None, compile_seconds=COMPILE_SECONDS):
         options = [*settings.split(), "--seconds", str(seconds), "--warmup", str(warmup)]
         os.sync()  # The dirty pages of earlier runs must not be written during this one.
         with _deadline(seconds + TIMEOUT_SECONDS):

@@ -127,7 +127,8 @@ def _method(results):
         f"{number(sum(results.all_values('read_back')))} records that were read back.",
     ]
     items.append("kho, etcd and Redis get new servers for each run. The JVMs are warmed up first, and are suspended "
-                 "while other systems run. The figures show how busy their compilers still were.")
+                 "while other systems run. Unless it kills a node, a run is repeated if their compilers were busy. "
+                 "The figures show how busy their compilers still were.")
     systems = [_tag("dt", results.title(system)) + _tag("dd", f"{system.guarantees} {system.method}")
                for system in results.systems]
     return [_tag("h2", "Method and guarantees"), _list(items), "<dl>", *systems, "</dl>"]

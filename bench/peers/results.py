@@ -22,6 +22,7 @@ NOISE_FACTOR = 1.1  # A smaller difference is not called a win.
 SECURITY = "The peer runs without TLS, audit and encryption. It does not win if kho runs without them too."
 UNEXPLAINED = "The cause of these differences has not been analysed."
 BUSY_COMPILER_CORES = 0.1
+COLD_MARK = " (still compiling)"
 
 
 def number(value):
@@ -39,6 +40,18 @@ def factor(value):
 
 def capitalise(text):
     return text[0].upper() + text[1:]
+
+
+def origin(report):
+    """Returns sentences that say how a report was measured, and what it lacks."""
+    rounds = "from one round" if report["rounds"] == 1 else f"the medians of {report['rounds']} rounds"
+    text = (f"The figures are {rounds}, measured on {report['date']} with kho at commit {report['commit']}. "
+            f"All servers and the client shared one machine: {report['machine']}.")
+    if report.get("unfinished"):
+        text += " The run was interrupted, so some rounds are missing."
+    if report.get("failures"):
+        text += f" Some rounds are missing, because these steps failed: {'; '.join(report['failures'])}."
+    return text
 
 
 class Results:
@@ -79,21 +92,17 @@ class Results:
                 for value in self.series(system.name, case, row)]
 
     def provenance(self):
-        report = self.report
-        rounds = "from one round" if report["rounds"] == 1 else f"the medians of {report['rounds']} rounds"
-        return (f"The figures are {rounds}, measured on {report['date']} with kho at commit {report['commit']}. "
-                f"All servers and the client shared one machine: {report['machine']}. {self.cold_systems()}")
+        return f"{origin(self.report)} {self.cold_systems()}"
 
-    def _cold(self):
-        """Returns the systems whose JVMs were not fully warmed up."""
-        return [system for system in self.systems if BUSY_COMPILER_CORES < statistics.median(
-            self.median(system.name, case, "compiler.cores") or 0 for case in self.cases if system in self.systems_in(case))]
+    def cold_mark(self, name, case):
+        """Returns the words that must follow a figure if the JVMs were not fully warmed up, or else ""."""
+        return COLD_MARK if (self.median(name, case, "compiler.cores") or 0) > BUSY_COMPILER_CORES else ""
 
     def cold_systems(self):
         """Returns a sentence about the systems that were not warmed up, if there are any."""
-        cold = [system.label for system in self._cold()]
+        cold = [system.label for system in self.systems if any(self.cold_mark(system.name, case) for case in self.cases)]
         names = " and ".join(filter(None, [", ".join(cold[:-1]), *cold[-1:]]))
-        return f"The JVMs of {names} were still compiling, so those rates are too low." if cold else ""
+        return f"The JVMs of {names} were still compiling in the marked cases, and can do better." if cold else ""
 
     # --- Where a peer wins ------------------------------------------------------------------------
 

@@ -4,23 +4,21 @@ this script after installing and building what it needs, and describes its optio
     run.py BIN [OPTION...]
 
 Within a round, the systems take turns in each case, so that a change in the machine's speed affects
-them alike. The cases that kill a node come after all others, because they leave a JVM cold. Any
-failure ends the run with exit code 1, and no report is written.
+them alike. The cases that kill a node come after all others, because they leave a JVM cold. report.json
+is saved after every run. If a system fails, the others go on, the report says so, and the exit code is 1.
 """
 
 import argparse
 import contextlib
-import datetime
 import json
 import os
-import re
 import shutil
 from pathlib import Path
 
 import chart
 import markdown
 import page
-from measure import Bench, describe_machine, output_of, progress
+from measure import Bench, new_report, progress, raise_failures, save, to_json
 from results import ROWS, Results, number
 from script import ROOT, ignore_configuration, run_main, scratch_directory, selection
 from systems import CASES, KILLS, SYSTEMS
@@ -60,18 +58,27 @@ def skip_reason(system):
     return next((f"{program} is not installed" for program in needed if not shutil.which(program)), None)
 
 
+def record(report, name, case, settings, rows):
+    """Adds a run to the report, and returns its main figure as text."""
+    series = report["systems"][name]["cases"].setdefault(case, {}).setdefault(settings, {})
+    for row in ROWS:
+        if row in rows:
+            series.setdefault(row, []).append(float(f"{rows[row]:.5g}"))
+    if case in KILLS:
+        return f"{number(rows['max'] / 1000):>9} ms"
+    return f"{number(rows['rate']):>9} records/s, compilers {rows.get('compiler.cores', 0):.2f} cores"
+
+
 def measure_round(options, bench, report, cases, round_number):
-    for case in cases:
-        for name, entry in report["systems"].items():
-            for settings in SYSTEMS[name].cases.get(case, []):
-                rows = bench.run(SYSTEMS[name], case, settings)
-                series = entry["cases"].setdefault(case, {}).setdefault(settings, {})
-                for row in ROWS:
-                    if row in rows:
-                        series.setdefault(row, []).append(float(f"{rows[row]:.5g}"))
-                figure = (f"{number(rows['max'] / 1000):>9} ms" if case in KILLS else
-                          f"{number(rows['rate']):>9} records/s, compilers {rows.get('compiler.cores', 0):.2f} cores")
-                progress(f"round {round_number} of {options.rounds}  {case:16}  {name:11} {figure}")
+    runs = [(case, name, settings) for case in cases for name in report["systems"]
+            for settings in SYSTEMS[name].cases.get(case, [])]
+    for case, name, settings in runs:
+        if not bench.can_run(SYSTEMS[name]):
+            continue
+        with bench.isolated(SYSTEMS[name], f"{case} in round {round_number}", report["failures"]):
+            figure = record(report, name, case, settings, bench.run(SYSTEMS[name], case, settings))
+            progress(f"round {round_number} of {options.rounds}  {case:16}  {name:11} {figure}")
+            save(report, options.out / "report.json")
 
 
 def measure_all(options):
@@ -86,33 +93,27 @@ def measure_all(options):
         bench = Bench(options, work, cleanup)
         report = {
             "bench": "compare",
-            "date": datetime.date.today().isoformat(),
-            "commit": output_of("git", "-C", ROOT, "describe", "--always", "--dirty", "--exclude=*"),
-            "machine": describe_machine(work),
-            "rounds": options.rounds,
-            "seconds": options.seconds,
+            **new_report(options, work),
             "saturated_seconds": options.saturated_seconds,
             "warmup": options.warmup,
             "skipped": {name: reason for name, reason in reasons.items() if reason},
-            "systems": {name: {"version": bench.prepare(SYSTEMS[name]), "cases": {}} for name in names},
+            "systems": {},
         }
+        for name in names:
+            with bench.isolated(SYSTEMS[name], "start and warm-up", report["failures"]):
+                report["systems"][name] = {"version": bench.prepare(SYSTEMS[name]), "cases": {}}
         for kills in False, True:
             cases = [case for case in options.cases if (case in KILLS) == kills]
             for round_number in range(1, options.rounds + 1):
                 measure_round(options, bench, report, cases, round_number)
-    return report
-
-
-def to_json(report):
-    """Returns indented JSON in which each list of numbers takes one line."""
-    return re.sub(r"\[[\s\d.,e+-]+\]", lambda match: json.dumps(json.loads(match[0])),
-                  json.dumps(report, indent=1)) + "\n"
+    if not any(entry["cases"] for entry in report["systems"].values()):
+        raise_failures(report)
+    return {**report, "unfinished": False}
 
 
 def publish(options, report):
-    options.out.mkdir(parents=True, exist_ok=True)
+    save(report, options.out / "report.json")
     results = Results(report)
-    (options.out / "report.json").write_text(to_json(report), encoding="utf-8")
     (options.out / "index.html").write_text(page.render(results), encoding="utf-8")
     (options.out / "summary.svg").write_text(chart.summary(results), encoding="utf-8")
     if options.update_docs:
@@ -126,7 +127,10 @@ def main():
     options = parse_options()
     ignore_configuration()
     os.environ.pop("KHO_IO_ENGINE", None)  # The report describes the default engine.
-    publish(options, json.loads(options.saved.read_bytes()) if options.saved else measure_all(options))
+    report = json.loads(options.saved.read_bytes()) if options.saved else measure_all(options)
+    publish(options, report)
+    if not options.saved:
+        raise_failures(report)
 
 
 run_main("compare", main)

@@ -36,7 +36,7 @@ class System:
     cases: dict  # per case, a list of candidates for the generator's options; the fastest counts
     cluster: type = None  # None for kho, because kho-bench starts its nodes
     warmup_seconds: int = 0  # the longest warm-up of the system's JVMs
-    priming: str = ""  # the options that make the most requests per second
+    priming: str = ""  # the options that make the most requests per second, on the code paths that are measured
     variants: dict = field(default_factory=dict)  # what a case adds to the label
     # Why the system can beat kho, by "MEASURE CASE" or, for any case, by "MEASURE".
     advantages: dict = field(default_factory=dict)
@@ -163,7 +163,7 @@ _KAFKA = System(
     "One idempotent producer writes keyed records with LZ4 to one partition. Three partitions were "
     "no faster on a machine with two cores. When saturated, it has eight times as many records in flight as kho.",
     {"put.1": [_kafka(1, 0, 64)], "put.64": [_kafka(64, 0, 64)], SATURATED: [f"{_kafka(131072, 10, 2048)} --feeder yes"]},
-    Kafka, 240, f"{_kafka(1, 0, 64)} --unsynced yes", advantages=_LOG_ADVANTAGES)
+    Kafka, 240, _kafka(1, 0, 64), advantages=_LOG_ADVANTAGES)
 
 _BOOKKEEPER = System(
     "bookkeeper", "BookKeeper", "#777777", "2 of 3",

@@ -15,7 +15,7 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 /**
  * A topic in Kafka with one partition, whose replicas each call fsync before they confirm a batch.
  * An entry is one record with its key. An option whose name contains a dot is a setting of the
- * producer. "--unsynced yes" turns fsync off, and is only for warming up.
+ * producer.
  */
 final class KafkaStore implements Store {
     /** The leader is always broker 2, so that its code stays compiled. Broker 1 is the controller. */
@@ -34,9 +34,8 @@ final class KafkaStore implements Store {
         Map<String, Object> client = Map.of(
                 "bootstrap.servers", options.text("at"), "enable.metrics.push", false, "retry.backoff.ms", 20);
         admin = Admin.create(client);
-        long flushMessages = options.is("unsynced") ? Long.MAX_VALUE : 1;
         NewTopic settings = new NewTopic(topic, Map.of(0, REPLICAS))
-                .configs(Map.of("flush.messages", Long.toString(flushMessages), "min.insync.replicas", "2"));
+                .configs(Map.of("flush.messages", "1", "min.insync.replicas", "2"));
         admin.createTopics(List.of(settings)).all().get();
         producer = new KafkaProducer<>(
                 producerSettings(client, options), new ByteArraySerializer(), new ByteArraySerializer());

@@ -46,7 +46,7 @@ def page(report):
 
 def test_table_uses_the_best_median(report):
     text, _ = report
-    assert "| Kafka 1 | 3 of 3 | 10.0 | – | – | 500 |" in text and "| 30.0 | 400 | 200 | 400 |" in text, text
+    assert "| Kafka 1 | 3 of 3 | 10.0 (still compiling) | – | – | 500 |" in text and "| 30.0 | 400 | 200 | 400 |" in text, text
     assert "| 2.00 ms | 200 ms\\* |" in text, "the table has the pauses: %s" % text
 
 
@@ -55,7 +55,7 @@ def test_page_opens_with_the_stores_and_names_its_origin(page):
     assert "kho, production" in opening and "Kafka" not in opening
     assert ("kho is the fastest for puts with 1 in flight and for puts with 64 in flight. "
             "PostgreSQL (1.50×) is faster for gets with 64 in flight.") in opening
-    assert "The JVMs of Kafka were still compiling" in page
+    assert "The JVMs of Kafka were still compiling" in page and "10.0 (still compiling)" in page
     assert "c0ffee" in page and "&lt;abacus&gt;" in page, "the page names the commit and the machine"
 
 

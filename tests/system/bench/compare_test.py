@@ -33,8 +33,9 @@ def compare(*args, matched=False, expect=0, **environment):
     # PostgreSQL's user cannot enter the test's own directory.
     with tempfile.TemporaryDirectory(dir="/var/tmp") as scratch:
         os.chmod(scratch, 0o711)
-        mode = ["--matched", "--rounds", "1", "--jvm-warmup", "0"] if matched else ["--quick", "--out", path("report")]
-        result = Program(ROOT + "/bench/compare", "--no-install", "--build", os.path.dirname(BIN), *mode, *args,
+        mode = ["--matched", "--rounds", "1", "--jvm-warmup", "0"] if matched else ["--quick"]
+        result = Program(ROOT + "/bench/compare", "--no-install", "--build", os.path.dirname(BIN), *mode,
+                         "--out", path("report"), *args,
                          environment=dict(environment, TMPDIR=scratch)).wait(expect, within=280)
         assert os.listdir(scratch) == [], "nothing is left behind"
     for process in Path("/proc").glob("[0-9]*"):
@@ -59,6 +60,17 @@ def test_faulty_redis_fails_the_run(options, message):
     assert message in result.text and not os.path.exists(path("report")), "the check failed: %s" % result
 
 
+def test_failed_peer_leaves_the_results_of_the_others():
+    wrapper = Path(path("broken", "mvn"))
+    wrapper.parent.mkdir()
+    wrapper.symlink_to("/bin/false")
+    result = compare("--only", "kho,redis", "--cases", "put.1", "--out", path("partial"), expect=1,
+                     PATH="%s:%s" % (wrapper.parent, os.environ["PATH"]))
+    saved = json.loads(Path(path("partial", "report.json")).read_bytes())
+    assert saved["systems"]["kho"]["cases"] and saved["failures"] == ["Redis, start and warm-up"], str(result)
+    assert "these steps failed: Redis" in Path(path("partial", "index.html")).read_text(encoding="utf-8")
+
+
 def test_short_run_of_kho_and_postgresql_covers_all_cases():
     report = Path(path("report"))
     # A variable that names a real server must have no effect.
@@ -80,5 +92,6 @@ def test_short_run_of_kho_and_postgresql_covers_all_cases():
 
 def test_matched_run_overwrites_and_reads_over_tls():
     cases = compare("--cases", "overwrite,get", "--json", matched=True).json()["cases"]
+    assert cases == json.loads(Path(path("report", "matched.json")).read_bytes())["cases"]
     assert list(cases) == ["overwrite", "get"]
     assert all(row["ratios"] == [row["kho"] / row["peer"]] and row["kho"] > 0 for row in cases.values()), str(cases)
