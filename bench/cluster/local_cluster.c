@@ -18,6 +18,9 @@
 enum { MEMORY_MB = 384, MEMORY_PER_RECORD = 64, MEMORY_MAX_MB = 4096, CACHE_PART = 8 };
 enum { SHARD_MIN_MB = 72, REPLICAS = 3 };
 #define SEGMENT_SIZE "256M" /* the default of kho-node, whereas that of 'kho local' is smaller */
+/* No collector runs, so the audit logs must hold the whole run. A higher limit would enlarge their
+ * files, and thus lengthen a restart. */
+#define AUDIT_MAX "16G"
 
 int local_cluster_size_memory(struct local_cluster *local, uint64_t records, uint64_t cached_bytes)
 {
@@ -59,6 +62,7 @@ int local_cluster_up(struct local_cluster *local, const char *parent)
         return fail_with(&error);
     local_fini(layout); /* Release the lock, which would block 'kho local' during the run. */
     layout->shards = (unsigned)local->shards;
+    layout->audit_max = AUDIT_MAX;
     layout->secure = local->secure;
     snprintf(layout->memory, sizeof layout->memory, "%" PRIu64, local->memory_bytes);
     snprintf(layout->segment_size, sizeof layout->segment_size, SEGMENT_SIZE);

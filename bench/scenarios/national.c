@@ -36,6 +36,7 @@ enum {
     /* Bytes per record on one replica: disk for the log, and memory for 1.5 times the index. */
     DISK_PER_RECORD = 200,
     MEMORY_PER_RECORD = 48,
+    AUDIT_PER_RECORD = 110, /* bytes in the audit log, for one write and three reads */
     COLLECTIONS = 3,
     RECORD_BYTES = 400 /* slightly above the mean uncompressed size, including the key */
 };
@@ -64,7 +65,7 @@ const struct command national_command = {
         "Loads synthetic records of a country's citizens (bench.population), reads every "
         "record back and verifies that all replicas agree. Then it kills a local node with "
         "SIGKILL, times its restart, and checks all records again. At the default size, "
-        "each replica needs about 20 GB of disk and 5 GB of memory. If three local nodes do not "
+        "each replica needs about 31 GB of disk and 5 GB of memory. If three local nodes do not "
         "fit on the disk and into three quarters of the memory, the run uses as many as fit."
         "\n\nRows for sizing a cluster:\n"
         "disk.per_record\tBytes of log per record on one node.\n"
@@ -125,6 +126,8 @@ static unsigned replicas_choose(const struct driver_options *options, uint64_t r
         return 0;
     uint64_t disk = (uint64_t)free_bytes, memory = usable_memory_bytes();
     uint64_t node_disk = DISK_PER_NODE + records * DISK_PER_RECORD;
+    if (options->audit)
+        node_disk += records * AUDIT_PER_RECORD;
     disk -= kho_min(disk, DISK_RESERVE);
     uint64_t fitting = kho_min(disk / node_disk, memory / options->memory_bytes);
     if (fitting < replicas)

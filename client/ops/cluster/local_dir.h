@@ -62,7 +62,8 @@ struct local {
     bool published;            /* the nodes listen on all addresses; the line "published" */
     char memory[24];
     char segment_size[24];
-    int lock; /* file descriptor that locks the directory, or -1 */
+    const char *audit_max; /* borrowed and not saved; NULL for the default of kho-node */
+    int lock;              /* file descriptor that locks the directory, or -1 */
 };
 
 enum { LOCAL_CLUSTER_ID = 16 };

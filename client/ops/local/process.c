@@ -357,9 +357,21 @@ static int spawn_node(uv_loop_t *loop, struct start *start, const char *program,
                           if_secure(start, "--key-file"),
                           key,
                           NULL};
-    const char *run[] = {program, "run",        data,          "--listen",
-                         address, "--memory",   local->memory, if_secure(start, "--certs"),
-                         certs,   "--key-file", key,           NULL};
+    const char *audit_option = local->audit_max != NULL ? "--audit-max" : NULL;
+    const char *run[] = {program,
+                         "run",
+                         data,
+                         "--listen",
+                         address,
+                         "--memory",
+                         local->memory,
+                         if_secure(start, "--certs"),
+                         certs,
+                         "--key-file",
+                         key,
+                         audit_option,
+                         local->audit_max,
+                         NULL};
     int rc = access(marker, F_OK) != 0 ? run_and_wait(loop, start, init, log) : 0;
     return rc != 0 ? rc : spawn_daemon(loop, start, run, log);
 }

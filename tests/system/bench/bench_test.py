@@ -66,6 +66,21 @@ def test_puts_continue_after_a_node_is_killed():
 
 
 @pytest.mark.slow
+def test_local_nodes_have_room_for_the_audit_entries_of_a_national_run():
+    def limits():
+        directories = list(Path(path("tmp")).glob("*/c/data"))
+        status = directories and run(KHO, "--dir", str(directories[0].parents[1]), "status", "--json", "--no-probe", expect=None)
+        return status and [node["stats"]["audit_limit_bytes"] for node in status.json().get("nodes", []) if node.get("stats")]
+
+    bench = start_subprocess([BENCH, "put", "--batch", "1", "--rate", "10", "--seconds", "10m"])
+    try:
+        assert min(wait_for("a node responds", limits)) > 100_000_000 * 110
+    finally:
+        bench.terminate()
+        bench.wait()
+
+
+@pytest.mark.slow
 def test_kill_spares_a_running_cluster():
     assert "never kills a node of a running cluster" in run(BENCH, "put", "--kill", "--cluster", "127.0.0.1:1", expect=2).text
 
