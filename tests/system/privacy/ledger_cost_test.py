@@ -15,7 +15,7 @@ import pytest
 import raw_maps
 import raw_objects
 from copies import forge_entry, jobs, records
-from harness import AGENT, KHO, STATUS, Program, moment, path, run, wait_for
+from harness import AGENT, KHO, PROBE, STATUS, Program, moment, path, run, wait_for
 
 pytestmark = pytest.mark.unsanitized
 
@@ -41,7 +41,7 @@ def cluster(clusters):
     cluster = clusters.local(None, service=False)
     run(KHO, "key", "add", KEY[1])
     cluster.kho("collection", "create", "people", "--separator", "/")
-    cluster.kho("status", expect=None)  # This creates kho.health.
+    cluster.kho(*PROBE, expect=None)  # This creates kho.health.
     load(cluster, [f"{group}/{n}" for group in ("old", "kept", "other") for n in range(ERASED)] +
          [f"{group}/{n}" for group in range(5) for n in "ab"])
     cluster.kho("backup", "create", "early", *KEY)  # It has no entries, which every restore would have to read.

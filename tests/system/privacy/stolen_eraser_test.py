@@ -12,7 +12,7 @@ import pytest
 
 from copies import forge_entry, records
 from guide import blocks
-from harness import AGENT, BIN, KHO, ROOT, Program, moment, path, run, wait_for
+from harness import AGENT, BIN, KHO, PROBE, ROOT, Program, moment, path, run, wait_for
 
 pytestmark = pytest.mark.unsanitized
 
@@ -64,7 +64,7 @@ def forge(kho, cluster, key):
 
 def problems(cluster):
     return {problem["code"]: problem["message"]
-            for problem in cluster.kho("status", "--json", expect=None).json()["problems"]}
+            for problem in cluster.kho(*PROBE, "--json", expect=None).json()["problems"]}
 
 
 def test_no_command_drops_the_records_under_a_forged_entry_silently(kho, cluster):

@@ -7,7 +7,7 @@ import pathlib
 import pytest
 
 from disks import disk, enter_mount_namespace, fill_disk
-from harness import AGENT, STATUS, Program, path, wait_for
+from harness import AGENT, PROBE, STATUS, Program, path, wait_for
 from preloading import clock_ahead
 
 USAGE, NO_TARGET, DENIED = 2, 7, 10
@@ -201,7 +201,7 @@ def test_the_daemon_empties_the_trash_only_when_its_clock_and_the_nodes_agree(cl
         before = version()
         return lambda: version() != before
 
-    cluster.kho("status")  # Its probe creates kho.health.
+    cluster.kho(*PROBE)  # Its probe creates kho.health.
     for daemon_days, node_days in (8, 0), (6, 6), (6, 8):
         clock_ahead(days=node_days, name="nodes")
         run_daemon(daemon_days, reports())

@@ -4,7 +4,7 @@ import shutil
 from pathlib import Path
 
 from copies import records
-from harness import KHO, moment, path, run
+from harness import KHO, PROBE, moment, path, run
 
 KEY = "--key-file", "backup.keys"
 
@@ -54,7 +54,7 @@ def test_a_restore_ignores_all_that_a_thief_has_done(clusters):
     for name, keys in ("erased", "ab"), ("copy", "ab"), ("aged", "abc"), ("dropped", "abc"):
         assert records(fresh, name).keys() == set(keys)
     assert "case" in fresh.kho("hold", "ls").text
-    problems = fresh.kho("status", "--json", expect=None).json()["problems"]
+    problems = fresh.kho(*PROBE, "--json", expect=None).json()["problems"]
     assert [problem["code"] for problem in problems].count("collection_quarantined") == 4
 
     shutil.move(path("copied", "kho.policy.000099.full"), path("junk"))

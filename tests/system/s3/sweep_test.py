@@ -10,7 +10,7 @@ import pytest
 
 from copies import collections, jobs, refused
 from gateway import Gateway, error_of
-from harness import BIN, ROOT, path, say, wait_for
+from harness import BIN, PROBE, ROOT, path, say, wait_for
 
 sys.path.insert(0, os.path.join(ROOT, "client", "bindings", "python", "src"))
 
@@ -142,7 +142,7 @@ def test_the_repair_daemon_sweeps_and_reports(clusters):
     site = Site(clusters)
     site.put("scan", MIB)
     site.put("scan", 2 * MIB)
-    site.kho("status", expect=None)  # This creates the collection for the daemon's job record.
+    site.kho(*PROBE, expect=None)  # This creates the collection for the daemon's job record.
     daemon = site.cluster.agent("repair", "--grace", "1s", "--json")
 
     def reported(member):
