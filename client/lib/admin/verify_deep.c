@@ -33,7 +33,9 @@ enum {
         64 << 20,     /* if the pages exceed this, new ones end with their partition */
     DEEP_WINDOW = 32, /* the unfinished partitions that one step visits */
     DEEP_SHARDS_MAX = 256,
-    DEEP_ATTEMPTS_BUSY = 25,    /* limit on consecutive failures if the node is busy or behind */
+    /* A node that is slow to store a new map gets as much time as one that is slow to respond. */
+    DEEP_ATTEMPTS_BEHIND = DEEP_STALL_NS / DEEP_PAUSE_NS,
+    DEEP_ATTEMPTS_BUSY = 25,    /* limit on consecutive failures if the node is busy */
     DEEP_ATTEMPTS_OTHERWISE = 2 /* limit on consecutive failures of any other kind */
 };
 
@@ -181,6 +183,14 @@ static int reader_append(struct client *client, struct reader *reader, uint32_t 
 
 /* --- A reader's requests ---------------------------------------------------------------------- */
 
+static uint32_t reader_attempts_max(int status)
+{
+    if (status == KHO_EBEHIND)
+        return DEEP_ATTEMPTS_BEHIND;
+    bool busy = status == KHO_EBUSY || status == KHO_ENODEBUSY;
+    return busy ? DEEP_ATTEMPTS_BUSY : DEEP_ATTEMPTS_OTHERWISE;
+}
+
 /* Ends the listing or the fetch in flight, and schedules the next step. */
 static void reader_idle(struct client *client, struct reader *reader, int status,
                         struct kho_now now)
@@ -191,9 +201,8 @@ static void reader_idle(struct client *client, struct reader *reader, int status
     if (status == 0) {
         reader->failures = 0;
     } else if (status != KHO_EEPOCHOLD) {
-        bool busy = status == KHO_EBEHIND || status == KHO_EBUSY || status == KHO_ENODEBUSY;
         deep->paused_until_ns = kho_max(deep->paused_until_ns, now.mono_ns + DEEP_PAUSE_NS);
-        if (++reader->failures >= (busy ? DEEP_ATTEMPTS_BUSY : DEEP_ATTEMPTS_OTHERWISE))
+        if (++reader->failures >= reader_attempts_max(status))
             checker->error = status;
     }
     admin_call_retry(client, &deep->base, now.mono_ns);

@@ -1,5 +1,6 @@
 /* verify_deep_test.c: a deep verification reads every replica's disk, and finds corruption that the
  * digests do not show. */
+#include "client/lib/base/context.h"
 #include "tests/scenario/lib/story.h"
 
 enum { RECORDS = 300 };
@@ -94,6 +95,27 @@ static void test_node_dies(void **state)
     story_end(s);
 }
 
+/* A node gets a new map long after the others. It is still checked to the end. */
+static void test_node_lags_behind_the_map(void **state)
+{
+    (void)state;
+    struct story *s = begin_filled(5);
+    struct call_result result;
+    const struct map *map = client_map(s->admin->client);
+    size_t len = map->length;
+    uint8_t *bytes = story_forge_map(s, map, map->epoch + 1, 0);
+    s->client->client->relay_enabled = s->admin->client->relay_enabled = false;
+    for (unsigned node = 0; node < 2; node++)
+        assert_int_equal(raw_map_push(&s->nodes[node], bytes, len), 0);
+    start(s, &result, 0);
+    story_run_ms(s, 20000);
+    assert_false(result.done);
+    assert_int_equal(raw_map_push(&s->nodes[2], bytes, len), 0);
+    expect_checked(s, &result, -1);
+    free(bytes);
+    story_end(s);
+}
+
 /* Partitions that are checked in parallel share some shards. Each copy is still counted once. */
 static void test_many_shards(void **state)
 {
@@ -119,6 +141,7 @@ int main(void)
         cmocka_unit_test(test_flipped_bit_behind_the_cache),
         cmocka_unit_test(test_throttled_across_a_map_change),
         cmocka_unit_test(test_node_dies),
+        cmocka_unit_test(test_node_lags_behind_the_map),
         cmocka_unit_test(test_many_shards),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
