@@ -5,7 +5,8 @@
  * old value under a new version. The rule is checked in every state, so it also holds for a writer
  * that is paused or killed at any step. Each write is one step, because ballots.c covers the
  * replicas. No tombstone is purged meanwhile. An import stores no placeholders, so the scenario
- * "absent" does not apply to it.
+ * "absent" does not apply to it. One delete may be in doubt, and is then repeated (R8). A catch-up
+ * is no step, because it keeps the tombstone's origin, which is the version here.
  *
  * The implementation is in client/lib/erasure/, and in client/ops/erasure/guard.c. */
 #include "tests/model/engine/models.h"
@@ -43,7 +44,8 @@ struct state {
     uint8_t seen;            /* the version that the write requires */
     bool listed;             /* the erasure has found the key */
     bool has_entry;
-    bool has_read; /* the writer has read the ledger at least once */
+    bool has_doubted; /* a delete was applied, but the erasure has not learned that */
+    bool has_read;    /* the writer has read the ledger at least once */
 };
 
 static void store(struct state *s, enum value value)
@@ -87,6 +89,14 @@ static void erasure_step(struct search *search, const struct state *s)
     search_step(search, &next, "the erasure %s", names[s->erasure]);
 }
 
+static void delete_in_doubt(struct search *search, const struct state *s)
+{
+    struct state next = *s;
+    store(&next, TOMBSTONE);
+    next.has_doubted = true;
+    search_step(search, &next, "the erasure's delete is applied, but stays in doubt");
+}
+
 static void writer_step(struct search *search, const struct state *s)
 {
     static const char *const names[] = {"looks the key up", "stores a placeholder if it needs one",
@@ -115,6 +125,8 @@ static void writer_expand(struct search *search, const void *state)
     const struct state *s = state;
     if (s->erasure < RECEIPT)
         erasure_step(search, s);
+    if (s->erasure == DELETING && s->listed && !s->has_doubted)
+        delete_in_doubt(search, s);
     if (s->writer < ENDED)
         writer_step(search, s);
 }
