@@ -540,7 +540,7 @@ void kv_calls_shorten_retained(struct client *client, struct kho_now now)
     }
     QUEUE_FOREACH (link, &client->internal_calls) {
         struct kv_call *call = KHO_CONTAINER_OF(link, struct kv_call, call.link);
-        if (call->is_catch_up)
+        if (call->is_catch_up && !call->is_erasure) /* an erasure is still a running call */
             kv_call_shorten(client, call, now);
     }
 }

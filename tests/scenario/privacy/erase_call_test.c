@@ -718,36 +718,104 @@ static void evicted_promises_do_not_stop_a_majority(void **state)
     erase_with_evictions(5, 1, false, 600);
 }
 
-/* The last node refuses the final tombstone. A put during the catch-up is a new record. */
-static void a_catch_up_keeps_a_newer_record(void **state)
+/* Runs an erasure until it asks for the boundaries. The last node refuses the final tombstone. */
+static const struct erasure_call *begin_with_refusal(struct call_result *result)
 {
     const struct kho_item item = {.key = "42/name", .key_len = 7};
     const struct kho_erasure erasure = {"records", &item, 1, .flags = 0};
-    struct call_result result = {0};
     struct cluster_options options;
-    (void)state;
     cluster_options_init(&options);
     begin_with(options);
-    int submitted = submit_erase(&result, officer, &erasure, 30000);
+    assert_int_equal(submit_erase(result, officer, &erasure, 30000), 0);
     const struct erasure_call *call =
         KHO_CONTAINER_OF(officer->client->calls.next, struct erasure_call, base.call.link);
     while (call->step != ERASE_RENEW)
-        assert_true(sim_step(&s->sim) && !result.done);
+        assert_true(sim_step(&s->sim) && !result->done);
     run_to_state(s, &officer->client->internal_calls, KEY_OP_PROPOSING);
     reach(s, officer->index, N0 | N1);
     fence(s, 2, counter_in(s, 2000));
     reach(s, officer->index, ALL_NODES);
-    while (!call->started || call->records == NULL)
-        assert_true(sim_step(&s->sim) && !result.done);
+    while (!call->started)
+        assert_true(sim_step(&s->sim) && !result->done);
+    return call;
+}
+
+static void begin_with_catch_up(struct call_result *result)
+{
+    const struct erasure_call *call = begin_with_refusal(result);
+    while (call->records == NULL)
+        assert_true(sim_step(&s->sim) && !result->done);
     run_to_state(s, &officer->client->internal_calls, KEY_OP_PROPOSING);
+}
+
+static void a_catch_up_keeps_a_newer_record(void **state)
+{
+    struct call_result result = {0};
+    (void)state;
+    begin_with_catch_up(&result);
     reach(s, officer->index, 0);
     story_put(s, "42/name", "An again");
     story_flush(s);
     reach(s, officer->index, ALL_NODES);
-    assert_int_equal(await(&result, officer, submitted), 0);
+    assert_int_equal(await(&result, officer, 0), 0);
     complete();
     story_expect(s, "42/name", "An again");
     end();
+}
+
+static void a_cancelled_catch_up_leaves_a_receipt(void **state)
+{
+    struct call_result result = {0};
+    (void)state;
+    begin_with_catch_up(&result);
+    call_cancel(officer->client, result.call, sim_client_now(officer));
+    sim_client_step_soon(officer);
+    assert_int_equal(await(&result, officer, 0), KHO_ECANCELED);
+    assert_int_equal(story_repair(s, NULL), 0);
+    complete();
+    end();
+}
+
+/* linger_ms limits only the work that remains after the calls have ended. */
+static void a_closing_client_finishes_its_catch_up(void **state)
+{
+    struct call_result result = {0};
+    (void)state;
+    begin_with_refusal(&result);
+    officer->client->linger_ms = 1;
+    client_close(officer->client, NULL, sim_client_now(officer));
+    while (!result.done) { /* every request to the last node is slow */
+        reach(s, officer->index, N0 | N1);
+        story_run_ms(s, 2);
+        reach(s, officer->index, ALL_NODES);
+        cluster_run(s->cluster, 200 * SIM_US);
+    }
+    assert_int_equal(await(&result, officer, 0), 0);
+    assert_in_range(receipt->nodes[2].wait, KHO_WAIT_NOTHING, KHO_WAIT_RECOMPACTION);
+    end();
+}
+
+/* The first node dies, so the majority needs the last one. That also misses a newer value, which no
+ * catch-up rewrites. The erasure waits for it, and names the cause if its time runs out. */
+static void an_erasure_waits_for_a_replica_that_it_needs(void **state)
+{
+    (void)state;
+    for (int recovers = 0; recovers < 2; recovers++) {
+        struct call_result result = {0};
+        begin_with_refusal(&result);
+        reach(s, officer->index, 0);
+        reach(s, s->client->index, N0 | N1);
+        story_put(s, "42/name", "An again");
+        node_kill(&s->nodes[0]);
+        reach(s, officer->index, ALL_NODES);
+        story_run_ms(s, recovers ? 15000 : 30000);
+        assert_int_equal(result.done, !recovers);
+        reach(s, s->client->index, ALL_NODES);
+        story_restart_client(s);
+        story_expect(s, "42/name", "An again");
+        assert_int_equal(await(&result, officer, 0), recovers ? 0 : KHO_ENOTDELETED);
+        end();
+    }
 }
 
 /* In a mirror, a record's version is its origin, but the nodes compare ballots. */
@@ -936,6 +1004,9 @@ int main(void)
         cmocka_unit_test(evicted_promises_do_not_stop_an_eraser_that_may_not_read),
         cmocka_unit_test(evicted_promises_do_not_stop_a_majority),
         cmocka_unit_test(a_catch_up_keeps_a_newer_record),
+        cmocka_unit_test(a_cancelled_catch_up_leaves_a_receipt),
+        cmocka_unit_test(a_closing_client_finishes_its_catch_up),
+        cmocka_unit_test(an_erasure_waits_for_a_replica_that_it_needs),
         cmocka_unit_test(a_repeated_erasure_keeps_newer_records),
         cmocka_unit_test(a_put_that_follows_a_delete_in_doubt_is_kept),
         cmocka_unit_test(the_map_may_change_at_any_step),
