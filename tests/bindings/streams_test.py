@@ -192,6 +192,19 @@ def test_zip_and_gzip(site):
         assert file.read() == DATA and file.seek(499) == 499 and file.read(2) == DATA[499:501]
 
 
+def test_an_open_wrapper_is_flushed_or_reported(site, caplog):
+    for wrap in io.TextIOWrapper, lambda file: io.TextIOWrapper(io.BufferedWriter(file)):
+        with create(site) as file:
+            text = wrap(file)
+            text.write("end")
+        assert reopen(site).read() == b"end"
+    with create(site) as file:
+        compressor = gzip.open(file, "wb")
+    with pytest.raises(ValueError):
+        compressor.close()
+    assert caplog.text.count("after its commit") == 1
+
+
 def test_listing_a_tar_fetches_each_chunk_once(site):
     with create(site) as file, tarfile.open(fileobj=file, mode="w") as archive:
         for number in range(60):

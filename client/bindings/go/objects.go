@@ -14,6 +14,7 @@ import (
 	"math"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 	"unsafe"
 )
@@ -161,7 +162,10 @@ func (o *object) finish(verb objectVerb) (ObjectInfo, error) {
 
 // An ObjectWriter is an [io.WriteCloser] whose data stays invisible until it is committed. If a
 // writer with data is neither committed nor aborted, the standard logger gets a warning.
-type ObjectWriter struct{ object *object }
+type ObjectWriter struct {
+	object      *object
+	warnOfWrite atomic.Bool // from the commit until the first late write
+}
 
 // CreateObject begins to write an object of up to 64 GiB. The context applies to the whole transfer,
 // and the option deadline_ms to each request. Defer Close, and call Commit after the last write.
@@ -171,11 +175,12 @@ func (c *Client) CreateObject(ctx context.Context, collection, name string, opti
 	if err != nil {
 		return nil, err
 	}
-	return &ObjectWriter{o}, nil
+	return &ObjectWriter{object: o}, nil
 }
 
 // WriteObject lends a writer to write, and commits the object if that returns nil. After an error or a
-// panic in write, nothing is stored. write must close any wrapper, such as a gzip.Writer.
+// panic in write, nothing is stored. write must close any wrapper, such as a gzip.Writer, and flush a
+// bufio.Writer.
 func (c *Client) WriteObject(ctx context.Context, collection, name string, options ObjectOptions, write func(io.Writer) error) (ObjectInfo, error) {
 	w, err := c.CreateObject(ctx, collection, name, options)
 	if err != nil {
@@ -191,6 +196,10 @@ func (c *Client) WriteObject(ctx context.Context, collection, name string, optio
 
 // Write appends bytes. An error may belong to earlier bytes, and makes Commit fail too.
 func (w *ObjectWriter) Write(p []byte) (int, error) {
+	if len(p) > 0 && w.warnOfWrite.Swap(false) { // A deferred Close or Flush hides the error.
+		log.Printf("kho: object_discarded: an object for collection '%s' was written after its commit, "+
+			"and lacks that data; close any wrapper first", w.object.subject.collection)
+	}
 	if _, _, err := w.object.run(objectStep{verb: objectWrite, bytes: p}); err != nil {
 		return 0, err
 	}
@@ -199,7 +208,13 @@ func (w *ObjectWriter) Write(p []byte) (int, error) {
 
 // Commit creates or replaces the object atomically, and closes the writer. After [ErrInDoubt], the
 // object may have been stored. There is no token, so examine the object or write it again.
-func (w *ObjectWriter) Commit() (ObjectInfo, error) { return w.object.finish(objectCommit) }
+func (w *ObjectWriter) Commit() (ObjectInfo, error) {
+	info, err := w.object.finish(objectCommit)
+	if err == nil {
+		w.warnOfWrite.Store(true)
+	}
+	return info, err
+}
 
 // Abort closes the writer, and discards its data unless it was committed.
 func (w *ObjectWriter) Abort() { w.object.close(true) }

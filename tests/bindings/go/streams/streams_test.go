@@ -243,4 +243,10 @@ func TestAForgottenWriterIsReported(t *testing.T) {
 	open.Close()
 	same(t, "warnings in the end", len(logged), 3)
 	same(t, "it names the collection", strings.Contains(<-logged, "'scans' was written but not committed"), true)
+
+	writer := must(client.CreateObject(ctx, "scans", name, plain))
+	compressor, before := gzip.NewWriter(writer), len(logged)
+	must(writer.Commit())
+	same(t, "a late Close fails", compressor.Close() != nil, true)
+	same(t, "warnings after a late Close", len(logged), before+1)
 }

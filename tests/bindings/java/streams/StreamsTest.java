@@ -221,5 +221,10 @@ final class StreamsTest {
             Thread.sleep(50);
         }
         same("warnings after a collection", WARNINGS.size(), 2);
+        ObjectWriter writer = begin(0);
+        PrintWriter late = new PrintWriter(writer.stream()).append("text");
+        writer.commit();
+        same("a late flush fails", late.checkError(), true);
+        same("warnings after a late flush", WARNINGS.size(), 3);
     }
 }

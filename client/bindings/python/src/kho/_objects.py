@@ -5,6 +5,7 @@ the current request to the nodes.
 """
 
 import errno
+import gc
 import io
 import logging
 import math
@@ -32,6 +33,19 @@ def _error(status: int, detail: str = "") -> Error:
 def _check_open(file: io.IOBase) -> None:
     if file.closed:
         raise ValueError("the object is closed")
+
+
+def _flush_wrappers(file: io.IOBase) -> None:
+    """Flush the text files and buffers that wrap a file, outermost first.
+
+    Once the file is closed, they consider themselves closed too, and drop
+    their data without an error. Only the garbage collector can find them.
+    """
+    for wrapper in gc.get_referrers(file):
+        if issubclass(type(wrapper), io.BufferedWriter):
+            _flush_wrappers(wrapper)
+        if issubclass(type(wrapper), (io.BufferedWriter, io.TextIOWrapper)):
+            wrapper.flush()
 
 
 def _close_handle(pointer: CData, _queue: CData) -> None:
@@ -181,11 +195,13 @@ class ObjectWriter(io.BufferedIOBase):
         self._handle = handle
         self._size = 0
         self._entered = self._ended = False
+        self._may_be_wrapped = self._wrote_late = False
         self._warning = _DiscardWarning(handle.subject)
         weakref.finalize(self, self._warning.log)  # This also runs at exit.
 
     def writable(self) -> bool:
         _check_open(self)
+        self._may_be_wrapped = True  # Each wrapper of the module io asks this.
         return True
 
     def tell(self) -> int:
@@ -195,6 +211,13 @@ class ObjectWriter(io.BufferedIOBase):
         """Append bytes. After any exception, the commit fails too."""
         # No other thread may write or commit between the pieces.
         with self._handle.calling:
+            if self.info is not None and not self._wrote_late:
+                self._wrote_late = True  # A finalizer hides the exception.
+                logging.getLogger("kho").warning(
+                    f"an object for {self._handle.subject} was written after "
+                    "its commit, and lacks that data; close any wrapper first",
+                    extra={"kho_event": "object_discarded", "kho_node": ""},
+                )
             return self._write_pieces(data)
 
     def _write_pieces(self, data: Any) -> int:
@@ -215,12 +238,17 @@ class ObjectWriter(io.BufferedIOBase):
     def commit(self) -> ObjectInfo:
         """Create or replace the object atomically, and close this file.
 
+        First close any wrapper that writes its end on closing, such as gzip.
+        An open io.TextIOWrapper or io.BufferedWriter is flushed.
+
         Raises:
             ChangedError: The condition is false. It has no version.
             Error: After EINDOUBT, the object may have been stored. There is
                 no token, so examine the object or write it again.
         """
         try:
+            if self._may_be_wrapped and not self.closed:
+                _flush_wrappers(self)
             self.info = self._handle.describe(library().kho_object_commit)
         finally:
             self.abort()

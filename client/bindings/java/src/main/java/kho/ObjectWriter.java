@@ -23,6 +23,7 @@ public final class ObjectWriter extends OutputStream {
     private final String collection;
     private DiscardWarning warning; // null until there is data
     private boolean ended;
+    private boolean warnOfWrite; // from the commit until the first late write
 
     ObjectWriter(NativeObject object, String collection) {
         this.object = object;
@@ -39,6 +40,11 @@ public final class ObjectWriter extends OutputStream {
         Objects.checkFromIndexSize(offset, length, bytes.length);
         if (warning == null && length > 0 && !ended) {
             warning = new DiscardWarning(this, collection);
+        }
+        if (warnOfWrite && length > 0) {
+            warnOfWrite = false; // A PrintWriter would hide the exception.
+            System.getLogger("kho").log(System.Logger.Level.WARNING, "object_discarded: an object for collection '"
+                    + collection + "' was written after its commit, and lacks that data; close any wrapper first");
         }
         try {
             for (int done = 0; done < length; ) {
@@ -72,7 +78,9 @@ public final class ObjectWriter extends OutputStream {
     public synchronized ObjectInfo commit() {
         end(true);
         try (object) {
-            return object.describe(Libkho::kho_object_commit);
+            ObjectInfo info = object.describe(Libkho::kho_object_commit);
+            warnOfWrite = true;
+            return info;
         }
     }
 
