@@ -5,6 +5,9 @@
  * not fade, so it also reveals slow deletion. A gap excuses only as many missing records as the
  * collection's usual deletions could explain.
  *
+ * A chain has no deletions of chunks, so they get no entries of their own. Instead, a point has
+ * each head with its chunks, under one version (follower.h). An object that was whole must stay so.
+ *
  * The turnover reveals junk that takes the place of records. Each value that is replaced or deleted
  * adds its age. N records together grow older by N seconds per second, so no steady load can add
  * more than that, however heavy it is. The turnover drains at that rate. That balance needs a value
@@ -16,7 +19,7 @@
 #include <internal/base/base.h>
 #include <internal/base/hash.h>
 
-#include "client/object/key.h"
+#include "client/object/head.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
 
@@ -39,14 +42,46 @@ static bool is_sampled(uint64_t key_hash, uint32_t shift)
     return key_hash <= UINT64_MAX >> shift;
 }
 
-static uint64_t key_hash_of(const struct census *census, const struct kho_result *record)
+/* A chunk has the hash of its head. */
+static uint64_t key_hash_of(const struct census *census, const struct kho_collection_info *settings,
+                            const struct kho_result *record)
 {
-    return XXH3_64bits_withSeed(record->key, record->key_len, census->totals.seed);
+    size_t len = settings->objects
+                     ? object_key_parse(record->key, record->key_len, settings->separator).name.len
+                     : record->key_len;
+    return XXH3_64bits_withSeed(record->key, len, census->totals.seed);
 }
 
-bool census_samples(const struct census *census, uint32_t shift, const struct kho_result *record)
+bool census_samples(const struct census *census, const struct kho_collection_info *settings,
+                    uint32_t shift, const struct kho_result *record)
 {
-    return is_sampled(key_hash_of(census, record), shift);
+    return is_sampled(key_hash_of(census, settings, record), shift);
+}
+
+/* Of the entries with one key and version, the first kind prevails. */
+enum entry_kind { ENTRY_DELETION, ENTRY_VALUE, ENTRY_CHUNKS };
+
+static enum entry_kind kind_of(const struct census_entry *entry)
+{
+    if (entry->value_hash != 0)
+        return ENTRY_VALUE;
+    return entry->chunks_found > 0 ? ENTRY_CHUNKS : ENTRY_DELETION;
+}
+
+static bool is_whole(const struct census_entry *entry)
+{
+    return entry->chunks_found >= entry->chunks_named;
+}
+
+static uint32_t chunks_named_by(const struct kho_result *record)
+{
+    struct object_head head;
+    if (record->deleted || object_head_decode(record->value, record->value_len, &head) != 0)
+        return 0;
+    uint64_t count = object_head_checksums(&head).size > 0;
+    for (uint32_t i = 0; i < head.run_count; i++)
+        count += (object_head_run(&head, i).size + OBJECT_CHUNK_SIZE - 1) / OBJECT_CHUNK_SIZE;
+    return (uint32_t)count;
 }
 
 /* Orders by key, and then from the newest state to the oldest. */
@@ -59,7 +94,7 @@ static int entry_compare(const void *left, const void *right)
         return a->counter > b->counter ? -1 : 1;
     if (a->writer != b->writer)
         return a->writer > b->writer ? -1 : 1;
-    return (a->value_hash != 0) - (b->value_hash != 0);
+    return (int)kind_of(a) - (int)kind_of(b);
 }
 
 /* Halves a sorted sample until it is small enough. */
@@ -79,9 +114,15 @@ static void sample_sort(struct census_sample *sample)
     size_t kept = 0;
     if (sample->count > 0)
         qsort(sample->entries, sample->count, sizeof *sample->entries, entry_compare);
-    for (size_t i = 0; i < sample->count; i++)
-        if (kept == 0 || sample->entries[i].key_hash != sample->entries[kept - 1].key_hash)
-            sample->entries[kept++] = sample->entries[i];
+    for (size_t i = 0; i < sample->count; i++) {
+        const struct census_entry one = sample->entries[i];
+        struct census_entry *newest = kept > 0 ? &sample->entries[kept - 1] : NULL;
+        if (newest == NULL || one.key_hash != newest->key_hash)
+            sample->entries[kept++] = one;
+        else if (one.counter == newest->counter && one.writer == newest->writer &&
+                 kind_of(newest) != ENTRY_DELETION)
+            newest->chunks_found += one.chunks_found;
+    }
     sample->count = kept;
     sample_thin(sample);
 }
@@ -91,22 +132,26 @@ void census_add(const struct census *census, struct census_point *point,
 {
     const struct kho_collection_info *settings = &point->settings;
     struct census_sample *sample = &point->sample;
-    uint64_t key_hash = key_hash_of(census, record);
-    /* A chain has no deletions of chunks, so only the heads of objects count. */
-    if (!is_sampled(key_hash, sample->shift) ||
-        (settings->objects && !object_key_is_head(record->key, record->key_len)))
+    uint64_t key_hash = key_hash_of(census, settings, record);
+    bool is_chunk = settings->objects && !object_key_is_head(record->key, record->key_len);
+    if (!is_sampled(key_hash, sample->shift) || (is_chunk && record->deleted))
         return;
     uint64_t written_s = (record->version.counter >> COUNTER_TIME_SHIFT) / 1000;
     uint64_t expires_s =
         settings->expiry && record->expires_s != 0 ? record->expires_s : UINT32_MAX;
-    uint64_t value_hash = XXH3_64bits_withSeed(record->value, record->value_len, key_hash);
+    uint64_t value_hash =
+        record->deleted || is_chunk
+            ? 0
+            : XXH3_64bits_withSeed(record->value, record->value_len, key_hash) | 1;
     if (settings->retention_s != 0)
         expires_s = kho_min(expires_s, written_s + settings->retention_s);
     *ARRAY_PUSH(sample->entries, sample->count) = (struct census_entry){
         .key_hash = key_hash,
         .counter = record->version.counter,
         .writer = record->version.writer,
-        .value_hash = record->deleted ? 0 : (uint32_t)value_hash | 1,
+        .value_hash = (uint32_t)value_hash,
+        .chunks_named = settings->objects && !is_chunk ? chunks_named_by(record) : 0,
+        .chunks_found = is_chunk,
         .changed_s = (uint32_t)kho_min(written_s, point->time_s),
         .expires_s = settings->kind == KHO_COLLECTION_HOLD ? UINT32_MAX : (uint32_t)expires_s};
     if (sample->count == 2 * (size_t)CENSUS_MAX)
@@ -118,6 +163,7 @@ struct counts {
     uint64_t before, created, expired;
     uint64_t removed; /* with or without a deletion, before their expiry time */
     uint64_t missing; /* removed without a deletion, or back at an older version */
+    uint64_t broken;  /* objects that were whole, and now lack a chunk */
     uint64_t ages_s;  /* of the values that were removed or replaced */
 };
 
@@ -127,9 +173,12 @@ static struct census_entry follow(const struct census_entry *old, const struct c
 {
     bool outdated = seen == NULL || entry_compare(seen, old) > 0;
     counts->before++;
-    if (outdated && point->link == CENSUS_CHANGES)
+    if (point->link == CENSUS_CHANGES && (outdated || entry_compare(seen, old) == 0))
+        return *old;
+    if (seen != NULL && kind_of(seen) == ENTRY_CHUNKS) /* a later point has their head */
         return *old;
     struct census_entry next = seen != NULL ? *seen : (struct census_entry){0};
+    counts->broken += is_whole(old) && !is_whole(&next);
     next.expires_s = (uint32_t)kho_max(next.expires_s, old->expires_s);
     next.changed_s = (uint32_t)point->time_s;
     if (next.value_hash == old->value_hash) {
@@ -160,6 +209,7 @@ static struct census_verdict judge(struct census_totals *totals, const struct ce
     double missing = weight * (double)counts->missing;
     double excused = weight * LOSS_MIN + GAP_FACTOR * totals->deletions_per_s * elapsed_s;
     verdict.vanished = point->link == CENSUS_GAP ? missing >= excused : missing > 0;
+    verdict.vanished |= counts->broken > 0;
     verdict.shrunk =
         counts->removed > 0 && deficit >= weight * LOSS_MIN && deficit * SHARP_ONE_IN >= largest;
     verdict.replaced = !verdict.shrunk && counts->ages_s > 0 &&

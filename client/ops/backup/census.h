@@ -3,7 +3,8 @@
  *
  * A census has an entry for each live key whose hash begins with `shift` zero bits. `shift` is 0 in
  * a small collection, and rises so that there are at most CENSUS_MAX entries. The hash has a secret
- * seed, so nobody in the cluster knows which keys are sampled.
+ * seed, so nobody in the cluster knows which keys are sampled. An object has one entry, which also
+ * counts its chunks.
  *
  * A count or a sum over all records could not replace the sample. A point repeats keys, does not
  * tell a creation from an overwrite, and has deletions of keys that no earlier point had. */
@@ -19,9 +20,11 @@ enum { CENSUS_MAX = 1 << 17 };
 struct census_entry {
     uint64_t key_hash, counter;
     uint32_t writer;
-    uint32_t value_hash; /* 0 for a deletion */
-    uint32_t changed_s;  /* when this value's age began */
-    uint32_t expires_s;  /* the latest expiry time that it has ever had; UINT32_MAX for never */
+    uint32_t value_hash;   /* 0 for a deletion, and for chunks without their head */
+    uint32_t changed_s;    /* when this value's age began */
+    uint32_t expires_s;    /* the latest expiry time that it has ever had; UINT32_MAX for never */
+    uint32_t chunks_named; /* by an object's head */
+    uint32_t chunks_found; /* in the head's point, including repeated ones */
 };
 
 struct census_sample {
@@ -65,7 +68,8 @@ struct census_verdict {
 };
 
 /* Returns true if a sample with this `shift` has the record's key. Any thread may call this. */
-bool census_samples(const struct census *census, uint32_t shift, const struct kho_result *record);
+bool census_samples(const struct census *census, const struct kho_collection_info *settings,
+                    uint32_t shift, const struct kho_result *record);
 /* Adds a record to the point. Records may repeat, and may come in any order. */
 void census_add(const struct census *census, struct census_point *point,
                 const struct kho_result *record);

@@ -10,7 +10,7 @@
 #include "client/ops/base/atomic_file.h"
 #include "client/ops/base/memory.h"
 
-enum { FORMAT = 2 }; /* the seed of the header's checksum; raise it if a stored struct changes */
+enum { FORMAT = 3 }; /* the seed of the header's checksum; raise it if a stored struct changes */
 
 struct header {
     struct census_position position;

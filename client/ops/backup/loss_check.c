@@ -52,7 +52,7 @@ static void block_cb(void *arg, const struct point_block *block)
     uint32_t shift = check->point.sample.shift; /* it can only rise */
     pthread_mutex_unlock(&check->mutex);
     for (size_t i = 0; i < block->count; i++) {
-        if (!census_samples(&check->census, shift, &block->records[i]))
+        if (!census_samples(&check->census, &check->point.settings, shift, &block->records[i]))
             continue;
         pthread_mutex_lock(&check->mutex);
         census_add(&check->census, &check->point, &block->records[i]);

@@ -18,6 +18,7 @@ from harness import KHO, PROBE, moment, path, run, say, wait_for
 from members import free_ports
 from passing_time import Job
 from preloading import clock_ahead
+from raw_objects import CHUNK, connect
 
 PATIENCE = 120
 
@@ -88,6 +89,24 @@ def alarms():
     found = {(one["collection"], one["kind"]) for one in result.json()["alarms"]}
     assert result.code == (8 if found else 0)
     return found
+
+
+@pytest.mark.unsanitized
+def test_an_object_that_loses_a_chunk_keeps_its_last_whole_copy(site):
+    for name in "scans", "photos":
+        site.kho("collection", "create", name, "--objects")
+        site.grant(name, "list")
+        for key in "kept", "replaced", "deleted":
+            site.kho("put", name, key, "-", stdin=bytes(CHUNK + 1))
+    site.back_up()
+    with site.after_a_round():
+        site.kho("put", "photos", "replaced", "-", stdin=bytes(2 * CHUNK))
+        site.kho("del", "photos", "deleted")
+    raw = connect(site.cluster, issue("admin", "raw"))
+    raw.delete("scans", next(one.key for page in raw.list("scans") for one in page if one.length == CHUNK))
+    site.back_up("--full")
+    assert site.prune() & {"scans", "photos"} == {"scans"}
+    assert alarms() == {("scans", "vanished")}
 
 
 def test_an_alarm_keeps_its_chains_until_it_is_released(site):
