@@ -13,8 +13,8 @@ from pathlib import Path
 import names
 from certs import CA
 from harness import BIN, KHO, Sandbox, moment, path, run, say, wait_for
-from passing_time import Job
-from released import MODEST, SAMPLES, digest
+from passing_time import DAY, Clock, Job
+from released import MODEST, PASSPHRASES, SAMPLES, digest
 from tour import Tour
 from wire import Proxy
 
@@ -146,6 +146,46 @@ def create_secured(clusters, target):
     create_directory(clusters, target / "secured.tar.xz", secured=True)
 
 
+def create_large(clusters, target):
+    """The formats that need size, time or an option: a point in lanes with its indexes, an alarm, a map with the
+    feature `grants` in use, a compressed audit volume, and keys with passphrases."""
+    clock = Clock()
+    create_pki()
+    node = start_node(clusters, "a")
+    kho("cluster", "init", node.address, "--names", "a", "--partitions", "8", "--out", "map")
+    os.environ["KHO_CLUSTER"] = node.address
+    grants = "".join(f"grant = {name} purpose=test rights=group until={time.gmtime().tm_year + 20}-01-01\n"
+                     for name in ("registry", *(f"agency-{number}" for number in range(700))))
+    Path(path("policy")).write_text(
+        f"[cluster]\nauditor = main\n[collection people]\nseparator = /\n{grants}[collection drafts]\n[end]\n")
+    kho("policy", "apply", "policy", "--yes")
+    for number in range(80):
+        kho("put", "people", f"{number}/photo", "pixel" * 20000)
+    kho("ls", "people", "--group", "1", "--certs", "pki/service/registry", "--actor", "clerk-7")
+
+    os.mkdir(path("kept"))
+    kho("key", "add", "kept/backup.keys")
+    backup = path("kept/backup"), "--key-file", path("kept/backup.keys")
+    kho("backup", "create", *backup, "--lanes", "2")
+    kho("collection", "drop", "drafts", "--permanent", "--yes")
+    job = Job("backup", "backup", *backup).start()
+    wait_for("the alarm", lambda: job.events("backup_alarm"))
+    job.stop()
+    assert any(Path(backup[0]).glob("people.000001.index.*"))
+
+    collect = "audit", "collect", "kept/audit", "--certs", "pki/auditor/main"
+    kho(*collect)
+    clock.step(DAY)  # A volume ends with its day.
+    kho(*collect)
+    assert Path(path("kept/audit/0000000001.log")).read_bytes().startswith(bytes.fromhex("5b2a4d18"))
+
+    kho("ca", "create", "kept/locked-pki", "--lifetime", "30y", "--passphrase", environment=PASSPHRASES)
+    kho("cert", "issue", "admin", "minh", "--ca", "pki", "--lifetime", "20y", "--passphrase", environment=PASSPHRASES)
+    node.stop()
+    keep_node(node)
+    pack(target / "large.tar.xz", time=clock.now())
+
+
 def create_wire(clusters, target):
     """An empty node, and all that it then exchanges with clients as one of three."""
     create_pki()
@@ -158,7 +198,7 @@ def create_wire(clusters, target):
     os.environ["KHO_CLUSTER"] = proxy.address
     kho("auditor", "add", "main")
     fill()
-    kho("grant", "add", "registry", "people", "read", *GRANT)
+    kho("grant", "add", "registry", "people", "group", *GRANT)
     job = Job("repair", "repair").start()
     wait_for("the repair job's lease", lambda: job.events("watching"))
     job.stop()
@@ -175,6 +215,7 @@ def create_wire(clusters, target):
     c.stop()
     proxy.principal = "service/registry"
     kho("get", "people", "missed", "--certs", "pki/service/registry")  # A reader needs attestations to rewrite it.
+    kho("ls", "people", "--group", "1", "--certs", "pki/service/registry")
     proxy.principal = "admin/lan"
     c.start()
     kho("repair")
@@ -204,7 +245,7 @@ def create_names(clusters, target):
 def test_create_samples(clusters):
     version, target = kho("version", "--json").json()["version"], Path(path("samples"))
     assert not (SAMPLES / version).exists(), "the samples of a release never change"
-    for create in create_archives, create_plain, create_secured, create_wire, create_names:
+    for create in create_archives, create_plain, create_secured, create_large, create_wire, create_names:
         with Sandbox():
             create(clusters, target)
     shutil.copytree(target, SAMPLES / version)

@@ -10,6 +10,11 @@ VERSIONS = [row[0] for row in ROWS]
 
 # The options of a node that shares the machine with other tests.
 MODEST = "--busy-poll-us", "0", "--reserve", "64M"
+PASSPHRASES = {"KHO_CA_PASSPHRASE": "of the sample's CA", "KHO_PASSPHRASE": "of the sample's admin"}
+
+
+def is_at_least(version, first):
+    return list(map(int, version.split("."))) >= list(map(int, first.split(".")))
 
 
 def digest(version):

@@ -13,7 +13,7 @@ import pytest
 
 from harness import KHO, STATUS, path, run
 from passing_time import DAY, Clock
-from released import MODEST, ROWS, SAMPLES, VERSIONS, digest
+from released import MODEST, PASSPHRASES, ROWS, SAMPLES, VERSIONS, digest, is_at_least
 from wire import replay
 
 pytestmark = pytest.mark.quick
@@ -25,6 +25,7 @@ BACKUP = ("sample/backup", "--key-file", "sample/backup.keys")
 def sample(request, clusters):
     shutil.copytree(SAMPLES / request.param, path("sample"))
     os.chmod(path("sample/backup.keys"), 0o600)
+    return request.param
 
 
 def keys(listing):
@@ -101,6 +102,31 @@ def test_data_directory_is_served_with_its_certificates_cursor_and_tokens(cluste
         assert "clerk-7" in run(KHO, "audit", "who", "audit", "people", "1/name", "--json").text
         run(KHO, "cert", "issue", "service", "registry", "--ca", "pki", "--renew")
     run(KHO, "put", "people", "new", "value", *service)
+
+
+def test_lanes_alarms_many_grants_compressed_volumes_and_passphrases_are_read(sample, clusters):
+    if not is_at_least(sample, "0.2.0"):
+        return  # That release had none of them.
+    set_date(unpack("large")["time"] + 3653 * DAY)
+    start_node(clusters)
+    run(KHO, "node", "set-address", "--all", "--certs", "pki/admin/minh", environment=PASSPHRASES)
+    run(KHO, "cert", "issue", "service", "tax", "--ca", "locked-pki", environment=PASSPHRASES)
+    listing = KHO, "ls", "people", "--certs", "pki/service/registry"
+    assert keys(run(*listing, "--group", "1")) == [b"1/photo"]
+    run(*listing, expect=10)
+
+    backup = "backup", "--key-file", "backup.keys"
+    assert "warning" not in run(KHO, "backup", "verify", *backup).text
+    assert "drafts" in run(KHO, "backup", "status", "backup", expect=8).text
+    assert run(KHO, "policy", "export", "--from", *backup).text.count("grant = agency-") == 700
+    run(KHO, "put", "people", "1/photo", "wrong")
+    run(KHO, "restore", *backup, "people", "1/photo", "--yes")
+    assert run(KHO, "get", "people", "1/photo").out == b"pixel" * 20000
+    run(KHO, "restore", *backup, "people", "--as", "copy", "--yes")
+    assert len(keys(run(KHO, "ls", "copy"))) == 80
+
+    run(KHO, "audit", "verify", "audit")
+    assert "clerk-7" in run(KHO, "audit", "who", "audit", "people", "--group", "1", "--json").text
 
 
 def test_recorded_requests_get_the_recorded_responses(clusters):

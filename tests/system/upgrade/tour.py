@@ -19,7 +19,7 @@ from gateway import Gateway
 from harness import BIN, add_cleanup, moment, path, reserve_ports, run, wait_for
 from members import free_ports
 from passing_time import Job
-from released import MODEST
+from released import MODEST, is_at_least
 from wire import Proxy
 
 TYPES = {dict: "object", list: "array", str: "string", bool: "boolean", int: "number", float: "number"}
@@ -60,7 +60,7 @@ class Tour:
     def take(self):
         for chapter in (self.certificates, self.node_commands, self.new_cluster, self.policy, self.records,
                         self.backups, self.privacy, self.jobs, self.mirrors, self.trash, self.membership,
-                        self.damage, self.doubt, self.trial):
+                        self.recovery, self.damage, self.doubt, self.trial):
             chapter()
         return self.names
 
@@ -306,6 +306,8 @@ class Tour:
         self.watch("kho_repair_state", "kho_mirror_lag_seconds", "kho_probe_read_duration_seconds",
                    "kho_collection_replicas", "kho_principal_info", "kho_expiry_last_success_timestamp_seconds",
                    "kho_sweep_last_success_timestamp_seconds")
+        wait_for("a job's report of its rotation, which 0.1.0 lacks",
+                 lambda: self.step("kho status --deadline 10s -> any")["jobs"].get("rotations") != [], 120)
         self.steps("""
             kho waiver add backup/events
             kho status --details --deadline 10s -> any
@@ -403,6 +405,32 @@ class Tour:
             kho status --deadline 10s -> any
             kho cluster map
             kho node destroyed c --yes""")
+
+    def recovery(self):
+        if not is_at_least(self.step("kho version")["version"], "0.2.0"):
+            return
+        backup = "guarded --key-file backup.keys"
+        Path(path("keys.txt")).write_text("2/name\n")
+        self.steps(f"""
+            kho import orders people.csv --key id --create --if-absent
+            kho backup create {backup} --lanes 2
+            kho restore {backup} orders --keys-from keys.txt --plan""")
+        theft = moment()
+        self.steps(f"""
+            kho collection drop orders --permanent --yes
+            kho backup create {backup}
+            kho policy export --from {backup} --trust-until {theft}
+            kho restore {backup} orders --trust-until {theft} --plan""")
+        address = "127.0.0.1:%d" % free_ports(1)[0]
+        Path(path("backup.log")).unlink()
+        job = self.start_job("backup", path("guarded"), "--key-file", path("backup.keys"), "--listen", address)
+        self.note_event(job, "backup_alarm")
+        self.note_metrics("kho-agent backup /metrics", fetch(f"http://{address}/metrics"))
+        job.stop()
+        self.steps("""
+            kho backup status guarded -> 8
+            kho backup release guarded --yes
+            kho backup status guarded""")
 
     def damage(self):
         a, b, e = (self.nodes[name] for name in "abe")
