@@ -1,6 +1,6 @@
 /* loop.c: the event loop of one shard.
  *
- * Each step reads the time once and collects the completions from the shard's I/O engine.
+ * Each step reads the time and collects the completions from the shard's I/O engine.
  * Received bytes and new connections go directly to the shard, and completed ops are queued and
  * then returned to it. The step calls shard_tick() if it is due, calls shard_step_end(), starts the
  * new ops and logs the events. The engine then starts all requests and waits for the next
@@ -257,6 +257,7 @@ static void inputs_feed(struct driver *driver)
                              mailbox_certificate_rejected(mailboxes));
     }
     io_engine_reap(driver->engine);
+    driver->now = sockets_time(driver->sockets);
     disk_take_completed(&driver->done, &ended);
     while ((link = queue_pop(&ended)) != NULL) {
         KHO_ASSERT(driver->ops_in_flight > 0);

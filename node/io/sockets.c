@@ -20,6 +20,7 @@
 #include "node/io/sockets.h"
 
 #include <errno.h>
+#include <internal/base/clock.h>
 #include <internal/proto/wire_codec.h>
 #include <poll.h>
 #include <sys/socket.h>
@@ -141,6 +142,11 @@ void sockets_destroy(struct sockets *sockets)
 void sockets_set_time(struct sockets *sockets, struct kho_now now)
 {
     sockets->now = now;
+}
+
+struct kho_now sockets_time(const struct sockets *sockets)
+{
+    return sockets->now;
 }
 
 bool sockets_idle(const struct sockets *sockets)
@@ -362,6 +368,9 @@ static void socket_receive(struct sock *sock)
         return;
     }
     if (len > 0) {
+        /* The bytes may have arrived after the step began. With the step's time, the audit log
+         * could date a request before the client's previous one. */
+        sockets->now = (struct kho_now){.mono_ns = clock_ns(), .wall_ms = wall_clock_ms()};
         sock->tries = 0;
         if (sock->tls != NULL)
             socket_decrypt(sock, (size_t)len);

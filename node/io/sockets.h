@@ -38,6 +38,8 @@ void sockets_log_refusal(struct sockets *sockets, const struct listen_peer *peer
 void sockets_stop(struct sockets *sockets);
 /* Sets the current time. Call it at the start of each step. */
 void sockets_set_time(struct sockets *sockets, struct kho_now now);
+/* Returns the time that was set, or that of the latest receive since then. */
+struct kho_now sockets_time(const struct sockets *sockets);
 /* Starts OP_SEND, OP_RECEIVE or OP_CLOSE. */
 void sockets_start(struct sockets *sockets, struct op *op);
 /* Makes the handles of closed connections reusable. Call it once per step, after the shard has
