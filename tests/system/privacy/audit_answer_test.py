@@ -8,7 +8,7 @@ import struct
 
 import pytest
 
-from audit_test import KEY, VALUE, Replica, collect, site, who  # noqa: F401 (site is a fixture)
+from audit_test import KEY, VALUE, Replica, collect, settle, site, who  # noqa: F401 (site is a fixture)
 from browser import Browser
 from guide import blocks
 from harness import BIN, KHO, path, run
@@ -38,6 +38,7 @@ def test_each_call_is_one_line(site):
     service(site, "civil", "put", "people", KEY, VALUE, "--actor", LAN, "--purpose", "civil-work")
     service(site, "civil", "put", "people", KEY, "-", stdin=os.urandom(1 << 20), environment={"KHO_ACTOR": "Minh"})
     service(site, "civil", "put", "people", KEY, VALUE)
+    settle(site)
     for _ in range(2):
         service(site, "reader", "get", "people", KEY)
     service(site, "reader", "del", "people", KEY, expect=10)
@@ -65,6 +66,7 @@ def test_the_lanes_of_a_job_are_one_bulk_read(site):
     site.kho("import", "people", "-", "--format", "csv", "--key", "id",
              stdin=b"id\n" + b"".join(b"%d/id\n" % i for i in range(40000)))
     site.kho("collection", "set", "people", "--audit", "on")
+    settle(site)
     for name in "first", "second":
         service(site, "civil", "export", "people", path(name + ".kho"), "--lanes", "4", "--actor", "export")
     service(site, "civil", "backup", "create", path("backups"), "people", "--unencrypted", "--lanes", "4",
@@ -97,6 +99,7 @@ def test_rewrite_belongs_to_its_read_and_repair_shows_its_read(site):
 
 def test_hostile_client_hides_nothing(site):
     service(site, "civil", "put", "people", KEY, VALUE)
+    settle(site)
     replicas = [Replica(site, node, "civil") for node in site.nodes]
     for replica in replicas + replicas[:2]:
         assert VALUE.encode() in replica.read(call=1, actor=b"once")
@@ -117,6 +120,7 @@ def test_hostile_client_hides_nothing(site):
 
 def test_streams_that_share_a_call_id_are_all_counted(site):
     service(site, "civil", "put", "people", KEY, VALUE)
+    settle(site)
     spy = Replica(site, site.nodes[0], "civil")
     partitions, = struct.unpack_from("<I", spy.map, 56)
     wanted = bytes(0 if partition == spy.partition else 0xFF for partition in range(partitions))
@@ -132,6 +136,7 @@ def test_streams_that_share_a_call_id_are_all_counted(site):
 
 def test_a_read_that_poses_as_a_feed_needs_list_and_is_on_the_page(site):
     service(site, "civil", "put", "people", KEY, VALUE)
+    settle(site)
     assert VALUE.encode() not in Replica(site, site.nodes[0], "reader").read(key=b"", call=1)
     spy = Replica(site, site.nodes[0], "civil")
     partitions, = struct.unpack_from("<I", spy.map, 56)
@@ -150,6 +155,7 @@ def test_a_read_that_poses_as_a_feed_needs_list_and_is_on_the_page(site):
 def test_the_page_summarises_bulk_reads_per_service_and_purpose(site):
     site.kho("grant", "add", "civil", "people", "list", "--purpose", "census", "--until", "1d")
     site.kho("put", "people", KEY, VALUE)
+    settle(site)
     for purpose in 3 * ["civil-work"] + 2 * ["census"]:
         service(site, "civil", "ls", "people", "--purpose", purpose)
         site.kho("get", "people", KEY)
@@ -170,6 +176,7 @@ def test_a_chunk_that_is_read_without_its_key_appears_under_its_object(site):
     data, sibling = os.urandom(20000), (CITIZEN + "/small").encode()
     service(site, "civil", "put", "scans", KEY, "-", stdin=data)
     service(site, "civil", "put", "scans", sibling.decode(), VALUE)
+    settle(site, "scans")
     head = b"khoO" + Replica(site, site.nodes[0], "civil", collection=scans).read(actor=b"head").split(b"khoO")[1]
     chunk = KEY.encode() + b"/\xff" + head[72:88] + head[100:110] + bytes(4)
     spy = Replica(site, site.nodes[0], "civil", chunk, scans)
@@ -192,6 +199,8 @@ def test_the_page_merges_adjacent_lines_and_says_what_was_seen(site):
             ("Lan", "put", "people", VALUE), ("Lan", "put", "scans", "x" * 20000), ("Lan", "get", "people"),
             ("Lan", "get", "scans"), ("Minh", "stat", "people"), ("Lan", "get", "people")]:
         service(site, "civil", verb, collection, KEY, *value, "--actor", actor)
+        if verb == "put":
+            settle(site, collection)
     collect(site)
     assert len(who("--group", CITIZEN, collection="people,scans")["accesses"]) == 6
 
@@ -261,6 +270,7 @@ def test_page_covers_the_named_collections_and_says_so(site):
 def test_page_for_the_citizen(site, settings):
     browser, screenshots = Browser(), settings(screenshots="").screenshots
     service(site, "civil", "put", "people", KEY, VALUE, "--purpose", "civil-work", "--actor", LAN)
+    settle(site)
     service(site, "reader", "get", "people", KEY, "--actor", MARKUP)
     service(site, "outsider", "del", "people", KEY, expect=10)
     service(site, "civil", "export", "people", path("all.kho"))

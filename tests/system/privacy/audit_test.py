@@ -74,6 +74,15 @@ def collect(site, archive="audit", **options):
     return site.kho("audit", "collect", archive, certs=AUDITOR, **options)
 
 
+def settle(site, collection="people"):
+    """Gives every node the map and the records, because a command does not wait long for the last replica.
+    Otherwise a later call could have to read and rewrite a record. The repair stays out of the log."""
+    if site.kho("verify", collection, certs=AUDITOR, expect=None).code != 0:
+        for setting in "off", "on":  # The second repair only delivers the map.
+            site.kho("collection", "set", collection, "--audit", setting, "--yes")
+            site.kho("repair", collection)
+
+
 def verify(archive="audit", **options):
     return run(KHO, "audit", "verify", archive, "--ca", "pki/ca.pem", "--json", **options).json()
 
@@ -144,12 +153,14 @@ def test_the_archive_forgets_times_from_a_clock_that_was_ahead(site):
 def test_each_access_appears_once_even_if_it_goes_to_one_replica(site):
     running = collector(site)
     site.kho("put", "people", KEY, VALUE, "--purpose", "civil-work", certs="pki/service/civil")
+    settle(site)
     site.kho("get", "people", KEY, certs="pki/service/civil")
     assert VALUE.encode() in Replica(site, site.nodes[1], "reader").read(), "one replica serves the value"
     assert Replica(site, site.nodes[2], "prober").probe() == 0, "one replica answers the probe"
     assert VALUE.encode() not in Replica(site, site.nodes[0], "outsider").read(), "the outsider gets nothing"
     site.kho("put", "people", "001099012345/tax", "1", certs="pki/service/civil")
     site.kho("put", "people", "001099099999/id", "Binh", certs="pki/service/civil")
+    settle(site)
     site.kho("ls", "people", "--group", "001099012345", certs="pki/service/civil")
     wait_for("the collector to archive the listing", lambda: "listed" in [row[2] for row in summary(who())])
     assert "another collector" in collect(site, expect=6).text, "the archive is locked"
@@ -186,6 +197,7 @@ def test_a_page_in_key_order_reads_only_its_own_records(site):
     group = KEY.split("/")[0]
     for key in group + "/a", group + "/b", "001099099999/a":
         site.kho("put", "people", key, VALUE)
+    settle(site)
     client = Client(site.seeds, path("pki/service/civil"))
     page = client.call("list %s 9 values %s descending - - - 1" % (hexed("people"), hexed(group)))
     client.close()

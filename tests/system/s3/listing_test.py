@@ -145,6 +145,7 @@ def test_listing_reads_no_record(cluster):
     """The right `list` suffices, and the audit log does not name the gateway as a reader. Only the
     caller's lookup is a direct access."""
     cluster.kho("put", "records", "citizen", "secret")
+    cluster.kho("repair")  # If a replica lacked the record, the listing could have to read and rewrite it.
     cluster.grant("indexer", "records", "list")
     assert listed(Gateway(cluster, certs=cluster.issue("service", "indexer"))) == ["citizen"]
     auditor = cluster.issue("auditor", "main")
