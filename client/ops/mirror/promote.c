@@ -284,11 +284,13 @@ static void want_auditors(struct promotion *promotion, const struct kho_policy *
         else
             warn_of(promotion, NOT_ADOPTED, "auditor", name, name);
     }
+    /* After the removal of the last auditor, no collector could free the logs (R13). */
+    bool keeps_own = promotion->keeps_own || wanted->auditor_count == 0;
     for (size_t i = 0; i < target->auditor_count; i++) {
         const char *name = target->auditors[i].name;
         if (!options->without_rules && !has_auditor(source, name))
-            warn_of(promotion, promotion->keeps_own ? KEPT : REMOVED, "auditor", name, name);
-        if (promotion->keeps_own || options->without_rules)
+            warn_of(promotion, keeps_own ? KEPT : REMOVED, "auditor", name, name);
+        if (keeps_own || options->without_rules)
             *ARRAY_PUSH(wanted->auditors, wanted->auditor_count) = target->auditors[i];
     }
 }

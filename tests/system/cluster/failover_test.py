@@ -537,9 +537,9 @@ def test_the_commands_of_a_promotion_can_be_pasted_and_reach_the_target(main, sp
     time.sleep(max(0, ended - time.time()))
     before = policy(spare)
     result = main.kho("mirror", "promote", "--yes")
-    assert cluster_wide(main) == ([], ["mirror"])
-    assert paste(result, spare) == ["auditor add far", "auditor add near", "grant add backup", "grant add tax"]
-    assert cluster_wide(main) == (["far", "near"], ["backup", "mirror"]) and policy(spare) == before
+    assert cluster_wide(main) == (["near"], ["mirror"]), "the last auditor stays"
+    assert paste(result, spare) == ["auditor add far", "auditor rm near", "grant add backup", "grant add tax"]
+    assert cluster_wide(main) == (["far"], ["backup", "mirror"]) and policy(spare) == before
     main.kho("ls", "people", "--certs", certs["registry"])
     assert code_of(main, certs["tax"], "get", "orders", "none", "--purpose", "';false;'$HOME") == "ENOTFOUND"
 
