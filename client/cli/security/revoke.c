@@ -40,6 +40,9 @@ static json_t *report_revoked(const struct args *args, const struct revocation *
         printf("%s the key %.16s of %s %s\n",
                revocation->changed ? "revoked" : "the map already revokes", fingerprint, role,
                principal->name);
+    if (principal->role == KHO_ROLE_AUDITOR)
+        report_message("if a collector uses this key, give it a new certificate now, because a "
+                       "full audit log stops your services");
     return json_pack("{s:s, s:s, s:s, s:I}", "role", role, "name", principal->name, "fingerprint",
                      fingerprint, "until_s", (json_int_t)principal->not_after_s);
 }

@@ -561,8 +561,9 @@ def test_an_active_target_keeps_its_auditors_and_its_jobs_reports(main, spare, c
     result = spare.kho("mirror", "promote", "people", "--yes", *options)
     own = [line for line in before if re.search("resident|backup|mirror purpose=test", line)]
     assert len(own) == 3 and set(own) <= set(policy(spare))
+    spare.kho("auditor", "add", "successor")
     assert [words for words in paste(result, main) if " rm " in words] == ["auditor rm resident", "grant rm backup"]
-    assert cluster_wide(spare) == ([], ["mirror"])
+    assert cluster_wide(spare) == (["successor"], ["mirror"])
 
 
 @pytest.mark.slow

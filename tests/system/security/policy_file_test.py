@@ -7,6 +7,7 @@ import time
 
 import pytest
 
+from clusters import issue
 from harness import AGENT, KHO, Program, path, run, wait_for
 
 GRANT = "grant = application purpose=test rights=list,write until=2090-12-31\n"
@@ -136,6 +137,9 @@ def test_removing_the_last_auditor_needs_confirmation(cluster):
     without = export(cluster)
     cluster.kho("auditor", "add", "main")
     assert "nobody would collect the audit log" in apply(cluster, without, expect=2).text
+    assert "main is the last auditor" in cluster.kho("auditor", "rm", "main", expect=2).text
+    assert "give it a new certificate" in cluster.kho("cert", "revoke", issue("auditor", "main")).text
+    without = export(cluster).replace("auditor = main\n", "")  # It now has the revocation.
     assert "auditor = main" in export(cluster)
     apply(cluster, without, "--yes")
     assert export(cluster) == without
@@ -282,7 +286,7 @@ def test_withdrawals_name_the_node_that_is_away_and_the_daemon_delivers_them(clu
     with open(path("policy.conf"), "w") as file:
         file.write(export(cluster))
     for command in (("policy", "apply", "policy.conf"), (*grant, "3y", "read"), (*grant, "1d", "read"),
-                    ("grant", "rm", "tax", "records"), ("auditor", "rm", "main"),
+                    ("grant", "rm", "tax", "records"), ("auditor", "rm", "main", "--yes"),
                     ("collection", "drop", "dropped", "--yes"), ("collection", "drop", "dropped", "--yes"),
                     ("collection", "rename", "new", "old", "--take-over"),
                     ("collection", "undrop", "old", "--take-over"), ("cert", "revoke", cluster.service)):
