@@ -145,12 +145,20 @@ static int call_compare(const struct access *a, const struct access *b)
     return pairs_compare(pairs, KHO_COUNT_OF(pairs));
 }
 
-/* Calls in one millisecond may be in different nodes' logs, but a client numbers them in order. */
+static bool only_reads_chunks(const struct access *access)
+{
+    return access->upload == AUDIT_ENTRY_CHUNK && access->verbs == VERB(READ);
+}
+
+/* Calls in one millisecond may be in different nodes' logs, but a client numbers them in order.
+ * The gateway reads chunks with another client than their head, so those reads come last. */
 static int by_time(const void *left, const void *right)
 {
     const struct access *a = left, *b = right;
-    const uint64_t pairs[][2] = {
-        {a->time_ms, b->time_ms}, {a->call, b->call}, {a->place, b->place}};
+    const uint64_t pairs[][2] = {{a->time_ms, b->time_ms},
+                                 {only_reads_chunks(a), only_reads_chunks(b)},
+                                 {a->call, b->call},
+                                 {a->place, b->place}};
     return pairs_compare(pairs, KHO_COUNT_OF(pairs));
 }
 

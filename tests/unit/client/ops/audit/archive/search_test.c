@@ -379,6 +379,19 @@ static void an_earlier_read_hides_no_download(void **state)
     assert_int_equal(search.accesses[2].records, 2);
 }
 
+static void a_download_by_two_clients_is_one_line(void **state)
+{
+    scans_create();
+    (void)state;
+    site.call = 2;
+    log_located("gateway", AUDIT_ACTION_READ, 0, site_locate(&site, SCANS, "an/a"));
+    site.call = 1;
+    site.writer.now_ms--; /* both calls are in one millisecond */
+    log_located("gateway", AUDIT_ACTION_READ, AUDIT_ENTRY_CHUNK, site_locate(&site, SCANS, "an/a"));
+    assert_who("scans", "an/a", false, "gateway read 2; ");
+    assert_int_equal(search.accesses[0].chunks, 1);
+}
+
 static void a_lesser_deed_in_the_same_call_hides_nothing(void **state)
 {
     scans_create();
@@ -783,6 +796,7 @@ int main(void)
         TEST(a_probe_belongs_to_the_group_of_its_fingerprint),
         TEST(a_decoy_hides_no_download),
         TEST(an_earlier_read_hides_no_download),
+        TEST(a_download_by_two_clients_is_one_line),
         TEST(a_lesser_deed_in_the_same_call_hides_nothing),
         TEST(a_collection_cannot_pose_as_a_hold),
         TEST(a_claimed_rewrite_is_not_combined_with_a_write),
