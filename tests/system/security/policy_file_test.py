@@ -137,7 +137,13 @@ def test_removing_the_last_auditor_needs_confirmation(cluster):
     without = export(cluster)
     cluster.kho("auditor", "add", "main")
     assert "nobody would collect the audit log" in apply(cluster, without, expect=2).text
-    assert "main is the last auditor" in cluster.kho("auditor", "rm", "main", expect=2).text
+    keyboard, terminal = os.openpty()
+    os.write(keyboard, b"n\n")
+    declined = subprocess.run([KHO, "--cluster", cluster.cluster, "auditor", "rm", "main"],
+                              stdin=terminal, capture_output=True)
+    os.close(keyboard)
+    os.close(terminal)
+    assert declined.returncode == 2 and b"main is the last auditor" in declined.stderr
     assert "give it a new certificate" in cluster.kho("cert", "revoke", issue("auditor", "main")).text
     without = export(cluster).replace("auditor = main\n", "")  # It now has the revocation.
     assert "auditor = main" in export(cluster)

@@ -392,14 +392,12 @@ class Tour:
         self.watch("kho_rebalance_partitions")
         monitor.stop()
         self.nodes["d"].start()
-        # The changelog of 0.2.0 tells scripts to confirm the removal of the last auditor.
-        confirmation = "--yes" if self.tools == BIN else ""
-        self.steps(f"""
+        self.steps("""
             kho cluster rebalance
             kho node drain d
             kho node undrain d
             kho node drain d
-            kho auditor rm main {confirmation}
+            kho auditor rm main
             kho node rm d""")
         self.nodes["c"].stop()
         self.steps(f"""
