@@ -34,7 +34,9 @@ static void estimate(const struct restore_plan *plan, const struct restore_item 
         struct point point; /* unlike the inventory's header, this counts the pieces too */
         if (catalog_header(entry, &point, NULL) != 0)
             continue; /* the verification reports that */
-        if (chain->before_ms == 0 || point.ended_ms < chain->before_ms) {
+        /* A restore leaves out the objects that a later point replaces or deletes. */
+        bool is_copied = !item->settings.objects || entry == chain->last;
+        if (is_copied && (chain->before_ms == 0 || point.ended_ms < chain->before_ms)) {
             largest.records = kho_max(largest.records, point.records);
             largest.bytes = kho_max(largest.bytes, point.size + point.records * EXTRA_BYTES_MIN);
         }
