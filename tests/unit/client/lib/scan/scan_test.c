@@ -5,6 +5,7 @@
 
 #include "client/lib/scan/pending_set.h"
 #include "client/lib/scan/scan.h"
+#include "client/lib/scan/scan_internal.h"
 
 enum { KEYS = 80, COUNTER = 1000 };
 
@@ -500,6 +501,146 @@ static void test_outdated_first_map(void **state)
     fake_destroy(s.cluster);
 }
 
+/* How a new map differs from the first one, in which "people" is collection 1. */
+struct change {
+    bool renamed;     /* collection 1 has another name */
+    bool replaced;    /* collection 2 has the name "people" */
+    bool trashed;     /* collection 1 is in the trash */
+    bool objects;     /* collection 1 holds objects */
+    bool unsupported; /* collection 1 needs a feature of a later release */
+};
+
+/* Gives the nodes and the client a map of the next epoch. */
+static void change_map(struct fake_cluster *cluster, struct change change)
+{
+    enum { OBJECTS_OFFSET = 69, SEPARATOR_OFFSET = 70, STATE_OFFSET = 121 };
+    static uint8_t buffer[UINT16_MAX];
+    const struct addition feature = {
+        .feature = UINT16_MAX, .required_of = FEATURE_USERS, .collection = 1};
+    struct additions additions = {0};
+    if (change.unsupported)
+        assert_true(additions_append(&additions, feature, buffer));
+    fake_run(cluster, 100, NULL);
+    cluster->names_swapped = change.replaced;
+    for (int i = 0; i < FAKE_NODES; i++) {
+        struct fake_node *node = &cluster->nodes[i];
+        struct map map = {0};
+        fake_node_map(cluster, i, cluster->client->map.epoch + 1);
+        node->map = realloc(node->map, node->map_len + additions.len);
+        assert_non_null(node->map);
+        assert_int_equal(map_decode(node->map, node->map_len, &map), 0);
+        uint8_t *collection = node->map + (map.collections - map.bytes);
+        if (change.renamed)
+            map_put_text(collection, "citizens", KHO_NAME_MAX);
+        if (change.trashed)
+            collection[STATE_OFFSET] = KHO_COLLECTION_TRASHED;
+        if (change.objects) {
+            collection[OBJECTS_OFFSET] = 1;
+            kho_store16(collection + SEPARATOR_OFFSET, '/');
+        }
+        memcpy(node->map + node->map_len, buffer, additions.len);
+        node->map_len += additions.len;
+        kho_store16(node->map + 6, additions.len);
+        kho_store32(node->map + 76, (uint32_t)node->map_len);
+        memcpy(node->map + 32, map_hash(node->map, node->map_len).bytes, 16);
+    }
+    const struct fake_node *first = &cluster->nodes[0];
+    assert_true(routing_map_install(cluster->client, first->map, first->map_len, cluster->now) >=
+                0);
+}
+
+/* Opens a scan, and advances it until its next page would stream the records. */
+static void begin_before_stream(struct scanning *s)
+{
+    begin(s, LIE_NONE, false);
+    while (s->scan->part.cursor.partition < FAKE_PARTITIONS)
+        assert_int_equal(page(s), 0);
+    assert_int_equal(s->scan->phase, SCAN_INDEX);
+}
+
+/* A running scan streams nothing from a collection that is in the trash or needs an unknown
+ * feature. If the collection becomes usable again, the scan continues and loses no record. */
+static void test_collection_unusable(void **state)
+{
+    (void)state;
+    static const struct {
+        struct change change;
+        int status;
+    } cases[] = {
+        {{.trashed = true}, KHO_ENOCOLLECTION},
+        {{.trashed = true, .replaced = true}, KHO_ECOLLECTIONGONE},
+        {{.unsupported = true}, KHO_EFEATURE},
+        {{.unsupported = true, .renamed = true}, KHO_EFEATURE},
+    };
+    for (size_t i = 0; i < KHO_COUNT_OF(cases); i++) {
+        struct scanning s;
+        begin_before_stream(&s);
+        change_map(s.cluster, cases[i].change);
+        assert_int_equal(page(&s), cases[i].status);
+        assert_int_equal(stream_requests, 0);
+        change_map(s.cluster, (struct change){0});
+        assert_int_equal(expect_each_once(&s), 0);
+        fake_destroy(s.cluster);
+    }
+}
+
+/* If a collection is renamed, the stream stays with it, even if another collection takes the name.
+ * The scan's next listing then fails. */
+static void test_collection_renamed(void **state)
+{
+    (void)state;
+    for (int replaced = 0; replaced < 2; replaced++) {
+        struct scanning s;
+        int status = 0;
+        begin_before_stream(&s);
+        change_map(s.cluster, (struct change){.renamed = true, .replaced = replaced});
+        /* The omitted records make the scan list again. */
+        lie = LIE_LEAVES_OUT;
+        assert_int_equal(page(&s), 0);
+        assert_in_range(s.done.done.records.count, 1, KEYS - 1);
+        for (int i = 0; i < 10 && status == 0; i++)
+            status = page(&s);
+        assert_int_equal(status, replaced ? KHO_ECOLLECTIONGONE : KHO_ENOCOLLECTION);
+        change_map(s.cluster, (struct change){0});
+        assert_int_equal(expect_each_once(&s), 0);
+        fake_destroy(s.cluster);
+    }
+}
+
+/* A collection in the trash can be scanned under the name that it has there. */
+static void test_trash_name(void **state)
+{
+    (void)state;
+    struct scanning s;
+    begin(&s, LIE_NONE, false);
+    change_map(s.cluster, (struct change){.trashed = true});
+    assert_int_equal(page(&s), KHO_ENOCOLLECTION);
+    assert_int_equal(client_scan_open(s.cluster->client, KHO_TRASH_PREFIX "1", 0, &s.scan), 0);
+    assert_int_equal(expect_each_once(&s), 0);
+    fake_destroy(s.cluster);
+}
+
+/* The first page fails if the collection needs an unknown feature, or holds objects that the caller
+ * must not see. */
+static void test_collection_refused(void **state)
+{
+    (void)state;
+    struct scanning s;
+    begin(&s, LIE_NONE, false);
+    struct client *client = s.cluster->client;
+    change_map(s.cluster, (struct change){.unsupported = true});
+    assert_int_equal(page(&s), KHO_EFEATURE);
+
+    change_map(s.cluster, (struct change){.objects = true});
+    client->refuse_objects = true;
+    for (int allowed = 0; allowed < 2; allowed++) {
+        client_allow_objects(client, allowed);
+        assert_int_equal(client_scan_open(client, "people", 0, &s.scan), 0);
+        assert_int_equal(page(&s), allowed ? 0 : KHO_EOBJECTS);
+    }
+    fake_destroy(s.cluster);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -516,6 +657,10 @@ int main(void)
         cmocka_unit_test(test_large_shard_fits),
         cmocka_unit_test(test_pending_group),
         cmocka_unit_test(test_outdated_first_map),
+        cmocka_unit_test(test_collection_unusable),
+        cmocka_unit_test(test_collection_renamed),
+        cmocka_unit_test(test_trash_name),
+        cmocka_unit_test(test_collection_refused),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
