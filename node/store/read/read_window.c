@@ -18,6 +18,7 @@ void read_window_open(struct read_window *window, int32_t file, uint64_t size)
 {
     window->file = file;
     window->size = window->ahead_end = size;
+    window->ahead_bytes = READ_WINDOW_BYTES;
     window->offset = 0;
     window->length = 0;
     window->read_by_unit = false;
@@ -64,7 +65,7 @@ int read_window_need(struct read_window *window, uint64_t offset, size_t length,
     }
     /* Slide the window to the requested offset, and keep any buffered bytes from there on. */
     uint64_t start = offset & ~(alignment - 1);
-    uint64_t ahead = kho_min(start + READ_WINDOW_BYTES, window->ahead_end);
+    uint64_t ahead = kho_min(start + window->ahead_bytes, window->ahead_end);
     uint64_t stop = kho_round_up(kho_max(end, ahead), alignment);
     if (start >= window->offset && start < window->offset + window->length) {
         size_t kept = (size_t)(window->offset + window->length - start);

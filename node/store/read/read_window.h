@@ -21,6 +21,7 @@ struct read_window {
     int32_t file;
     uint64_t size;        /* expected size of the file */
     uint64_t ahead_end;   /* reading ahead stops at this offset; initially `size` */
+    uint64_t ahead_bytes; /* how far to read ahead; initially READ_WINDOW_BYTES */
     uint64_t offset;      /* aligned file offset of buffer[0] */
     size_t length;        /* valid bytes in the buffer */
     size_t target_length; /* value of `length` once the current read is complete */

@@ -14,8 +14,9 @@
 #include <internal/proto/block_codec.h>
 
 enum {
-    FORWARD_MIN = BLOCK_RAW_MAX / 2, /* smaller blocks are repacked with others */
-    UNOPENED_BLOCK_COST = 4,         /* cost of a block that is not decompressed, in records */
+    FORWARD_MIN = BLOCK_RAW_MAX / 2,    /* smaller blocks are repacked with others */
+    UNOPENED_BLOCK_COST = 4,            /* cost of a block that is not decompressed, in records */
+    OVERHANG_BYTES = 2 * BLOCK_RAW_MAX, /* covers the block that crosses the end of a page */
     STAGED_MAX = 2 * BLOCK_RAW_MAX,
     PACKED_MAX = LZ4_COMPRESSBOUND(BLOCK_RAW_MAX),
     BUFFER_BYTES = BLOCK_RAW_MAX + STAGED_MAX + PACKED_MAX
@@ -302,6 +303,10 @@ static enum store_stream_result next_block(struct stream *stream, uint32_t *reco
 {
     struct block_iter_item block;
     uint64_t budget = UINT64_MAX, before = stream->block_iter.bytes_traversed;
+    /* Read only to the end of the page. Anything further would be read twice if the client pauses,
+     * or if another stream has the next turn. */
+    stream->block_iter.read_window.ahead_bytes =
+        kho_min(stream->limit - stream->scanned_bytes + OVERHANG_BYTES, READ_WINDOW_BYTES);
     enum block_iter_status found = block_iter_peek(&stream->block_iter, &budget, &block);
     bool forward_as_stored = false;
     stream->aligned &= !stream->block_iter.jumped;

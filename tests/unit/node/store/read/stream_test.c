@@ -414,6 +414,29 @@ static void one_read_per_range(void **state)
     assert_int_equal(read_count, RANGES);
 }
 
+static uint64_t read_bytes;
+
+static bool count_read_bytes(const struct op *op)
+{
+    read_bytes += op->kind == OP_READ ? op->len : 0;
+    return false;
+}
+
+/* A client that pauses between pages loses the read buffer, but causes hardly more reading. */
+static void pauses_repeat_few_reads(void **state)
+{
+    struct rig *rig = *state;
+    struct received received;
+    fill(rig);
+    want(0, RIG_PARTITIONS);
+    rig->holds = count_read_bytes;
+    assert_int_equal(stream_all(rig, &received, 0), 0);
+    uint64_t without_pauses = read_bytes;
+    read_bytes = 0;
+    assert_int_equal(stream_all(rig, &received, 2000), 0);
+    assert_in_range(read_bytes, 1, without_pauses + without_pauses / 5);
+}
+
 int main(void)
 {
 #define STREAM_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -434,6 +457,7 @@ int main(void)
         ENCRYPTED_TEST(arbitrary_position),
         STREAM_TEST(other_collections_are_not_read),
         STREAM_TEST(one_read_per_range),
+        STREAM_TEST(pauses_repeat_few_reads),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
