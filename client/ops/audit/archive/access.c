@@ -145,20 +145,12 @@ static int call_compare(const struct access *a, const struct access *b)
     return pairs_compare(pairs, KHO_COUNT_OF(pairs));
 }
 
-static bool only_reads_chunks(const struct access *access)
-{
-    return access->upload == AUDIT_ENTRY_CHUNK && access->verbs == VERB(READ);
-}
-
-/* Calls in one millisecond may be in different nodes' logs, but a client numbers them in order.
- * The gateway reads chunks with another client than their head, so those reads come last. */
+/* Calls in one millisecond may be in different nodes' logs, but a client numbers them in order. */
 static int by_time(const void *left, const void *right)
 {
     const struct access *a = left, *b = right;
-    const uint64_t pairs[][2] = {{a->time_ms, b->time_ms},
-                                 {only_reads_chunks(a), only_reads_chunks(b)},
-                                 {a->call, b->call},
-                                 {a->place, b->place}};
+    const uint64_t pairs[][2] = {
+        {a->time_ms, b->time_ms}, {a->call, b->call}, {a->place, b->place}};
     return pairs_compare(pairs, KHO_COUNT_OF(pairs));
 }
 
@@ -483,6 +475,22 @@ size_t accesses_take_routines(struct access *accesses, size_t count, uint64_t no
 
 /* --- The calls of one transfer ---------------------------------------------------------------- */
 
+static bool only_reads_chunks(const struct access *access)
+{
+    return access->upload == AUDIT_ENTRY_CHUNK && access->verbs == VERB(READ);
+}
+
+/* The gateway reads a head and its chunks with two clients, whose call ids are unrelated. Within a
+ * millisecond, this order therefore puts the reads of chunks last. */
+static int by_transfer_step(const void *left, const void *right)
+{
+    const struct access *a = left, *b = right;
+    const uint64_t pairs[][2] = {{a->time_ms, b->time_ms},
+                                 {only_reads_chunks(a), only_reads_chunks(b)}};
+    int order = pairs_compare(pairs, KHO_COUNT_OF(pairs));
+    return order != 0 ? order : by_time(left, right);
+}
+
 /* Returns true if `call` continues the transfer in `line`. The line of an upload has `upload` set
  * until the head is written. */
 static bool transfer_continues(const struct access *line, const struct access *call)
@@ -548,8 +556,10 @@ size_t accesses_merge(struct access *accesses, size_t count)
         accesses[kept] = call_merge(accesses + at, length);
         kept += accesses[kept].entries > 0;
     }
+    array_sort(accesses, kept, sizeof *accesses, by_transfer_step);
+    kept = transfers_merge(accesses, kept);
     accesses_sort_by_time(accesses, kept);
-    return transfers_merge(accesses, kept);
+    return kept;
 }
 
 void accesses_sort_by_time(struct access *accesses, size_t count)

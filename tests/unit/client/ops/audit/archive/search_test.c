@@ -392,6 +392,18 @@ static void a_download_by_two_clients_is_one_line(void **state)
     assert_int_equal(search.accesses[0].chunks, 1);
 }
 
+static void a_lone_chunk_keeps_its_place_within_a_millisecond(void **state)
+{
+    scans_create();
+    (void)state;
+    site.call = 1;
+    log_located("spy", AUDIT_ACTION_READ, AUDIT_ENTRY_CHUNK, site_locate(&site, SCANS, "an/a"));
+    site.call = 2;
+    site.writer.now_ms--;
+    log_located("gateway", AUDIT_ACTION_READ, 0, site_locate(&site, SCANS, "an/a"));
+    assert_who("scans", "an/a", false, "spy read 1; gateway read 1; ");
+}
+
 static void a_lesser_deed_in_the_same_call_hides_nothing(void **state)
 {
     scans_create();
@@ -797,6 +809,7 @@ int main(void)
         TEST(a_decoy_hides_no_download),
         TEST(an_earlier_read_hides_no_download),
         TEST(a_download_by_two_clients_is_one_line),
+        TEST(a_lone_chunk_keeps_its_place_within_a_millisecond),
         TEST(a_lesser_deed_in_the_same_call_hides_nothing),
         TEST(a_collection_cannot_pose_as_a_hold),
         TEST(a_claimed_rewrite_is_not_combined_with_a_write),
