@@ -3,7 +3,7 @@
 import subprocess
 
 from results import capitalise, number
-from systems import CASES, CONDITIONAL, KILLS
+from systems import CASES, CONDITIONAL, KILL_LEADER, KILLS
 
 
 def _panel(title, unit, bars):
@@ -48,6 +48,7 @@ def rates(results, systems, case):
 
 def summary(results):
     """Returns the chart that opens the report and stands in README.md."""
-    pauses = ("Longest pause of writes when one node is killed", "milliseconds; less is better",
+    note = "; *if a standby is promoted at once" if results.candidates("postgresql", KILL_LEADER) else ""
+    pauses = ("Longest pause of writes when one node is killed", f"milliseconds; less is better{note}",
               bars(results, results.stores, KILLS, "max", 1000))
     return render([*(rates(results, results.stores, case) for case in ("put.64", CONDITIONAL, "get.64")), pauses])

@@ -2,15 +2,28 @@
 
 import textwrap
 
-from results import NOISE_FACTOR, capitalise, number
+from results import BUSY_COMPILER_CORES, COLD_MARK, NOISE_FACTOR, capitalise, factor, number, origin
 from systems import CASES, KILLS, PROMOTION_NOTE
 
 BEGIN = "<!-- bench/compare --update-docs writes the text from here to the next comment. -->\n"
 END = "<!-- End of the results of bench/compare. -->\n"
 
+# The cases of matched.py that README.md shows, with their titles and peers.
+BRIEF_CASES = {
+    "put": ("Puts, in batches of 64", "PostgreSQL"),
+    "get": ("Gets from memory, in batches of 32", "PostgreSQL"),
+    "get.uncached": ("Gets beyond the cache, in batches of 4", "PostgreSQL"),
+    "keyed": ("Bulk events, with a key each in kho", "BookKeeper"),
+    "packed": ("Bulk events, packed 1,024 to a value", "BookKeeper"),
+}
+
 
 def _wrap(text, indent=""):
-    return textwrap.fill(" ".join(text.split()), 110, subsequent_indent=indent, break_on_hyphens=False) + "\n"
+    return textwrap.fill(" ".join(text.split()), 120, subsequent_indent=indent, break_on_hyphens=False) + "\n"
+
+
+def _grid(lines):
+    return "".join(f"| {' | '.join(line)} |\n" for line in lines)
 
 
 def _cell(results, system, case):
@@ -26,17 +39,48 @@ def _table(results):
     lines += [[results.title(system), system.durable_on,
                *(_cell(results, system, case) + results.cold_mark(system.name, case) for case in cases)]
               for system in results.systems]
-    return "".join(f"| {' | '.join(line)} |\n" for line in lines)
+    return _grid(lines)
 
 
-def brief(results):
-    """Returns the text for README.md."""
+def _is_cold(row):
+    return row["compiler_cores"] > BUSY_COMPILER_CORES
+
+
+def _rates(row):
+    return number(row["kho"]), number(row["peer"]) + COLD_MARK * _is_cold(row)
+
+
+def _verdict(row):
+    ratio = row["kho"] / row["peer"]
+    if ratio <= 1 / NOISE_FACTOR:
+        return f"**{1 / ratio:.1f}× slower**"
+    if _is_cold(row):
+        return "–"
+    return f"{ratio:.1f}× faster" if ratio >= NOISE_FACTOR else "about as fast"
+
+
+def brief(results, matched):
+    """Returns the text for README.md. `matched` is the content of matched.json."""
+    lines = [["Records per second", "Peer", "kho", "The peer", "kho is"], ["---", "---", "---:", "---:", "---"]]
+    for name, labels in BRIEF_CASES.items():
+        row = matched["cases"].get(name)
+        lines.append([*labels, *_rates(row), _verdict(row)] if row else [*labels, "–", "–", "not measured"])
     return "\n".join([
-        "![Bar charts of puts, conditional puts, gets and the pause after a crash, for kho and other stores]"
-        "(bench/report/summary.svg)\n",
-        _wrap("Every system keeps three copies of 300-byte records, and syncs before it acknowledges. Only "
-              f"\"kho, production\" has TLS, audit and encryption. {results.rankings()}"),
-        _wrap(f"\\{PROMOTION_NOTE}")])
+        _wrap("On equal terms, kho and a peer have the same calls in flight, keep three copies of 300-byte records, and sync "
+              "before they acknowledge. kho has TLS, audit and encryption, PostgreSQL has TLS, and BookKeeper has none."),
+        _grid(lines),
+        _wrap("In the chart, each store gets the calls that suit it best, and only \"kho, production\" is secured.")
+        + f"{results.faster_peers()}\n"
+        + "![Bar charts of puts, conditional puts, gets and the pause after a crash, for kho and other stores]"
+          "(bench/report/summary.svg)\n"])
+
+
+def matched_table(matched):
+    """Returns all cases of matched.json, for the terminal and bench/README.md."""
+    lines = [["In flight", "Peer", "kho", "The peer", "Ratio in each round"], ["---", "---", "---:", "---:", "---"]]
+    lines += [[row["title"], row["peer_label"], *_rates(row), ", ".join(map(factor, row["ratios"]))]
+              for row in matched["cases"].values()]
+    return "\n".join([_grid(lines), _wrap(f"Rates are in records per second. {origin(matched)}")])
 
 
 def table(results):
@@ -58,10 +102,13 @@ def full(results):
     return "\n".join(parts)
 
 
-def replace_block(path, text):
-    """Replaces the text between the two comments in a file."""
-    before, _, rest = path.read_text(encoding="utf-8").partition(BEGIN)
-    _, end, after = rest.partition(END)
-    if not end:
-        raise RuntimeError(f"{path} has no place for the results; add these lines:\n{BEGIN}{END}")
-    path.write_text(f"{before}{BEGIN}\n{text}\n{END}{after}", encoding="utf-8")
+def replace_blocks(path, *texts):
+    """Replaces the text between each pair of comments in a file."""
+    done, rest = "", path.read_text(encoding="utf-8")
+    for text in texts:
+        before, _, rest = rest.partition(BEGIN)
+        _, end, rest = rest.partition(END)
+        if not end:
+            raise RuntimeError(f"{path} has no place for the results; add these lines:\n{BEGIN}{END}")
+        done += f"{before}{BEGIN}{text}{END}"
+    path.write_text(done + rest, encoding="utf-8")

@@ -9,8 +9,9 @@ import statistics
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from markdown import matched_table
 from measure import Bench, new_report, progress, raise_failures, save, to_json
-from results import BUSY_COMPILER_CORES, factor, number
+from results import number
 from script import ROOT, ignore_configuration, run_main, scratch_directory, selection
 from stores import SecuredPostgreSQL, UncachedPostgreSQL
 from systems import PRODUCTION, READ_RECORDS, SYSTEMS, System, shape
@@ -67,15 +68,6 @@ def measure(bench, report, name):
         save(report, bench.options.out / "matched.json")
 
 
-def to_markdown(report):
-    lines = [["In flight", "Peer", "kho", "The peer", "Ratio in each round"], ["---", "---", "---:", "---:", "---"]]
-    lines += [[CASES[name].title, CASES[name].peer.label, number(row["kho"]),
-               number(row["peer"]) + " (still compiling)" * (row["compiler_cores"] > BUSY_COMPILER_CORES),
-               ", ".join(map(factor, row["ratios"]))] for name, row in report["cases"].items()]
-    return ("".join(f"| {' | '.join(line)} |\n" for line in lines) +
-            f"\nRates are medians, in records per second. The machine had {report['machine']}.")
-
-
 def main():
     parser = argparse.ArgumentParser(prog="bench/compare --matched", usage="see bench/compare --help", add_help=False)
     parser.add_argument("bin", type=os.path.abspath)
@@ -105,7 +97,7 @@ def main():
     report["unfinished"] = False
     if report["cases"]:
         save(report, options.out / "matched.json")
-        print(to_json(report) if options.json else to_markdown(report))
+        print(to_json(report) if options.json else matched_table(report), end="")
     raise_failures(report)
 
 

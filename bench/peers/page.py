@@ -41,7 +41,7 @@ def _stores(results):
              f"that way. {results.provenance()}"),
         _tag("h2", "Stores that read by key"),
         _tag("p", "A record is in flight from the client's call until its acknowledgement. A conditional put stores a "
-             f"record only if its key is absent. {results.rankings()}"),
+             f"record only if its key is absent. {results.faster_peers()}"),
         _figure(chart.summary(results)), f"<p>{_tag('small', PROMOTION_NOTE)}</p>",
         _tag("p", "With few cores, the rates mostly show the CPU time per record. "
              "That is hard on Cassandra, which is designed for many cores per node.")]

@@ -7,7 +7,7 @@ figure is the median of such a list, for the settings with the highest median ra
 import itertools
 import statistics
 
-from systems import CASES, KILL_REPLICA, KILLS, PLAIN, PRODUCTION, SATURATED, SYSTEMS
+from systems import CASES, CONDITIONAL, KILL_REPLICA, KILLS, PLAIN, PRODUCTION, SATURATED, SYSTEMS
 
 # The generators' rows that a report keeps. Latencies and CPU times per record are in microseconds.
 # `disk` and `memory.per_record` are bytes per record and copy.
@@ -18,6 +18,8 @@ ROWS = ("rate", "p50", "p99", "max", "cpu.nodes", "cpu.client", "disk", "memory.
 LOADS = [case for case in CASES if case not in KILLS]
 MEASURES = {"rate": ("rate", LOADS), "p99": ("p99 latency", LOADS), "cpu": ("CPU per record", LOADS),
             "disk": ("disk per record", ("put.1", SATURATED)), "max": ("pause", (KILL_REPLICA,))}
+LOAD_NAMES = {"put.1": "single puts", "put.64": "concurrent puts", CONDITIONAL: "conditional puts", "get.64": "gets",
+              SATURATED: "bulk puts"}
 NOISE_FACTOR = 1.1  # A smaller difference is not called a win.
 SECURITY = "The peer runs without TLS, audit and encryption. It does not win if kho runs without them too."
 UNEXPLAINED = "The cause of these differences has not been analysed."
@@ -40,6 +42,10 @@ def factor(value):
 
 def capitalise(text):
     return text[0].upper() + text[1:]
+
+
+def enumeration(words):
+    return " and ".join(filter(None, [", ".join(words[:-1]), *words[-1:]]))
 
 
 def origin(report):
@@ -101,8 +107,7 @@ class Results:
     def cold_systems(self):
         """Returns a sentence about the systems that were not warmed up, if there are any."""
         cold = [system.label for system in self.systems if any(self.cold_mark(system.name, case) for case in self.cases)]
-        names = " and ".join(filter(None, [", ".join(cold[:-1]), *cold[-1:]]))
-        return f"The JVMs of {names} were still compiling in the marked cases, and can do better." if cold else ""
+        return f"The JVMs of {enumeration(cold)} were still compiling in the marked cases, and can do better." if cold else ""
 
     # --- Where a peer wins ------------------------------------------------------------------------
 
@@ -130,16 +135,12 @@ class Results:
             return 0
         return theirs / ours if measure == "rate" else ours / theirs
 
-    def rankings(self):
-        """Returns sentences that say where kho's production configuration has the highest rate, and who beats it."""
-        won, lost = [], []
-        for case in (case for case in self.cases if case in LOADS):
-            leads = {system.label: self._lead(PRODUCTION, system.name, case, "rate")
-                     for system in self.systems_in(case) if system.is_peer}
-            faster = [f"{label} ({factor(lead)})" for label, lead in leads.items() if lead >= NOISE_FACTOR]
-            load = CASES[case].replace(", saturated", " in bulk").replace(",", " with")
+    def faster_peers(self):
+        """Returns a sentence that names the peers whose rate beats kho's production configuration, or ""."""
+        losses = []
+        for case in LOADS:
+            faster = [system.label for system in self.systems_in(case)
+                      if system.is_peer and self._lead(PRODUCTION, system.name, case, "rate") >= NOISE_FACTOR]
             if faster:
-                lost.append(f"{' and '.join(faster)} {'are' if faster[1:] else 'is'} faster for {load}.")
-            elif 0 < max(leads.values(), default=0) <= 1 / NOISE_FACTOR:
-                won.append(load)
-        return " ".join([f"When secured, kho is the fastest for {' and for '.join(won)}."] * bool(won) + lost)
+                losses.append(f"{LOAD_NAMES[case]} ({', '.join(faster)})")
+        return f"Without TLS, peers beat secured kho at {enumeration(losses)}." if losses else ""

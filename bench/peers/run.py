@@ -47,6 +47,9 @@ def parse_options():
         parser.error("--rounds and --seconds must be above 0")
     if options.update_docs and options.out.resolve() != ROOT / "bench" / "report":
         parser.error("the guides link to bench/report, so --update-docs cannot be used with --out")
+    options.matched = (options.saved.parent if options.saved else options.out) / "matched.json"
+    if options.update_docs and not options.matched.exists():
+        parser.error(f"--update-docs needs {options.matched}; run bench/compare --matched first")
     options.warmup = 0.2 if options.quick else 0.5
     options.saturated_seconds = max(options.seconds, 0 if options.quick else SATURATED_SECONDS_MIN)
     return options
@@ -111,14 +114,20 @@ def measure_all(options):
     return {**report, "unfinished": False}
 
 
+def update_docs(options, results):
+    matched = json.loads(options.matched.read_bytes())
+    save(matched, options.out / "matched.json")
+    markdown.replace_blocks(ROOT / "README.md", markdown.brief(results, matched))
+    markdown.replace_blocks(ROOT / "bench" / "README.md", markdown.matched_table(matched), markdown.table(results))
+
+
 def publish(options, report):
     save(report, options.out / "report.json")
     results = Results(report)
     (options.out / "index.html").write_text(page.render(results), encoding="utf-8")
     (options.out / "summary.svg").write_text(chart.summary(results), encoding="utf-8")
     if options.update_docs:
-        markdown.replace_block(ROOT / "README.md", markdown.brief(results))
-        markdown.replace_block(ROOT / "bench" / "README.md", markdown.table(results))
+        update_docs(options, results)
     print(to_json(report) if options.json else markdown.full(results), end="", flush=True)
     progress(f"report written to {options.out / 'index.html'}")
 

@@ -2,6 +2,7 @@
 
 import json
 import re
+import shutil
 from pathlib import Path
 from xml.etree import ElementTree
 
@@ -50,11 +51,27 @@ def test_table_uses_the_best_median(report):
     assert "| 2.00 ms | 200 ms\\* |" in text, "the table has the pauses: %s" % text
 
 
+def test_guides_get_the_matched_figures_and_claim_no_win_over_a_cold_peer(report):
+    tree = Path(path("tree"))
+    for directory in "bench", "tests/lib":
+        shutil.copytree(Path(ROOT, directory), tree / directory)
+    shutil.copy(Path(ROOT, "README.md"), tree)
+    saved = report[1] / "report.json"
+    cases = {name: {"title": name, "peer_label": "a", "kho": 200, "peer": rate, "compiler_cores": cores, "ratios": [200 / rate]}
+             for name, rate, cores in [("put", 100, 0), ("get", 210, 0), ("keyed", 600, 0), ("packed", 100, 0.5)]}
+    saved.with_name("matched.json").write_text(json.dumps({**json.loads(saved.read_bytes()), "cases": cases}))
+    run(str(tree / "bench/compare"), "--from", str(saved), "--update-docs")
+    readme, guide = ((tree / name).read_text(encoding="utf-8") for name in ("README.md", "bench/README.md"))
+    assert re.findall(r"\| (?:PostgreSQL|BookKeeper) \| (.*) \|", readme) == [
+        "200 | 100 | 2.0× faster", "200 | 210 | about as fast", "– | – | not measured", "200 | 600 | **3.0× slower**",
+        "200 | 100 (still compiling) | –"]
+    assert guide.index("| keyed | a | 200 | 600 | 0.33× |") < guide.index("### Other systems") < guide.index("| Kafka 1 |")
+
+
 def test_page_opens_with_the_stores_and_names_its_origin(page):
     opening = page[page.index("<h2>"):page.index("Where a peer wins")]
     assert "kho, production" in opening and "Kafka" not in opening
-    assert ("kho is the fastest for puts with 1 in flight and for puts with 64 in flight. "
-            "PostgreSQL (1.50×) is faster for gets with 64 in flight.") in opening
+    assert "peers beat secured kho at gets (PostgreSQL)." in opening
     assert "The JVMs of Kafka were still compiling" in page and "10.0 (still compiling)" in page
     assert "c0ffee" in page and "&lt;abacus&gt;" in page, "the page names the commit and the machine"
 
