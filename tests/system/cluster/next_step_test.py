@@ -160,6 +160,10 @@ def test_no_restore_begins_that_would_fill_a_cluster_in_use(clusters):
     for size in [1 << 18] * 4 + [2 << 20]:
         cluster.kho("put", "records", "key", "-", stdin=os.urandom(size))
         cluster.kho("backup", "create", "backup", "--unencrypted")
+    cluster.kho("collection", "create", "scans", "--objects")
+    for size in 2 << 20, 1:
+        cluster.kho("put", "scans", "key", "-", stdin=os.urandom(size))
+        cluster.kho("backup", "create", "objects", "scans", "--unencrypted")
     node.stop()
     node.environment["KHO_DISK_FREE_MB"] = "501"
     node.start()
@@ -169,7 +173,12 @@ def test_no_restore_begins_that_would_fill_a_cluster_in_use(clusters):
     assert "may not fit" in cluster.kho(*restore, "--point", "4", "--plan").text
     answer = cluster.kho(*restore, "--yes", "--json", expect=None).json()
     assert answer["code"] == "ENOSPACE" and "but has room for 1.0 MiB" in answer["message"]
-    cluster.kho("collection", "drop", "records", "--yes")
+    # The large object is not copied from a chain that replaces it.
+    restore = "restore", "objects", "scans", "--as", "trial", "--plan"
+    assert cluster.kho(*restore, "--point", "1", "--json", expect=None).json()["code"] == "ENOSPACE"
+    assert "may not fit" in cluster.kho(*restore).text
+    for name in "records", "scans":
+        cluster.kho("collection", "drop", name, "--yes")
     assert "will probably fail" in cluster.kho("restore", "backup", "records", "--plan").text
 
 
