@@ -290,14 +290,22 @@ static int fill_and_seal(struct adding *adding)
     if (rc == 0)
         return 0;
     const char *cause = remote_strerror(adding->remote, rc);
+    bool remains = connection_has_collection(connection, adding->result.copy);
     if (rc == KHO_ENOTFOUND)
         cause = "a record was deleted or has expired before it could be copied";
-    else if (!connection_has_collection(connection, adding->result.copy))
+    else if (!remains)
         cause = "another 'kho hold' command for this case has deleted the unfinished copy";
-    return ops_fail(adding->error, rc,
-                    "the hold of case '%s' on '%s' is incomplete, and does not count yet: %s; run "
-                    "the same command again",
-                    options->case_id, options->collection, cause);
+    ops_fail(adding->error, rc,
+             "the hold of case '%s' on '%s' is incomplete, and does not count yet: %s; run "
+             "the same command again",
+             options->case_id, options->collection, cause);
+    /* The status does not always show a lack of room: two full replicas leave a write in doubt. */
+    if (remains)
+        ops_detail(
+            adding->error,
+            "if nodes are full, first delete the incomplete copy with 'kho hold release %s %s'",
+            options->case_id, adding->result.copy);
+    return rc;
 }
 
 /* --- The calls -------------------------------------------------------------------------------- */

@@ -1,6 +1,7 @@
 """HEALTHY means that the next routine step is safe. If a step is not, kho says so, and names the real cause."""
 
 import os
+import re
 from pathlib import Path
 
 import pytest
@@ -154,6 +155,13 @@ def test_no_move_begins_unless_its_receivers_have_disk_space(clusters):
     cluster.kho("node", "drain", "b", within=120)
 
 
+def restart_with_free_space(cluster, node, free_mb):
+    node.stop()
+    node.environment["KHO_DISK_FREE_MB"] = str(free_mb)
+    node.start()
+    wait_for("the node's room", lambda: (cluster.status()[node.name]["stats"] or {}).get("disk_free") == free_mb << 20)
+
+
 def test_no_restore_begins_that_would_fill_a_cluster_in_use(clusters):
     node = clusters.member("a", options=("--reserve", "500M"), environment=poor_disk(KHO_DISK_FREE_MB="900"))
     cluster = clusters.of([node])
@@ -164,10 +172,7 @@ def test_no_restore_begins_that_would_fill_a_cluster_in_use(clusters):
     for size in 2 << 20, 1:
         cluster.kho("put", "scans", "key", "-", stdin=os.urandom(size))
         cluster.kho("backup", "create", "objects", "scans", "--unencrypted")
-    node.stop()
-    node.environment["KHO_DISK_FREE_MB"] = "501"
-    node.start()
-    wait_for("the node's room", lambda: (cluster.status()["a"]["stats"] or {}).get("disk_free") == 501 << 20)
+    restart_with_free_space(cluster, node, 501)
     restore = "restore", "backup", "records", "--as", "trial"
     assert "has room for" not in cluster.kho(*restore, "--point", "1", "--plan").text
     assert "may not fit" in cluster.kho(*restore, "--point", "4", "--plan").text
@@ -180,6 +185,18 @@ def test_no_restore_begins_that_would_fill_a_cluster_in_use(clusters):
     for name in "records", "scans":
         cluster.kho("collection", "drop", name, "--yes")
     assert "will probably fail" in cluster.kho("restore", "backup", "records", "--plan").text
+
+
+def test_a_hold_without_room_names_the_command_that_deletes_only_its_copy(clusters):
+    node = clusters.member("a", options=("--reserve", "500M"), environment=poor_disk(KHO_DISK_FREE_MB="900"))
+    cluster = clusters.of([node])
+    cluster.kho("put", "records", "key", "value")
+    add = "hold", "add", "case", "records", "key"
+    cluster.kho(*add)
+    restart_with_free_space(cluster, node, 490)
+    remedy = re.search(r"'kho (hold\s+release[^']*)'", cluster.kho(*add, expect=6).text)
+    cluster.kho(*remedy[1].split(), "--yes")
+    assert [hold["complete"] for hold in cluster.kho("hold", "ls", "--json").json()["holds"]] == [True]
 
 
 def test_a_replacement_needs_no_more_room_than_the_records_take(clusters):
