@@ -194,6 +194,7 @@ def test_a_hold_without_room_names_the_command_that_deletes_only_its_copy(cluste
     add = "hold", "add", "case", "records", "key"
     cluster.kho(*add)
     restart_with_free_space(cluster, node, 490)
+    wait_for("the shard to measure its disk", lambda: (cluster.status()["a"]["stats"] or {}).get("disk_low"))
     remedy = re.search(r"'kho (hold\s+release[^']*)'", cluster.kho(*add, expect=6).text)
     cluster.kho(*remedy[1].split(), "--yes")
     assert [hold["complete"] for hold in cluster.kho("hold", "ls", "--json").json()["holds"]] == [True]
