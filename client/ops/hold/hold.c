@@ -17,6 +17,7 @@
 #include "client/ops/cluster/topology.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/copy/pages.h"
+#include "client/ops/repair/room.h"
 
 enum { BATCH_KEYS = 256, BATCH_BYTES = 8 << 20, GROUP_PAGE = 1024 };
 
@@ -338,6 +339,19 @@ static int source_find(struct adding *adding)
     return 0;
 }
 
+/* A copy of a whole collection could fill the nodes, and so stop the services' writes. */
+static int check_room(struct adding *adding)
+{
+    char shortage[ROOM_TEXT_SIZE];
+    int rc = room_check_copy(adding->remote->connection, &adding->source, shortage);
+    if (rc != 0) {
+        ops_fail(adding->error, rc, "no hold was added, because %s", shortage);
+        ops_detail(adding->error, "you can also name only the keys that the case needs, or release "
+                                  "any incomplete copy that 'kho hold ls' shows");
+    }
+    return rc;
+}
+
 int hold_add(struct remote *remote, const struct hold_options *options,
              struct hold_result *ret_result, struct ops_error *error)
 {
@@ -350,7 +364,7 @@ int hold_add(struct remote *remote, const struct hold_options *options,
                               remote->cluster[1]);
     int rc = source_find(&adding);
     if (rc == 0)
-        rc = find_named(&adding);
+        rc = options->key_count > 0 ? find_named(&adding) : check_room(&adding);
     if (rc == 0)
         rc = create_copy(&adding, prefix);
     if (rc == 0)

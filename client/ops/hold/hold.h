@@ -24,8 +24,9 @@ struct hold_result {
  * incomplete copies that earlier calls have left for the same case and collection.
  *
  * It fails before it changes anything with OPS_EUSAGE, KHO_ENOCOLLECTION, KHO_ENOTFOUND (a key or a
- * group has no record) or KHO_ETOOLARGE (the map has too many holds or collections). After any
- * other error, an incomplete copy may remain, and the caller should repeat the call. */
+ * group has no record) or KHO_ETOOLARGE (the map has too many holds or collections). It also
+ * refuses a whole collection that would not fit, with KHO_EFULL or KHO_ENOSPACE. After an error
+ * during the copying, an incomplete copy may remain, and the caller should repeat the call. */
 int hold_add(struct remote *remote, const struct hold_options *options,
              struct hold_result *ret_result, struct ops_error *error);
 

@@ -7,6 +7,7 @@
 
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
+#include "client/ops/cluster/collection.h"
 #include "client/ops/cluster/node_conditions.h"
 #include "client/ops/cluster/topology.h"
 
@@ -58,9 +59,11 @@ static void status_cb(struct kho *client, int status, const struct kho_node_stat
         uint64_t sealed = kho_min(node_stat(&nodes[i], STAT_sealed_bytes), log_bytes);
         room->sealed_bytes += sealed - kho_min(node_stat(&nodes[i], STAT_dead_bytes), sealed);
         room->record_bytes += node_stat(&nodes[i], STAT_value_bytes);
-        for (struct receiver *one = room->receivers; one < room->receivers + room->count; one++)
+        for (size_t k = 0; k < room->count; k++) {
+            struct receiver *one = &room->receivers[k];
             if (nodes[i].status == 0 && !one->is_new && strcmp(one->name, nodes[i].name) == 0)
                 memcpy(one->stats, nodes[i].stats, sizeof one->stats);
+        }
     }
     waited_status_cb(client, status, &room->waited);
 }
@@ -172,4 +175,20 @@ int room_check_load(struct connection *connection, const struct room_load *load,
                                 ret_shortage);
     free(room.receivers);
     return rc;
+}
+
+int room_check_copy(struct connection *connection, const struct kho_collection_info *collection,
+                    char ret_shortage[ROOM_TEXT_SIZE])
+{
+    struct room totals = {.count = 0};
+    struct room_load load = {.keys = {0}};
+    struct collection_size size = collection_measure(connection, collection->name);
+    unsigned replicas = collection->replicas != 0 ? collection->replicas : KHO_REPLICAS_MAX;
+    KHO_ASSERT(replicas <= KHO_REPLICAS_MAX);
+    fetch_stats(&totals, connection);
+    for (unsigned i = 0; i < replicas; i++) {
+        load.keys[i] = size.records;
+        load.bytes[i] = bytes_on_disk(&totals, size.bytes);
+    }
+    return room_check_load(connection, &load, false, ret_shortage);
 }

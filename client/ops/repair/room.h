@@ -1,5 +1,5 @@
-/* room.h: checks that the nodes have room for what a change of the membership or a restore would
- * send them. A node that either has filled refuses the services' writes too. */
+/* room.h: checks that the nodes have room for what a change of the membership, a restore or a hold
+ * would send them. A node that one of these has filled refuses the services' writes too. */
 #ifndef KHO_CLIENT_OPS_REPAIR_ROOM_H
 #define KHO_CLIENT_OPS_REPAIR_ROOM_H
 
@@ -24,6 +24,10 @@ struct room_load {
 /* Returns 0, or a shortage like room_check(). If `with_margin` is set, some room must remain for
  * other writes. It skips the nodes whose room is unknown. */
 int room_check_load(struct connection *connection, const struct room_load *load, bool with_margin,
+                    char ret_shortage[ROOM_TEXT_SIZE]);
+/* Like room_check_load() without a margin, for a second copy of one of the cluster's collections.
+ */
+int room_check_copy(struct connection *connection, const struct kho_collection_info *collection,
                     char ret_shortage[ROOM_TEXT_SIZE]);
 
 #endif

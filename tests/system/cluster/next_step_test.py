@@ -187,6 +187,21 @@ def test_no_restore_begins_that_would_fill_a_cluster_in_use(clusters):
     assert "will probably fail" in cluster.kho("restore", "backup", "records", "--plan").text
 
 
+def test_no_hold_begins_that_would_fill_a_node(clusters):
+    node = clusters.member("a", options=("--reserve", "500M"), environment=poor_disk(KHO_DISK_FREE_MB="900"))
+    cluster = clusters.of([node])
+    cluster.kho("collection", "create", "scans", "--objects")
+    for collection in "records", "scans":
+        cluster.kho("put", collection, "large", "-", stdin=os.urandom(2 << 20))
+    restart_with_free_space(cluster, node, 501)
+    for collection in "records", "scans":
+        answer = cluster.kho("hold", "add", "case", collection, "--json", expect=6).json()
+        assert answer["code"] == "ENOSPACE" and "but has room for 1.0 MiB" in answer["message"]
+    assert cluster.kho("hold", "ls", "--json").json()["holds"] == []
+    restart_with_free_space(cluster, node, 900)
+    cluster.kho("hold", "add", "case", "records")
+
+
 def test_a_hold_without_room_names_the_command_that_deletes_only_its_copy(clusters):
     node = clusters.member("a", options=("--reserve", "500M"), environment=poor_disk(KHO_DISK_FREE_MB="900"))
     cluster = clusters.of([node])
