@@ -235,7 +235,9 @@ const struct command command_hold_add = {
         "purpose 'backup' or 'mirror'.\n\n"
         "A hold counts once the command has succeeded; if it is interrupted, run it again. Each "
         "run adds another copy to the case, and a cluster can have 256. Every client can read "
-        "CASE, so it must not identify a person.",
+        "CASE, so it must not identify a person.\n\n"
+        "The command refuses a whole collection if it estimates that a node lacks the memory or "
+        "the disk space for the copy.",
     .examples = "kho hold add 2026-117 citizens --group 001099012345\n"
                 "kho hold add 2026-117 permits",
     .options = add_options,

@@ -21,6 +21,7 @@ struct room {
     struct receiver {
         char name[KHO_PRINCIPAL_NAME_MAX + 1];
         uint64_t shard_keys, bytes;
+        unsigned shards; /* set only by spread_load() */
         bool is_new;
         uint64_t stats[STAT_COUNT]; /* zero if they are unknown */
     } * receivers;
@@ -155,6 +156,7 @@ static void spread_load(struct room *room, const struct kho_map *map, const stru
         struct kho_map_node node;
         kho_map_node(map, i, &node);
         snprintf(receiver->name, sizeof receiver->name, "%s", node.name);
+        receiver->shards = node.shards;
         receiver->shard_keys /= node.shards;
     }
 }
@@ -180,15 +182,30 @@ int room_check_load(struct connection *connection, const struct room_load *load,
 int room_check_copy(struct connection *connection, const struct kho_collection_info *collection,
                     char ret_shortage[ROOM_TEXT_SIZE])
 {
-    struct room totals = {.count = 0};
+    struct room room = {.count = 0};
     struct room_load load = {.keys = {0}};
+    struct kho_map map;
     struct collection_size size = collection_measure(connection, collection->name);
     unsigned replicas = collection->replicas != 0 ? collection->replicas : KHO_REPLICAS_MAX;
     KHO_ASSERT(replicas <= KHO_REPLICAS_MAX);
-    fetch_stats(&totals, connection);
     for (unsigned i = 0; i < replicas; i++) {
         load.keys[i] = size.records;
-        load.bytes[i] = bytes_on_disk(&totals, size.bytes);
+        load.bytes[i] = size.bytes;
     }
-    return room_check_load(connection, &load, false, ret_shortage);
+    if (!topology_map(connection->client, &map))
+        return 0;
+    spread_load(&room, &map, &load);
+    fetch_stats(&room, connection);
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < room.count; i++) {
+        struct receiver *node = &room.receivers[i];
+        /* The size includes tombstones, which are not copied. Only their sum per node is known. */
+        uint64_t live_keys = node->stats[STAT_records] - node->stats[STAT_tombstones];
+        node->shard_keys = kho_min(node->shard_keys, live_keys / node->shards);
+        node->bytes = bytes_on_disk(&room, node->bytes);
+        if (node->stats[STAT_disk_total] > 0)
+            rc = check_receiver(node, 100, ret_shortage);
+    }
+    free(room.receivers);
+    return rc;
 }

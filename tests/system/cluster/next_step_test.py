@@ -202,6 +202,19 @@ def test_no_hold_begins_that_would_fill_a_node(clusters):
     cluster.kho("hold", "add", "case", "records")
 
 
+@pytest.mark.slow
+def test_a_hold_needs_memory_only_for_the_keys_that_are_not_deleted(clusters):
+    cluster = clusters.of([clusters.member("a", options=("--memory", "110M"))], partitions=16)
+    keys = [str(key) for key in range(cluster.status()["a"]["stats"]["key_room"] * 2 // 3)]
+    rows = "".join('{"id":"%s"}\n' % key for key in keys)
+    cluster.kho("import", "records", "-", "--format", "jsonl", "--no-compare", stdin=rows.encode(), within=300)
+    add = "hold", "add", "case", "records", "--json"
+    assert cluster.kho(*add, expect=6).json()["code"] == "EFULL"
+    for first in range(10, len(keys), 10000):
+        cluster.kho("del", "records", *keys[first:first + 10000], "--deadline", "60s", within=120)
+    assert cluster.kho(*add, within=300).json()["records"] == 10
+
+
 def test_a_hold_without_room_names_the_command_that_deletes_only_its_copy(clusters):
     node = clusters.member("a", options=("--reserve", "500M"), environment=poor_disk(KHO_DISK_FREE_MB="900"))
     cluster = clusters.of([node])
