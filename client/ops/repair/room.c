@@ -202,7 +202,8 @@ int room_check_copy(struct connection *connection, const struct kho_collection_i
         /* The size includes tombstones, which are not copied. Only their sum per node is known. */
         uint64_t live_keys = node->stats[STAT_records] - node->stats[STAT_tombstones];
         node->shard_keys = kho_min(node->shard_keys, live_keys / node->shards);
-        node->bytes = bytes_on_disk(&room, node->bytes);
+        if (!collection->objects) /* most files are compressed already */
+            node->bytes = bytes_on_disk(&room, node->bytes);
         if (node->stats[STAT_disk_total] > 0)
             rc = check_receiver(node, 100, ret_shortage);
     }

@@ -197,6 +197,11 @@ def test_no_hold_begins_that_would_fill_a_node(clusters):
     for collection in "records", "scans":
         answer = cluster.kho("hold", "add", "case", collection, "--json", expect=6).json()
         assert answer["code"] == "ENOSPACE" and "but has room for 1.0 MiB" in answer["message"]
+    # Records that compress well do not lower the estimate for objects.
+    restart_with_free_space(cluster, node, 900)
+    cluster.kho("put", "records", "zeros", "-", stdin=bytes(12 << 20))
+    restart_with_free_space(cluster, node, 501)
+    assert cluster.kho("hold", "add", "case", "scans", "--json", expect=6).json()["code"] == "ENOSPACE"
     assert cluster.kho("hold", "ls", "--json").json()["holds"] == []
     restart_with_free_space(cluster, node, 900)
     cluster.kho("hold", "add", "case", "records")
