@@ -61,7 +61,7 @@ def _verdict(row):
 
 def brief(results, matched):
     """Returns the text for README.md. `matched` is the content of matched.json."""
-    lines = [["Records per second", "Peer", "kho", "The peer", "kho is"], ["---", "---", "---:", "---:", "---"]]
+    lines = [["Records per second", "Peer", "kho", "The peer", "Result for kho"], ["---", "---", "---:", "---:", "---"]]
     for name, labels in BRIEF_CASES.items():
         row = matched["cases"].get(name)
         lines.append([*labels, *_rates(row), _verdict(row)] if row else [*labels, "–", "–", "not measured"])
