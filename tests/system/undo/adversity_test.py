@@ -22,6 +22,7 @@ pytestmark = pytest.mark.unsanitized
 
 IF_NEWER = 3
 IN_DOUBT = 4
+REPLICAS_DIFFER = 5
 
 
 def with_clock(office, ahead_s, *words, **options):
@@ -219,7 +220,13 @@ def test_a_write_that_only_one_replica_has_is_reported_and_then_undone(office):
     cluster.start("b", "c")
     assert office.undo(writer=None, expect=PARTIAL) == {} and office.summary["unsettled"]
     cluster.start("a")
-    assert office.undo(writer=None) == {"a": "reverted"}
+    office.kho("verify", "people", expect=REPLICAS_DIFFER)
+    # The undo's repair normally completes the write. If the first node is slow, it defeats the write instead, by
+    # rewriting the record of the other two (R8.7). No replica may then have the write any longer.
+    if outcomes := office.undo(writer=None):
+        assert outcomes == {"a": "reverted"}
+    else:
+        office.kho("verify", "people")
     office.kho("repair")
     assert office.kho("get", "people", "a").out.strip() == b"good"
 
