@@ -14,13 +14,21 @@ pytestmark = pytest.mark.slow
 GROWTH_BYTES_MAX = 16 << 20
 # A runtime starts some threads on demand, such as those of its compiler or garbage collector.
 THREADS_ON_DEMAND = 4 + len(os.sched_getaffinity(0))
+# These settings exclude two kinds of bounded growth, which could resemble a leak or hide one.
+STEADY_MEMORY = {
+    # A put of 312 bytes occupies 2 KiB while it is retained for a lagging replica. That adds up to
+    # 420 MiB by default, and to 2 MiB with this limit.
+    "LOAD_RETAINED_MAX": "312K",
+    # The optimising compiler takes several MiB whenever it recompiles a method.
+    "JAVA_TOOL_OPTIONS": "-XX:TieredStopAtLevel=1",
+}
 
 
 def load(script, cluster, operation, in_flight, calls):
     """Runs a load and checks that it is flat. Returns its highest number of threads."""
     samples = run(script, "load", cluster.seeds(), "records", operation,
                   str(in_flight), "1", str(calls), path("values"), within=300,
-                  environment=cluster.as_service()).json()["samples"]
+                  environment=cluster.as_service() | STEADY_MEMORY).json()["samples"]
     rss, fds, threads = ([each[name] for each in samples] for name in ("rss_bytes", "fds", "threads"))
     say(f"{calls} {operation}s, {in_flight} in flight: MiB {[size >> 20 for size in rss]}, "
         f"descriptors {fds}, threads {threads}")
@@ -39,5 +47,6 @@ def test_resources_stay_flat(script, clusters, settings):
     with open(path("values"), "wb") as values:
         values.writelines(b"%0300d" % number for number in range(1000))
     load(script, cluster, "put", 512, calls)
+    cluster.kho("repair", within=300)  # A lagging replica has missed the puts beyond the limit.
     few, many = (load(script, cluster, "get", in_flight, calls // 5) for in_flight in (64, 4096))
     assert many <= few + THREADS_ON_DEMAND, "4,096 calls in flight need no more threads than 64"

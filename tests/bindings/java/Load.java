@@ -7,6 +7,7 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.Arrays;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
@@ -43,8 +44,11 @@ final class Load {
     public static void main(String[] args) throws IOException {
         long calls = Long.parseLong(args[5]);
         long warmUp = calls / 4;
-        String certs = System.getenv("KHO_CERTS");
-        try (Client client = Client.open(args[0], certs == null ? Map.of() : Map.of("certs", certs))) {
+        Map<String, String> options = new HashMap<>();
+        options.put("certs", System.getenv("KHO_CERTS"));
+        options.put("retained_bytes_max", System.getenv("LOAD_RETAINED_MAX"));
+        options.values().removeIf(value -> value == null);
+        try (Client client = Client.open(args[0], options)) {
             Load load = new Load(client, args);
             load.new Phase(0, warmUp).run();
             List<String> samples = new ArrayList<>(List.of(sample(0)));

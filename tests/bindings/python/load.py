@@ -75,8 +75,11 @@ async def main(cluster, collection, operation, in_flight, batch, calls, path):
     values = [data[start:start + VALUE_SIZE] for start in starts]
     put = {"put": True, "get": False}[operation]
     counts = int(in_flight), int(batch), int(calls)
-    certs = os.environ.get("KHO_CERTS")
-    async with await kho.connect_async(cluster, certs=certs) as client:
+    options = {
+        "certs": os.environ.get("KHO_CERTS"),
+        "retained_bytes_max": os.environ.get("LOAD_RETAINED_MAX"),
+    }
+    async with await kho.connect_async(cluster, **options) as client:
         print(json.dumps(await load(client, collection, put, *counts, values)))
 
 

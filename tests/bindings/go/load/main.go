@@ -99,6 +99,9 @@ func main() {
 	if certs := os.Getenv("KHO_CERTS"); certs != "" {
 		options = append(options, kho.WithOption("certs", certs))
 	}
+	if size := os.Getenv("LOAD_RETAINED_MAX"); size != "" {
+		options = append(options, kho.WithOption("retained_bytes_max", size))
+	}
 	client := must(kho.Open(ctx, os.Args[1], options...))
 	defer client.Close()
 
