@@ -124,7 +124,8 @@ static void digest_set_ended(struct client *client, struct request *request, int
     struct digest_set *digest_set = query->digest_set;
     struct digest_set_node *node = &digest_set->nodes[query->node];
     query->requested = false;
-    if (status != 0 && node->status == 0)
+    /* An earlier error must not hide a newer map, in which the nodes may have other indices. */
+    if (node->status == 0 || status == KHO_EEPOCHOLD)
         node->status = status;
     if (--digest_set->waiting == 0)
         digest_set_finish(client, digest_set, now);
