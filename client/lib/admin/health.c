@@ -44,7 +44,6 @@ struct damage_query {
 struct health {
     struct status status;
     uint32_t patience_ms; /* see struct kho_health_options */
-    uint64_t map_hash;    /* hash of the map that the arrays below describe */
     bool map_refused;     /* nodes would reject the signer or the time of our map (R10) */
     /* When to stop waiting for slow shards. It is CLIENT_NEVER until the shards that have responded
      * can serve every partition. */
@@ -150,7 +149,7 @@ static void health_advance(struct client *client, struct health *health, struct 
 {
     struct status *status = &health->status;
     /* A new map has ended the requests. health_map_changed() will start the call again. */
-    if (health->map_hash != client->map.hash)
+    if (health->status.map_hash != client->map.hash)
         return;
     if ((status->waiting == 0 && health->damage_unfinished == 0) ||
         now.mono_ns >= health->patience_end_ns) {
@@ -365,7 +364,6 @@ static int health_begin(struct client *client, struct health *health, struct kho
             node->shards = &health->shards[i];
     }
     health->patience_end_ns = health->retry_ns = CLIENT_NEVER;
-    health->map_hash = client->map.hash;
     struct map_judgement judgement;
     if (client->crypto != NULL)
         rc = map_may_follow(client->crypto, NULL, &client->map, now.wall_ms / 1000, &judgement);

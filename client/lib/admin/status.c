@@ -268,6 +268,7 @@ int status_request_all(struct client *client, struct status *status, struct kho_
 {
     const struct map *map = &client->map;
     status_free_result(client, &status->base);
+    status->map_hash = map->hash;
     int rc = status_allocate(client, status);
     if (rc != 0)
         return rc;
@@ -298,7 +299,8 @@ int status_request_all(struct client *client, struct status *status, struct kho_
 static void status_shard_ended(struct client *client, struct status_query *query,
                                struct kho_now now)
 {
-    if (query->status->waiting == 0)
+    /* If a new map has ended the requests, status_map_changed() will start the call again. */
+    if (query->status->waiting == 0 && query->status->map_hash == client->map.hash)
         admin_call_end(client, &query->status->base, 0, now);
 }
 

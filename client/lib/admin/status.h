@@ -25,6 +25,7 @@ struct status {
     struct admin_call base;
     /* Runs when the request to a shard has ended, and decides whether the call ends. */
     void (*shard_ended)(struct client *client, struct status_query *query, struct kho_now now);
+    uint64_t map_hash;                  /* of the map that the queries and the results describe */
     struct status_query *shard_queries; /* ordered by node, then by shard */
     uint32_t shard_query_count;
     uint32_t waiting; /* requests in flight */

@@ -123,6 +123,10 @@ static void map_force_spread_responded(struct client *client, struct map_push *p
     uint32_t voters = push->target_count + 1;
     if (push->waiting > 0)
         return;
+    if (client->map.hash != update->gathering.hash && !map_update_is_current(client, update)) {
+        map_update_retry(client, update, 0, now); /* the nodes may have other indices by now */
+        return;
+    }
     for (uint32_t i = 0; i < push->node_count; i++)
         voters -= push->nodes[i].sent &&
                   map_update_node_lost(client, update, i, push->nodes[i].status, now);

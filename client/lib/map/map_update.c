@@ -244,9 +244,12 @@ static void map_update_distribute_responded(struct client *client, struct map_pu
     uint32_t voters = push->target_count;
     bool has_lost_nodes =
         update->lost_authority >= 0 || update->lost_names != NULL || client->draining_lost;
-    for (uint32_t i = 0; has_lost_nodes && i < push->node_count; i++)
-        voters -= push->nodes[i].ended &&
-                  map_update_node_lost(client, update, i, push->nodes[i].status, now);
+    for (uint32_t i = 0; has_lost_nodes && i < push->node_count; i++) {
+        /* In a newer map, the node may have another index. */
+        int index = map_node_by_incarnation(&client->map, &push->nodes[i].incarnation);
+        voters -= push->nodes[i].ended && index >= 0 &&
+                  map_update_node_lost(client, update, (uint32_t)index, push->nodes[i].status, now);
+    }
     update->has_majority = 2 * holders > voters;
     if (update->has_majority && push->epoch == client->undistributed_epoch)
         client->undistributed_epoch = 0;

@@ -401,7 +401,8 @@ static void repair_epoch_raised(struct client *client, struct map_update *change
     if (status == -ENOMEM)
         repair_end(client, repair, status);
     else if (repair->node_count != client->map.node_count ||
-             repair->partitions != client->map.partitions)
+             repair->partitions != client->map.partitions ||
+             (status != 0 && repair_placement_hash(client) != repair->placement_hash))
         repair_restart(client, repair, now); /* another admin has also changed the map */
     else if (status != 0)
         /* Without a new epoch, no damage marker can be cleared. Records can still be copied. */
@@ -655,7 +656,9 @@ static void repair_resumed(struct client *client, struct map_push *push, struct 
     bool busy = map_push_has_status(push, KHO_EBUSY);
     map_push_stop(client, push);
     repair->resumed_epoch = client->map.epoch;
-    if (busy && now.mono_ns < repair->suspended_ns + REPAIR_PUSH_TIMEOUT_NS) {
+    if (repair_placement_hash(client) != repair->placement_hash) {
+        repair_restart(client, repair, now); /* a newer map has removed the last pending node */
+    } else if (busy && now.mono_ns < repair->suspended_ns + REPAIR_PUSH_TIMEOUT_NS) {
         repair_suspend(client, repair, now);
     } else if (repair->suspended_phase == REPAIR_WORK) {
         repair_set_phase(repair, REPAIR_WORK);
