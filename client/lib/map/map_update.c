@@ -182,21 +182,39 @@ static bool name_list_contains(const char *names, const char *name)
     return false;
 }
 
-bool map_update_node_lost(struct client *client, const struct map_update *update, uint32_t index,
-                          int status, struct kho_now now)
+/* Like map_update_node_lost(), but `index` refers to `map`, which may have been replaced. */
+static bool map_update_node_lost_in(struct client *client, const struct map_update *update,
+                                    const struct map *map, uint32_t index, int status,
+                                    struct kho_now now)
 {
     struct map_node node;
-    if (status == 0 || index >= client->map.node_count)
+    if (status == 0 || index >= map->node_count)
         return false;
-    if (map_update_node_reinitialised(client, index, now))
+    map_node(map, index, &node);
+    int current = map_node_by_incarnation(&client->map, &node.incarnation);
+    if (current >= 0 && map_update_node_reinitialised(client, (uint32_t)current, now))
         return true;
     if (status != KHO_EUNAVAILABLE && status != KHO_EDEADLINE && status != KHO_EINCARNATION &&
         status != KHO_ECLUSTER)
         return false;
-    map_node(&client->map, index, &node);
     return (int)index == update->lost_authority ||
            name_list_contains(update->lost_names, node.name) ||
            (client->draining_lost && node.state == MAP_NODE_DRAINING);
+}
+
+bool map_update_node_lost(struct client *client, const struct map_update *update, uint32_t index,
+                          int status, struct kho_now now)
+{
+    return map_update_node_lost_in(client, update, &client->map, index, status, now);
+}
+
+static struct map map_update_pushed(const struct map_push *push)
+{
+    struct map map;
+    int rc =
+        map_decode(push->body + WIRE_MAP_PUSH_HEADER, push->body_len - WIRE_MAP_PUSH_HEADER, &map);
+    KHO_ASSERT(rc == 0);
+    return map;
 }
 
 /* Returns true if the current map is certainly a successor of the pushed map, and so contains the
@@ -211,13 +229,10 @@ static bool map_update_has_successor(const struct client *client, const struct m
 {
     const struct map_push *push = &update->push;
     const struct map *next = &client->map;
-    struct map ours;
     struct map_node authority, next_authority;
     if (next->epoch <= push->epoch || update->already_applied_epoch != 0 || map_push_conflict(push))
         return false;
-    int rc =
-        map_decode(push->body + WIRE_MAP_PUSH_HEADER, push->body_len - WIRE_MAP_PUSH_HEADER, &ours);
-    KHO_ASSERT(rc == 0);
+    struct map ours = map_update_pushed(push);
     map_node(&ours, ours.authority, &authority);
     map_node(next, next->authority, &next_authority);
     return ours.etcd_id == next->etcd_id && ours.etcd_since == next->etcd_since &&
@@ -242,13 +257,11 @@ static void map_update_distribute_responded(struct client *client, struct map_pu
     for (uint32_t i = 0; has_successor && i < push->node_count; i++)
         holders += push->nodes[i].ended && push->nodes[i].status == KHO_EEPOCHOLD;
     uint32_t voters = push->target_count;
-    bool has_lost_nodes =
-        update->lost_authority >= 0 || update->lost_names != NULL || client->draining_lost;
-    for (uint32_t i = 0; has_lost_nodes && i < push->node_count; i++) {
-        /* In a newer map, the node may have another index. */
-        int index = map_node_by_incarnation(&client->map, &push->nodes[i].incarnation);
-        voters -= push->nodes[i].ended && index >= 0 &&
-                  map_update_node_lost(client, update, (uint32_t)index, push->nodes[i].status, now);
+    if (update->lost_authority >= 0 || update->lost_names != NULL || client->draining_lost) {
+        struct map ours = map_update_pushed(push);
+        for (uint32_t i = 0; i < push->node_count; i++)
+            voters -= push->nodes[i].ended &&
+                      map_update_node_lost_in(client, update, &ours, i, push->nodes[i].status, now);
     }
     update->has_majority = 2 * holders > voters;
     if (update->has_majority && push->epoch == client->undistributed_epoch)

@@ -398,6 +398,9 @@ static void repair_epoch_raised(struct client *client, struct map_update *change
 {
     struct repair *repair = change->owner;
     repair->update_error = status;
+    /* A failed update may still have recorded the loss. If not, the next work finds it again. */
+    if (status != 0)
+        repair->loss_unrecorded = false;
     if (status == -ENOMEM)
         repair_end(client, repair, status);
     else if (repair->node_count != client->map.node_count ||

@@ -726,7 +726,8 @@ static void fake_frame(struct fake_cluster *cluster, struct fake_conn *conn, con
               header.type == WIRE_AUDIT) &&
              cluster->source != NULL)
         cluster->source(cluster, conn, &header);
-    else if (header.type == WIRE_DIGEST || header.type == WIRE_CLOCK)
+    else if (header.type == WIRE_DIGEST || header.type == WIRE_CLOCK || header.type == WIRE_FLUSH ||
+             header.type == WIRE_DAMAGE_MARKERS)
         fake_respond(cluster, conn, &header, header.type, 0, 0, 0, NULL, 0);
     else
         fail_msg("the client sent unexpected request type %d", header.type);

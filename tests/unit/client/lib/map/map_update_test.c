@@ -1,5 +1,8 @@
 /* map_update_test.c: tests the result of a map update if another admin's newer map reaches the
- * nodes first. It also tests readmission, and an address change of the map authority. */
+ * nodes first. It also tests readmission, and an address change of the map authority, and calls
+ * whose map is replaced while they wait. */
+#include "client/lib/map/map_update_internal.h"
+#include "client/lib/repair/repair_state.h"
 #include "tests/lib/client/fake_cluster.h"
 
 static uint64_t node_epoch(const struct fake_cluster *cluster, int node)
@@ -193,6 +196,133 @@ static void test_authority_changes_address(void **state)
     fake_destroy(cluster);
 }
 
+/* Gives a new map to the client only. */
+static void install(struct fake_cluster *cluster, uint64_t epoch)
+{
+    size_t len = 0;
+    uint8_t *map = fake_map(epoch, cluster, &len);
+    int rc = routing_map_install(cluster->client, map, len, cluster->now);
+    free(map);
+    assert_int_equal(rc, 1);
+}
+
+/* A check for rollbacks starts again if a new map ends its requests. */
+static void test_rollback_check_restarts(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = fake_open_connected();
+    struct fake_done done = {0};
+    cluster->nodes[1].mute = true;
+    assert_int_equal(client_rollback_status(cluster->client, 5000, &done, cluster->now, NULL), 0);
+    fake_run(cluster, 50, &done);
+    for (int i = 0; i < FAKE_NODES; i++)
+        fake_node_map(cluster, i, 2);
+    install(cluster, 2);
+    fake_run(cluster, 50, &done);
+    assert_false(done.completed);
+    cluster->nodes[1].mute = false;
+    fake_run(cluster, 1000, &done);
+    fake_assert_succeeded(&done);
+    fake_destroy(cluster);
+}
+
+static void store_status(struct client *client, struct map_update *update, int status,
+                         struct kho_now now)
+{
+    (void)client, (void)now;
+    *(int *)update->owner = status;
+}
+
+static void ignore_wake(struct client *client, struct map_update *update)
+{
+    (void)client, (void)update;
+}
+
+static int make_b_authority(struct client *client, struct map_update *update,
+                            struct map_update_parts *parts)
+{
+    (void)update;
+    parts->parts.authority = 1;
+    return client->map.authority == 1 ? -EALREADY : 0;
+}
+
+/* Starts an update that replaces the lost authority "a". */
+static void force_begin(struct fake_cluster *cluster, struct map_update *update)
+{
+    update->edit = make_b_authority;
+    update->end = store_status;
+    update->wake = ignore_wake;
+    update->deadline_ns = cluster->now.mono_ns + 60000 * CLIENT_MS_NS;
+    update->lost_authority = 0;
+    assert_int_equal(map_update_start(cluster->client, update, cluster->now), 0);
+}
+
+/* A forced map is not handed over if another map has arrived while it was spread. */
+static void test_spread_overtaken(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = fake_open_connected();
+    int status = 1;
+    struct map_update update = {.owner = &status};
+    force_begin(cluster, &update);
+    while (update.phase != MAP_UPDATE_SPREAD)
+        assert_true(fake_step(cluster));
+    install(cluster, 3);
+    fake_run(cluster, 50, NULL);
+    assert_int_equal(update.phase, MAP_UPDATE_PAUSE);
+    assert_int_equal(node_epoch(cluster, 1), 1);
+    map_update_stop(cluster->client, &update);
+    fake_destroy(cluster);
+}
+
+/* Lost nodes have no vote on a map, even if a newer map no longer lists them. */
+static void test_lost_nodes_replaced(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = fake_open_connected();
+    int status = 1;
+    struct map_update update = {.owner = &status, .lost_names = "c"};
+    cluster->authority = 1;
+    install(cluster, 2);
+    for (int i = 0; i < FAKE_NODES; i += 2) {
+        fake_node_down(cluster, i);
+        cluster->nodes[i].incarnation.bytes[0] = 99;
+    }
+    fake_run(cluster, 5000, NULL);
+    cluster->nodes[1].mute = true;
+    force_begin(cluster, &update);
+    for (int i = 0; i < 300 && update.push.waiting > 1; i++)
+        fake_run(cluster, 10, NULL);
+    assert_int_equal(update.push.waiting, 1);
+    install(cluster, 3);
+    cluster->nodes[1].mute = false;
+    fake_run(cluster, 50, NULL);
+    assert_int_equal(status, 0);
+    fake_destroy(cluster);
+}
+
+/* A repair that fails to raise the epoch restarts if the nodes have changed in the meantime. */
+static void test_failed_raise_restarts_repair(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = fake_open_connected();
+    struct client *client = cluster->client;
+    cluster->names_swapped = true;
+    fake_node_map(cluster, 2, 1); /* a conflict, which needs a new epoch */
+    assert_int_equal(client_repair(client, NULL, NULL, cluster->now, NULL), 0);
+    struct repair *repair = KHO_CONTAINER_OF(client->calls.prev, struct repair, call.link);
+    repair->next_witness_ns = CLIENT_NEVER;
+    while (repair->phase != REPAIR_RAISE)
+        assert_true(fake_step(cluster));
+    repair->loss_unrecorded = true;
+    cluster->nodes[2].incarnation.bytes[0] = 99;
+    install(cluster, 2);
+    map_update_end(client, &repair->change, KHO_EUNAVAILABLE, cluster->now);
+    assert_int_equal(repair->phase, REPAIR_WAIT);
+    assert_false(repair->loss_unrecorded); /* or the same update could fail again and again */
+    fake_destroy(cluster);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -203,6 +333,10 @@ int main(void)
         cmocka_unit_test(test_old_map),
         cmocka_unit_test(test_pushed_to_busy_nodes),
         cmocka_unit_test(test_authority_changes_address),
+        cmocka_unit_test(test_rollback_check_restarts),
+        cmocka_unit_test(test_spread_overtaken),
+        cmocka_unit_test(test_lost_nodes_replaced),
+        cmocka_unit_test(test_failed_raise_restarts_repair),
     };
     return cmocka_run_group_tests_name("map_update", tests, NULL, NULL);
 }
