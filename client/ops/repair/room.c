@@ -161,8 +161,21 @@ static void spread_load(struct room *room, const struct kho_map *map, const stru
     }
 }
 
-int room_check_load(struct connection *connection, const struct room_load *load, bool with_margin,
-                    char ret_shortage[ROOM_TEXT_SIZE])
+/* Converts a node's share of a collection's measured size to what a copy of it needs. */
+static void estimate_copy(const struct room *room, const struct kho_collection_info *collection,
+                          struct receiver *node)
+{
+    /* The size includes tombstones, which are not copied. Only their sum per node is known. */
+    uint64_t live_keys = node->stats[STAT_records] - node->stats[STAT_tombstones];
+    node->shard_keys = kho_min(node->shard_keys, live_keys / node->shards);
+    if (!collection->objects) /* most files are compressed already */
+        node->bytes = bytes_on_disk(room, node->bytes);
+}
+
+/* If `copied` is not NULL, the load is the measured size of that collection. */
+static int check_load(struct connection *connection, const struct room_load *load,
+                      const struct kho_collection_info *copied, uint64_t percent,
+                      char ret_shortage[ROOM_TEXT_SIZE])
 {
     struct room room = {.count = 0};
     struct kho_map map;
@@ -171,20 +184,27 @@ int room_check_load(struct connection *connection, const struct room_load *load,
     spread_load(&room, &map, load);
     fetch_stats(&room, connection);
     int rc = 0;
-    for (size_t i = 0; rc == 0 && i < room.count; i++)
-        if (room.receivers[i].stats[STAT_disk_total] > 0)
-            rc = check_receiver(&room.receivers[i], with_margin ? USABLE_PERCENT : 100,
-                                ret_shortage);
+    for (size_t i = 0; rc == 0 && i < room.count; i++) {
+        struct receiver *node = &room.receivers[i];
+        if (copied != NULL)
+            estimate_copy(&room, copied, node);
+        if (node->stats[STAT_disk_total] > 0)
+            rc = check_receiver(node, percent, ret_shortage);
+    }
     free(room.receivers);
     return rc;
+}
+
+int room_check_load(struct connection *connection, const struct room_load *load, bool with_margin,
+                    char ret_shortage[ROOM_TEXT_SIZE])
+{
+    return check_load(connection, load, NULL, with_margin ? USABLE_PERCENT : 100, ret_shortage);
 }
 
 int room_check_copy(struct connection *connection, const struct kho_collection_info *collection,
                     char ret_shortage[ROOM_TEXT_SIZE])
 {
-    struct room room = {.count = 0};
     struct room_load load = {.keys = {0}};
-    struct kho_map map;
     struct collection_size size = collection_measure(connection, collection->name);
     unsigned replicas = collection->replicas != 0 ? collection->replicas : KHO_REPLICAS_MAX;
     KHO_ASSERT(replicas <= KHO_REPLICAS_MAX);
@@ -192,21 +212,5 @@ int room_check_copy(struct connection *connection, const struct kho_collection_i
         load.keys[i] = size.records;
         load.bytes[i] = size.bytes;
     }
-    if (!topology_map(connection->client, &map))
-        return 0;
-    spread_load(&room, &map, &load);
-    fetch_stats(&room, connection);
-    int rc = 0;
-    for (size_t i = 0; rc == 0 && i < room.count; i++) {
-        struct receiver *node = &room.receivers[i];
-        /* The size includes tombstones, which are not copied. Only their sum per node is known. */
-        uint64_t live_keys = node->stats[STAT_records] - node->stats[STAT_tombstones];
-        node->shard_keys = kho_min(node->shard_keys, live_keys / node->shards);
-        if (!collection->objects) /* most files are compressed already */
-            node->bytes = bytes_on_disk(&room, node->bytes);
-        if (node->stats[STAT_disk_total] > 0)
-            rc = check_receiver(node, 100, ret_shortage);
-    }
-    free(room.receivers);
-    return rc;
+    return check_load(connection, &load, collection, 100, ret_shortage);
 }
