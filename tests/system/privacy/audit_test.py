@@ -223,7 +223,7 @@ def test_admin_who_turns_auditing_off_for_a_moment_appears_in_the_answer(site):
     assert "turned off" in run(KHO, "audit", "who", "audit", "people", KEY).text, "the table has them too"
 
 
-def test_archive_stays_complete_through_full_logs_and_cluster_changes(clusters, site):
+def test_archive_stays_complete_through_full_logs_and_cluster_changes(clusters, site, one_day):
     site.kho("put", "people", KEY, VALUE, certs="pki/service/civil")
     site.kho("repair")  # A command does not wait long for the last replica.
 
@@ -281,7 +281,7 @@ def test_archive_stays_complete_through_full_logs_and_cluster_changes(clusters, 
     assert "No gap" not in text and "up to date" not in text, "the text does not call it complete: " + text
 
 
-def test_volume_that_has_ended_is_compressed_and_gives_the_same_answer(site):
+def test_volume_that_has_ended_is_compressed_and_gives_the_same_answer(site, one_day):
     site.kho("put", "people", KEY, VALUE, certs="pki/service/civil")
     collect(site)
     before, size = who()["accesses"], os.path.getsize(path("audit", "0000000001.log"))
