@@ -147,6 +147,33 @@ static void test_many_lost_ballots(void **state)
     story_end(s);
 }
 
+/* Two catch-ups of one key do not pass it back and forth while writes wait, whatever the time
+ * between them. The conditions of those writes are false, so the slower replica keeps lagging. */
+static void test_writes_pass_two_catch_ups(void **state)
+{
+    (void)state;
+    for (unsigned gap_ms = 0; gap_ms < 12; gap_ms += 2) {
+        struct call_result writes[10];
+        struct story *s = cas_begin(3, 1);
+        /* Every read takes equally long: it asks all replicas, and a near one for the value. */
+        s->client->client->hedge_ns = CLIENT_NEVER;
+        s->client->client->endpoints[2]->other_zone = true;
+        vnet_options(s->cluster->net)->distance_ns = 2 * SIM_MS;
+        vnet_options(s->cluster->net)->node_delay_ns[2] = 3 * SIM_MS;
+        fence(s, 2, counter_in(s, 5000));
+        story_put(s, "k", "first");
+        story_run_ms(s, gap_ms);
+        story_put(s, "k", "second");
+        for (size_t i = 0; i < KHO_COUNT_OF(writes); i++)
+            write_begin(s, 0, item_if_absent("third"), 350, &writes[i]);
+        for (size_t i = 0; i < KHO_COUNT_OF(writes); i++)
+            expect_result(result_of(s, 0, &writes[i]), KHO_ECHANGED, KHO_NOT_APPLIED);
+        assert_int_equal(flush_status(s, 0), 0);
+        expect_on_all_replicas(s, "k");
+        story_end(s);
+    }
+}
+
 /* Two of the largest batches would overflow the table of promises. They lose few ballots. */
 static void test_largest_batches(void **state)
 {
@@ -186,6 +213,7 @@ int main(void)
         cmocka_unit_test(test_superseded_write),
         cmocka_unit_test(test_replica_out_of_reach),
         cmocka_unit_test(test_many_lost_ballots),
+        cmocka_unit_test(test_writes_pass_two_catch_ups),
         cmocka_unit_test(test_largest_batches),
         cmocka_unit_test(test_close_without_dead_replica),
         cmocka_unit_test(test_close_with_live_or_silent_replica),
