@@ -5,7 +5,6 @@
 #include "client/lib/kv/admission.h"
 
 #include "client/lib/kv/key_op.h"
-#include "client/lib/kv/state/key_queue.h"
 
 enum { GROUPED_CALL_MIN = 256 }; /* the writes of smaller calls are not grouped */
 
@@ -31,10 +30,6 @@ void admission_enter(struct client *client, struct key_op *key_op, struct kho_no
     /* A large call waits at least for the end of the step if its writes have several groups. */
     bool large = call->count >= GROUPED_CALL_MIN, scatters = large && window->node_shards > 1;
     KHO_ASSERT(key_op->state == KEY_OP_QUEUED);
-    /* A catch-up does not hold its key while it reads. Otherwise, two of them could keep passing
-     * the key to each other, ahead of the waiting writes. */
-    if (call->is_catch_up)
-        key_queue_leave(client, key_op);
     if (!kv_call_stores(call)) {
         key_op_start(client, key_op, now);
     } else if (!scatters && !write_window_full(window) && !write_window_has_waiters(window)) {

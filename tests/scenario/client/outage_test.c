@@ -152,6 +152,27 @@ static void test_full_disks(void **state)
     story_end(s);
 }
 
+/* A delete, which a full disk accepts, does not wait for all the gets whose rewrites it refuses. */
+static void test_delete_passes_failing_gets(void **state)
+{
+    (void)state;
+    struct call_result gets[32];
+    begin();
+    fill_disks(N1 | N2);
+    expect(CLIENT_PUT, KHO_EINDOUBT);
+    kill_nodes(N2);
+    story_run_ms(s, 3000);
+    for (size_t i = 0; i < KHO_COUNT_OF(gets); i++)
+        story_submit(s, &gets[i], CLIENT_GET, "k", NULL, 0);
+    story_run_ms(s, 50);
+    expect(CLIENT_DEL, 0);
+    unsigned refused = 0;
+    for (size_t i = 0; i < KHO_COUNT_OF(gets); i++)
+        refused += story_outcome(s, &gets[i]).status != KHO_ENOTFOUND;
+    assert_in_range(refused, 1, 2);
+    story_end(s);
+}
+
 /* Replicas that cannot supply the value or cannot vote are named as damaged. */
 static void test_damage(void **state)
 {
@@ -190,11 +211,11 @@ static void test_no_memory_for_detail(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_dead_nodes),           cmocka_unit_test(test_silent_nodes),
-        cmocka_unit_test(test_silent_minority),      cmocka_unit_test(test_slow_nodes),
-        cmocka_unit_test(test_rolling_restart),      cmocka_unit_test(test_seeds),
-        cmocka_unit_test(test_full_disks),           cmocka_unit_test(test_damage),
-        cmocka_unit_test(test_no_memory_for_detail),
+        cmocka_unit_test(test_dead_nodes),      cmocka_unit_test(test_silent_nodes),
+        cmocka_unit_test(test_silent_minority), cmocka_unit_test(test_slow_nodes),
+        cmocka_unit_test(test_rolling_restart), cmocka_unit_test(test_seeds),
+        cmocka_unit_test(test_full_disks),      cmocka_unit_test(test_delete_passes_failing_gets),
+        cmocka_unit_test(test_damage),          cmocka_unit_test(test_no_memory_for_detail),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -6,7 +6,9 @@
  * holds the front of each queue. If there is no memory to grow the table, it only gets slower.
  *
  * A read joins the queue only if it needs a ballot. It waits only for the key op at the front. When
- * that ends, a version is usually chosen, so all waiting reads restart together. */
+ * that ends, a version is usually chosen, so all waiting reads restart together. A read hands the
+ * front to a write if one waits. Otherwise, reads that cannot complete their rewrites would keep
+ * passing it to each other. */
 #include "client/lib/kv/state/key_queue.h"
 
 static uint32_t key_queue_bucket(const struct client *client, const struct key_op *key_op)
@@ -115,17 +117,15 @@ bool key_queue_join_read(struct client *client, struct key_op *key_op)
     return front == key_op;
 }
 
-/* Passes the version of a write that leaves the front on to the next write. */
-static void key_queue_pass_version(struct key_op *front)
+/* Returns the oldest write that waits for `front`, or NULL. */
+static struct key_op *key_queue_next_write(struct key_op *front)
 {
     QUEUE_FOREACH (link, &front->waiters) {
         struct key_op *next = KHO_CONTAINER_OF(link, struct key_op, link);
-        if (!kv_call_is_write(next->call))
-            continue;
-        next->highest_version = version_max(
-            next->highest_version, version_max(front->highest_version, front->record.version));
-        return;
+        if (kv_call_is_write(next->call))
+            return next;
     }
+    return NULL;
 }
 
 void key_queue_leave(struct client *client, struct key_op *key_op)
@@ -134,14 +134,18 @@ void key_queue_leave(struct client *client, struct key_op *key_op)
     if (at == NULL)
         return;
     bucket_remove(key_op);
-    if (kv_call_is_write(key_op->call))
-        key_queue_pass_version(key_op);
-    struct queue *link = queue_pop(&key_op->waiters);
-    if (link == NULL) {
+    if (queue_empty(&key_op->waiters)) {
         client->key_queues.count--;
         return;
     }
-    struct key_op *next = KHO_CONTAINER_OF(link, struct key_op, link);
+    struct key_op *next = KHO_CONTAINER_OF(key_op->waiters.next, struct key_op, link);
+    struct key_op *write = key_queue_next_write(key_op);
+    if (write != NULL && kv_call_is_write(key_op->call))
+        write->highest_version = version_max(
+            write->highest_version, version_max(key_op->highest_version, key_op->record.version));
+    else if (write != NULL)
+        next = write;
+    queue_remove(&next->link);
     bucket_insert(at, next);
     queue_append_all(&next->waiters, &key_op->waiters);
     queue_push(&client->ready_key_ops, &next->link);
