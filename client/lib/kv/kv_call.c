@@ -22,6 +22,8 @@
 #include "client/lib/kv/state/prefetch.h"
 
 #define KV_CALL_POLL_NS (50 * CLIENT_MS_NS) /* how often to check for a map */
+/* The lowest limit on the bookkeeping of retained calls. It has room for 1,000 single writes. */
+#define KV_CALL_OVERHEAD_LIMIT_MIN (4u << 20)
 
 static void kv_call_timer(struct client *client, struct call *base, struct kho_now now);
 static void kv_call_cancel(struct client *client, struct call *base, struct kho_now now);
@@ -484,12 +486,19 @@ static void kv_call_start_catch_up(struct client *client, struct kv_call *call, 
     }
 }
 
+/* `retained_bytes_max` limits the keys and values, and separately the bookkeeping. */
+static bool kv_calls_retain_too_much(const struct client *client)
+{
+    uint64_t overhead_bytes_max = kho_max(client->retained_bytes_max, KV_CALL_OVERHEAD_LIMIT_MIN);
+    return client->retained_bytes > client->retained_bytes_max ||
+           client->retained_overhead_bytes > overhead_bytes_max;
+}
+
 /* Abandons the oldest writes to lagging replicas until the rest fit in `retained_bytes_max`. The
  * newest call is always kept, just as client_records() admits one call of any size. */
 void kv_calls_limit_retained(struct client *client)
 {
-    while (client->retained_bytes > client->retained_bytes_max &&
-           client->retained.next != client->retained.prev)
+    while (kv_calls_retain_too_much(client) && client->retained.next != client->retained.prev)
         kv_call_drop_retained(
             client, KHO_CONTAINER_OF(client->retained.next, struct kv_call, retained_link));
 }

@@ -128,6 +128,16 @@ void kv_call_wake_by(struct client *client, struct kv_call *call, uint64_t due_n
         call_timer_set(client, &call->call, due_ns);
 }
 
+/* Returns what a retained call is charged for its bookkeeping, which takes about 4 KiB for a single
+ * write and 1 KiB per record of a batch. A batch is charged as little as a quarter. Otherwise, the
+ * 65,536 records that a bulk load may have in flight would reach the default limit by themselves.
+ * The result is constant once the call has ended. */
+static uint64_t kv_call_overhead_bytes(const struct kv_call *call)
+{
+    uint64_t bytes = call->block_bytes + call->proposers.bytes - call->bytes;
+    return bytes / kho_min(call->count, 4);
+}
+
 void kv_call_key_op_ended(struct client *client, struct kv_call *call, bool retained)
 {
     KHO_ASSERT(call->ended_count < call->count);
@@ -144,6 +154,7 @@ void kv_call_key_op_ended(struct client *client, struct kv_call *call, bool reta
     if (call->retained_count > 0) {
         call->state = KV_CALL_RETAINED;
         client->retained_bytes += call->bytes;
+        client->retained_overhead_bytes += kv_call_overhead_bytes(call);
         queue_push(&client->retained, &call->retained_link);
         kv_call_set_retained_timer(client, call);
     } else {
@@ -159,6 +170,7 @@ void kv_call_key_op_settled(struct client *client, struct kv_call *call)
     queue_remove(&call->retained_link);
     KHO_ASSERT(client->retained_bytes >= call->bytes);
     client->retained_bytes -= call->bytes;
+    client->retained_overhead_bytes -= kv_call_overhead_bytes(call);
     call_timer_set(client, &call->call, CLIENT_NEVER);
     kv_call_settle(client, call);
 }

@@ -116,6 +116,42 @@ static void test_retained_values_are_bounded(void **state)
     story_end(s);
 }
 
+/* Small writes are dropped once their bookkeeping reaches retained_bytes_max, although their keys
+ * and values are far below it. A bulk load may retain many more records. */
+static void test_retained_bookkeeping_is_bounded(void **state)
+{
+    (void)state;
+    enum { PUTS = 1500, BATCH = 256, BATCHES = 32 };
+    struct cluster_options options = story_options();
+    options.retained_bytes_max = 5 << 20;
+    begin_with(options);
+    kill_nodes(N0);
+    story_fill(s, "r", PUTS);
+    /* Each call occupies 4 KiB. */
+    assert_in_range(PUTS - story_counter(s->client, "writes_abandoned"), 1250, 1350);
+    start_nodes(N0);
+    assert_int_equal(flush(), KHO_EUNAVAILABLE);
+    assert_int_equal(holders("r0", 1), N1 | N2);
+    assert_int_equal(holders("r1499", 1), N0 | N1 | N2);
+
+    kill_nodes(N0);
+    uint64_t abandoned = story_counter(s->client, "writes_abandoned");
+    uint32_t keys[BATCH];
+    struct kho_item items[BATCH];
+    for (uint32_t i = 0; i < BATCH; i++) {
+        keys[i] = i;
+        items[i] = (struct kho_item){.key = &keys[i], .key_len = sizeof keys[i]};
+    }
+    for (int i = 0; i < BATCHES; i++) {
+        struct call_result put = {0};
+        int status = submit_records(&put, s->client, CLIENT_PUT, "records", items, BATCH, 0);
+        assert_int_equal(story_finish(s, &put, status), 0);
+    }
+    assert_int_equal(story_counter(s->client, "retained_bytes"), BATCHES * sizeof keys);
+    assert_int_equal(story_counter(s->client, "writes_abandoned"), abandoned);
+    story_end(s);
+}
+
 /* A closing client waits for a slow replica until the write's deadline, or for linger_ms. */
 static void test_close_waits(void **state)
 {
@@ -252,6 +288,7 @@ int main(void)
         cmocka_unit_test(test_retained_until_return),
         cmocka_unit_test(test_flush_reports_missed_write),
         cmocka_unit_test(test_retained_values_are_bounded),
+        cmocka_unit_test(test_retained_bookkeeping_is_bounded),
         cmocka_unit_test(test_close_waits),
         cmocka_unit_test(test_lost_acknowledgements),
         cmocka_unit_test(test_queue_continues_after_doubt),
