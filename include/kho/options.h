@@ -42,6 +42,8 @@
  *     The limit on the bytes of acknowledged writes that the client retains for lagging replicas.
  *     Beyond it, the client stops sending the oldest of those writes to the lagging replicas, and
  *     repair copies them later. The newest call is retained even if it alone exceeds the limit.
+ *     Only keys and values count. Their bookkeeping has a limit of its own, which is four times as
+ *     large, and at least 4 MiB.
  * linger_ms (1 to 86,400,000)
  *     A closing client stops sending retained writes to lagging replicas after this long. By
  *     default, it sends each until its deadline, unless the replica is down (kho_close).

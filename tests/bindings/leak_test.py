@@ -17,7 +17,7 @@ THREADS_ON_DEMAND = 4 + len(os.sched_getaffinity(0))
 # These settings exclude two kinds of bounded growth, which could resemble a leak or hide one.
 STEADY_MEMORY = {
     # A put of 312 bytes occupies 4 KiB while it is retained for a lagging replica. That adds up to
-    # 70 MiB by default, and to 4 MiB with this limit.
+    # 300 MiB by default, and to 4 MiB with this limit.
     "LOAD_RETAINED_MAX": "312K",
     # The optimising compiler takes several MiB whenever it recompiles a method.
     "JAVA_TOOL_OPTIONS": "-XX:TieredStopAtLevel=1",

@@ -221,7 +221,7 @@ struct client {
     uint64_t inflight_bytes;
     uint64_t retained_bytes; /* bytes of ended calls that are retained for lagging replicas */
     struct queue retained;   /* the retained calls, oldest first */
-    /* What the retained calls are charged for their bookkeeping (lifetime.c). */
+    /* The memory of the retained calls beyond their keys and values. */
     uint64_t retained_overhead_bytes;
     /* The number of writes that the client stopped sending before all replicas acknowledged. */
     uint64_t writes_abandoned;

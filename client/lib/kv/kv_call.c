@@ -22,8 +22,10 @@
 #include "client/lib/kv/state/prefetch.h"
 
 #define KV_CALL_POLL_NS (50 * CLIENT_MS_NS) /* how often to check for a map */
-/* The lowest limit on the bookkeeping of retained calls. It has room for 1,000 single writes. */
-#define KV_CALL_OVERHEAD_LIMIT_MIN (4u << 20)
+/* The bookkeeping of retained calls may take this multiple of `retained_bytes_max`. By default,
+ * that is several times what a bulk load has in flight, so a short delay needs no repair. */
+#define KV_CALL_OVERHEAD_FACTOR    4
+#define KV_CALL_OVERHEAD_LIMIT_MIN (4u << 20) /* room for 1,000 single writes */
 
 static void kv_call_timer(struct client *client, struct call *base, struct kho_now now);
 static void kv_call_cancel(struct client *client, struct call *base, struct kho_now now);
@@ -489,9 +491,11 @@ static void kv_call_start_catch_up(struct client *client, struct kv_call *call, 
 /* `retained_bytes_max` limits the keys and values, and separately the bookkeeping. */
 static bool kv_calls_retain_too_much(const struct client *client)
 {
-    uint64_t overhead_bytes_max = kho_max(client->retained_bytes_max, KV_CALL_OVERHEAD_LIMIT_MIN);
-    return client->retained_bytes > client->retained_bytes_max ||
-           client->retained_overhead_bytes > overhead_bytes_max;
+    uint64_t overhead_bytes = client->retained_overhead_bytes;
+    if (client->retained_bytes > client->retained_bytes_max)
+        return true;
+    return overhead_bytes > KV_CALL_OVERHEAD_LIMIT_MIN &&
+           overhead_bytes / KV_CALL_OVERHEAD_FACTOR > client->retained_bytes_max;
 }
 
 /* Abandons the oldest writes to lagging replicas until the rest fit in `retained_bytes_max`. The

@@ -128,14 +128,11 @@ void kv_call_wake_by(struct client *client, struct kv_call *call, uint64_t due_n
         call_timer_set(client, &call->call, due_ns);
 }
 
-/* Returns what a retained call is charged for its bookkeeping, which takes about 4 KiB for a single
- * write and 1 KiB per record of a batch. A batch is charged as little as a quarter. Otherwise, the
- * 65,536 records that a bulk load may have in flight would reach the default limit by themselves.
- * The result is constant once the call has ended. */
+/* Returns the memory of a call beyond its keys and values: about 4 KiB for a single write, and
+ * 1 KiB per record of a batch. The result is constant once the call has ended. */
 static uint64_t kv_call_overhead_bytes(const struct kv_call *call)
 {
-    uint64_t bytes = call->block_bytes + call->proposers.bytes - call->bytes;
-    return bytes / kho_min(call->count, 4);
+    return call->block_bytes + call->proposers.bytes - call->bytes;
 }
 
 void kv_call_key_op_ended(struct client *client, struct kv_call *call, bool retained)

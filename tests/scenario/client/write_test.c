@@ -116,14 +116,14 @@ static void test_retained_values_are_bounded(void **state)
     story_end(s);
 }
 
-/* Small writes are dropped once their bookkeeping reaches retained_bytes_max, although their keys
- * and values are far below it. A bulk load may retain many more records. */
+/* Small writes are dropped once their bookkeeping reaches its limit, although their keys and
+ * values are far below retained_bytes_max. A bulk load may retain more records. */
 static void test_retained_bookkeeping_is_bounded(void **state)
 {
     (void)state;
-    enum { PUTS = 1500, BATCH = 256, BATCHES = 32 };
+    enum { PUTS = 1500, BATCH = 256, BATCHES = 16 };
     struct cluster_options options = story_options();
-    options.retained_bytes_max = 5 << 20;
+    options.retained_bytes_max = 1280 << 10; /* allows 5 MiB of bookkeeping */
     begin_with(options);
     kill_nodes(N0);
     story_fill(s, "r", PUTS);
