@@ -16,6 +16,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include <internal/base/base.h>
 #include <internal/base/clock.h>
@@ -33,8 +34,10 @@ enum { RETRY_MS = 5000, RETRY_MAX_MS = 30 * 60 * 1000, PRUNE_RETRY_INTERVALS = 1
 enum { WEEK_MS = 7 * DAY_S * 1000, KEEP_S = 30 * DAY_S, RULES_MS = 60000, RULES_MIN_MS = 1000 };
 enum { POSTPONED_MAX_MS = 3 * DAY_S * 1000 }; /* a longer restore has probably been forgotten */
 
-/* The file in the directory whose time is that of the last check. */
+/* The file in the directory whose time is that of the last check. It is empty once the cluster has
+ * the result. Until then it holds UNREPORTED, and a restarted job repeats the check. */
 #define CHECKED_FILE "checked"
+#define UNREPORTED   "unreported\n"
 /* The journal of an unfinished check (upkeep.h). */
 #define CHECKING_FILE "checking"
 
@@ -47,6 +50,7 @@ struct schedule {
     bool current;          /* nothing has failed since the start of the previous round */
     bool check_unreported; /* the cluster has yet to get `check_status` */
     int check_status;
+    bool marked;             /* this process has written CHECKED_FILE */
     uint64_t check_retry_ms; /* when to repeat a check that could not prune, by monotonic_ms() */
     uint64_t postponed_ms;   /* since when no check could prune, by monotonic_ms(); or 0 */
     struct alarms alarms;    /* those that have been logged */
@@ -222,10 +226,19 @@ static int watch_ledgers(struct job *job, bool begin)
 static int mark_checked(const char *path)
 {
     const struct timespec now = {.tv_sec = (time_t)(wall_clock_ms() / 1000)};
-    int rc = atomic_file_write_for_job(path, "", 0);
+    int rc = atomic_file_write_for_job(path, UNREPORTED, sizeof UNREPORTED - 1);
     if (rc == 0)
         (void)utimensat(AT_FDCWD, path, (const struct timespec[]){now, now}, 0);
     return rc;
+}
+
+/* Empties the file, and keeps its time. A failure only causes a check after a restart. */
+static void mark_reported(const char *path)
+{
+    struct stat status;
+    if (stat(path, &status) == 0 && status.st_size > 0 && truncate(path, 0) == 0)
+        (void)utimensat(AT_FDCWD, path, (const struct timespec[]){status.st_atim, status.st_mtim},
+                        0);
 }
 
 static void check_if_due(struct job *job)
@@ -244,7 +257,7 @@ static void check_if_due(struct job *job)
     struct stat status;
     all.names = (const char *const[]){NULL};
     all.done = NULL;
-    bool due = stat(path, &status) != 0 ||
+    bool due = stat(path, &status) != 0 || (status.st_size > 0 && !schedule->marked) ||
                job_age_s((uint64_t)status.st_mtime * 1000, wall_clock_ms()) * 1000 >
                    schedule->check_every_ms;
     if (due && monotonic_ms() >= schedule->check_retry_ms)
@@ -270,6 +283,7 @@ static void check_if_due(struct job *job)
             rc = KHO_ECANCELED;
         if (rc == 0 && (rc = mark_checked(path)) != 0)
             ops_fail(&error, rc, "cannot write %s: %s", path, kho_strerror(rc));
+        schedule->marked |= rc == 0;
         if (rc == 0)
             logger_event(LEVEL_INFO, "backups_checked", 0, NULL, "read all points in %s", all.dir);
         else if (rc != KHO_ECANCELED && rc != KHO_ENOCOLLECTION && rc != -EBUSY)
@@ -283,10 +297,13 @@ static void check_if_due(struct job *job)
     uint64_t rotation_ms = schedule->ledgers.rotation_ms;
     if (rotation_ms != 0) /* the next rotation waits for a check */
         rotation_ms = (rotation_ms / schedule->check_every_ms + 1) * schedule->check_every_ms;
-    if (schedule->check_unreported)
-        schedule->check_unreported =
-            !backup_report_check(&schedule->target, all.dir, schedule->check_status,
-                                 schedule->check_every_ms, rotation_ms);
+    if (schedule->check_unreported &&
+        backup_report_check(&schedule->target, all.dir, schedule->check_status,
+                            schedule->check_every_ms, rotation_ms)) {
+        schedule->check_unreported = false;
+        if (schedule->marked)
+            mark_reported(path);
+    }
     free(path);
     free(journal);
 }

@@ -114,6 +114,33 @@ def test_check_of_the_backups_continues(cluster):
     wait_for("a new check that reads everything", lambda: first + " is damaged" in job.log(), PATIENCE)
 
 
+def test_restart_does_not_lose_the_result_of_a_check(cluster):
+    """A pipe in place of a point blocks the check until the node is down, so the job cannot report the damage."""
+    fill(cluster, "records", 10, 1000)
+    moment()
+    backup = (path("backup"), "--unencrypted")
+    for _ in range(3):
+        cluster.kho("backup", "create", *backup, "--full")
+    second = path("backup", "records.000002.full")
+    os.rename(second, path("damaged"))
+    os.truncate(path("damaged"), size(path("damaged")) - 20)
+    os.mkfifo(second)
+    job = start(cluster, "backup", "backup", *backup)
+    wait_for("the check of the policy and the first point", lambda: size(path("backup", "checking")) > 17, PATIENCE)
+    [node] = cluster
+    node.stop()
+    with open(second, "r+b", buffering=0):
+        os.rename(path("damaged"), second)
+    first_event(job, "backups_checked")
+    job.kill()
+    assert size(path("backup", "checked")) > 0, "the check is unreported"
+    node.start()
+    job.start()
+    wait_for("the report of the damage",
+             lambda: b"ECHECKSUM" in cluster.kho("get", "kho.health", "job/check", expect=None).out, PATIENCE)
+    wait_for("the end of the check", lambda: os.path.getsize(path("backup", "checked")) == 0, PATIENCE)
+
+
 def test_old_chains_go_although_the_job_starts_before_the_nodes(clock, clusters):
     cluster = clusters.loopback(options=("--busy-poll-us", "0"))
     backup = (path("backup"), "--unencrypted")

@@ -91,7 +91,7 @@ def protect(cluster):
     wait_for("a part of the objects", lambda: sum(map(size, saved("scans.*"))) > 3 * 10 ** 6, PATIENCE)
     job.stop(within=PATIENCE)
     job = cluster.agent("backup", *backup)
-    wait_for("the first backup", lambda: saved("checked"), PATIENCE)
+    wait_for("the first backup", lambda: saved("checked") and os.path.getsize(saved("checked")[0]) == 0, PATIENCE)
     job.stop(within=PATIENCE)
     assert saved("scans.000001.piece.0") and saved("scans.000001.index.*")
     cluster.kho("erase", "people", "k/2", "--receipt", "receipts")
