@@ -80,18 +80,20 @@ static int check_same_version(struct store *store, struct key_fingerprint finger
 /* Returns true if a version counter is too far in the future (R6). `known_counter` is the key's
  * highest counter on this replica, stored or promised, or 0. No write may exceed
  * version_counter_limit(). An original write (not a copy) also must not be more than a day above
- * the highest of the clock, `known_counter` and `shard_counter`. `shard_counter` is the higher of
- * the purge watermark and the version clock. */
-static bool counter_too_far_ahead(uint64_t counter, bool copy, uint64_t known_counter,
-                                  uint64_t shard_counter, struct kho_now now)
+ * the highest of the clock, `known_counter`, the purge watermark and the version clock. A damaged
+ * replica leaves that check to those that have promised, because it may have lost the counter. */
+static bool counter_too_far_ahead(const struct store *store, uint32_t partition, uint64_t counter,
+                                  bool copy, uint64_t known_counter, struct kho_now now)
 {
     uint64_t clock = version_counter_at(now.wall_ms);
     uint64_t day = version_counter_at(KHO_COUNTER_AHEAD_MS);
     if (counter <= kho_min(clock + day, KHO_COUNTER_CEILING))
         return false;
-    if (copy)
+    if (copy || manifest_unknown_marker(&store->shared.manifest, partition) != 0)
         return counter > version_counter_limit(now.wall_ms, known_counter) &&
                !KHO_MUTATION(copy_unbounded);
+    uint64_t version_ms = logical_clock_read(&store->clocks[LOGICAL_VERSION], now.mono_ns);
+    uint64_t shard_counter = kho_max(store->shared.map.watermark, version_counter_at(version_ms));
     return counter > kho_max(clock, kho_max(known_counter, shard_counter)) + day ||
            counter > version_counter_limit(now.wall_ms, known_counter);
 }
@@ -240,10 +242,8 @@ static int check_write(struct store *store, uint32_t partition, struct key_finge
     uint64_t known_counter =
         kho_max(exists ? durable->version.counter : 0, lookup.found ? lookup.version.counter : 0);
     struct version promise = promise_for(store, fingerprint, record, copy);
-    uint64_t version_ms = logical_clock_read(&store->clocks[LOGICAL_VERSION], now.mono_ns);
-    if (counter_too_far_ahead(record->version.counter, copy,
-                              kho_max(known_counter, promise.counter),
-                              kho_max(shared->map.watermark, version_counter_at(version_ms)), now))
+    if (counter_too_far_ahead(store, partition, record->version.counter, copy,
+                              kho_max(known_counter, promise.counter), now))
         return KHO_ETOOFAR;
     if (lookup.same_version) {
         *ret_sequence = KHO_MUTATION(retry_acked_early) ? store->log.durable : lookup.same_sequence;

@@ -277,6 +277,62 @@ static void lead_alone(unsigned node, int64_t lead_ms)
     s->nodes[node].skew_ms = 0;
 }
 
+/* Fills the disk of n1, which then gives promises but stores no records. */
+static void fill_disk(void)
+{
+    for (unsigned shard = 0; shard < 2; shard++) {
+        struct vdisk *disk = s->nodes[1].shards[shard].disk;
+        vdisk_faults(disk)->space_max =
+            vdisk_space_used(disk) + s->cluster->options.reserve_bytes * 3 / 4;
+    }
+    story_run_ms(s, 6000);
+}
+
+/* Takes the data of n2, which then stores records but gives no promises. */
+static void lose_versions(void)
+{
+    story_wipe(s, 2);
+    assert_int_equal(story_readmit(s, "n2"), 0);
+    story_run_ms(s, 3000);
+}
+
+/* A quorum needs a replica whose promises are ahead. The writer must learn that, although the
+ * replica is always the last to respond, and even if it is damaged. */
+static void test_needed_replica_leads(void **state)
+{
+    (void)state;
+    const struct kho_item item = {.key = "old", .key_len = 3};
+    for (int damaged = 0; damaged < 2; damaged++) {
+        struct call_result result = {0};
+        begin();
+        assert_int_equal(raw_partition(s->cluster, item.key) % 2, 0); /* the shard that leads */
+        if (damaged)
+            lose_versions();
+        lead_alone(2, DECADE_MS);
+        fill_disk();
+        assert_int_equal(submit_records(&result, writer, CLIENT_PUT, "records", &item, 1, 5000), 0);
+        do
+            node_pause(&s->nodes[2], 30 * SIM_MS);
+        while (!call_result_wait(&result, writer, 30 * SIM_MS + 1000));
+        assert_int_equal(result.results[0].status, 0);
+        call_result_fini(&result);
+        story_end(s);
+    }
+}
+
+/* A quorum needs a damaged replica, which does not know that the key's version is years ahead. */
+static void test_needed_replica_lost_the_lead(void **state)
+{
+    (void)state;
+    begin();
+    fault(DECADE_MS, 0);
+    lose_versions();
+    fill_disk();
+    assert_true(put("during", "2") > DECADE_MS / 2);
+    story_expect(s, "during", "2");
+    story_end(s);
+}
+
 /* Writes follow a single node only if its time is signed. The node would otherwise refuse them all.
  */
 static void test_hostile_node(void **state)
@@ -564,6 +620,8 @@ int main(void)
         cmocka_unit_test(test_admin_during_fault),
         cmocka_unit_test(test_hostile_service),
         cmocka_unit_test(test_fence_after_crash),
+        cmocka_unit_test(test_needed_replica_leads),
+        cmocka_unit_test(test_needed_replica_lost_the_lead),
         cmocka_unit_test(test_hostile_node),
         cmocka_unit_test(test_only_replica_has_wrong_clock),
         cmocka_unit_test(test_one_wrong_clock),

@@ -11,6 +11,10 @@
  * all that the replicas reported. Once a replica has refused, the key op limits its wait for a slow
  * replica, because the other replicas may accept a new ballot.
  *
+ * A full replica gives promises, but stores nothing. The proposal then needs a replica that did not
+ * promise, because it is slow or damaged. If that one finds the ballot too low, later ballots wait
+ * for all replicas to report their promises (`hears_all`).
+ *
  * Replicas remember the order in which they have refused the writers of a key, and tell each its
  * position. The pause then follows from that, so that the writers take turns.
  *
@@ -78,7 +82,7 @@ static bool ballot_expects(const struct client *client, const struct replica_op 
     uint64_t wait_ns = PROPOSER_PATIENCE_ROUND_TRIPS * proposer_of(key_op)->round_trip_ns;
     if (ballot->kind == BALLOT_WRITE && (ballot->promised & replica_op_bit(replica_op)) != 0)
         wait_ns += BALLOT_COMMIT_WAIT_NS;
-    if (ballot_wants_all(key_op)) /* each lost ballot doubles the wait */
+    if (ballot_wants_all(key_op) || ballot->hears_all) /* each lost ballot doubles the wait */
         wait_ns += BALLOT_COMMIT_WAIT_NS >> (BALLOT_LOSSES_MAX - ballot->losses);
     /* Half of the call's remaining time is kept for another ballot. */
     wait_ns = kho_min(wait_ns, (key_op->call->call.deadline_ns - ballot->drawn_ns) / 2);
@@ -300,7 +304,8 @@ void ballot_note_prepare_response(struct client *client, struct replica_op *repl
     if (heard >= KHO_COUNTER_CEILING) { /* no correct node can have sent this */
         replica_op_note_error(replica_op, KHO_EMALFORMED);
         refusal = WIRE_REFUSED_UNABLE;
-    } else if (refusal != WIRE_REFUSED_UNABLE) {
+    } else if (refusal != WIRE_REFUSED_UNABLE ||
+               (ballot->hears_all && probe->state == WIRE_UNKNOWN)) {
         draw_note_counter(client, key_op, heard, now);
         if (key_op->attested)
             draw_note_reach(client, replica_op, heard, now);
@@ -327,6 +332,15 @@ static bool ballot_has_promises(const struct key_op *key_op)
         placements.current = placements.previous;
     return placements_voted(placements, ballot->votes, ballot->promised) ||
            (KHO_MUTATION(promise_quorum_one) && ballot->votes != 0);
+}
+
+/* Returns true if a response is outstanding that is still worth waiting for. The wait is limited,
+ * because our promises block other writers. */
+static bool ballot_awaits_more(const struct client *client, struct key_op *key_op,
+                               struct kho_now now)
+{
+    ballot_contend(ballot_of(key_op), BALLOT_CONTENDED);
+    return ballot_summarise(client, key_op, now).awaited != 0;
 }
 
 /* Returns the outcome for a ballot that wants all promises, and still lacks one. */
@@ -356,6 +370,8 @@ enum ballot_outcome ballot_check_promises(struct client *client, struct key_op *
             return outcome;
     }
     if (ballot_has_promises(key_op)) {
+        if (ballot->hears_all && ballot_awaits_more(client, key_op, now))
+            return BALLOT_WAITING_BRIEFLY;
         if (draw_is_outdated(client, key_op, now))
             return ballot_lose(client, key_op, now);
         if (ballot->kind == BALLOT_WRITE || version_compare(ballot->highest, ballot->bound) == 0)
@@ -417,7 +433,7 @@ void ballot_note_write_response(struct client *client, struct replica_op *replic
 enum ballot_outcome ballot_check_acks(struct client *client, struct key_op *key_op,
                                       struct kho_now now)
 {
-    const struct ballot *ballot = ballot_of(key_op);
+    struct ballot *ballot = ballot_of(key_op);
     KHO_ASSERT(key_op->state == KEY_OP_PROPOSING);
     KHO_ASSERT(version_compare(key_op->record.version, ballot->version) == 0);
     if (placements_have_quorum(key_op->placements, key_op->acks) ||
@@ -429,6 +445,7 @@ enum ballot_outcome ballot_check_acks(struct client *client, struct key_op *key_
     if (placements_have_quorum(key_op->placements, key_op->acks | view.awaited) ||
         (key_op->acks == 0 && (view.awaited & view.sent) != 0))
         return ballot_wait(ballot);
+    ballot->hears_all |= view.able != view.available;
     /* If an unprepared ballot was too far ahead, the clocks may have been set back. Try again,
      * because only a PREPARE shows whether the replicas would accept another ballot. */
     if (placements_have_quorum(key_op->placements, view.able) ||

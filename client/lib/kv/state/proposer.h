@@ -50,6 +50,7 @@ struct ballot {
     replica_mask_t far_replicas; /* replicas whose promise is too high for an attested ballot */
     bool beyond_limit;           /* the ballot was too far ahead for a restricted client (R11.7) */
     bool insist;                 /* PREPARE asks replicas to accept a ballot over a day ahead */
+    bool hears_all;              /* the promises of a quorum did not suffice for a proposal */
 };
 
 /* The search for a chosen version (chosen.c). */
