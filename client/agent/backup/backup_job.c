@@ -25,6 +25,7 @@
 #include "client/agent/backup/ledger_watch.h"
 #include "client/ops/backup/loss_check.h"
 #include "client/ops/base/atomic_file.h"
+#include "client/ops/base/directory.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
 #include "client/ops/health/job_record.h"
@@ -236,9 +237,12 @@ static int mark_checked(const char *path)
 static void mark_reported(const char *path)
 {
     struct stat status;
-    if (stat(path, &status) == 0 && status.st_size > 0 && truncate(path, 0) == 0)
-        (void)utimensat(AT_FDCWD, path, (const struct timespec[]){status.st_atim, status.st_mtim},
-                        0);
+    int fd = directory_open_file(path, O_WRONLY | O_NONBLOCK);
+    if (fd < 0)
+        return;
+    if (fstat(fd, &status) == 0 && status.st_size > 0 && ftruncate(fd, 0) == 0)
+        (void)futimens(fd, (const struct timespec[]){status.st_atim, status.st_mtim});
+    close(fd);
 }
 
 static void check_if_due(struct job *job)
@@ -301,6 +305,7 @@ static void check_if_due(struct job *job)
         backup_report_check(&schedule->target, all.dir, schedule->check_status,
                             schedule->check_every_ms, rotation_ms)) {
         schedule->check_unreported = false;
+        schedule->ledgers.unreported = false;
         if (schedule->marked)
             mark_reported(path);
     }

@@ -30,7 +30,6 @@ struct step {
     struct forgery_search search;
     uint64_t every_ms, listed_max;
     bool rotating; /* the rotation has passed all collections before the current one */
-    bool forged;   /* the step has found a forgery */
 };
 
 static void position_load(struct forgery_position *position, const char *path)
@@ -125,7 +124,7 @@ static int step_all(struct step *step, bool begin)
         bool warns = begin || step->rotating;
         int rc = step_collection(step, one, &error);
         step->search.unmarked |= rc == KHO_EDAMAGED;
-        step->forged |= rc == KHO_ERECEIPT;
+        step->watch->unreported |= rc == KHO_ERECEIPT;
         if (rc == KHO_ERECEIPT)
             options->failed(options->arg, &error);
         if (rc == KHO_ERECEIPT || rc == KHO_ECANCELED)
@@ -171,11 +170,9 @@ int ledger_watch_step(struct ledger_watch *watch, struct job *job, const struct 
     watch->paused |= rc == KHO_ERECEIPT || step.search.unmarked;
     if (step.rotating && rc != KHO_ECANCELED)
         watch->position = (struct forgery_position){0};
-    /* After a forgery, the next step saves the position. If the job restarts before it has
-     * reported the forgery, it therefore finds it again. */
-    if (!step.forged && watch->position.begun_at_ms != 0)
+    if (!watch->unreported && watch->position.begun_at_ms != 0)
         position_store(&watch->position, path);
-    else if (!step.forged)
+    else if (!watch->unreported)
         (void)unlink(path);
     free(path);
     connection_close(step.search.connection);

@@ -12,6 +12,9 @@
 /* It starts zeroed. */
 struct ledger_watch {
     uint64_t rotation_ms; /* about how long the last rotation that it began takes, or 0 */
+    /* A finding sets this, and the caller clears it after its report to the cluster. Meanwhile no
+     * step saves the position, so that a restarted job finds the forgery again. */
+    bool unreported;
 
     /* Private state. */
     struct forgery_position position;

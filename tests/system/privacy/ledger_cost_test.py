@@ -16,6 +16,7 @@ import raw_maps
 import raw_objects
 from copies import forge_entry, jobs, records
 from harness import AGENT, KHO, PROBE, STATUS, Program, moment, path, run, wait_for
+from passing_time import Job
 
 pytestmark = pytest.mark.unsanitized
 
@@ -210,6 +211,75 @@ def test_the_rotation_continues_after_a_restart_and_spares_other_machines_the_li
     assert rotates_from(past_people + bytes(8)), "a damaged position restarts the rotation"
     os.environ["CACHE_DIRECTORY"] = path("other-machine")
     assert cluster.kho("verify", "people", "--json", expect=None).json()["ledgers_partly_checked"] == ["people"]
+
+
+@pytest.fixture
+def limited(clusters):
+    """A cluster whose kho.health has a quota, and keeps the jobs' reports in one partition."""
+    cluster = clusters.local("people", service=False)
+    with raw_objects.connect(cluster) as client:
+        client.create_collection("kho.health", separator="/", quota_bytes=100000)
+    run(KHO, "key", "add", KEY[1])
+    return cluster
+
+
+@contextlib.contextmanager
+def failing_reports(cluster):
+    with raw_objects.connect(cluster) as client:
+        client.put("kho.health", "job/filler", bytes(100000))
+        cluster.kho("repair")
+        yield
+        assert "job/check" not in records(cluster, "kho.health")
+        client.delete("kho.health", "job/filler")
+
+
+def start_backup_job(cluster):
+    return Job("job", "backup", path("backup"), KEY[0], path(KEY[1]), "--interval", "200ms", "--cluster", cluster.seeds(),
+               "--certs", cluster.admin).start()
+
+
+def test_a_restart_does_not_lose_a_forgery_that_the_rotation_could_not_report(limited):
+    """With a forged mark and no cache, only the rotation can find the forgery."""
+    cluster = limited
+    load(cluster, ["0/a", "1/a"])
+    cluster.kho("erase", "people", "0/a", "--receipt", "receipts")
+    cluster.kho("repair")
+    cluster.kho("backup", "create", "backup", *KEY)
+    cluster.kho("verify")
+    key, = (key for key in records(cluster, "kho.health") if key.startswith("job/check/"))
+    mark = cluster.kho("get", "kho.health", key).json()
+    forge(cluster, "1/a")
+    with raw_objects.connect(cluster, cluster.admin) as client:
+        client.put("kho.health", key, json.dumps({**mark, "started_at_ms": int(time.time() * 1000) + 20000}))
+    shutil.rmtree(os.environ["CACHE_DIRECTORY"])
+    Path(path("backup", "checked")).touch()  # No new rotation is due.
+    position = Path(path("backup", "checking-erasures"))
+    position.touch()  # A damaged position restarts the rotation.
+    moment()
+    with failing_reports(cluster):
+        job = start_backup_job(cluster)
+        wait_for("the finding", lambda: "live records" in job.log(), within=90)
+        for _ in range(3):  # The search takes a step in each interval too.
+            points = len(job.events("backed_up"))
+            cluster.kho("put", "people", "new/a", "value")
+            wait_for("a further point", lambda: len(job.events("backed_up")) > points, within=90)
+        job.kill()
+    shutil.rmtree(os.environ["CACHE_DIRECTORY"])
+    job.start()
+    wait_for("the report", lambda: "live records" in cluster.kho(*STATUS, "--json", expect=None).text, within=90)
+    wait_for("the end of the rotation", lambda: not position.exists(), within=90)
+
+
+def test_the_report_of_a_check_follows_no_symbolic_link(limited):
+    with failing_reports(limited):
+        job = start_backup_job(limited)
+        wait_for("the check", lambda: job.events("backups_checked"), within=90)
+        Path(path("other")).write_text("kept")
+        os.symlink(path("other"), path("link"))
+        os.rename(path("link"), path("backup", "checked"))
+    wait_for("the report", lambda: limited.kho("get", "kho.health", "job/check", expect=None).code == 0, within=90)
+    job.stop()
+    assert Path(path("other")).read_text() == "kept"
 
 
 def test_a_mirror_and_a_failover_apply_only_new_erasures(cluster, clusters):
