@@ -312,8 +312,8 @@ static void test_needed_replica_leads(void **state)
         fill_disk();
         assert_int_equal(submit_records(&result, writer, CLIENT_PUT, "records", &item, 1, 5000), 0);
         do
-            node_pause(&s->nodes[2], 30 * SIM_MS);
-        while (!call_result_wait(&result, writer, 30 * SIM_MS + 1000));
+            node_pause(&s->nodes[2], 100 * SIM_MS);
+        while (!call_result_wait(&result, writer, 100 * SIM_MS + 1000));
         assert_int_equal(result.results[0].status, 0);
         call_result_fini(&result);
         story_end(s);
