@@ -333,6 +333,21 @@ static void test_needed_replica_lost_the_lead(void **state)
     story_end(s);
 }
 
+/* A quorum needs a replica that was down while the key's version moved years ahead. */
+static void test_needed_replica_missed_the_lead(void **state)
+{
+    (void)state;
+    begin();
+    node_kill(&s->nodes[2]);
+    fault(DECADE_MS, 0);
+    sim_client_restart_as(writer, &s->cluster->admin.crypto);
+    story_start(s, 2);
+    fill_disk();
+    assert_true(put("during", "2") > DECADE_MS / 2);
+    story_expect(s, "during", "2");
+    story_end(s);
+}
+
 /* Writes follow a single node only if its time is signed. The node would otherwise refuse them all.
  */
 static void test_hostile_node(void **state)
@@ -622,6 +637,7 @@ int main(void)
         cmocka_unit_test(test_fence_after_crash),
         cmocka_unit_test(test_needed_replica_leads),
         cmocka_unit_test(test_needed_replica_lost_the_lead),
+        cmocka_unit_test(test_needed_replica_missed_the_lead),
         cmocka_unit_test(test_hostile_node),
         cmocka_unit_test(test_only_replica_has_wrong_clock),
         cmocka_unit_test(test_one_wrong_clock),

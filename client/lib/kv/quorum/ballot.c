@@ -430,6 +430,23 @@ void ballot_note_write_response(struct client *client, struct replica_op *replic
         clock_relay_start(client, replica_op->session->wall_ms, now);
 }
 
+/* Returns true if another ballot should be tried because the quorum needs a replica that did not
+ * promise, and found the proposal too far ahead. `insist` or a relay may lift its limit. */
+static bool ballot_retries_too_far(struct key_op *key_op, struct ballot_view view)
+{
+    enum { FAR_RETRIES_MAX = 4 };
+    struct ballot *ballot = ballot_of(key_op);
+    replica_mask_t far = 0;
+    REPLICA_FOREACH (r, key_op)
+        far |= r->error == KHO_ETOOFAR ? replica_op_bit(r) : 0;
+    far &= view.available & ~ballot->promised;
+    if (ballot->far_retries == FAR_RETRIES_MAX ||
+        !placements_have_quorum(key_op->placements, view.able | far))
+        return false;
+    ballot->far_retries++;
+    return true;
+}
+
 enum ballot_outcome ballot_check_acks(struct client *client, struct key_op *key_op,
                                       struct kho_now now)
 {
@@ -449,7 +466,8 @@ enum ballot_outcome ballot_check_acks(struct client *client, struct key_op *key_
     /* If an unprepared ballot was too far ahead, the clocks may have been set back. Try again,
      * because only a PREPARE shows whether the replicas would accept another ballot. */
     if (placements_have_quorum(key_op->placements, view.able) ||
-        (ballot_is_unprepared(ballot) && key_op->error == KHO_ETOOFAR))
+        (ballot_is_unprepared(ballot) && key_op->error == KHO_ETOOFAR) ||
+        ballot_retries_too_far(key_op, view))
         return ballot_lose(client, key_op, now);
     return BALLOT_FAILED;
 }

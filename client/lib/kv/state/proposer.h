@@ -51,6 +51,7 @@ struct ballot {
     bool beyond_limit;           /* the ballot was too far ahead for a restricted client (R11.7) */
     bool insist;                 /* PREPARE asks replicas to accept a ballot over a day ahead */
     bool hears_all;              /* the promises of a quorum did not suffice for a proposal */
+    uint8_t far_retries;         /* how many proposals were too far ahead for a needed replica */
 };
 
 /* The search for a chosen version (chosen.c). */
