@@ -218,6 +218,38 @@ static void test_large_value_on_a_hung_disk(void **state)
     story_end(s);
 }
 
+/* Two replicas lack the newest version, and the network has become so slow that every READ is
+ * hedged. Hedges between those two must not keep a get from asking one of the others. */
+static void test_hedges_between_outdated_replicas(void **state)
+{
+    struct cluster_options options = story_options();
+    (void)state;
+    options.nodes = options.replicas = 7;
+    options.net.delay_ns = 20;
+    s = story_begin(&options, 1);
+    story_put(s, "k", "old");
+    story_flush(s);
+    FOR_NODES (node, N1 | N2)
+        node_kill(&s->nodes[node]);
+    story_put(s, "k", "new");
+    story_restart_client(s);
+    FOR_NODES (node, N1 | N2)
+        story_start(s, node);
+    node_kill(&s->nodes[6]); /* so that gets probe all other replicas at once */
+    story_run_ms(s, 3000);
+    vnet_options(s->cluster->net)->distance_ns = 6 * SIM_MS;
+    for (unsigned i = 0; i < 1000; i++) /* the client learns the usual latency */
+        story_expect(s, "absent", NULL);
+    vnet_options(s->cluster->net)->distance_ns = 10 * SIM_MS;
+    for (unsigned i = 0; i < 10; i++) {
+        struct outcome outcome = story_call(s, CLIENT_GET, "k", NULL);
+        assert_int_equal(outcome.status, 0);
+        assert_memory_equal(outcome.value, "new", 3);
+        assert_in_range(outcome.took_ms, 20, 100);
+    }
+    story_end(s);
+}
+
 /* One intact value is enough. */
 static void test_last_value(void **state)
 {
@@ -238,6 +270,7 @@ int main(void)
         cmocka_unit_test(test_votes_differ),
         cmocka_unit_test(test_no_vote),
         cmocka_unit_test(test_all_suspect),
+        cmocka_unit_test(test_hedges_between_outdated_replicas),
         cmocka_unit_test(test_last_value),
         cmocka_unit_test(test_large_values),
         cmocka_unit_test(test_large_value_on_a_hung_disk),

@@ -181,11 +181,12 @@ static void reader_probe_quorum(struct client *client, struct key_op *key_op, st
     }
 }
 
-bool reader_read_outstanding(const struct client *client, const struct key_op *key_op, bool healthy,
-                             struct kho_now now)
+bool reader_read_outstanding(const struct client *client, const struct key_op *key_op,
+                             const struct version *wanted, bool healthy, struct kho_now now)
 {
     REPLICA_FOREACH (r, key_op)
         if (r->kind == REPLICA_OP_READ && r->stage != REPLICA_OP_IDLE && !r->session->unavailable &&
+            (wanted == NULL || r->report != REPORT_VERSION || reader_replica_has(r, *wanted)) &&
             (!healthy || replica_session_healthy(client, r->session, now)))
             return true;
     return false;
@@ -211,7 +212,7 @@ void reader_replace_source(struct client *client, struct replica_op *replica_op,
     KHO_ASSERT(key_op_is_reading(replica_op->key_op));
     if (replica_op->report != REPORT_VERSION)
         replica_op_submit(client, replica_op, REPLICA_OP_PROBE, now);
-    if (!reader_read_outstanding(client, replica_op->key_op, false, now))
+    if (!reader_read_outstanding(client, replica_op->key_op, NULL, false, now))
         reader_hedge(client, replica_op->key_op, now);
 }
 
@@ -343,11 +344,12 @@ enum reader_outcome reader_fetch(struct client *client, struct key_op *key_op,
     if (reader_has_record(key_op, view->highest))
         return READER_SUCCEEDED;
     key_op->have_record = false;
-    if (reader_read_outstanding(client, key_op, true, now))
+    /* Hedges can alternate between two replicas with another version for ever, so ignore those. */
+    if (reader_read_outstanding(client, key_op, &view->highest, true, now))
         return READER_WAITING;
     reader_probe_all(client, key_op, now);
     struct replica_op *source = reader_choose_source(client, key_op, &view->highest, true, now);
-    if (source == NULL && reader_read_outstanding(client, key_op, false, now))
+    if (source == NULL && reader_read_outstanding(client, key_op, &view->highest, false, now))
         return READER_WAITING;
     if (source == NULL)
         source = reader_choose_source(client, key_op, &view->highest, false, now);

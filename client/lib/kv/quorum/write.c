@@ -106,7 +106,7 @@ bool writer_note_parent(const struct client *client, struct key_op *key_op,
 {
     if (response == NULL || response->status != 0 ||
         !versions_equal(response->record.version, ballot_of(key_op)->highest))
-        return !reader_read_outstanding(client, key_op, false, now);
+        return !reader_read_outstanding(client, key_op, NULL, false, now);
     writer_of(key_op)->parent = record_origin(&response->record);
     return true;
 }
