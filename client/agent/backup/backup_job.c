@@ -283,7 +283,8 @@ static void check_if_due(struct job *job)
             schedule->postponed_ms = monotonic_ms();
         else if (monotonic_ms() - schedule->postponed_ms > POSTPONED_MAX_MS)
             failed_cb(job, &error);
-        if ((rc == 0 || rc == -EBUSY) && watch_ledgers(job, true) == KHO_ECANCELED)
+        if ((rc == 0 || rc == -EBUSY || schedule->ledgers.begin_pending) &&
+            watch_ledgers(job, true) == KHO_ECANCELED)
             rc = KHO_ECANCELED;
         if (rc == 0 && (rc = mark_checked(path)) != 0)
             ops_fail(&error, rc, "cannot write %s: %s", path, kho_strerror(rc));
@@ -301,7 +302,7 @@ static void check_if_due(struct job *job)
     uint64_t rotation_ms = schedule->ledgers.rotation_ms;
     if (rotation_ms != 0) /* the next rotation waits for a check */
         rotation_ms = (rotation_ms / schedule->check_every_ms + 1) * schedule->check_every_ms;
-    if (schedule->check_unreported &&
+    if (schedule->check_unreported && !schedule->ledgers.begin_pending &&
         backup_report_check(&schedule->target, all.dir, schedule->check_status,
                             schedule->check_every_ms, rotation_ms)) {
         schedule->check_unreported = false;

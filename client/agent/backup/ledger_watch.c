@@ -148,6 +148,8 @@ int ledger_watch_step(struct ledger_watch *watch, struct job *job, const struct 
                                    .rotates = true},
                         .every_ms = kho_min(options->every_ms, STEP_MAX_MS)};
     uint64_t elapsed_ms = watch->stepped_ms != 0 ? clock_ms() - watch->stepped_ms : step.every_ms;
+    begin |= watch->begin_pending;
+    watch->begin_pending = begin;
     if ((!begin && elapsed_ms < step.every_ms) ||
         connection_create(target, &step.search.connection, &(struct ops_error){0}) != 0)
         return 0; /* the backups report an outage */
@@ -164,6 +166,7 @@ int ledger_watch_step(struct ledger_watch *watch, struct job *job, const struct 
     step.listed_max = kho_max(kho_min(elapsed_ms, 2 * step.every_ms), step.every_ms) * KEYS_PER_MS;
     step.rotating = begin || was_running;
     int rc = step_all(&step, begin);
+    watch->begin_pending = begin && rc == KHO_ECANCELED;
     if (begin && was_running) /* the machine may be too slow for KEYS_PER_MS */
         watch->rotation_ms = kho_max(
             watch->rotation_ms, job_age_s(watch->position.begun_at_ms, wall_clock_ms()) * 1000);

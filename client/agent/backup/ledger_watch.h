@@ -15,6 +15,9 @@ struct ledger_watch {
     /* A finding sets this, and the caller clears it after its report to the cluster. Meanwhile no
      * step saves the position, so that a restarted job finds the forgery again. */
     bool unreported;
+    /* A step with `begin` could not connect or was cancelled, so the next step takes its place.
+     * Meanwhile the caller must not report its check, which could clear an earlier finding. */
+    bool begin_pending;
 
     /* Private state. */
     struct forgery_position position;

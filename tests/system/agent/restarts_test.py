@@ -4,6 +4,7 @@ process from finishing, and the second must then do less than all of the work.""
 import glob
 import json
 import os
+import signal
 
 import pytest
 
@@ -114,8 +115,16 @@ def test_check_of_the_backups_continues(cluster):
     wait_for("a new check that reads everything", lambda: first + " is damaged" in job.log(), PATIENCE)
 
 
-def test_restart_does_not_lose_the_result_of_a_check(cluster):
-    """A pipe in place of a point blocks the check until the node is down, so the job cannot report the damage."""
+@pytest.mark.parametrize("job_restarts", [True, False])
+def test_restart_does_not_lose_the_result_of_a_check(cluster, job_restarts):
+    """A pipe in place of a point blocks the check until the node is down, so the job can neither report the damage
+    nor begin the rotation that looks for forged erasures."""
+    def reported():
+        if not job_restarts:
+            job.process.send_signal(signal.SIGHUP)  # This ends the pause between two rounds.
+        report = cluster.kho("get", "kho.health", "job/check", expect=None).out
+        return b"ECHECKSUM" in report or (not job_restarts and b"ESPIPE" in report)  # The first check read the pipe.
+
     fill(cluster, "records", 10, 1000)
     moment()
     backup = (path("backup"), "--unencrypted")
@@ -127,17 +136,20 @@ def test_restart_does_not_lose_the_result_of_a_check(cluster):
     os.mkfifo(second)
     job = start(cluster, "backup", "backup", *backup)
     wait_for("the check of the policy and the first point", lambda: size(path("backup", "checking")) > 17, PATIENCE)
+    cluster.kho("erase", "records", "k0", "--receipt", "receipts")
     [node] = cluster
     node.stop()
     with open(second, "r+b", buffering=0):
         os.rename(path("damaged"), second)
     first_event(job, "backups_checked")
-    job.kill()
+    if job_restarts:
+        job.kill()
     assert size(path("backup", "checked")) > 0, "the check is unreported"
     node.start()
-    job.start()
-    wait_for("the report of the damage",
-             lambda: b"ECHECKSUM" in cluster.kho("get", "kho.health", "job/check", expect=None).out, PATIENCE)
+    if job_restarts:
+        job.start()
+    wait_for("the report of the damage", reported, PATIENCE)
+    assert cluster.kho("get", "kho.health", "job/check").json().get("rotation_ms"), "the rotation has begun"
     wait_for("the end of the check", lambda: os.path.getsize(path("backup", "checked")) == 0, PATIENCE)
 
 
