@@ -250,6 +250,29 @@ static void test_hedges_between_outdated_replicas(void **state)
     story_end(s);
 }
 
+/* The disk of one replica hangs, and the hedge goes to one whose value is outdated or lost. The get
+ * must go on to the third. */
+static void test_hedge_brings_no_value(void **state)
+{
+    (void)state;
+    for (unsigned run = 0; run < 2 * NODES; run++) {
+        bool outdated = run < NODES;
+        begin_warm(50, outdated ? 3 : 0); /* with zones, hedges prefer n0 */
+        plant(ALL_NODES, "cold", "first", 1000);
+        if (outdated)
+            plant(N1 | N2, "cold", "newer", 2000);
+        else
+            assert_true(story_corrupt(s, s->nodes[0].disk, "first", 5));
+        run_gets(run % NODES, 2); /* rotates the source */
+        vdisk_faults(s->nodes[1].disk)->hung_until_ns = s->sim.now_ns + 60 * SIM_S;
+        struct outcome get = story_call(s, CLIENT_GET, "cold", NULL);
+        assert_int_equal(get.status, 0);
+        assert_memory_equal(get.value, outdated ? "newer" : "first", 5);
+        assert_in_range(get.took_ms, 2, 50);
+        story_end(s);
+    }
+}
+
 /* One intact value is enough. */
 static void test_last_value(void **state)
 {
@@ -271,6 +294,7 @@ int main(void)
         cmocka_unit_test(test_no_vote),
         cmocka_unit_test(test_all_suspect),
         cmocka_unit_test(test_hedges_between_outdated_replicas),
+        cmocka_unit_test(test_hedge_brings_no_value),
         cmocka_unit_test(test_last_value),
         cmocka_unit_test(test_large_values),
         cmocka_unit_test(test_large_value_on_a_hung_disk),

@@ -181,13 +181,20 @@ static void reader_probe_quorum(struct client *client, struct key_op *key_op, st
     }
 }
 
+/* Returns true if the request has had its only hedge, which may have brought no usable record. */
+static bool reader_was_hedged(const struct replica_op *replica_op)
+{
+    return replica_op->stage == REPLICA_OP_SENT && replica_op->index < replica_op->frame->hedged;
+}
+
 bool reader_read_outstanding(const struct client *client, const struct key_op *key_op,
                              const struct version *wanted, bool healthy, struct kho_now now)
 {
     REPLICA_FOREACH (r, key_op)
         if (r->kind == REPLICA_OP_READ && r->stage != REPLICA_OP_IDLE && !r->session->unavailable &&
             (wanted == NULL || r->report != REPORT_VERSION || reader_replica_has(r, *wanted)) &&
-            (!healthy || replica_session_healthy(client, r->session, now)))
+            (!healthy ||
+             (replica_session_healthy(client, r->session, now) && !reader_was_hedged(r))))
             return true;
     return false;
 }

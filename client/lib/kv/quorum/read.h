@@ -64,7 +64,8 @@ void reader_note_record(struct client *client, struct replica_op *replica_op,
 /* Returns true if the read has no record yet, or only one that is older than `version`. */
 bool reader_needs_version(const struct key_op *key_op, struct version version);
 /* Returns true if a READ is outstanding at an available replica. If `healthy` is set, only healthy
- * sessions count. Unless `wanted` is NULL, a replica that has reported another version does not. */
+ * sessions count, and only READs that have not been hedged. Unless `wanted` is NULL, a replica that
+ * has reported another version does not count. */
 bool reader_read_outstanding(const struct client *client, const struct key_op *key_op,
                              const struct version *wanted, bool healthy, struct kho_now now);
 /* Summarises the responses. Unless `below` is NULL, only those with a lower version count. */
