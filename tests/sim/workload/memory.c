@@ -7,6 +7,7 @@
  * gives the nodes more memory, because a repair may have to copy new keys. */
 #include "tests/sim/workload/memory.h"
 
+#include "client/lib/rpc/types.h"
 #include "tests/sim/workload/actions/calls.h"
 #include "tests/sim/workload/verdict.h"
 
@@ -104,4 +105,6 @@ void memory_raise_limit(struct workload *w)
         if (!node_wait_serving(node, 120 * SIM_S))
             sim_fail(w->sim, "%s does not start with more memory: %s", node->name, node->failure);
     }
+    /* After a slow start, clients regard the node as unreachable until they next try to connect. */
+    cluster_run(w->cluster, SESSION_BACKOFF_MAX);
 }

@@ -11,7 +11,7 @@ void memory_fill(struct workload *workload);
 /* After the faults, checks that a key can still be updated and deleted if all its replicas hold it.
  */
 void memory_check(struct workload *workload, struct sim_client *sim_client);
-/* Restarts all nodes with a higher memory limit. */
+/* Restarts all nodes with a higher memory limit, and lets the clients reconnect. */
 void memory_raise_limit(struct workload *workload);
 
 #endif
