@@ -237,7 +237,8 @@ static void test_hostile_service(void **state)
 /* Sets the highest fence that a node allows, and returns it. */
 static uint64_t highest_fence(unsigned node)
 {
-    uint8_t body[WIRE_CHANGES_REQUEST], response[WIRE_CHANGES_HEADER];
+    uint8_t body[WIRE_CHANGES_REQUEST];
+    uint8_t response[WIRE_CHANGES_HEADER + WIRE_LIST_ENTRY]; /* a damaged node adds an entry */
     struct wire_changes_header header;
     struct wire_changes_request query = {.range = {.collection = 1, .partition_to = 1},
                                          .after = KHO_COUNTER_MAX,
