@@ -91,7 +91,8 @@ def test_server_is_added_and_the_one_with_the_authority_is_lost(clusters):
     """Both changes take one round, and no read or write fails."""
     cluster = servers(clusters, "a1 a2 b1 b2 c1 c2")
     story = Story("machines", cluster, allowed=("ENOTFOUND",))
-    load = story.load(rate=50, patient=1)
+    # Competing clients can hide the verdicts of each other's writes, even without a fault (R8.5).
+    load = story.load(rate=50, patient=1, clients=1, threads=16)
     story.wait_for_progress(load, 50)
     new = [disk(clusters, name) for name in ("d1", "d2")]
     new[0].start()
