@@ -47,6 +47,8 @@ int shard_create(const struct shard_options *options, struct shard **ret_shard)
     shard->env.advise_huge_pages = options->advise_huge_pages;
     shard->env.process_stats = options->process_stats;
 
+    /* All parts share one memory budget. The server and the audit log take their fixed shares
+     * before the store is created. */
     int status = server_init(&shard->server, &shard->options, &shard->env);
     if (status == 0 && options->crypto != NULL)
         status = audit_log_create(&shard->options, &shard->env, &shard->audit);

@@ -145,13 +145,15 @@ static int print_subcommands(const char *word, FILE *file)
     return found;
 }
 
-/* Returns the command that is closest to the words, or NULL. `next` may be NULL. */
+/* Returns the command that is closest to the words, or NULL. `next` may be NULL. `word_is_known`
+ * says that `word` names a group of commands, so that the mistake is in `next`. */
 static const char *suggest_command(const char *word, const char *next, bool word_is_known)
 {
     /* Any two letters are close to both "ls" and "rm", but neither is a typo for the other. */
     if (word_is_known && next != NULL && strlen(next) <= 2)
         return NULL;
 
+    /* A match of both words together is preferred to a match of one word. */
     char two_words[2 * PRINT_COLUMNS];
     snprintf(two_words, sizeof two_words, "%s %s", word, next != NULL ? next : "");
     struct suggestion pair = {.typed = two_words};
@@ -198,6 +200,7 @@ static int report_unknown_command(const char *word, const char *next)
 
 static int run_help(int argc, char **argv, int at)
 {
+    /* Options do not affect the help, and "help" and "version" have no page of their own. */
     while (at < argc && argv[at][0] == '-')
         at++;
     if (at == argc || strcmp(argv[at], "help") == 0 || strcmp(argv[at], "version") == 0) {
@@ -253,6 +256,8 @@ static int dispatch(struct args *args, int argc, char **argv)
     if (at < argc && strcmp(argv[at], "--version") == 0)
         return print_version(args);
 
+    /* Global options may precede the command. An overview would spoil the output for a JSON
+     * reader. */
     while (at < argc && argv[at][0] == '-')
         if (!args_parse_option(args, argc, argv, &at))
             return EXIT_USAGE;
@@ -338,6 +343,7 @@ int main(int argc, char **argv)
     peers_explain_exit_code(&args, code);
     args_fini(&args);
 
+    /* Lost output turns a success into a failure, but must not hide another exit code. */
     bool written = print_flush() && output_sync();
     return !written && code == EXIT_OK ? EXIT_OTHER : code;
 }

@@ -41,6 +41,8 @@ static int listen_at(struct listener *listener, const char *text, uint16_t defau
 {
     struct address address;
     char port[8];
+
+    /* The port may be 0, which lets the kernel choose one. */
     const char *problem = address_parse_with(text, strlen(text), default_port, true, &address);
     if (problem != NULL)
         return ops_fail(error, OPS_EUSAGE, "--listen %s: %s", text, problem);

@@ -68,6 +68,8 @@ static void client_apply_options(struct client *client, const struct client_opti
                                  ? (size_t)kho_min(options->scan_bytes_max, SCAN_MEMORY_DEFAULT)
                                  : SCAN_MEMORY_DEFAULT;
     client->lane = options->lane;
+
+    /* The calls of a bulk client time out only if they make no progress for `stall_ns` (bulk.h). */
     client->bulk.rate = options->bulk_rate;
     client->bulk.stall_ns = client->default_deadline_ms * CLIENT_MS_NS;
 
@@ -343,6 +345,7 @@ static void client_refusal_check(struct client *client, struct kho_now now)
 
 void client_step_end(struct client *client, struct kho_now now)
 {
+    /* A connection must not outlast its peer's certificate, and is renewed after a reload. */
     if (client->crypto != NULL)
         sessions_renew(client, now);
 
@@ -361,18 +364,23 @@ void client_step_end(struct client *client, struct kho_now now)
     do {
         kv_calls_report_internal(client, now);
         admission_run(client, now);
+
+        /* Calls without a quorum wait while the client looks for a newer map. If that search is
+         * over, they may fail. */
         if (epoch_check_end(client, now))
             kv_calls_session_unavailable(client, NULL, now);
         kv_calls_limit_retained(client);
         sessions_flush(client, now);
     } while (admission_is_due(client) || !queue_empty(&client->internal_ended));
 
-    /* These checks come after the loop, so that they see everything that has ended in this step. */
+    /* The next step's reads ask another replica first, which spreads the load. The checks come
+     * after the loop, so that they see everything that has ended in this step. */
     readers_rotate(client);
     flushes_end(client);
     client_capacity_check(client);
     client_close_check(client, now);
 
+    /* A step visits only the active sessions, so those without work leave that list. */
     session_free_retired(client);
     sessions_deactivate(client);
 

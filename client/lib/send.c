@@ -119,6 +119,8 @@ static void send_stream(struct client *client, struct session *session, struct s
     else
         memcpy(to, inflight->request->data + session->stream_sent, len);
 
+    /* The node responds only to the whole value, so each send of a part restarts the timeout
+     * (session_sent()). */
     block->has_large_value = true;
     session->stream_sent += len;
     session->streaming = session->stream_sent < session->stream_len;
@@ -146,6 +148,8 @@ static bool send_large(struct client *client, struct session *session, struct se
     if (inflight == NULL)
         return false;
     queue_remove(&request->link);
+
+    /* The large write of a key op gets its callbacks only now that it is being sent. */
     if (request->carries_key_ops)
         response_expect_large(request);
     send_request(client, block, request, request->data_len > 0 ? KHO_FRAME_MORE : 0, inflight->id);
@@ -263,6 +267,9 @@ static uint32_t send_entries(struct client *client, struct session *session,
         attestations += frame->attested ? send_entry_attestations(replica_op) : 0;
         if (attestations > ATTESTATIONS_PER_FRAME_MAX)
             break;
+
+        /* A value may be compressed, so the frame has a separate limit on the uncompressed
+         * bytes. */
         if (write && replica_op->key_op->record.raw_len > KHO_FRAME_VALUES_MAX - values)
             break;
 
@@ -365,6 +372,8 @@ static int send_key_op_frame(struct client *client, struct session *session,
     if (frame == NULL)
         return -ENOMEM;
 
+    /* hedge.c notes when the frame was packed, so that it can ask other replicas if reads or probes
+     * get no response in time. */
     memset(frame, 0, sizeof *frame);
     queue_init(&frame->request.link);
     frame->session = session;
@@ -427,6 +436,7 @@ static bool send_has_replica_ops(const struct session *session)
 
 static void send_emit(struct client *client, struct session *session, struct send_buffer *block)
 {
+    /* The session remembers its buffers in flight, so that session_destroy() can release them. */
     for (uint32_t i = 0; i < SESSION_SENDS_MAX; i++) {
         if (session->send_buffers[i] == NULL) {
             session->send_buffers[i] = block;
@@ -507,6 +517,7 @@ static void session_flush(struct client *client, struct session *session, struct
             return;
         }
 
+        /* These bytes count towards a bulk client's rate limit, which may pause its sending. */
         bulk_charge(&client->bulk, block->len, now);
         send_emit(client, session, block);
         if (send_has_compression_batch(client, block))

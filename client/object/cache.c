@@ -149,8 +149,8 @@ int object_cache_read(struct object_cache *cache, uint64_t offset, uint64_t end,
         return (int)len;
     }
 
-    /* Request the chunks to read ahead before waiting for this one, so that they arrive in
-     * parallel. */
+    /* The poll evicts a chunk whose earlier get has failed, so that it is requested again. The
+     * chunks to read ahead are requested before the wait, so that they arrive in parallel. */
     streak_update(cache, offset);
     chunk_poll(cache, slot_find(cache, offset));
     int status = chunks_request(cache, offset, kho_min(read_ahead_end(cache, offset, len), end));

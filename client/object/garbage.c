@@ -163,6 +163,7 @@ static int batch_delete(struct collector *collector, const struct kho_item *item
     struct kho_completion done = {0};
     int status = object_store_check(&collector->store);
     if (status == 0 && !collector->options->dry_run) {
+        /* Only a failure of the whole call counts here. The loop judges each record's status. */
         (void)object_call(&collector->store, request, &done);
         status = done.status < 0 ? done.status : 0;
     }
@@ -195,6 +196,7 @@ static int garbage_delete(struct collector *collector, struct found *const *reco
                                                  .condition = KHO_IF_VERSION,
                                                  .version = record->version};
         } else if (is_garbage(record, current)) {
+            /* A version may be ahead of this clock, which must not delay the next visit. */
             uint64_t since_ms = kho_min(garbage_since_ms(record, current), wall_clock_ms());
             collector->result->waiting++;
             collector->result->waiting_bytes += record->value_len;
@@ -235,7 +237,10 @@ static int current_verify(struct collector *collector, struct found *const *reco
     int status = complete ? 0 : object_chunks_find(store, name, &current->head);
     if (status != KHO_ENOTFOUND)
         return status;
-    status = current_read(collector, name, current); /* an erasure deletes the head first */
+
+    /* A missing chunk is damage only if the head still names its upload. The object may have been
+     * replaced meanwhile, and an erasure deletes the head first. */
+    status = current_read(collector, name, current);
     return status == 0 && kho_id_equal(&current->head.upload, &upload) ? KHO_EOBJECTCHUNK : status;
 }
 

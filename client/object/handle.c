@@ -141,6 +141,8 @@ int kho_object_open(struct kho_queue *queue, const struct kho_object_request *re
                     struct kho_object **ret_object)
 {
     static const struct kho_object_request blank;
+
+    /* The reserved bytes must be zero, so that a later release can give them a meaning. */
     if (request == NULL || ret_object == NULL || request->collection == NULL ||
         (request->if_absent && request->if_etag != NULL) ||
         memcmp(request->reserved, blank.reserved, sizeof blank.reserved) != 0)
@@ -162,6 +164,8 @@ int kho_object_open(struct kho_queue *queue, const struct kho_object_request *re
     if (request->name != NULL)
         object->name = (struct object_name){string_copy(&at, request->name), strlen(request->name)};
 
+    /* Only the first call decides the handle's task, so reading, listing and writing are all
+     * prepared. */
     object_cache_init(&object->cache, &object->store, &object->source);
     object->listing.store = &object->store;
     object->listing.group = object->name;
@@ -399,7 +403,8 @@ int kho_object_list(struct kho_object *object, const struct kho_object_info **re
 
         const struct kho_result *record = &object->heads.records[object->heads_taken];
         const struct object_name name = {record->key, record->key_len};
-        /* Only `kho put --escaped` can give a name the byte 0, which would cut it short here. */
+        /* Skip a name that was deleted since the listing. Also skip one with the byte 0, which the
+         * command line can store, because the returned string would be cut short. */
         if (record->status == KHO_ENOTFOUND || memchr(name.bytes, 0, name.len) != NULL)
             continue;
 

@@ -50,7 +50,8 @@ static struct usage *usage_find(const struct object_store *store)
     return oldest;
 }
 
-/* Measures the collection, and releases the lock meanwhile. Returns the entry, which may move. */
+/* Measures the collection, and releases the lock meanwhile. Returns the entry, which may move. It
+ * works on a copy of the store, so that a failure leaves the caller's error detail alone. */
 static struct usage *usage_renew(const struct object_store *store, struct usage *usage)
 {
     const struct kho_request request = {.operation = KHO_OP_USAGE,
@@ -70,7 +71,7 @@ static struct usage *usage_renew(const struct object_store *store, struct usage 
     usage->renew_from_ms = clock_ms() + (clock_ms() - begun_ms > SLOW_MS ? SLOW_PAUSE_MS : 0);
 
     /* Replace only the bytes from before the measurement. It may have missed those that were
-     * admitted while it ran. */
+     * admitted while it ran. A failed measurement counts as 0, which leaves the nodes' limits. */
     usage->bytes -= kho_min(before, usage->bytes);
     usage->bytes += status == 0 ? measured.counters[0].value : 0;
     kho_completions_release(&measured, 1);

@@ -79,6 +79,7 @@ int object_part_checksums(struct object_store *store, const struct object *objec
     if (run.size == 0)
         return 0;
 
+    /* The checksums lie one after another in the only chunk of their run (head.h). */
     object_key_chunk(object->name, store->separator, &object->head.upload, &run, 0, &key);
     int status = object_record_get(store, key.bytes, key.len, run.size, &chunk);
     status = chunk_status(status, &chunk, run.size);
@@ -164,6 +165,7 @@ int object_reader_next(struct object_reader *reader, const void **ret_bytes)
     if (reader->status != 0 || reader->left == 0)
         return reader->status;
 
+    /* Without runs, all of the data is in the head, and is returned at once. */
     if (reader->object->head.run_count > 0) {
         window_fill(reader);
         if (reader->status != 0)

@@ -232,6 +232,8 @@ static void records_sweep(struct pass *pass)
                                                            records[end]->fields.name.len))
             end++;
 
+        /* The loss of the collection ends the pass. Any other failure concerns only this name,
+         * which the next pass tries again. */
         int status = garbage_collect(&pass->collector, records + start, end - start);
         if (status == KHO_ECOLLECTIONGONE || status == KHO_ENOCOLLECTION) {
             pass->status = status;
@@ -264,6 +266,8 @@ static int record_add(struct pass *pass, const struct kho_result *record)
     if (found == NULL)
         return -ENOMEM;
 
+    /* The key is parsed again, because `fields` must point into the copy, which outlives the
+     * page. */
     *found = (struct found){
         .version = record->version, .value_len = record->value_len, .key_len = record->key_len};
     memcpy(found->key, record->key, record->key_len);
@@ -362,6 +366,8 @@ static int full_pass(struct pass *pass)
     bool resumed = position->collection == state->id;
     if (!resumed)
         *position = (struct sweep_position){.collection = state->id};
+
+    /* This precedes the listing, during which set_add() may bring the time forward. */
     state->full_due_ms = pass->begun_ms + FULL_INTERVAL_MS;
 
     /* Set the feed's cursor before the listing, so that the next pass sees what changes
@@ -401,6 +407,7 @@ static void collection_sweep(struct pass *pass)
     else
         twalk_r(pass->groups.root, group_visit, pass);
 
+    /* A cancelled pass is no failure, nor is a collection that has gone meanwhile. */
     status = pass->status != 0 ? pass->status : status;
     if (status != 0 && status != KHO_ECANCELED && status != KHO_ECOLLECTIONGONE &&
         status != KHO_ENOCOLLECTION)

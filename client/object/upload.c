@@ -228,7 +228,8 @@ int object_upload_complete(const struct object_upload *upload, const struct obje
     if (status != 0)
         return status;
 
-    /* If the part records stayed, the sweep would have to touch the head of every upload. */
+    /* If the part records stayed, the sweep would have to touch the head of every upload. That
+     * includes the record that each block of part numbers after the first may have (key.h). */
     size_t block_records = (parts[count - 1].number - 1u) / OBJECT_BLOCK_PARTS;
     records_discard(upload->store, count + block_records, used_part_key,
                     &(struct used_parts){upload, parts, count});

@@ -172,6 +172,8 @@ int object_writer_create(struct object_store *store, struct object_name name,
     struct object_writer *writer = malloc(sizeof *writer);
     if (writer == NULL)
         return -ENOMEM;
+
+    /* An ordinary object is one run with the part number 1, a random id and no bytes yet. */
     *writer = (struct object_writer){
         .store = store, .name = name, .run = {1, run_id_draw(), 0}, .checked_ms = clock_ms()};
     if (options != NULL)

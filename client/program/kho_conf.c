@@ -146,7 +146,8 @@ static bool apply(struct args *args, const struct settings *settings)
         const struct args_default *setting = &settings->values.defaults[i];
         const char *name = setting->name;
 
-        /* The prefix also covers the options for etcd's user and certificates. */
+        /* The prefix also covers the options for etcd's user and certificates. choose_cluster() has
+         * already handled `cluster_choices`. */
         bool of_cluster = strncmp(name, "etcd", 4) == 0 || strcmp(name, "certs") == 0;
         if (config_is_listed(cluster_choices, name) || (is_local && of_cluster))
             continue;

@@ -191,6 +191,7 @@ static void fill_security(json_t *json, const struct snapshot *snapshot)
         json_pack("{s:o}", "old_key_files", count(snapshot_sum(snapshot, STAT_old_key_files))));
     fill_erasure(add(json, "erasure", json_object()), snapshot);
 
+    /* An empty list means that the principals were not listed, so it becomes null. */
     list = add(json, "principals", security->principals.count > 0 ? json_array() : json_null());
     LIST_EACH (principal, security->principals)
         add(list, NULL, principal_json(principal));
@@ -221,6 +222,8 @@ static void fill_rebalance(json_t *json, const struct snapshot *snapshot)
         add(json, "blocked_node", text(rebalance->blocked_node->name));
         add(json, "why", text(rebalance->why));
     }
+
+    /* A rebalance needs the map authority to commit its next map. */
     if (snapshot->authority != NULL && snapshot->authority->status != 0)
         add(json, "authority_unreachable", text(snapshot->authority->name));
 }
@@ -412,6 +415,9 @@ static json_t *alarm_json(const struct alarm_summary *alarm)
 static json_t *listed_json(const struct finding *finding)
 {
     json_t *json = finding_json(finding, finding->message);
+
+    /* The time since which a node is down belongs only to a finding about its failure, which has a
+     * cause. */
     uint64_t since_ms =
         finding->cause != 0 && finding->node != NULL ? finding->node->down_since_at_ms : 0;
     add(json, "since_at_ms", count_if(since_ms != 0, since_ms));

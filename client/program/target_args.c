@@ -56,6 +56,8 @@ static char *find_local(const struct args *args, const char *dir, struct ops_err
     struct ops_error cause;
     char *local = local_addresses(dir, &cause);
 
+    /* The user may not expect ./kho-local to override a configured cluster, so the process says so
+     * once. */
     bool overrides_file = args->cluster_file != NULL && !args_flag(args, "dir");
     if (local == NULL && overrides_file)
         ops_fail(error, OPS_EUSAGE,
@@ -72,6 +74,7 @@ static char *find_local(const struct args *args, const char *dir, struct ops_err
         fprintf(stderr, "kho: using the local cluster in ./" LOCAL_DIR ", not the one in %s\n",
                 args->cluster_file);
 
+    /* -EINVAL means that the directory has a description of a cluster, but an invalid one. */
     if (local == NULL && cause.status == -EINVAL)
         ops_detail(error, "%s", cause.message);
     reported = true;

@@ -94,7 +94,8 @@ static const char *parse_line(char *line, struct access_keys *keys)
     return NULL;
 }
 
-/* Fills in the keys of the valid lines, and reports the first invalid one. `keys` starts empty. */
+/* Fills in the keys of the valid lines, sorted by name, and reports the first invalid line. A file
+ * that is open to other users gives an error and no keys. `keys` starts empty. */
 static int read_keys(FILE *file, const char *path, struct access_keys *keys,
                      struct ops_error *error)
 {

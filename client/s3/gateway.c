@@ -160,6 +160,8 @@ static int start(struct job *job, const struct target *target, struct ops_error 
     server->capacity = s3_capacity_plan(server->memory_bytes);
     while (rc == 0 && server->api.client_count < server->capacity.clients)
         rc = connect_client(job, target, &server->api.clients[server->api.client_count++], error);
+
+    /* A request to stop while the gateway is still connecting is a normal end. */
     if (rc != 0)
         return rc == KHO_ECANCELED ? 0 : rc;
 

@@ -47,6 +47,7 @@ static void write_requests(FILE *out, const struct s3_metrics *metrics)
         fprintf(out, "kho_s3_errors_total{code=\"%s\"} %" PRIu64 "\n", s3_errors[error].code,
                 metrics->errors[error]);
 
+    /* Prometheus's buckets are cumulative, so each includes all lower ones. */
     describe(out, "request_seconds", "histogram",
              "The time from a request's headers to the start of its response.");
     for (size_t i = 0; i < KHO_COUNT_OF(bounds_us); i++) {

@@ -115,8 +115,8 @@ static ssize_t download_cb(void *arg, uint64_t offset, char *to, size_t max)
                : (ssize_t)MHD_CONTENT_READER_END_WITH_ERROR;
 }
 
-/* Logs refused signatures and failures of the gateway, at most once per interval and error. The
- * path is left out, because a key can be personal data. */
+/* Logs the responses with the status 403, 500 or 503, at most once per interval and error. The path
+ * is left out, because a key can be personal data. */
 static void log_error(struct session *session)
 {
     const struct s3_request *request = &session->request;
@@ -239,8 +239,9 @@ static void prepare_response(struct session *session)
     exchange->response = abort_if_null(create_body(session));
     MHD_add_response_header(exchange->response, "x-amz-request-id", exchange->id);
 
-    /* If a request has both of these headers, a proxy may disagree with the gateway on where the
-     * next request begins, so none may follow. */
+    /* A client that was not admitted must not keep a connection. If a request has both
+     * Transfer-Encoding and Content-Length, a proxy may disagree with the gateway on where the next
+     * request begins, so none may follow. */
     if (!exchange->is_admitted || server->is_stopping ||
         (s3_header(request, "transfer-encoding") != NULL &&
          s3_header(request, "content-length") != NULL))

@@ -107,6 +107,8 @@ static void state_save(struct audit_log *log)
     KHO_ASSERT(to != NULL); /* audit_log_create() has prepared the largest size */
     audit_state_encode(&log->state, options, to);
 
+    /* Once this state is durable, auditors may read the blocks below `next` (R13.4), and the last
+     * file may be written, because recovery will find it. */
     log->saving =
         (struct audit_saved){.next = log->state.next, .key_id = options->keyring.keys[0].id};
     if (is_active(log) && log->state.file_count > 0)
@@ -236,6 +238,7 @@ static void batch_write(struct audit_log *log, struct kho_now now)
         return;
     }
 
+    /* The file uses direct I/O, so the length of a write must be aligned. */
     uint32_t padded = (uint32_t)kho_round_up(batch->len, log->options->alignment);
     memset(batch->data + batch->len, 0, padded - batch->len);
     const struct op op = {.kind = OP_WRITE,
@@ -591,7 +594,8 @@ static void file_free(struct audit_log *log, uint32_t index, struct kho_now now)
     log->state_dirty = true;
 }
 
-/* Frees one file, but never the last: recovery reads the newest block's hash from it. */
+/* Frees at most one file, and never the last: new blocks go there, and recovery scans it for those
+ * that the state file does not cover. */
 static void free_step(struct audit_log *log, struct kho_now now)
 {
     const struct audit_state *state = &log->state;
@@ -628,6 +632,8 @@ int audit_log_create(const struct shard_options *options, struct shard_env *env,
     memset(log, 0, sizeof *log);
     log->options = options;
     log->env = env;
+
+    /* Sequences and file ids start at 1, because 0 means none. */
     log->state.next = log->state.next_file = 1;
     log->disk_limit = UINT64_MAX;
 

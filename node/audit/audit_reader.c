@@ -121,6 +121,7 @@ static int fetch(struct audit_reader *reader, uint64_t file, uint64_t offset, ui
         reader->narrow_until = reader->to;
     }
 
+    /* Read ahead as far as the window allows, except in a range where that has failed. */
     uint64_t window_end = offset - offset % reader->options->alignment + AUDIT_WINDOW_BYTES;
     bool narrow = same_file && offset < reader->narrow_until;
     audit_reader_load(reader, (struct file_name){.kind = FILE_AUDIT, .id = file}, offset,
@@ -140,6 +141,8 @@ int audit_reader_next(struct audit_reader *reader, uint64_t file, uint64_t *offs
         if (status == -ENODATA)
             break;
 
+        /* The header gives the frame's length. fetch() succeeds only if the bytes are already in
+         * the window, so `frame` stays valid. */
         if (status == 0) {
             if (!audit_frame_decode(reader->window + (*offset - reader->from), &frame) ||
                 *offset + AUDIT_FRAME_OVERHEAD + frame.length > end)

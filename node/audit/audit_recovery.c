@@ -51,6 +51,7 @@ static void files_match(struct audit_log *log)
     uint32_t count = state->file_count;
     uint64_t size = 0, next_file = state->next_file;
 
+    /* The loop leaves the size of the last file in `size`, or 0 if that file is missing. */
     state->file_count = 0;
     for (uint32_t i = 0; i < count; i++) {
         size = 0;
@@ -59,7 +60,8 @@ static void files_match(struct audit_log *log)
     }
 
     /* A file is written only after the state lists it. A newer file with data therefore shows that
-     * the state is outdated. */
+     * the state is outdated. New files get ids above those of the unlisted ones, which are still to
+     * be unlinked. */
     for (size_t i = 0; i < log->found_count; i++) {
         const struct file_found *stray = &log->found[i];
         if (stray->name.id >= AUDIT_NUMBER_MAX ||
@@ -178,6 +180,7 @@ void audit_recovery_start(struct audit_log *log, const struct file_found *files,
         return;
     }
 
+    /* Without a state file, the log is new. files_match() fails if an audit file has data. */
     files_match(log);
     audit_recovery_continue(log);
 }

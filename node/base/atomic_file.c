@@ -53,6 +53,7 @@ static void start_step(struct atomic_file *writer, uint8_t step, enum op_kind ki
     writer->step = step;
     writer->rename_started |= kind == OP_RENAME;
 
+    /* A replacement works on FILE.new, and an overwrite on the current file. */
     op->name.temporary = !writer->in_place;
     if (kind == OP_OPEN && !writer->in_place)
         op->flags = OP_OPEN_CREATE;

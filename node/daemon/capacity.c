@@ -35,14 +35,16 @@ static void rlimit_apply(struct resources *limits, const struct rlimit *limit, c
     snprintf(limits->memory_source, sizeof limits->memory_source, "%s", source);
 }
 
-/* Asks an idle shard how many keys it can take. Writes the result to `ret_text`. */
+/* Asks an idle shard how many keys it can take. Writes the result to `ret_text`, and returns true
+ * if it is at least KEYS_PER_SHARD_ADVISED. */
 static bool keys_suffice(const struct options *options, uint64_t memory_bytes,
                          struct shard_options idle, char *ret_text)
 {
     struct shard *shard;
     uint64_t keys = 0;
 
-    /* A shard gets its audit log with its certificate, and some tables with its first records. */
+    /* A shard gets its audit log with its certificate, and some tables with its first records. The
+     * idle shard has neither, so an estimate of both is taken from its budget. */
     uint64_t later = (options->certs[0] != '\0' ? SHARD_AUDIT_MEMORY : 0) +
                      kho_min(idle.memory_max / 32, 8 * MIB);
     idle.memory_max -= kho_min(later, idle.memory_max);
@@ -197,6 +199,7 @@ bool capacity_shards_fit(const char *path, const struct datadir *datadir, uint32
             available += datadir->shards[i].files[k].size;
     }
 
+    /* If the shards are on several volumes, the message names the directory of this shard. */
     snprintf(directory, sizeof directory, "%s/%s", path, datadir->shards[shard].name);
     return capacity_volume_fits(shards == count ? path : directory, available, shards,
                                 datadir->identity.segment_bytes, reserve_bytes, ret_text);

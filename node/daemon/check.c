@@ -1,8 +1,8 @@
 /* check.c: the checks of `kho-node check`, and their output.
  *
- * A *failure* means that the node would not start, and a *warning* that it would work badly. The
- * checks use the code that `run` uses, so the two cannot disagree. A check that depends on a failed
- * one is left out.
+ * A *failure* means that the node would not start, and a *warning* that it would work badly. Where
+ * possible, the checks use the code that `run` uses, so that the two agree. A check that depends on
+ * a failed one is left out.
  *
  * A node may be running in the directory, so nothing here takes its lock, opens a segment or leaves
  * a file behind. Before `init`, the volume of the directory or of its parent is checked. */
@@ -179,7 +179,8 @@ static bool key_file_is_beside_data(const struct options *options)
            key.st_dev == data.st_dev;
 }
 
-/* Loads and checks the master keys. Returns false if the files cannot be decrypted. */
+/* Loads and checks the master keys. Returns false if they cannot be loaded here, or do not suit the
+ * node's files. */
 static bool master_keys_report(struct check *check)
 {
     const struct options *options = check->options;
@@ -202,6 +203,7 @@ static bool master_keys_report(struct check *check)
         snprintf(text, sizeof text, "the current master key is %08x",
                  key_id_short(&check->keyring.keys[0].id));
 
+    /* An insecure node has no keys, and gets a line only if something is wrong. */
     if (status == 0 && !options->config_only && key_file_is_beside_data(options))
         report(check, name, RESULT_WARNING,
                "%s; but the key file is on the same volume as the data, so a stolen disk has both; "
@@ -319,6 +321,8 @@ static void locked_memory_check(struct check *check)
 
 static void clock_check(struct check *check)
 {
+    /* Without modes, adjtimex() only reads the clock's state. It gives `maxerror` in
+     * microseconds. */
     struct timex kernel = {.modes = 0};
     struct timespec now;
     char behind[UNITS_TEXT_SIZE];
@@ -453,6 +457,8 @@ static void ownership_check(struct check *check)
     else
         snprintf(owner, sizeof owner, "%u", (unsigned)st.st_uid);
 
+    /* Mixed owners usually mean that somebody has run a command as root, whose files the node's
+     * user cannot write. */
     if (faccessat(fd, ".", W_OK | X_OK, AT_EACCESS) != 0 && errno == EACCES)
         report(check, name, RESULT_FAILURE,
                "%s belongs to %s, and this user cannot write to it; run the check as the node's "
@@ -488,6 +494,8 @@ static void space_check(struct check *check, const char *path, int fd, uint32_t 
     if (fstatvfs(fd, &volume) != 0)
         return;
 
+    /* A directory that is not initialised yet is judged with the segment size that `init` would
+     * choose by default. */
     uint64_t free_bytes = (uint64_t)volume.f_bavail * volume.f_frsize;
     uint64_t reserve = options->reserve_bytes;
     uint32_t shards = shard_count(check);

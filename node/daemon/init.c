@@ -48,6 +48,8 @@ static int create(const struct options *options, struct identity *ret_identity, 
             capacity_segment_bytes(free_bytes, identity.shard_count, defaults.reserve_bytes);
 
     identity.created_ms = wall_clock_ms();
+
+    /* An id of all zeros means that there is none, so it cannot be an incarnation. */
     ssize_t random_len =
         getrandom(identity.incarnation.bytes, sizeof identity.incarnation.bytes, 0);
     if (random_len != (ssize_t)sizeof identity.incarnation.bytes ||

@@ -227,6 +227,8 @@ static int serve_datadir(struct settings *settings, int listen_fd, const char *a
     shards.engine = options_engine(options, shard);
     shard->incarnation = datadir->identity.incarnation;
     shard->segment_bytes = datadir->identity.segment_bytes;
+
+    /* The boot id is new at each start, so that clients can tell that the node has restarted. */
     if (getrandom(shard->boot.bytes, sizeof shard->boot.bytes, 0) !=
         (ssize_t)sizeof shard->boot.bytes) {
         logger_write(LEVEL_ERROR, "cannot generate a random boot id: %s", strerror(errno));
@@ -358,6 +360,8 @@ static int datadir_run(struct settings *settings, int listen_fd, const char *add
     if (result != EXIT_DONE)
         return result;
 
+    /* Opening writes the lock file, so it follows the check. A start with wrong options or keys
+     * then leaves the directory unchanged. */
     status = datadir_open(settings->options.data, &settings->datadir, error);
     if (status != 0)
         return datadir_failure(status, error);
@@ -480,6 +484,9 @@ int main(int argc, char **argv)
 {
     char error[256];
     const char *command = argc > 1 ? argv[1] : "";
+
+    /* If a standard stream were closed, a data file could get its descriptor and receive log
+     * lines. */
     kho_std_fds_open();
 
     if (strcmp(command, "run") == 0)

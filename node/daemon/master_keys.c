@@ -196,7 +196,8 @@ bool master_keys_reload(const struct options *options, const struct datadir *dat
     struct kho_id stored;
     int status = master_keys_load(options, &wanted, error);
 
-    /* Check the node key's file too, because a failed reload may already have replaced it. */
+    /* Encrypt the node key again if the current master key has changed. Check its file too, because
+     * a failed reload may have left that under yet another key. */
     if (status == 0 &&
         (!kho_id_equal(&keyring->keys[0].id, &wanted.keys[0].id) ||
          node_key_master_id(datadir, &stored) != 1 || !kho_id_equal(&stored, &wanted.keys[0].id)))

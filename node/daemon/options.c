@@ -300,6 +300,9 @@ static bool options_read(enum node_command command, int argc, char **argv, struc
 {
     static const struct option_spec globals[] = {{"help", NULL, NULL}, {NULL, NULL, NULL}};
     static const struct program program = {.name = "kho-node", .globals = globals};
+
+    /* The shared parser needs a plain table of the options, and the names of those that a file must
+     * not set. */
     struct option_spec accepted[ARGS_OPTIONS_MAX] = {{NULL, NULL, NULL}};
     const char *not_in_file[ARGS_OPTIONS_MAX] = {"help"};
     for (size_t i = 0, count = 1; spec_at(command, i) != NULL; i++) {
@@ -449,6 +452,7 @@ void options_shard(const struct options *options, uint32_t shards, struct shard_
     ret_shard->memory_max =
         memory - kho_min(memory, tls_memory(options, ret_shard->connections_max));
 
+    /* capacity_clients() has raised the limit of open files, so it is read only now. */
     ret_shard->files_max = (uint32_t)kho_min((uint64_t)sysconf(_SC_OPEN_MAX) / shards, UINT32_MAX);
 
     ret_shard->reserve_bytes = tuning.reserve_bytes;
@@ -618,6 +622,7 @@ void options_update(struct options *options, const struct options *wanted, char 
                  len > 0 ? ", " : "", spec->option.name, value_text(spec, field, from),
                  value_text(spec, new_field, to));
 
+        /* Any other option keeps the value that is in effect, so each reload reports it again. */
         if (spec->scope == FILE_RELOADED) {
             KHO_ASSERT(!text);
             memcpy(field, new_field, sizeof(uint64_t));

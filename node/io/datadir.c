@@ -299,13 +299,15 @@ const char *datadir_remedy(int code)
  * This also reports EROFS and EACCES early. */
 static int datadir_probe(const char *path, struct shard_dir *shard, char *error)
 {
+    /* An interrupted start may have left its probe file, which would fail O_EXCL. */
     const int flags = O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC;
     unlinkat(shard->fd, PROBE_NAME, 0);
     int fd = openat(shard->fd, PROBE_NAME, flags | O_DIRECT, 0600);
     shard->direct = fd >= 0;
 
     if (fd < 0 && errno == EINVAL) {
-        /* Some file systems create the file although the open fails. */
+        /* EINVAL means that O_DIRECT is not supported. Some file systems have created the file
+         * nevertheless. */
         unlinkat(shard->fd, PROBE_NAME, 0);
         fd = openat(shard->fd, PROBE_NAME, flags, 0600);
         if (fd >= 0)
@@ -543,6 +545,8 @@ int datadir_init(const char *path, const struct identity *identity, char *error)
 
     file_system_warn(path, system);
     parent_owner_warn(path, fd);
+
+    /* A directory that already existed, such as a mount point, may be open to other users. */
     if (fchmod(fd, 0700) != 0) {
         result = -errno;
         snprintf(error, DATADIR_ERROR_MAX, "%s: cannot set the mode to 0700: %s", path,
@@ -595,7 +599,8 @@ static int datadir_lock(const char *path, struct datadir *datadir, char *error)
     }
 
     int len = snprintf(text, sizeof text, "%d\n", (int)getpid());
-    /* Write first. On a full disk, the file could not get back a block that it has given up. */
+    /* Write before truncating, so that the file keeps its block. A full disk could not supply a new
+     * one. */
     if (pwrite(fd, text, (size_t)len, 0) != len || ftruncate(fd, len) != 0) {
         snprintf(error, DATADIR_ERROR_MAX, "%s/%s: cannot write the pid to the file: %s%s", path,
                  LOCK_NAME, strerror(errno), datadir_remedy(errno));
@@ -610,7 +615,8 @@ static int file_add(const char *path, struct shard_dir *shard, const char *text,
     struct file_name name;
     struct stat st;
     if (!datadir_file_parse(text, &name)) {
-        /* Warn only once: a node inspects its directory, then opens it. */
+        /* Warn only once: a node inspects its directory, then opens it. The ballast and the probe
+         * file are the driver's own, so they need no warning. */
         if (inspecting && strcmp(text, DATADIR_BALLAST) != 0 && strcmp(text, PROBE_NAME) != 0)
             warnings_log(WARNING_UNKNOWN_FILE, "%s/%s/%s is not a kho file and is ignored", path,
                          shard->name, text);
@@ -703,6 +709,9 @@ static int shard_open(const char *path, struct datadir *datadir, uint32_t number
     const struct file_system *system = NULL;
     shard_name(number, shard->name);
     shard->parent_path = path;
+
+    /* Every shard has a manifest from its creation on (R2). A directory without one is usually the
+     * mount point of a missing disk. */
     shard->fd = openat(datadir->fd, shard->name, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
     if (shard->fd < 0 || faccessat(shard->fd, file_kind_name(FILE_MANIFEST), F_OK, 0) != 0) {
         int code = errno;
@@ -734,7 +743,8 @@ static int shard_open(const char *path, struct datadir *datadir, uint32_t number
         return result;
     shard->file_system_name = system->name;
 
-    /* Shards usually share one file system, whose warning is then logged only once. */
+    /* Shards usually have the first shard's type of file system, whose warning is then logged only
+     * once. */
     if (number == 0 || strcmp(datadir->shards[0].file_system_name, system->name) != 0)
         file_system_warn(path, system);
 
@@ -773,6 +783,7 @@ static int directory_open(const char *path, bool inspecting, struct datadir *ret
         return -code;
     }
 
+    /* An inspection creates no files, so root may run it in another user's directory. */
     int result = inspecting ? 0 : owner_check(path, datadir.fd, DATADIR_IDENTITY, error);
     if (result == 0)
         result = identity_read(path, datadir.fd, &datadir.identity, error);

@@ -160,7 +160,8 @@ static void file_close(struct disk *disk, struct file *file)
 
 /* --- Ballast ---------------------------------------------------------------------------------- */
 
-/* Takes as much of the missing ballast as `free_bytes` allows. The next call repeats a failure. */
+/* Takes as much of the missing ballast as `free_bytes` allows. After a failure, the next call tries
+ * again. */
 static void ballast_refill(struct disk *disk, uint64_t free_bytes)
 {
     if (disk->ballast_fd < 0) {
@@ -179,8 +180,8 @@ static void ballast_refill(struct disk *disk, uint64_t free_bytes)
     if (bytes == disk->ballast_bytes || fallocate(disk->ballast_fd, 0, 0, (off_t)bytes) != 0)
         return;
 
-    /* Manifests get a new allowance only with a full or a new ballast. If every partial refill
-     * renewed it, they could use up the half that is kept for maps. */
+    /* Manifests get a new allowance only if the ballast is full now, or was empty. If every partial
+     * refill renewed it, they could use up the half that is kept for maps. */
     if (bytes == BALLAST_BYTES || disk->ballast_bytes == 0)
         disk->manifest_steps = BALLAST_BYTES / BALLAST_STEP / 2;
     disk->ballast_bytes = bytes;
@@ -386,6 +387,9 @@ static void open_ended(struct disk_call *call, int result)
 static void shrink_ended(struct disk_call *call, int result)
 {
     struct stat file;
+
+    /* The first result is that of the open. Each later one has freed a piece, from the end of the
+     * file backwards. */
     if (result >= 0 && call->shrink_fd < 0) {
         call->shrink_fd = result;
         if (fstat(result, &file) == 0 && file.st_nlink == 1)
@@ -493,6 +497,7 @@ void disk_start(struct disk *disk, struct op *op, struct kho_now now)
         return;
     }
 
+    /* The call holds the names, because the engine needs them until the request completes. */
     if (op->kind == OP_OPEN || op->kind == OP_UNLINK || op->kind == OP_RENAME) {
         datadir_file_name(&op->name, call->name);
         if (op->kind == OP_RENAME)

@@ -127,7 +127,9 @@ static void file_check(struct file_watch *watch, struct watched_file *file, stru
     const char *change = file_change(dir, file);
 
     /* shard_file_lost() also makes the shard save what it still has of the file. It must be
-     * repeated at every check, even once the loss has been logged. */
+     * repeated at every check, even once the loss has been logged. It returns false if the shard
+     * does not need the file, or can save nothing of it. An entry of the data directory itself is
+     * always needed. */
     bool lost = change != NULL && (file->in_parent != NULL || shard_file_lost(shard, file->name));
 
     /* An admin may delete a segment that is not needed, but never an audit file. */

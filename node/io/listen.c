@@ -108,6 +108,7 @@ static int address_bind(const char *text, struct bind_options options, char *ret
         goto out;
     }
 
+    /* For port 0, the kernel has chosen a port, so the address is read back from the socket. */
     code = socket_address(fd, ret_address, address_size);
     if (code != 0) {
         snprintf(error, error_size, "--listen %s: %s", text, strerror(-code));

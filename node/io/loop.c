@@ -121,6 +121,7 @@ static void mailbox_read(struct driver *driver)
     if (commands.new_keys)
         keyring_update(driver);
 
+    /* New credentials have no command of their own, so every wake-up looks for them. */
     credentials_update(driver);
     while (mailbox_next_socket(mailboxes, shard, &arrival)) {
         if (arrival.tls != NULL) /* the credentials may have been reloaded since the last update */
@@ -234,6 +235,7 @@ static bool phase_handle(struct driver *driver, enum loop_exit *ret_exit)
     if (phase == SHARD_FAILED)
         return false;
 
+    /* Recovery may be abandoned at once, because it has acknowledged nothing. */
     if (phase == SHARD_STARTING) {
         progress_log(driver);
         *ret_exit = LOOP_DONE;
@@ -264,6 +266,8 @@ static void inputs_feed(struct driver *driver)
     const struct mailboxes *mailboxes = driver->options->mailboxes;
     struct queue ended, *link;
 
+    /* Only TLS sockets have timers. The statistics of TLS describe the whole node, so only one
+     * shard reports them. */
     if (driver->credentials != NULL) {
         sockets_tick(driver->sockets);
         if (driver->options->shard.shard == 0)
@@ -285,6 +289,8 @@ static void inputs_feed(struct driver *driver)
     }
 
     file_watch_tick(&driver->files, driver->shard, driver->now);
+
+    /* A closed connection's slot can be reused only now that the shard has seen its completions. */
     sockets_recycle(driver->sockets);
     acceptor_tick(driver->acceptor);
     disk_tick(driver->disk, driver->now);
@@ -387,6 +393,7 @@ static void await_pending_ops(struct driver *driver)
     acceptor_stop(driver->acceptor);
     sockets_stop(driver->sockets);
     for (;;) {
+        /* The shard will not run again, so its completed ops are only counted. */
         while (queue_pop(&driver->done) != NULL)
             driver->ops_in_flight--;
         if (driver->ops_in_flight == 0)

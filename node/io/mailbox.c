@@ -60,6 +60,8 @@ int mailbox_create(uint32_t shards, const struct keyring *keyring, struct mailbo
     mailboxes->shards = shards;
     mailboxes->keyring = *keyring;
 
+    /* The loop continues after an error, because mailbox_destroy() needs every mailbox
+     * initialised. */
     mailboxes->state_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     int error = mailboxes->state_fd < 0 ? -errno : 0;
     for (uint32_t i = 0; i < shards; i++) {
@@ -265,8 +267,8 @@ bool mailbox_publish_map(struct mailboxes *mailboxes, uint32_t shard, const stru
         map_log(copy, old_len, map);
     free(copy);
 
-    /* The other shards must adopt a newer map, and may be waiting for all to have stored their
-     * own. */
+    /* The other shards must adopt a newer map. A higher lowest epoch matters to a shard that waits
+     * until all have stored its map. */
     for (uint32_t i = 0; (newer || risen) && i < mailboxes->shards; i++)
         wake(mailboxes->boxes[i].event_fd);
     return true;

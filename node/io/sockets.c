@@ -241,7 +241,8 @@ static void arrival_refuse(struct sockets *sockets, const struct arrival *arriva
     struct wire_hello_node hello = {.shard_count = 1};
     uint8_t bytes[KHO_HELLO_NODE_SIZE];
 
-    /* The core has not checked this client, so do not tell it anything about a secured cluster. */
+    /* The core has not checked this client, so do not tell it anything about a secured cluster. The
+     * shard count of 1 is then only a placeholder. */
     if (!shard_secured(sockets->shard))
         shard_hello(sockets->shard, sockets->now, &hello);
     hello.protocol = KHO_PROTOCOL;
@@ -355,6 +356,8 @@ static void socket_decrypt(struct sock *sock, size_t len)
     if (result >= 0)
         return;
 
+    /* -ECONNRESET means that the client has closed the connection, which is not worth a log
+     * line. */
     if (result != -ECONNRESET) {
         char why[200];
         struct listen_peer peer = listen_peer_of(sock->fd);
@@ -372,6 +375,8 @@ static void socket_decrypt(struct sock *sock, size_t len)
 static void socket_receive(struct sock *sock)
 {
     struct sockets *sockets = sock->sockets;
+
+    /* The core asks for smaller reads while its memory is short. */
     size_t receive_max = kho_min(shard_receive_max(sockets->shard, sock->conn), BUFFER_BYTES);
     ssize_t len = recv(sock->fd, sockets->buffer, receive_max, MSG_DONTWAIT);
     int error = len < 0 ? -errno : 0;

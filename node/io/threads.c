@@ -395,6 +395,8 @@ enum loop_exit threads_run(const struct threads_options *options)
     code = node.workers == NULL
                ? -ENOMEM
                : mailbox_create(node.shard_count, options->keyring, &node.mailboxes);
+
+    /* The mailboxes now have the keys. This copy would keep them in memory after a rotation. */
     explicit_bzero(options->keyring, sizeof *options->keyring);
 
     if (code != 0)

@@ -395,11 +395,13 @@ static bool hold_is_fenced(const struct map *map, const struct map_collection *h
 static uint32_t rights_on_hold(const struct conn *conn, const struct map *map,
                                const struct map_collection *hold, uint64_t now_s)
 {
+    /* A hold that is still being filled is incomplete, so no service may use it. */
     if (!map_collection_is_sealed(hold))
         return 0;
     uint32_t rights = rights_granted(conn, map, hold->id, conn->purpose, now_s);
 
-    /* A withdrawal in the site that has taken over does not reach this one (R12.6). */
+    /* After a failover, a grant that the new site withdraws would stay valid here. The fence
+     * therefore covers holds too, and leaves only the mirror's grants (R12.6). */
     if (rights != 0 && hold_is_fenced(map, hold)) {
         uint64_t mirror = purpose_id(KHO_PURPOSE_MIRROR, strlen(KHO_PURPOSE_MIRROR));
         rights &= rights_granted(conn, map, hold->id, mirror, now_s);
@@ -409,6 +411,8 @@ static uint32_t rights_on_hold(const struct conn *conn, const struct map *map,
     if (!KHO_MUTATION(held_written))
         rights &= KHO_RIGHTS_READING;
 
+    /* Whoever backs up or mirrors a data set must copy its holds too, and needs no grant for
+     * each. */
     if (lists_dataset_for(conn, map, hold->dataset, KHO_PURPOSE_BACKUP, now_s) ||
         lists_dataset_for(conn, map, hold->dataset, KHO_PURPOSE_MIRROR, now_s))
         rights |= KHO_RIGHTS_READING;
@@ -436,6 +440,8 @@ static uint32_t rights_of_service(const struct conn *conn, const struct map *map
     if (collection.kind == KHO_COLLECTION_HOLD && collection.state != KHO_COLLECTION_TRASHED)
         return rights_on_hold(conn, map, &collection, now_s);
 
+    /* An erasure in an original covers its copies, so the right to erase passes to them
+     * (R14.13). */
     uint32_t rights = rights_granted(conn, map, id, conn->purpose, now_s);
     uint32_t from_originals =
         rights_on_relatives(conn, map, collection.dataset, RELATIVES_ORIGINALS, now_s) &
@@ -583,7 +589,8 @@ int access_policy_load(const struct server *server, struct access_policy *policy
         map->security.level != KHO_SECURITY_OFF &&
         (!settings.unaudited || (log != NULL && !audit_log_noted_off(log, map, collection)));
 
-    /* A copy must take all that its original has, even if that exceeds the quota. */
+    /* Only a live collection has a quota. One that a restore or a mirror fills must take all that
+     * its source has. */
     uint64_t quota_bytes = settings.state == KHO_COLLECTION_LIVE ? settings.quota_bytes : 0;
     *policy =
         (struct access_policy){.collection = collection,

@@ -156,7 +156,8 @@ int auditing_frame_begin(struct conn *conn, const struct wire_header *header, co
         return 0;
 
     /* The log must have room for all that the frame can add, so that no entry can fail later
-     * (R13.2). */
+     * (R13.2). The extra one is for a request without entries, which may still log a key or a
+     * range. */
     conn->wait_records = (uint32_t)kho_min(header->count + 1u, KHO_FRAME_ENTRIES_MAX);
     int status = admit(conn, conn->wait_records);
 
@@ -194,7 +195,8 @@ void auditing_stats(const struct server *server, uint64_t *stats)
 
     stats[STAT_audit_refusals] = server->auditing.refusals;
 
-    /* Usually there is space even for a principal with a whole log, so no account needs a visit. */
+    /* The log counts as full if a new principal or any known one is refused. If even one that had
+     * used the whole log would pass, the accounts need not be checked. */
     bool scarce = is_refused(log, &(struct account){.audit_bytes = audit_log_limit(log)});
     bool full = is_refused(log, &(struct account){0});
 
@@ -281,6 +283,8 @@ static void write_add(struct conn *conn, struct access_policy *policy, enum acce
                              ? entry->partition
                              : key_locate(&policy->keys, record->key, record->key_len, &hash);
 
+    /* A repair's copy and a reader's attested rewrite (R11) store no new value, so both are logged
+     * as copies. */
     enum audit_action action = kind == ACCESS_WRITE ? AUDIT_ACTION_PUT : AUDIT_ACTION_COPY;
     if (kind == ACCESS_WRITE && record_is_tombstone(record))
         action = AUDIT_ACTION_DELETE;
@@ -470,6 +474,7 @@ void auditing_coroutine_end(struct request *request)
     if (request->type == WIRE_CHANGES && request->page_entries == 0)
         return;
 
+    /* If the cursor has not moved, the run has listed nothing. */
     struct audit_key first = request->unlogged_from, last = cursor_of(request);
     if (first.partition == last.partition &&
         key_fingerprint_compare(first.fingerprint, last.fingerprint) == 0)
@@ -479,6 +484,7 @@ void auditing_coroutine_end(struct request *request)
     if (last.fingerprint.low-- == 0 && last.fingerprint.high-- == 0)
         last.partition--;
 
+    /* A listing that sends values is an export (R13.10). */
     bool values = (request->query.mode == KHO_LIST_RECORDS && !request->query.brief) ||
                   request->query.mode == KHO_LIST_FROM_DISK;
     enum audit_action action = values ? AUDIT_ACTION_EXPORT : AUDIT_ACTION_LIST;

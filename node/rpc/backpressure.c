@@ -92,6 +92,7 @@ bool backpressure_may_resume(struct server *server, const struct conn *conn, boo
         may_resume = buffers_available(budget, conn->wait_bytes, conn->wait_may_use_reserve);
         break;
     case CONN_WAIT_LARGE:
+        /* Large values have a limit of their own, so they may also use the budget's reserve. */
         may_resume = budget->large_used + conn->wait_bytes <= budget->large_max &&
                      buffers_available(budget, conn->wait_bytes, true);
         break;

@@ -280,7 +280,7 @@ void conn_completed(struct conn *conn, struct op *op)
         if (op->result < 0)
             conn_abort(conn);
 
-        /* The wish to receive may have changed while this op was in flight. */
+        /* `want_receiving` may have changed while this op was in flight. */
         conn_receive_update(conn);
     } else {
         KHO_ASSERT(op->purpose == CONN_PURPOSE_CLOSE);
@@ -341,6 +341,8 @@ bool conn_buffer_input(struct conn *conn, const uint8_t *bytes, size_t len)
 {
     if (len == 0)
         return true;
+
+    /* Bytes can still arrive after reading has paused, so the buffer needs a limit of its own. */
     if (conn->input_len + len > CONN_INPUT_MAX)
         return false;
 
@@ -402,6 +404,7 @@ static void conn_frame_seal(struct conn *conn, uint8_t flags, int32_t status)
         .status = status,
     };
 
+    /* The client must not count a suspect shard's response as a vote (R3). */
     if (store_suspect(shared->store))
         header.flags |= KHO_FRAME_SUSPECT;
 
@@ -640,6 +643,8 @@ static void conn_close_stalled(struct conn *conn, bool large_memory_awaited)
      * other buffers must then be filling the budget. */
     low_memory = low_memory || (large_memory_awaited && conn->shared->budget.large_used == 0);
 
+    /* The short timeout also applies if this connection holds memory for a large value while
+     * another one waits for such memory. */
     const char *reason = conn_stall_reason(conn);
     uint64_t timeout_ns =
         low_memory || (large_memory_awaited && !queue_empty(&conn->incoming_values))

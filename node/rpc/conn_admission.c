@@ -222,13 +222,16 @@ void admission_relieve_waiters(struct server *server)
     if (!access_secured(server))
         return;
 
+    /* Find the waiting principal with the least memory. If nothing can be reclaimed for that one,
+     * nothing can for the others. */
     QUEUE_FOREACH (link, &server->shared.watched) {
         const struct conn *conn = KHO_CONTAINER_OF(link, struct conn, watched_link);
         if (conn->phase != CONN_OPEN || !lacks_memory(conn) ||
             server->shared.now.mono_ns - conn->last_progress_ns < RECLAIM_AFTER_NS)
             continue;
 
-        /* Measuring the accounts visits all connections, so it waits for the first waiter. */
+        /* This call only updates `memory_bytes` in the accounts. It visits all connections, so it
+         * is made once, and only if somebody waits. */
         if (smallest == NULL)
             largest_memory_user(&server->shared);
         if (smallest == NULL || conn->account->memory_bytes < smallest->memory_bytes)

@@ -63,7 +63,7 @@ struct read_slot *slot_begin(struct request *request, uint32_t record_bytes,
     uint64_t outstanding_bytes = conn->unsent_bytes + conn->expected_bytes;
 
     /* A LIST responds in order, so its limit also counts completed reads whose results wait for an
-     * earlier read. */
+     * earlier read. A connection with no outstanding bytes may read a record of any size. */
     bool full = request->type == WIRE_LIST ? request->slots_held >= SERVER_LIST_WINDOW
                                            : request->reads_in_flight >= SERVER_READS_PER_REQUEST;
     if (full || (outstanding_bytes > 0 &&
@@ -119,6 +119,8 @@ void slot_completed(struct read_slot *slot)
 void slot_end(struct read_slot *slot)
 {
     struct server *server = server_of(slot->request->conn);
+
+    /* This does nothing if the caller has already recorded the completion. */
     slot_completed(slot);
     if (slot->read_started)
         store_read_end(server->store, &slot->read);

@@ -47,7 +47,7 @@ void dispatch_resume(struct server *server)
     queue_init(&served);
 
     /* A connection that must still wait joins server->paused again, so the loop works on a list of
-     * its own. */
+     * its own. Those that wait for the store are counted afresh. */
     queue_append_all(&waiting, &server->paused);
     server->store_waiters = 0;
 
@@ -65,6 +65,8 @@ void dispatch_resume(struct server *server)
             continue;
         }
 
+        /* The pause was not the client's fault, so its stall timeout starts again. Its certificate
+         * may have expired meanwhile. */
         conn->wait_reason = CONN_WAIT_NOTHING;
         conn->last_progress_ns = server->shared.now.mono_ns;
         access_close_expired(conn);
@@ -112,8 +114,9 @@ static void reject_malformed(struct server *server, struct conn *conn, const uin
         server->malformed_unlogged++;
     }
 
-    /* With a whole header, the error can name the request. The type may be the invalid part, and is
-     * then replaced so that the client can decode the response. */
+    /* With a whole header, the error can name the request, whose id is at offset 16. The type, at
+     * offset 4, may be the invalid part, and is then replaced so that the client can decode the
+     * response. */
     if (len >= KHO_FRAME_HEADER) {
         uint8_t type = bytes[4] >= WIRE_PROBE && bytes[4] < WIRE_TYPE_END ? bytes[4] : WIRE_STATUS;
         request_send_status(conn, type, kho_load64(bytes + 16), code);
@@ -277,7 +280,8 @@ static enum frame_result serve_frame(struct server *server, struct conn *conn,
     int status = 0;
 
     /* A DATA frame continues a request that has passed these checks and has its memory. If that
-     * request was refused, handle_data() ignores the frame. */
+     * request was refused, handle_data() ignores the frame. A stopping shard refuses all other
+     * frames at once, without waiting for resources. */
     if (header->type != WIRE_DATA) {
         if (!server->stopping && !backpressure_check(server, conn, header))
             return FRAME_WAIT;
@@ -340,6 +344,7 @@ static enum frame_result dispatch_frame(struct server *server, struct conn *conn
         return FRAME_MALFORMED;
     }
 
+    /* A handler that finds the body malformed gives no code of its own. */
     *ret_code = KHO_EMALFORMED;
     struct metrics *metrics = &server->metrics;
     metrics_frame_begin(metrics, &header, conn->received_ns);
@@ -477,7 +482,8 @@ static enum coroutine_result coroutine_run(struct request *request)
         return COROUTINE_DONE;
     }
 
-    /* A coroutine pauses for a rate limit only while it holds nothing that other clients need. */
+    /* A coroutine pauses for a rate limit only while it holds nothing that other clients need,
+     * which is a read slot or a place in the queue of streams. */
     if (request->slots_held == 0 && request->type != WIRE_STREAM && conn_throttled(request->conn))
         return COROUTINE_STARVED;
 
@@ -491,13 +497,16 @@ static enum coroutine_result coroutine_run(struct request *request)
         return COROUTINE_DONE;
     }
 
+    /* A finished request may already be back in the pool, and request_end() logs its range. */
     enum coroutine_result result = call_coroutine(request);
     if (result != COROUTINE_DONE)
         auditing_coroutine_end(request);
     return result;
 }
 
-/* Runs each of the connection's coroutines once, as far as it can go. */
+/* Continues the connection's large value, and runs each of its coroutines once, until one yields.
+ * Returns COROUTINE_YIELD in that case, COROUTINE_STARVED if one lacks a resource, and otherwise
+ * COROUTINE_DONE, even if some are blocked. */
 static enum coroutine_result conn_run_coroutines(struct conn *conn)
 {
     struct queue round, *link;
@@ -525,6 +534,9 @@ static enum coroutine_result conn_run_coroutines(struct conn *conn)
 void dispatch_coroutines(struct server *server)
 {
     struct queue *link;
+
+    /* If a slot is freed from here on, server_step() asks for another step for the starved
+     * connections. */
     server->slot_freed = false;
 
     /* Starved connections, whose coroutines wait for a read slot or for the buffer budget, go

@@ -441,6 +441,7 @@ uint64_t server_deadline(const struct server *server)
 
 void server_stop(struct server *server)
 {
+    /* The buffered frames are dispatched below, so a new map must take effect first. */
     server->stopping = true;
     access_apply_map(server);
 

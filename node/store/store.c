@@ -191,7 +191,7 @@ static uint32_t segments_seal_unusable(struct store *store)
         usable_count -= fits;
 
         /* The log resumes after the highest sequence, and a replay continues from a sealed
-         * segment's last sequence, so the two must match. */
+         * segment's last sequence. So the two must match in a segment at the end of the log. */
         if (!before)
             s->last_sequence = replay->highest_sequence;
         s->sealed = true;
@@ -233,7 +233,8 @@ static void log_resume(struct store *store)
         manifest_segment(&shared->manifest, last_written)->written_end = log->position;
     }
 
-    /* Empty segments become the log's next segment, or its current one if it has none. */
+    /* Empty segments become the log's next segment, or its current one if it has none. They hold no
+     * torn commits, so an erasure can rely on their summaries. */
     for (uint32_t i = last_written == LOG_NO_SEGMENT ? 0 : last_written;
          i < shared->manifest.segments.count; i++) {
         struct segment *s = manifest_segment(&shared->manifest, i);
@@ -336,7 +337,8 @@ static void handle_recovery_result(struct store *store, int state, struct kho_no
     if (shared->map.bytes != NULL) {
         store_purge_after_recovery(store);
 
-        /* The summaries' bitmaps are optional, so they must fit into the normal limit. */
+        /* The recount also allocates the summaries' bitmaps. Those are optional but stay after
+         * recovery, so they must fit into the normal memory limit. */
         uint64_t recovery_memory_max = shared->env->memory_max;
         shared->env->memory_max = store->memory_max;
         usage_recount(shared);
@@ -387,6 +389,7 @@ static void handle_recovery_result(struct store *store, int state, struct kho_no
         checkpoint_write(store, now);
     }
 
+    /* If the checkpoint is being written, checkpoint_written() makes the shard ready instead. */
     if (!atomic_file_busy(&store->manifest_file))
         become_ready(store, now);
 }
@@ -518,6 +521,7 @@ static void manifest_write(struct store *store, struct kho_now now)
         shared->metadata_failed || now.mono_ns < store->manifest_retry_ns)
         return;
 
+    /* The next recovery treats a log that ends below this sequence as damaged (R3). */
     manifest->durable = kho_max(manifest->durable, store->log.durable);
     uint8_t *to = atomic_file_prepare(&store->manifest_file, manifest_file_length(manifest));
     if (to == NULL) {
@@ -595,6 +599,8 @@ static void manifest_written(struct store *store, int status, struct kho_now now
         shared->manifest_dirty = true;
         store->manifest_retry_ns = now.mono_ns + SPACE_CHECK_NS;
 
+        /* A lack of space or memory may pass, so the write is retried. Any other failure is final
+         * (R4). */
         if (status == -ENOSPC) {
             manifest_no_space(store);
         } else if (status != -ENOMEM) {
@@ -751,6 +757,8 @@ static void files_close(struct store *store)
     }
 }
 
+/* Advances a stopping store: it finishes the log, writes the last checkpoint, waits for all I/O,
+ * and then closes the files. */
 static void continue_shutdown(struct store *store, struct kho_now now)
 {
     if (store->phase != STORE_STOPPING)
@@ -758,7 +766,8 @@ static void continue_shutdown(struct store *store, struct kho_now now)
 
     if (store->recovered && !store->closing) {
         /* The log ends with an empty commit, which proves that the earlier ones are durable (R3).
-         */
+         * Before that, the commits that wait for index memory get a last attempt, and all accepted
+         * records are written. */
         log_apply_retry(&store->log, true, now);
         log_start_writes(&store->log, true, now);
         if (log_wants_empty_commit(&store->log))
@@ -875,7 +884,8 @@ uint64_t store_deadline(const struct store *store)
         deadline = kho_min(deadline, scrub_deadline(&store->scrub));
         deadline = kho_min(deadline, stream_deadline(&store->stream));
 
-        /* A paused preallocation continues once the log has been idle for a while. */
+        /* A paused preallocation continues once the log has been idle for a while. Without a map,
+         * it waits for the cluster id instead. */
         if (store->prealloc.waiting && store->shared.map.bytes != NULL)
             deadline = kho_min(deadline, log_idle_from_ns(&store->log));
         if (store->log.apply_retry_ns != 0)
@@ -884,6 +894,7 @@ uint64_t store_deadline(const struct store *store)
             deadline = kho_min(deadline, store->space_check_ns);
     }
 
+    /* Only one write of the file "manifest" runs at a time, and its completion triggers a step. */
     if (store->phase == STORE_READY && !store->shared.metadata_failed &&
         !atomic_file_busy(&store->manifest_file)) {
         deadline = kho_min(deadline, store->checkpoint_due_ns);

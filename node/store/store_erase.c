@@ -136,6 +136,8 @@ static void repeat_erasures(struct store *store, struct kho_now now)
 
     if (boundary->generation == 0 && store_boundary_begin(store, KHO_ALL, boundary) != 0)
         return;
+
+    /* As for any boundary, the commits that were accepted before it must complete first. */
     if (store->log.durable < boundary->sequence)
         return;
 
@@ -172,6 +174,8 @@ void store_erasure_start(struct store *store, struct kho_now now)
     if (erasure->running_ms == 0)
         erasure->running_ms = erasure->waiting_ms;
     erasure->waiting_ms = 0;
+
+    /* The next recompaction's period counts from this time. 0 would mean that none has started. */
     erasure->started_ms = kho_max(now.wall_ms, 1);
     shared->manifest_dirty = true;
 
@@ -276,6 +280,7 @@ void store_erasure_step(struct store *store, struct kho_now now)
         store_erasure_start(store, now);
     shared->erasure_rate = rate_needed(shared, now);
 
+    /* The oldest unfinished erasure decides whether the deadline was missed. */
     uint64_t first_ms = erasure->running_ms != 0 ? erasure->running_ms : erasure->waiting_ms;
     store->erasure.overdue = first_ms != 0 && now.wall_ms >= first_ms + ERASURE_DEADLINE_MS;
 }

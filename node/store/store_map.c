@@ -40,6 +40,8 @@ int store_marker_clear(struct store *store, uint64_t id, uint32_t partition, voi
     if (shared->epoch <= marker->epoch)
         return KHO_EDAMAGEMARKER;
 
+    /* The manifest is written only at the end of the step, so it includes the changes below. This
+     * call comes first because it can fail. */
     int error = store_await_manifest(
         store, (struct store_done){.kind = STORE_DONE_MARKER, .owner = owner, .context = context});
     if (error != 0)
@@ -70,6 +72,7 @@ int store_map_set(struct store *store, const uint8_t *bytes, size_t length, void
     if (store->phase != STORE_READY)
         return KHO_ESTOPPING;
 
+    /* The waiter is allocated first, because an installation cannot be cancelled. */
     struct waiter *waiter = env_allocate(store->shared.env, sizeof *waiter, 0);
     if (waiter == NULL)
         return -ENOMEM;
@@ -146,10 +149,15 @@ void store_finish_map_install(struct store *store, int status)
         /* The store now owns the map's bytes, so the installer must not free them. */
         map_install->map = (struct map){0};
 
+        /* If the map is signed, each of its collections needs its own part of the table of promises
+         * (R11.6). */
+        promises_separate(&store->promises, &shared->map);
+
         /* A ballot lives in one epoch (R8.6), so its reservation would now only delay the next
          * one. */
-        promises_separate(&store->promises, &shared->map);
         promises_release_all(&store->promises);
+
+        /* The log and the reader need the index, which the first map has created. */
         store_share_index(store);
     } else if (status != KHO_ENOSPACE && status != -ENOMEM && !shared->metadata_failed) {
         /* Only a lack of disk space or memory may be retried. Any other failure is final (R4). */

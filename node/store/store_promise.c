@@ -245,9 +245,11 @@ static enum wire_refusal refusal_by_limit(const struct store *store,
 {
     uint64_t counter = request->ballot.counter;
     if (!proposer->restricted) {
+        /* Clients take their ballots from the version clock if that is ahead (R15.1). */
         known = kho_max(known, version_counter_at(store_clock(store, LOGICAL_VERSION, now)));
         /* The limit is measured from the key's promise only if the request has `insist` (wire.h).
-         * Otherwise each PREPARE of a series could move the promise another day ahead. */
+         * If it always were, each PREPARE of a series could move the promise another day ahead. A
+         * rewrite must be able to exceed its record, which this replica may lack. */
         if (request->insist)
             known = kho_max(known, promise.counter);
         else if (proposer->rewrites != NULL)
@@ -303,7 +305,7 @@ static enum wire_refusal refusal_of(const struct store *store,
                                     const struct wire_probe_response *probe, struct version promise,
                                     struct kho_now now)
 {
-    /* An unprepared ballot is never promised (R8.10). */
+    /* A release asks for no promise, and an unprepared ballot never gets one (R8.10). */
     bool wants_promise = !request->release && request->ballot.writer != KHO_WRITER_UNPREPARED;
     if (!wants_promise || !can_promise(store, probe))
         return WIRE_REFUSED_UNABLE;

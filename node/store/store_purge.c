@@ -91,8 +91,8 @@ void store_tombstones(const struct store *store, uint32_t collection, uint32_t p
         tombstone_summary_add(&summary, entries, count);
     }
 
-    /* A damaged tombstone prevents a purge. For a partition without tombstones, the response
-     * reports nothing to purge beyond the watermark. */
+    /* A damaged tombstone prevents a purge. If the request is for all collections and the partition
+     * has no tombstones, the response reports nothing to purge beyond the watermark. */
     ret_response->watermark = shared->manifest.watermarks[partition].counter;
     ret_response->purgeable = summary.unknown ? 0 : purgeable_up_to(shared, partition, now);
     if (collection == KHO_ALL && !has_tombstones(shared->index, partition))
@@ -186,8 +186,8 @@ int store_purge(struct store *store, uint32_t partition, uint64_t counter, struc
     struct watermark *watermark = &shared->manifest.watermarks[partition];
     partition_purge(store, partition, counter, true);
 
-    /* The new generation makes the shard refuse the copies that were read before this purge
-     * (R7). */
+    /* A copy that was read before this purge could revive a deleted key. The new generation lets
+     * the shard recognise such a copy (R7). A repeated purge leaves the generation as it is. */
     if (counter <= watermark->counter)
         return 0;
     watermark->counter = counter;

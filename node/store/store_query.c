@@ -159,6 +159,7 @@ bool store_digest(const struct store *store, uint32_t collection, uint32_t parti
         entry.sum_high = digest.sum_high;
     }
 
+    /* Repair needs the partition's purge state and damage marker even if the table is empty. */
     if (partition < shared->manifest.partitions) {
         entry.watermark = shared->manifest.watermarks[partition].counter;
         entry.purge_generation = shared->manifest.watermarks[partition].purge_generation;

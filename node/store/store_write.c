@@ -277,7 +277,8 @@ enum verdict {
 };
 
 /* Decides what to do with a record. `durable` is the key's index entry, or NULL. Returns a verdict
- * or a negative error. */
+ * or a negative error. With VERDICT_APPEND, *ret_new_key tells whether the key needs a new index
+ * entry. */
 static int check_write(struct store *store, const struct incoming_write *write,
                        const struct index_entry *durable, struct kho_now now, bool *ret_new_key,
                        uint64_t *ret_sequence)

@@ -86,7 +86,8 @@ static int report(struct driver *driver, const struct backup_action *action,
     return rc;
 }
 
-/* Performs a write, or logs the end of a check or a round. Returns 0, or fills in `error`. */
+/* Performs a write, or logs the end of a check or a round. Returns 0, or a negative status with
+ * `error` filled in. */
 static int perform_short(struct driver *driver, const struct backup_action *action,
                          struct ops_error *error)
 {

@@ -130,7 +130,8 @@ static int step_collection(struct step *step, const struct kho_collection_info *
     const struct forgery_position before = *position;
     search->suppressed = 0;
 
-    /* A check that fails, perhaps because of a forged mark, must not hold up the rotation. */
+    /* A check that fails, perhaps because of a forged mark, must not hold up the rotation. After
+     * damage, `unmarked` pauses the checks of later steps. */
     if (rc != 0 && rc != KHO_ERECEIPT && rc != KHO_ECANCELED) {
         ops_warn(search->observer, "forged erasures may go unnoticed: %s", error->message);
         search->unmarked |= rc == KHO_EDAMAGED;
@@ -150,6 +151,8 @@ static int step_collection(struct step *step, const struct kho_collection_info *
     else if (rc != 0)
         *position =
             (struct forgery_position){.begun_at_ms = before.begun_at_ms, .id = collection->id + 1};
+
+    /* The next collection gets its turn only if this one is finished. */
     step->rotating = position->id > collection->id;
     return rc;
 }
@@ -254,7 +257,8 @@ bool ledger_watch_step(struct ledger_watch *watch, const struct ledger_watch_req
                                    .rotates = true},
                         .every_ms = kho_min(options->every_ms, STEP_MAX_MS)};
 
-    /* The result of the regular check is about to replace that report. A job that is denied access
+    /* A forgery that only the cluster's report records must be found again by whole checks, because
+     * the result of the regular check is about to replace that report. A job that is denied access
      * cannot replace it, and must search nevertheless. */
     const int unnamed = request->begin ? has_unnamed_forgery(request->target) : 0;
     if (unnamed < 0 && copy_is_transient(unnamed))
@@ -271,6 +275,8 @@ bool ledger_watch_step(struct ledger_watch *watch, const struct ledger_watch_req
         position_load(&watch->position, options);
     watch->stepped_ms = clock_ms();
 
+    /* A running rotation keeps its position, or a slow one would never reach the last collection.
+     * step_all() estimates its duration afresh. */
     const bool was_running = watch->position.begun_at_ms != 0;
     step.rotating = request->begin || was_running;
     if (request->begin) {
@@ -293,6 +299,7 @@ bool ledger_watch_step(struct ledger_watch *watch, const struct ledger_watch_req
     if (step.rotating && complete)
         watch->position = (struct forgery_position){0};
 
+    /* The known forgeries come last, because step_collection() has left them out. */
     for (size_t i = 0; complete && i < request->known.count; i++)
         complete = recheck_known(&step, &policy, &request->known.items[i]);
 

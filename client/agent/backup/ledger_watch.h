@@ -33,9 +33,10 @@ struct ledger_watch_request {
     void (*passed)(void *arg, const struct backup_finding *finding);
 };
 
-/* Takes a step. Returns false if it could not connect, or was cancelled. */
+/* Takes a step. Returns false if the cluster was unavailable at its start, or it was cancelled. */
 bool ledger_watch_step(struct ledger_watch *watch, const struct ledger_watch_request *request);
-/* Saves the rotation's position for the next process. Returns 0 or -errno. */
+/* Saves the rotation's position for the next process, or removes the file if no rotation is
+ * running. Returns 0 or -errno. */
 int ledger_watch_save(const struct ledger_watch *watch, const char *dir, struct ops_error *error);
 
 #endif

@@ -182,6 +182,7 @@ static enum backup_outcome load(struct task *task, uint64_t *ret_check_age_ms)
     const char *dir = task->options.dir;
     struct ops_error error;
 
+    /* If the keys cannot be read, the job goes on with the previous ones. */
     struct keyring keyring = {0};
     if (key_options_load(&context->job->started, &keyring, &error) == 0)
         context->options.keyring = keyring;
@@ -191,6 +192,7 @@ static enum backup_outcome load(struct task *task, uint64_t *ret_check_age_ms)
     if (threshold_option_apply(context->job->args, dir, &error) != 0)
         failed_cb(task, &error);
 
+    /* The core may rely on the findings and on the mark's age only if the task ends as done. */
     int rc = load_findings(task, &error);
     if (rc == 0)
         rc = check_mark_read(dir, ret_check_age_ms, &error);
@@ -320,7 +322,8 @@ static enum backup_outcome prune(struct task *task)
 }
 
 /* Reads the points that a finding covers. If its own point has been repaired or removed, but a
- * later one is damaged, that gets a finding of its own. */
+ * later one is damaged, that gets a finding of its own. Unless its own point is still damaged, the
+ * finding then passes. Returns 0, or the error that prevented a verdict. */
 static int recheck_finding(struct task *task, const struct catalog *catalog,
                            const struct backup_finding *finding, struct ops_error *error)
 {
@@ -428,6 +431,7 @@ struct backup_event task_start(struct task *task, struct task_context *context,
     if (task->started)
         return task_resume(task, action->until_ms);
 
+    /* The core resumes a task after EVENT_FAILED, and task_resume() then ends this one. */
     struct ops_error error;
     ops_fail(&error, rc, "cannot start a thread: %s; raise the job's limits on tasks and memory",
              kho_strerror(rc));

@@ -41,6 +41,7 @@ __attribute__((format(printf, 6, 7))) static void add(const struct change *chang
     json_array_insert_new(change->events, 0, abort_if_null(event));
     json_array_remove(change->events, EVENTS_MAX);
 
+    /* An event has no error of its own, so its level determines the status in the log. */
     int status = level == LEVEL_ERROR     ? KHO_EUNAVAILABLE
                  : level == LEVEL_WARNING ? OPS_EUNHEALTHY
                                           : 0;

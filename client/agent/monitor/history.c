@@ -48,7 +48,8 @@ static void measure(struct history_point *point, const struct snapshot *before,
     if (replicas == 0)
         return;
 
-    /* Each replica has counted the same write. */
+    /* Each replica has counted the same write, so divide by the number of replicas per partition
+     * that these nodes hold. */
     writes *= after->partitions / replicas;
     point->writes += writes;
     point->reads += reads;

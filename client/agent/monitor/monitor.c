@@ -134,8 +134,12 @@ static void serve(struct job *job, struct monitor *monitor)
     monitor->events = abort_if_null(json_array());
     for (;;) {
         unsigned reloads = job->reloads;
+
+        /* The server's certificate may have been renewed. */
         https_reload(monitor->http.listener.https);
         refresh(monitor);
+
+        /* The interval counts from the start of a snapshot. */
         uint64_t spent_ms = clock_ms() - monitor->snapshot_ms;
         if (!job_sleep(job, monitor->interval_ms - kho_min(spent_ms, monitor->interval_ms)))
             break;

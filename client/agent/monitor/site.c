@@ -111,6 +111,9 @@ static unsigned write_codes(const struct site *site, uint64_t age_ms, FILE *out)
     static const char *const severities[SEVERITY_PROGRESS + 1] = {
         "outage", "problem", "condition", "failover", "lapse", "rising", "warning", "progress"};
     json_t *findings = json_object(), *remedies = json_object();
+
+    /* This document is constant. Findings share remedies, so a finding lists only their codes, and
+     * each text appears once. */
     (void)site, (void)age_ms;
 
     for (size_t i = 0; i < FINDING_CODES; i++) {
@@ -165,6 +168,8 @@ unsigned site_respond(struct site *site, const char *path, uint64_t now_ms, FILE
         if (strcmp(path, document->path) != 0)
             continue;
         *ret_type = document->type;
+
+        /* A snapshot may have been published since the caller read `now_ms`. Its age is then 0. */
         pthread_mutex_lock(&site->mutex);
         unsigned status = document->write(site, now_ms - kho_min(now_ms, site->published_ms), out);
         pthread_mutex_unlock(&site->mutex);

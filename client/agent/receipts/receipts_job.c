@@ -57,8 +57,8 @@ static int advance(struct connection *connection, const struct receipt_file *fil
     return rc;
 }
 
-/* Reads the selected receipts, and advances the rotation past them unless the job is stopped.
- * Returns 0, or the status of the last failure. */
+/* Verifies the selected receipts, tries to complete the open ones, and advances the rotation past
+ * them. Returns 0, or the status of the last failure. */
 static int advance_all(struct job *job, struct connection *connection,
                        const struct selection *selection, struct rotation *rotation,
                        struct ops_error *error)
@@ -83,6 +83,7 @@ static int advance_all(struct job *job, struct connection *connection,
         receipt_files_fini(&one);
     }
 
+    /* A stopped job may have skipped receipts, so it must not store the new position. */
     rotation->mark = selection->mark;
     rotation->cursor = selection->cursor;
     if (job_supervise(job))
@@ -133,6 +134,8 @@ static int run(struct job *job, struct ops_error *error)
                "completing the receipts in %s", job->started.words[0]);
 
     int rc = job_connect(job, &connection, error);
+
+    /* The time of the last success survives a restart in the job's previous report. */
     uint64_t worked_ms =
         rc == 0 ? job_last_report(connection, HEALTH_KEY_RECEIPTS).started_at_ms : 0;
     while (rc == 0 && job_supervise(job)) {

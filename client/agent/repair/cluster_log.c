@@ -61,6 +61,8 @@ static void log_availability(struct cluster_log *log, const struct kho_health_re
                              bool active)
 {
     struct small_text unavailable, all, unreadable, unwritable, time;
+
+    /* A daemon that has logged an outage also logs its end, even if it is no longer active. */
     if (report->verdict != KHO_UNAVAILABLE && log->unavailable_since_ms != 0) {
         double seconds =
             (double)(uv_now(&log->connection->loop) - log->unavailable_since_ms) / 1000;

@@ -1,5 +1,6 @@
 /* cluster_log.h: logs how the cluster changes between the checks of the repair job. If `active` is
- * false, the functions only track the changes, because another repair daemon logs them. */
+ * false, the functions only track the changes, because another repair daemon logs them. They still
+ * log that partitions are available again if they have logged the outage. */
 #ifndef KHO_CLIENT_AGENT_REPAIR_CLUSTER_LOG_H
 #define KHO_CLIENT_AGENT_REPAIR_CLUSTER_LOG_H
 
@@ -20,7 +21,7 @@ void cluster_log_check(struct cluster_log *log, const struct node_watch *watch,
                        const struct kho_health_report *report, bool active);
 /* Logs how the client's map differs from the one at the previous call, and keeps a copy of it. */
 void cluster_log_map(struct cluster_log *log, bool active);
-/* Logs whether a node is reachable. */
+/* Logs that a node is reachable again, is unreachable, or responds with an error. */
 void cluster_log_node(struct kho *client, const struct watched_node *node);
 
 #endif

@@ -78,11 +78,14 @@ static struct watched_node update_node(const struct node_watch *health,
     after.unhealthy = node->status != 0 || (was_unhealthy ? after.seen : after.conditions) != 0;
     after.recovered = was_unhealthy && !after.unhealthy;
 
+    /* A new node is worth logging only if it has an error. */
     if (before == NULL) {
         after.changed = node->status != 0;
     } else if (same_status(before->status, node->status)) {
         after.since_ms = before->since_ms;
-        /* A node whose replacement has been tried has already had its time. */
+        /* The timer does not run while the node's whole zone is unreachable, so that the node has
+         * the full time to return after its zone. A node whose replacement has failed has already
+         * had that time. */
         bool excused = before->replace_status == 0 && zone_is_unreachable(health, before);
         after.outage_start_ms = timer_continues && !excused ? before->outage_start_ms : now_ms;
         after.replace_status = timer_continues ? before->replace_status : 0;
@@ -97,6 +100,7 @@ static struct watched_node update_node(const struct node_watch *health,
 bool node_watch_update(struct node_watch *health, const struct kho_node_status *nodes, size_t count,
                        uint64_t now_ms)
 {
+    /* The extra element keeps calloc() from returning NULL for an empty list. */
     struct watched_node *after = abort_if_null(calloc(count + 1, sizeof *after));
     bool different = count != health->count;
 

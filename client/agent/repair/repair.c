@@ -186,7 +186,8 @@ static void on_expiry(struct expiry *expiry)
     struct small_text time, deleted, records;
     char error[400] = "";
 
-    /* The position is noted during a pass too, so that another daemon can continue there. */
+    /* The position is noted during a pass too, so that another daemon can continue there. The first
+     * byte of the record's cursor holds the part, which start_expiry() reads back. */
     record_pass_reached(&repaird->record.counts.expiry, expiry->position.collection,
                         &(struct kho_cursor){{expiry->position.part}}, wall_clock_ms());
     if (!expiry->idle)
@@ -387,8 +388,8 @@ static void process_report(struct repaird *repaird, const struct kho_health_repo
 
     cluster_log_check(&repaird->log, &repaird->health, report, repaird->role == ROLE_ACTIVE);
 
-    /* The nodes that respond must be able to write. Otherwise run_repair() does not blame the map
-     * authority for a failed change of the map. */
+    /* While a node that responds refuses writes, the job record is written less often, and
+     * run_repair() does not blame the map authority for a failed change of the map. */
     repaird->writes_accepted = repaird->available = report->verdict != KHO_UNAVAILABLE;
     for (size_t i = 0; i < report->node_count; i++)
         repaird->writes_accepted &=
@@ -433,6 +434,9 @@ static void set_role(struct repaird *repaird, enum role role, const char *holder
     } else if (before == ROLE_PASSIVE) {
         job_report(repaird->job, LEVEL_INFO, "taking_over", 0, NULL,
                    "taking over as the active repair daemon");
+
+        /* The other daemon's record is newer, so it must be inherited again. This daemon has logged
+         * no node's problems while it stood by, and catches up on them now. */
         repaird->record = (struct record){0}; /* makes this daemon write its record soon */
         for (size_t i = 0; i < repaird->health.count; i++) {
             if (repaird->health.nodes[i].status != 0)
@@ -638,6 +642,8 @@ static void replace_lost(struct repaird *repaird, const struct watched_node *nod
     struct small_text time;
     char name[33], new_name[33] = "";
     snprintf(name, sizeof name, "%s", node->name); /* copied: a health check frees `node` */
+
+    /* Only the first attempt during an outage is announced. */
     int before = node->replace_status;
     if (before == 0)
         logger_event(
@@ -751,6 +757,8 @@ static void work_until_stopped(struct repaird *repaird)
 {
     start_watching(repaird);
     while (!repaird->stopping) {
+        /* Timers and callbacks do everything else while this waits. A repair or a replacement runs
+         * the event loop itself, so it must start from here. */
         repaird->has_work = false;
         connection_wait(repaird->connection, &repaird->has_work);
         const struct watched_node *node = node_to_replace(repaird);
@@ -780,6 +788,8 @@ static int run(struct job *job, struct ops_error *error)
     repaird->options.settle_ms = SETTLE_MS;
     repaird->options.collection = job->started.words[0];
 
+    /* The job counts as started even while the cluster is down, because job_connect() waits for
+     * it. */
     job_ready(job);
     if (args_flag(job->args, "standby"))
         check_standbys(job->args, args_text(job->args, "standby"));

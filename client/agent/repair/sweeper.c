@@ -89,6 +89,8 @@ static int pass_start(struct sweeper *sweeper, const struct connection *connecti
 
     /* The thread gets a copy of the options, because a reload may change `wanted`. */
     sweeper->options = sweeper->wanted;
+
+    /* The pass continues where the job record says that an unfinished one has stopped. */
     sweeper->position.collection = counts->sweep.unit;
     memcpy(sweeper->position.cursor.bytes, counts->sweep.cursor, sizeof counts->sweep.cursor);
     sweeper->options.from = sweeper->position;

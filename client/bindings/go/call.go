@@ -136,6 +136,8 @@ func (c *call) complete(from *C.struct_abi_completion) {
 	switch c.op {
 	case opCollections:
 		for _, info := range unsafe.Slice((*C.struct_abi_collection_info)(from.records), from.count) {
+			// The map also has ledgers, legal holds, and collections that are not in use, such as
+			// those in the trash.
 			usable := info.state == C.ABI_COLLECTION_LIVE || info.state == C.ABI_COLLECTION_MIRRORED
 			if info.kind != C.ABI_COLLECTION_ORDINARY || !usable {
 				continue
@@ -167,6 +169,8 @@ func (c *call) complete(from *C.struct_abi_completion) {
 		}
 	default:
 		results := unsafe.Slice((*C.struct_abi_result)(from.records), from.count)
+
+		// A call from Client.single has brought its own array.
 		if len(c.records) != len(results) {
 			c.records = make([]Record, len(results))
 		}
@@ -174,6 +178,7 @@ func (c *call) complete(from *C.struct_abi_completion) {
 			c.completeRecord(i, &results[i])
 		}
 
+		// These fields matter only for the page of a listing, a scan or a feed.
 		c.next = *(*Cursor)(unsafe.Pointer(&from.next))
 		c.lastPage = from.done != 0
 		if c.op == opFeed {
@@ -195,6 +200,7 @@ func (c *call) completeRecord(i int, from *C.struct_abi_result) {
 	version := Version{uint64(from.version.counter), uint32(from.version.writer)}
 	switch {
 	case from.outcome == C.ABI_IN_DOUBT:
+		// The key and the value are copied, because the caller may reuse them before Resolve.
 		record.Err = &InDoubtError{
 			Operation:  Operation(opNames[c.op]),
 			Collection: c.collection,

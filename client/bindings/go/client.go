@@ -96,6 +96,7 @@ func Open(ctx context.Context, cluster string, options ...Option) (*Client, erro
 	c := &Client{queue: queue}
 	runtime.SetFinalizer(c, func(c *Client) { c.queue.shutdown() })
 
+	// Opening the queue does not wait for the cluster. This call reports a wrong address early.
 	if err := c.do(ctx, &call{op: opConnect}); err != nil {
 		c.Close()
 		return nil, err

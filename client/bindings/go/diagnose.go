@@ -19,6 +19,7 @@ func diagnose(path, report string) (cause, remedy string) {
 		return regexp.MustCompile(pattern).FindStringSubmatch(report)
 	}
 
+	// glibc's dynamic linker is missing, or musl's cannot resolve a symbol.
 	if find(`ld-linux[^ /]*: (cannot open|No such)|Error relocating`) != nil {
 		return "it needs glibc, but this system has another C library", rebuild
 	}
@@ -34,6 +35,8 @@ func diagnose(path, report string) (cause, remedy string) {
 	if missing == nil {
 		return "", ""
 	}
+
+	// A missing file that is not libkho itself is one of its dependencies.
 	if name := missing[1]; !strings.HasSuffix(path, name) {
 		if name == "libssl.so.3" || name == "libcrypto.so.3" {
 			name = "OpenSSL 3"

@@ -107,6 +107,8 @@ func (c *Client) openObject(subject call, name *string, options ObjectOptions) (
 	}
 
 	go cancelObjectAfter(subject.ctx, o.handle, o.stop)
+
+	// Closing may wait for the nodes, so it must not block the goroutine of all finalizers.
 	runtime.SetFinalizer(o, func(o *object) { go o.close(false) })
 	return o, nil
 }

@@ -111,7 +111,8 @@ func (l *Listing) Next(ctx context.Context) ([]Record, error) {
 		l.done = l.done || o.Limit == 0
 	}
 
-	// A listing in key order continues after the page's last key.
+	// A listing in key order continues after the page's last key, which replaces After. Such a page
+	// is empty only if it is the last one.
 	if l.ordered && !l.done {
 		l.group[3].Key = append([]byte(nil), call.records[len(call.records)-1].Key...)
 	}

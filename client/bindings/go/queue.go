@@ -74,7 +74,8 @@ func loadLibrary() error {
 	return nil
 }
 
-// describe returns what libkho knows about a code.
+// describe returns what libkho knows about a code, and caches that. Without libkho, it can give
+// only the code's name.
 func describe(code Code) Error {
 	if loadLibrary() != nil {
 		name, ok := codeNames[code]
@@ -205,6 +206,7 @@ func (q *queue) dispatch(ready *os.File) {
 		}
 	}
 
+	// Read calls the function whenever the descriptor is readable, until that returns true.
 	conn, err := ready.SyscallConn()
 	if err == nil {
 		err = conn.Read(func(uintptr) bool { return drain(0) })
@@ -278,6 +280,7 @@ func (q *queue) run(c *call) {
 		// The call has waited in line, and its turn has come.
 	}
 
+	// The context has ended. An error at this point is the EBUSY of the last attempt.
 	if c.err != nil {
 		q.cancel(c.tag) // This frees the room that is reserved for the call.
 	}
@@ -334,6 +337,7 @@ func (q *queue) submitEnqueued() {
 	q.callsMu.Unlock()
 
 	for i, c := range calls {
+		// The list is reused, and must not keep the call alive.
 		calls[i] = nil
 		if status := q.submit(c); status < 0 {
 			q.callsMu.Lock()

@@ -64,12 +64,14 @@ func (c *Client) Resolve(ctx context.Context, write *InDoubtError) (Record, erro
 
 	item, token := Item{Key: write.Key, Value: write.Value, resolves: true}, write.Token
 	record, err := c.single(ctx, writeOpcodes[write.Operation], write.Collection, item, &token)
+
+	// A success, a new InDoubtError, the verdict "not applied" and an invalid argument are final.
 	failure, ok := err.(*Error)
 	if !ok || failure.Code == ErrNotApplied || failure.Class == ClassInvalid {
 		return record, err
 	}
 
-	// The token was never presented, so the write is still in doubt.
+	// The call has failed without a verdict, so the write is still in doubt.
 	latest := *write
 	latest.cause, latest.contextErr = nil, contextError(ctx)
 	if failure.Code == ErrClosed {
@@ -158,6 +160,7 @@ func (c *Client) Update(ctx context.Context, collection string, key []byte, f Up
 	for b := (backoff{4 * time.Millisecond, 250 * time.Millisecond}); ; b.pause(ctx) {
 		record, err := c.Get(ctx, collection, key)
 		if err == nil || errors.Is(err, ErrNotFound) {
+			// An absent key has the zero version, so the condition is then that it stays absent.
 			op, item := opPut, Item{Key: key, If: IfVersion(record.Version), Expires: record.Expires, resolves: true}
 			if item.Value, err = f(record.Value, err == nil); err == DeleteRecord {
 				op, item = opDelete, Item{Key: key, If: item.If, resolves: true}
@@ -165,6 +168,7 @@ func (c *Client) Update(ctx context.Context, collection string, key []byte, f Up
 				return Record{Key: key, Err: err}, err
 			}
 			if record, err = c.single(ctx, op, collection, item, nil); err == nil {
+				// The result of a write lacks these fields.
 				record.Value, record.Expires, record.Deleted = item.Value, item.Expires, op == opDelete
 			}
 		}

@@ -124,6 +124,9 @@ static void deeds_print(const struct page *page, const struct access *row, bool 
 static void row_print(const struct page *page, const struct access *access)
 {
     struct sender sender = access_sender(access);
+
+    /* A row has one access and those that continue it. Its cells are the time, the collections, the
+     * service, the purpose, the actor and what was done. */
     struct small_text time;
     printf("<tr><td>%s", time_text(page, access->time_ms, &time));
     size_t collections = collections_print(page, access);
@@ -210,7 +213,8 @@ static size_t omissions_print(const struct page *page)
     for (size_t i = 0; i < search->gap_count; i++)
         count += omission_print(page, lost, search->gaps[i].from_ms, search->gaps[i].until_ms);
 
-    /* Shard 0 stands for its whole node. A chain that was never collected is among the gaps. */
+    /* A removed node may have logged more after its last collection. Shard 0 stands for its whole
+     * node. A chain that was never collected is among the gaps. */
     for (uint32_t i = 0; i < search->head.chain_count; i++) {
         const struct chain *chain = &search->head.chains[i];
         if (chain->departed && !chain_is_uncollected(chain) && chain->shard == 0 &&
@@ -227,7 +231,8 @@ static size_t omissions_print(const struct page *page)
             page, SAY(page, "Accesses were not logged", "Hệ thống không ghi nhật ký truy cập"),
             search->unaudited[i].from_ms, search->unaudited[i].until_ms);
 
-    /* The archive has no map from a time without auditing that the collector has slept through. */
+    /* The nodes log a note when auditing changes. That reveals even a change whose map the
+     * collector has missed, and which is therefore not among the periods above. */
     if (search->note_count > 0)
         count += omission_print(
             page,
@@ -241,6 +246,7 @@ static size_t omissions_print(const struct page *page)
     return count + search->damaged_volumes;
 }
 
+/* `complete_ms` is the time up to which the logs of all current nodes have been collected, or 0. */
 static void limits_print(const struct page *page, uint64_t complete_ms)
 {
     printf("<section><h2>%s</h2><ul>\n",
@@ -322,7 +328,8 @@ void citizen_page_print(const struct search *search, const char *key, bool group
 
     printf("<p>%s: ", SAY(&page, "Period", "Khoảng thời gian"));
 
-    /* The page claims only the period for which the archive has the logs of all nodes. */
+    /* The page claims only the period for which the archive has the logs of all nodes. If one has
+     * never been collected, the period ends with the archive, and limits_print() warns of that. */
     uint64_t from_ms = kho_max(search->period.from_ms, search->head.expired_ms);
     uint64_t until_ms =
         kho_min(search->period.until_ms, complete_ms != 0 ? complete_ms : search->head.time_ms);

@@ -84,7 +84,9 @@ static void chain_print(const struct checkpoint *head, const struct chain *chain
                       "The chain of node %s, shard %u has been broken %" PRIu32 " time%s.",
                       chain->node, chain->shard, chain->breaks, plural(chain->breaks));
 
-    /* Skip a shard whose log was never collected, because it is already listed as a gap. */
+    /* The rest concerns a departed shard, whose last entries may be missing. That no longer matters
+     * once the retention period has removed that time. If its log was never collected, it is
+     * already listed as a gap. */
     bool expired = chain->collected_ms != 0 && chain->collected_ms < head->expired_ms;
     if (!chain->departed || chain_is_uncollected(chain) || expired)
         return;

@@ -296,7 +296,10 @@ static int search_report(struct search *search, const struct args *args)
 {
     bool page = !search->events && args_flag(args, "html");
     search_run(search);
-    if (page) /* Omit them first, or a break between two lines would reveal one. */
+
+    /* A citizen must not learn of a legal hold. The accesses to holds are omitted before the
+     * summary, or a break between two lines would reveal one. */
+    if (page)
         search_omit_holds(search);
 
     /* People get one line for similar accesses, whereas programs get each access. */
@@ -309,6 +312,8 @@ static int search_report(struct search *search, const struct args *args)
         citizen_page_print(search, args->words[2], args_flag(args, "group"), language_of(args));
     else
         result_print(search);
+
+    /* The messages below go to standard error, and must appear after the result. */
     fflush(stdout);
 
     if (search->key_names_group)

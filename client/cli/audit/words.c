@@ -53,6 +53,8 @@ static const char *remark(unsigned *count)
 static void amounts_print(FILE *out, const struct access *access, bool english, unsigned *remarks)
 {
     const char *at_least = english ? "at least " : "ít nhất ";
+
+    /* A combined line has only the highest number of records among its accesses. */
     if (access->records > 1)
         fprintf(out, "%s%s%" PRIu32 " %s", remark(remarks), access->combined ? at_least : "",
                 access->records, english ? "records" : "bản ghi");
@@ -106,6 +108,9 @@ char *access_describe(const struct access *access, enum language language, const
     if (access->claims_rewrite)
         fprintf(out, "%s%s", remark(&remarks),
                 english ? "claimed to change nothing" : "tự khai là không thay đổi dữ liệu");
+
+    /* The access has touched only an upload's records, and not the object's head. If it has
+     * downloaded chunks, amounts_print() has already said so. */
     if (access->upload != 0 && access->chunks == 0)
         fprintf(out, "%s%s", remark(&remarks),
                 english ? "only an upload's records" : "chỉ dữ liệu của một lần tải lên");

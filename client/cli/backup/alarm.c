@@ -114,6 +114,7 @@ static int alarm_command(const struct args *args)
                    threshold_option_advice(alarm).text);
     }
 
+    /* A finding cannot be released, because it stays until its subject has passed a check. */
     json_t *found = args->command == &command_backup_status ? show_findings(args, &findings) : NULL;
     if (json)
         print_json_result(json_pack("{s:O, s:O*}", "alarms", rows, "findings", found), true);

@@ -51,6 +51,8 @@ static bool is_confirmed(const struct args *args, const struct restore_plan *pla
                  plan->options->collection != NULL ? plan->items[0].name : "the collections"))
         return false;
 
+    /* The question needs a measurement of the collection, which is skipped if nobody will be
+     * asked. */
     if (replaces_collection(plan) && !args_flag(args, "yes") && !confirm_take_over(args, plan))
         return false;
 
@@ -152,7 +154,8 @@ static int plan_and_restore(const struct args *args, const struct restore_option
     return code;
 }
 
-/* Returns false after printing an error if an option does not suit the number of arguments. */
+/* Returns false after printing an error if an option does not suit the number of arguments, or
+ * conflicts with another option. */
 static bool options_suit(const struct args *args)
 {
     static const struct {

@@ -68,6 +68,8 @@ static void print_item(FILE *out, const struct restore_plan *plan, const struct 
         fprintf(out, "         The present collection moves to the trash, with all later writes.\n"
                      "         The name keeps its grants and settings.\n");
 
+    /* The remaining notes concern the settings and grants of an ordinary collection that the
+     * restore creates. */
     if (!restore_creates(item) || item->settings.kind != KHO_COLLECTION_ORDINARY)
         return;
     if (item->settings.retention_s != 0)
@@ -153,6 +155,9 @@ void restore_print_plan(FILE *out, const struct restore_plan *plan, const struct
 {
     const struct policy_source *source = plan->inventory.signed_by;
     struct small_text date, count;
+
+    /* The restore of one collection shows the policy only if it brings new rules, such as
+     * grants. */
     bool shows_policy = plan->adopts_rules || plan->options->collection == NULL;
     if (plan->options->at_ms != 0)
         fprintf(out,

@@ -58,6 +58,8 @@ static bool involves_etcd(const struct args *args, struct kho *client, const cha
 
 static int set_authority_run(const struct args *args)
 {
+    /* Only a handover between two nodes is an ordinary change of a node. Any other involves
+     * etcd. */
     bool to_etcd = strcmp(args->words[0], "etcd") == 0;
     const char *node = to_etcd ? NULL : args->words[0];
     int code;

@@ -116,6 +116,8 @@ static int enable_commit(const struct args *args, struct connection *connection,
     if (snapshot != NULL)
         code = enable_confirm(args, snapshot, change->feature);
     snapshot_destroy(snapshot);
+
+    /* `code` also has the failure of the survey. */
     if (code != EXIT_OK)
         return code;
 

@@ -131,11 +131,15 @@ static int create_cluster(const struct args *args, const struct target *target,
 {
     const char *addresses = target->seeds;
     const char *map = args_text(args, "out") != NULL ? args_text(args, "out") : "kho.map";
+
+    /* A positive result means that the copy of the map was saved too. */
     int rc = cluster_initialise(target, plan, map, &terminal_observer, error);
     if (rc < 0)
         return rc;
     bool map_saved = rc > 0;
 
+    /* Clients on other machines could not reach a node whose name resolves to a loopback
+     * address. */
     topology_warn_loopback_names(addresses, addresses, &terminal_observer);
     zone_warning_report(warning);
 
@@ -180,6 +184,8 @@ static int init_run(const struct args *args)
                                           .zones = args_text(args, "zones"),
                                           .partitions = (uint32_t)partitions,
                                           .replicas = (unsigned)replicas};
+
+    /* A real run needs the preview too, because the warning about unequal zones comes from it. */
     int rc = cluster_preview(&target, plan, &preview, &error);
     if (rc == 0 && args_flag(args, "plan"))
         print_preview(args, &preview);

@@ -80,6 +80,7 @@ static int add_run(const struct args *args)
     if (!parse_weight(args, &weight))
         return EXIT_USAGE;
 
+    /* The linked list adds all nodes in one change. */
     struct kho_node_change *list = abort_if_null(calloc(count, sizeof *list));
     for (size_t i = 0; i < count; i++)
         list[i] = (struct kho_node_change){.verb = KHO_NODE_ADD,
@@ -183,6 +184,7 @@ static int set_all_addresses(const struct args *args)
     else if (code == EXIT_OK && json_object_size(moved) == 0)
         printf("no node was found at a new address; --cluster must list the new addresses\n");
 
+    /* The warnings about addresses that other machines cannot use follow the result. */
     for (size_t i = 0; i < peers.count; i++)
         if (json_object_get(moved, peers.errors[i].name) != NULL)
             node_address_warn(rebalance.connection->client, peers.errors[i].found_at,

@@ -11,6 +11,7 @@
 #include "client/cli/output/table.h"
 #include "client/ops/cluster/topology.h"
 
+/* Prints what the change would move. The estimated time is negative if the rate is unlimited. */
 static void print_plan(const struct args *args, const struct rebalance *rebalance,
                        const struct kho_node_change *wanted)
 {
@@ -75,6 +76,8 @@ static void print_done(const struct args *args, const struct rebalance *rebalanc
                       (json_int_t)rebalance->change.epoch, "rounds", (json_int_t)rebalance->rounds,
                       "records_copied", (json_int_t)rebalance->copied_records, "bytes_copied",
                       (json_int_t)rebalance->copied_bytes, "addresses", addresses));
+
+        /* These members match the result of a move of the authority to or from etcd. */
         if (wanted->verb == KHO_NODE_SET_AUTHORITY)
             json_object_update_new(json, abort_if_null(json_pack("{s:s, s:b}", "authority",
                                                                  wanted->name, "in_etcd", false)));
@@ -82,6 +85,7 @@ static void print_done(const struct args *args, const struct rebalance *rebalanc
         return;
     }
 
+    /* The caller has already said that there was nothing to do. */
     if (rebalance->unchanged)
         return;
     if (wanted->verb == KHO_NODE_SET_AUTHORITY ||

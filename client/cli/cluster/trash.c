@@ -18,9 +18,9 @@
 #include "client/ops/collection/rename.h"
 #include "client/ops/policy/harm.h"
 
-/* Connects and runs `body`, which returns an exit code. If the command changes something, the role
- * is checked first. The nodes would otherwise deny the count of the records, and their error would
- * name the roles that may count. */
+/* Connects and runs `body`, which returns an exit code. If `changes` is set, it first checks that
+ * the user is an admin. The nodes would otherwise deny the count of the records, and their error
+ * would name the roles that may count. */
 static int run_connected(const struct args *args, bool changes,
                          int (*body)(const struct args *args, struct connection *connection))
 {
@@ -87,6 +87,8 @@ static int rename_collection(const struct args *args, struct connection *connect
         !confirm(args, "'%s' would become part of the unrelated collection '%s'", from, to))
         return EXIT_USAGE;
 
+    /* The replaced collection's id is noted before the rename, because it names the entry in the
+     * trash. */
     bool changes = rc >= 0 && strcmp(from, to) != 0;
     uint32_t replaced = changes ? connection_collection_id(connection, to) : 0;
     if (replaced != 0 && !args_flag(args, "yes") && !confirm_take_over(args, connection, &rename))

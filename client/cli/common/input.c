@@ -169,7 +169,8 @@ void input_fini(struct input *input)
 }
 
 /* Parses a time in the format of strptime(), and any fraction and zone after it. `unit_ms` is the
- * length of the format's last field. */
+ * length of the format's last field. Returns false if the text has another format, or the time does
+ * not exist. */
 static bool time_parse(const char *text, const char *format, uint64_t unit_ms, unsigned flags,
                        uint64_t *ret_ms)
 {
@@ -194,11 +195,13 @@ static bool time_parse(const char *text, const char *format, uint64_t unit_ms, u
             fraction_ms += unit_ms * (uint64_t)(*end - '0');
         }
 
+    /* Whatever follows must be a zone. A text that did not match is refused below. */
     bool local = end == NULL || *end == '\0';
     if (!local)
         end = strptime(end, strcmp(end, " UTC") == 0 ? " UTC" : " %z", &zone);
 
-    /* The conversion would turn February 30 into March, and move an hour that summer time skips. */
+    /* The conversion would turn February 30 into March, and move an hour that summer time skips.
+     * Such a time is refused. */
     const struct tm given = fields;
     time_t seconds = local ? mktime(&fields) : timegm(&fields) - zone.tm_gmtoff;
     if (end == NULL || *end != '\0' || seconds < 0 || fields.tm_mday != given.tm_mday ||
@@ -224,6 +227,7 @@ bool input_time(const struct args *args, const char *name, unsigned flags, uint6
     if (text == NULL)
         return true;
 
+    /* The user may have meant months with "6m", which would be read as minutes. */
     if (units_is_ambiguous_period(text))
         return args_fail(args, "--%s: '%.20s' " UNITS_AMBIGUOUS_PERIOD, name, text);
     if (units_parse_duration(text, &ago_ms)) {
@@ -305,6 +309,7 @@ bool confirm(const struct args *args, const char *format, ...)
         return false;
     }
 
+    /* The user must see the plan before the question. */
     fflush(stdout);
     fprintf(stderr, "kho: %s.\nProceed? [y/N] ", effect);
     if (await_reply() && read_consent())

@@ -43,7 +43,7 @@ enum {
 };
 /* Parses option `name`, if it is given, into milliseconds since 1970. It is a date, a time of
  * today, or both, as in "2026-01-31 14:05:00.250 +07:00" or in RFC 3339. Without a zone, it is
- * local. Returns false after printing an error. */
+ * local. With INPUT_TIME_AGE, it may also be an age. Returns false after printing an error. */
 bool input_time(const struct args *args, const char *name, unsigned flags, uint64_t *ret_ms);
 /* Does the same, but refuses the future, which is probably meant in another zone or on another day.
  * A given time is never 0. */

@@ -46,8 +46,8 @@ static int check_quarantine(const struct connection *connection, const struct re
     return EXIT_OPEN;
 }
 
-/* Verifies a receipt, and advances it if it is open and the check is online. Returns an exit
- * code. */
+/* Verifies a receipt. If the check is online, it advances an open one, and fails if the collection
+ * is in quarantine. Returns an exit code. */
 static int check_file(struct check *check, const struct receipt_file *file)
 {
     int code = EXIT_OK;
@@ -135,6 +135,7 @@ static int check_files(const struct args *args, const struct receipt_files *file
         print_set_denial(""); /* omit the advice to add a grant: the collection is dropped */
     receipt_report_fini(&check.report);
 
+    /* An open receipt determines the exit code only if nothing has failed. */
     if (code != EXIT_OK || check.report.open == 0)
         return code;
     if (!check.online)

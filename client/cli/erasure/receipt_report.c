@@ -105,6 +105,8 @@ static void print_subject(const struct kho_receipt *receipt)
 {
     struct small_text count, time;
     size_t superseded = count_superseded(receipt);
+
+    /* The receipt for the removal of a node names no collection. */
     if (receipt->collection[0] == '\0') {
         printf("  erases:   only the data directory of the drained node %s\n",
                receipt->node_count > 0 ? receipt->nodes[0].name : "");

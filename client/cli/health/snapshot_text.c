@@ -66,6 +66,7 @@ static void print_verdict(const struct snapshot *snapshot)
     else
         printf("%s  ", words[verdict]);
 
+    /* After a failover, the nodes may be healthy although services must not use them. */
     bool failover = false;
     LIST_EACH (problem, snapshot->problems)
         failover |= problem->kind->severity == SEVERITY_FAILOVER;
@@ -228,6 +229,7 @@ static void print_summary(const struct snapshot *snapshot, bool details)
 
 /* --- The table of nodes ----------------------------------------------------------------------- */
 
+/* Returns the node's state for the table. If the node is down, that says for how long, if known. */
 static const char *state_text(const struct snapshot *snapshot, const struct snapshot_node *node,
                               struct small_text *text)
 {
@@ -320,6 +322,7 @@ static void print_nodes(const struct snapshot *snapshot)
 
 /* --- Background work -------------------------------------------------------------------------- */
 
+/* Explains what keeps a rebalance from finishing. */
 static void print_why(const struct snapshot *snapshot, const struct snapshot_rebalance *rebalance)
 {
     struct small_text bytes;

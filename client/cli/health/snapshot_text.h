@@ -4,8 +4,9 @@
 
 #include "client/ops/health/snapshot.h"
 
-/* Prints the snapshot on stdout. `details` adds every problem and the tables of node_table.h, and
- * what blocks a rebalance. */
+/* Prints the snapshot on stdout. `details` expands the abridged lists, such as that of the
+ * problems. It adds the tables of node_table.h and of the principals, and what blocks a
+ * rebalance. */
 void snapshot_print(const struct snapshot *snapshot, bool details);
 
 #endif

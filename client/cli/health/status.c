@@ -114,7 +114,7 @@ static int status_run(const struct args *args)
     bool watching = args_flag(args, "watch");
 
     /* With an explicit deadline, slow nodes get all of it. A single snapshot needs a second sample
-     * to measure the rate of a rebalance. */
+     * to measure the rate of a rebalance. An auditor only observes, so it writes no probe. */
     struct observer observer = {
         .args = args,
         .options = {.probe = !args_flag(args, "no-probe") && !certs_are_auditors(args),

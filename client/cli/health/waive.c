@@ -28,7 +28,8 @@ static int waive(const struct args *args, struct connection *connection,
         if (!names(args->words[0], one))
             continue;
 
-        /* The stamp changes with the job's next success, which thereby ends the waiver. */
+        /* The stamp changes with the job's next success, which thereby ends the waiver. An empty
+         * value removes it. */
         int rc = reserved_store(connection, health_key(HEALTH_PREFIX_WAIVER, one->key, key),
                                 undo ? "" : run_record_stamp(&one->report, &stamp));
         if (rc != 0)

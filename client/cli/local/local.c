@@ -293,6 +293,7 @@ static int up_run(const struct args *args)
                : rc == -ENOENT ? create_directory(args, &local)
                                : report_local(&error);
 
+    /* The setting is saved, so that it also applies whenever a node is started later. */
     if (code == 0 && args_flag(args, "publish")) {
         local.published = true;
         code = local_save(&local, &error) == 0 ? 0 : report_local(&error);

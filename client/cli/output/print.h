@@ -37,13 +37,13 @@ int report_no_collection(const char *name);
 
 /* Returns the more serious of two exit codes. From most to least serious, they are: damage, in
  * doubt, unavailable, denied, other, degraded, usage, no such collection or node, a false
- * condition, no such record or grant. */
+ * condition, no such record or grant, an open receipt. */
 int more_serious_exit_code(int a, int b);
 
 /* Writes to stdout, and remembers the first failure for print_flush(). */
 void print_bytes(const void *bytes, size_t len);
-/* Flushes stdout. If the reader has closed the pipe, it ends the process with SIGPIPE. Returns
- * false after printing any other error. */
+/* Flushes stdout. If the reader has closed the pipe, it ends the process with SIGPIPE. After any
+ * other error it returns false, and prints the error the first time. */
 bool print_flush(void);
 
 /* Sets the command's JSON result, an object of which it takes ownership. print_finish() adds "code"
@@ -56,9 +56,10 @@ void print_json_line(json_t *json);
 /* Selects the stream on which print_finish() prints JSON. With NULL, the default, it prints none.
  */
 void print_set_json_stream(FILE *file);
-/* Ends the output of a command that exits with `code`. With --json it prints the result or the
- * error as one object with a "code". It prints nothing if a command without a result succeeded, or
- * if the only failures are those of records, whose lines have their own codes. */
+/* Ends the output of a command that exits with `code`. If a denial or a rate limit can explain the
+ * code, it says so on stderr. With --json it prints the result or the error as one object with a
+ * "code". A command without a result gets no such object if it succeeded, or if the only failures
+ * are those of records, whose lines have their own codes. */
 void print_finish(int code);
 /* Records the text of kho_denial(), which print_finish() adds if the exit code is EXIT_DENIED. NULL
  * is ignored. */

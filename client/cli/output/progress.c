@@ -30,6 +30,8 @@ static void progress_draw(const struct ops_progress *progress)
     double elapsed = now - line.begun;
     struct small_text count, rate, size, left;
     const char *dim = color ? "\033[2m" : "", *plain = color ? "\033[0m" : "";
+
+    /* The escape sequence erases the previous line. */
     fprintf(stderr, "\r\033[K%s%s%s", dim, progress->what, plain);
 
     /* The transfer of an object counts only bytes. In the first half second, a rate would be

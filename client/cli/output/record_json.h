@@ -7,8 +7,8 @@
 #include <jansson.h>
 #include <kho/kho.h>
 
-/* Returns one record's result: its code, key, version, hash and length. If `is_write` is set, it
- * adds the outcome, and the token of a write in doubt. */
+/* Returns one record's result: its code and key, and any error message, version, times, hash and
+ * length. If `is_write` is set, it adds the outcome, and the token of a write in doubt. */
 json_t *result_json(const struct kho_result *result, bool is_write);
 /* Adds the record's value: as "value" if it is text, and otherwise as "value_hex". */
 void result_json_add_value(json_t *json, const struct kho_result *result);

@@ -122,7 +122,8 @@ static int names_find(struct listing *listing, struct object_store *store)
     return count;
 }
 
-/* Prints `count` objects. Their sizes are in their heads, which --keys does not read. */
+/* Prints `count` objects. Their sizes and times are in their heads, which a plain list of names
+ * does not need. Returns 0, or the error of reading the heads. */
 static int objects_print(struct listing *listing, struct object_store *store,
                          const struct kho_item *names, size_t count)
 {
@@ -152,7 +153,8 @@ static int objects_print(struct listing *listing, struct object_store *store,
     return rc;
 }
 
-/* Lists a collection of objects. All names are collected first, so that they can be sorted. */
+/* Lists a collection of objects. The names are collected before any is printed, so that they can be
+ * sorted. The collecting stops once it has reached the limit. */
 static void list_objects(struct listing *listing, struct connection *connection)
 {
     struct kho_queue *queue = NULL;
@@ -168,6 +170,8 @@ static void list_objects(struct listing *listing, struct connection *connection)
     if (listing->name_count > 0)
         qsort_r(listing->names, listing->name_count, sizeof *listing->names, name_compare,
                 &listing->range);
+
+    /* The heads are read page by page, until the limit is reached or the output fails. */
     for (size_t at = 0, count;
          rc >= 0 && at < listing->name_count && listing->records_left > 0 && print_flush();
          at += count) {

@@ -67,7 +67,8 @@ static int transfer_advance(struct transfer *transfer, size_t len)
     return interrupted ? KHO_ECANCELED : 0;
 }
 
-/* Closes the client, and reports `status`. Takes ownership of `json`, the object's description. */
+/* Closes the client, and reports `status`. Takes ownership of `json`, the object's description.
+ * Returns an exit code. */
 static int transfer_end(struct transfer *transfer, const struct args *args, int status,
                         json_t *json)
 {
@@ -75,6 +76,8 @@ static int transfer_end(struct transfer *transfer, const struct args *args, int 
     struct small_text version;
     const char *collection = args->words[0], *detail = transfer->store.detail;
     kho_blocking_close(transfer->client);
+
+    /* This clears the progress line. */
     ops_progress(&terminal_observer, NULL);
 
     json_object_del(json, "code"); /* The report below sets these two. */
@@ -178,6 +181,8 @@ int object_transfer_put(const struct args *args, struct connection *connection,
         rc = object_writer_commit(writer, NULL, NULL, &info);
     object_writer_destroy(writer);
 
+    /* The JSON has the form of a record's result. After a false condition, it has the version that
+     * was found. */
     const struct kho_result result = {.status = rc,
                                       .key = item->key,
                                       .key_len = item->key_len,
@@ -263,6 +268,8 @@ int object_transfer_get(const struct args *args, struct connection *connection,
         rc = object_get(&transfer.store, (struct object_name){item->key, item->key_len}, &object);
     transfer.progress.total = object.head.info.size;
 
+    /* The description comes before the data, because receive_to_json() adds to it. transfer_end()
+     * sets its status. */
     const struct kho_result result = {.key = item->key,
                                       .key_len = item->key_len,
                                       .version = object.version,

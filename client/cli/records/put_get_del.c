@@ -57,6 +57,8 @@ static void report_in_doubt(struct request *request, const struct kho_result *re
     hex_encode(result->token.bytes, sizeof result->token.bytes, token);
     const char *key = key_escape(result->key, result->key_len, &text);
 
+    /* A retry needs the same key. An append must therefore name the one that it has generated, and
+     * a text in the form of a UUID must not be taken for the 16 bytes. */
     if (request->generates_key) {
         report_message("%s: %s: run the same command with --key %s --token %s", request->collection,
                        kho_strerror(KHO_EINDOUBT), key, token);
@@ -270,8 +272,9 @@ static void length_cb(struct kho *client, const struct kho_result *results, size
     waited_status_cb(client, results[0].status, &lookup->waited);
 }
 
-/* An empty value is often the output of a command that has failed, or an unset variable. Asks
- * before it replaces a record. Returns 0, or an exit code after printing an error. */
+/* An empty value is often the output of a command that has failed, or an unset variable. This asks
+ * before one replaces an object, or a record that is not empty. Returns 0, or an exit code after
+ * printing an error. */
 static int confirm_empty_value(struct connection *connection, const struct request *request,
                                const struct kho_item *item)
 {
@@ -495,6 +498,7 @@ static int append_run(const struct args *args)
     if (!parse_write_options(args, &token, &item))
         return EXIT_USAGE;
 
+    /* A key is given to retry an append in doubt. Without one, the library generates it. */
     if (given != NULL) {
         int len = key_unescape(given, key_bytes, sizeof key_bytes);
         if (len != (int)sizeof key_bytes)

@@ -73,7 +73,9 @@ static json_t *show_damaged_nodes(struct connection *connection, bool in_json, b
     return damaged.json;
 }
 
-/* Adds a row with the totals of one collection's losses, if it has any. */
+/* Adds a row with the totals of one collection's losses, if it has any. The last cell is the period
+ * in which the lost records were written. `uncounted` says that more records may be left than the
+ * repair has counted. */
 static void losses_row(struct table *table, const struct kho_repair_result *r,
                        const char *collection, bool uncounted)
 {
@@ -230,6 +232,7 @@ static int accept_losses(const struct args *args, struct connection *connection,
     if (!in_json)
         show_losses(connection, &first->result, uncounted);
 
+    /* A second repair accepts the loss. If the admin declines, the first one's result stands. */
     bool accepted = confirm_loss(args);
     accepting.accept_loss = 1;
     if (accepted)
@@ -271,6 +274,8 @@ int accept_loss_run(const struct args *args, const struct kho_repair_options *op
     struct connection *connection = connection_open(args, &code);
     if (connection == NULL)
         return code;
+
+    /* A seed's map may be older than the collection. */
     if (options->collection != NULL)
         connection_refresh_if_missing(connection, options->collection);
 

@@ -28,6 +28,8 @@ static int repair_command(const struct args *args)
     struct connection *connection = connection_open(args, &code);
     if (connection == NULL)
         return code;
+
+    /* A seed's map may be older than the collection. */
     if (options.collection != NULL)
         connection_refresh_if_missing(connection, options.collection);
 

@@ -73,6 +73,8 @@ static int sweep_run(const struct args *args)
         return code;
 
     code = options.only != NULL ? check_collection(connection, options.only) : EXIT_OK;
+
+    /* The sweep makes blocking calls, which need a queue. It leaves its status in `result`. */
     if (code == EXIT_OK && (result.status = connection_open_queue(connection, &queue)) == 0)
         (void)sweep_pass(&sweep, queue, &options, &result);
 

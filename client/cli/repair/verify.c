@@ -96,6 +96,7 @@ static int deep_report(const struct verify_run *run)
         if (corrupt_records(check) > 0)
             code = EXIT_DAMAGE;
 
+        /* The caller reports a cancellation itself, because that is no fault of a node. */
         if (check->status != 0 && check->status != KHO_ECANCELED &&
             strcmp(last_failed, check->node) != 0) {
             last_failed = check->node;
@@ -306,6 +307,9 @@ static void report_results(struct kho *client, struct verifying *verifying, int 
     }
 
     verifying->exit = more_serious_exit_code(code, report_reads(verifying));
+
+    /* `code` covers only the comparison of the digests. report_reads() has printed its own
+     * remedies. */
     struct remedy_text remedy;
     if (count > 0 && code == EXIT_DAMAGE)
         report_error(KHO_EDAMAGED, "replicas differ or are damaged; %s",
@@ -359,6 +363,8 @@ static int verify_run(const struct args *args)
     struct connection *connection = connection_open(args, &code);
     if (connection == NULL)
         return code;
+
+    /* A seed's map may be older than the collection. */
     if (collection != NULL)
         connection_refresh_if_missing(connection, collection);
 
@@ -368,6 +374,8 @@ static int verify_run(const struct args *args)
     /* The estimate serves only the progress line, which needs a terminal. */
     if (args_flag(args, "deep") && isatty(STDERR_FILENO))
         verify_run_estimate(&reads, collection);
+
+    /* An interruption cancels the deep check, so that its findings so far can still be printed. */
     connection_on_interrupt(connection, verify_run_cancel, &reads);
     if (args_flag(args, "deep")) {
         rc = verify_run_deep(&reads, &options);
@@ -384,6 +392,7 @@ static int verify_run(const struct args *args)
     verifying.partial = abort_if_null(json_array());
     code = rc == 0 && lists ? check_ledgers(&verifying, connection) : EXIT_OK;
 
+    /* The digests come last, because verify_cb() prints the results of all three checks. */
     if (rc == 0)
         rc = kho_verify(connection->client, collection, connection->deadline_ms, verify_cb,
                         &verifying);

@@ -64,7 +64,7 @@ static int auditor_commit(const struct args *args, struct connection *connection
     else
         print_changed(connection, name, change->action == KHO_SECURITY_ADD_AUDITOR);
 
-    /* A node without the new map would still accept the removed auditor. */
+    /* A node without the new map would still treat the removed auditor as listed. */
     return change->action == KHO_SECURITY_ADD_AUDITOR ? EXIT_OK : report_withdrawal(connection);
 }
 

@@ -164,6 +164,8 @@ static int grant_commit(const struct args *args, struct connection *connection,
                period_words(grant->until_s - kho_min(grant->until_s, (uint64_t)time(NULL)), &left));
     else
         printf("removed the grant of %s on '%s'\n", grant->service, collection);
+
+    /* A node without the new map would still allow what the old grant did. */
     return withdraws ? report_withdrawal(connection) : EXIT_OK;
 }
 

@@ -182,6 +182,8 @@ static int apply_plan(const struct args *args, struct connection *connection,
     if (!accept_effects(args, connection, plan))
         return EXIT_USAGE;
 
+    /* A plan fails if the map authority is unreachable, because the change itself would fail
+     * too. */
     int rc = dry ? connection_plan_status(connection, &terminal_observer)
                  : policy_plan_apply(plan, connection, &error);
     if (rc != 0)
@@ -205,6 +207,8 @@ static int apply_plan(const struct args *args, struct connection *connection,
 static int apply_file(const struct args *args, const struct policy_file *file)
 {
     int code;
+
+    /* Showing the plan only reads, so it needs no admin. */
     if (!args_flag(args, "plan") && !certs_role_check(args, "certs", ROLES_ADMIN))
         return EXIT_DENIED;
     struct connection *connection = connection_open_admin(args, &code);

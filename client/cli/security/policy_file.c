@@ -96,7 +96,8 @@ static int section_open(struct reader *reader, const char *line)
     bool valid = sscanf(line, "[%15[a-z] %64[a-z0-9._-]]%n", word, entry.collection, &len) == 2 &&
                  line[len] == '\0';
 
-    /* Of kho's own collections, a file may name only holds, the trash, and the two below. */
+    /* Of kho's own collections, a file may name only holds, the trash, and the two below. The
+     * health collection is not audited, so its default differs. */
     if (valid && strcmp(word, "hold") == 0 && collection_is_reserved(info.name))
         info.kind = KHO_COLLECTION_HOLD;
     else if (valid && strcmp(word, "trash") == 0 && collection_is_reserved(info.name))
@@ -116,7 +117,9 @@ static int section_open(struct reader *reader, const char *line)
     return line_add(reader, &entry);
 }
 
-/* Gives inih the next line without its indentation, which would continue the previous value. */
+/* Gives inih the next line without its indentation, which would continue the previous value. It
+ * handles the headings of sections itself. Returns NULL at the end of the file or after an error,
+ * which ends the parsing. */
 static char *line_cb(char *to, int size, void *arg)
 {
     struct reader *reader = arg;

@@ -181,6 +181,8 @@ void policy_print(const struct kho_map *map)
 
     if (security.revocation_count > 0)
         printf("\n%-64s  UNTIL\n", "REVOKED KEY");
+
+    /* Only the date is shown, so that a line with the whole fingerprint fits the screen. */
     for (uint32_t i = 0; i < security.revocation_count; i++) {
         struct kho_revocation revocation;
         struct small_text until;

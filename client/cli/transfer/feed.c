@@ -179,8 +179,8 @@ static void page_cb(struct kho *client, int status, const struct kho_result *res
     }
     f->progress.records += count;
 
-    /* Even an empty page of a first round may lower the fence, so its cursor may be due at once
-     * (R9.6). */
+    /* Printed changes shorten the time until the cursor is stored. Even an empty page of a first
+     * round may lower the fence, so its cursor may be due at once (R9.6). */
     if (count > 0)
         f->store_at = f->stored_at + STORE_CHANGED_S;
     else if (pages_cursor_is_due(&f->cursor, cursor))

@@ -142,6 +142,7 @@ static void print_result_json(const struct import_result *result, bool dry_run)
                   "bytes", (json_int_t)counts->bytes, "seconds", counts->seconds));
     json_object_set_new(json, "erased", json_integer((json_int_t)counts->erased));
 
+    /* Only a CSV file has columns. */
     if (layout->dialect.columns > 0)
         json_object_set_new(json, "delimiter",
                             has_delimiter(&layout->dialect)
@@ -207,6 +208,7 @@ static int import_into_cluster(const struct args *args, struct import_options *o
     if (connection == NULL)
         return code;
 
+    /* The guard keeps erased records from returning through the import (R14.11). */
     struct guard guard = {
         .connection = connection, .collection = name, .view.observer = &terminal_observer};
     options->guard = args_flag(args, "accept-erased") ? NULL : &guard;

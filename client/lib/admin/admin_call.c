@@ -71,6 +71,8 @@ static int admin_call_timeout_status(const struct client *client, struct admin_c
 static void admin_call_timer(struct client *client, struct call *call, struct kho_now now)
 {
     struct admin_call *admin = admin_call_of(call);
+
+    /* The call's timer also drives its map update, which may end the call. */
     if (admin->change != NULL)
         map_update_tick(client, admin->change, now);
     if (call->ended)

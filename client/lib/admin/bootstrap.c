@@ -74,7 +74,7 @@ static void init_end(struct client *client, struct cluster_init *init, int statu
     call_end(client, &init->call, status);
 }
 
-/* Returns a static description of an error code, with a remedy for the usual ones. */
+/* Returns a static description of an error code, with a remedy for some. */
 static const char *init_error_text(int status)
 {
     const char *sentence = kho_error_sentence(status);
@@ -182,6 +182,8 @@ static int init_encode_and_install_map(struct client *client, struct cluster_ini
 {
     struct map_parts parts = bootstrap_spec_parts(&init->plan, table, since);
     parts.cluster = client_random_id(client);
+
+    /* The seed of the cluster's key hash is random too. */
     const struct kho_id seed = client_random_id(client);
     parts.seed = kho_load64(seed.bytes);
     parts.changed_ms = now.wall_ms;
@@ -196,8 +198,8 @@ static int init_encode_and_install_map(struct client *client, struct cluster_ini
     if (init->map_len > signing_size_max(&parts))
         return KHO_ETOOLARGE;
 
-    /* The MAP_PUSH header stays zeroed, which tells a node to store the map only if it has none
-     * yet. */
+    /* The epoch and the hash in the MAP_PUSH header stay zero, so that the first node commits the
+     * map only if it has none yet. */
     init->body = client_allocate_zeroed(client, WIRE_MAP_PUSH_HEADER + init->map_len);
     if (init->body == NULL)
         return -ENOMEM;
@@ -208,6 +210,8 @@ static int init_encode_and_install_map(struct client *client, struct cluster_ini
                  : 0;
     if (rc == 0)
         rc = routing_map_install(client, init->body + WIRE_MAP_PUSH_HEADER, init->map_len, now);
+
+    /* A positive result only says that the map was installed. */
     return rc < 0 ? rc : 0;
 }
 
@@ -280,14 +284,17 @@ static void init_push_ended(struct client *client, struct request *request, int 
 
 /* --- The nodes -------------------------------------------------------------------------------- */
 
-/* Takes a node's name from its certificate. If the caller has given a name, it must match. Returns
- * 0, or an error with a message. */
+/* Takes a node's name from its certificate, and checks that the node can store a signed map. The
+ * name must be unique, and must match any that the caller has given. Returns 0, or an error with a
+ * message. */
 static int init_check_certificate(struct cluster_init *init, uint32_t index)
 {
     const struct session *session = init->nodes[index].adhoc->sessions[0];
     const char *name = session->connect_op.peer.name;
     struct map_node *n = &init->plan.nodes[index];
     struct address_text address;
+
+    /* The names of nodes that are still connecting do not count, because they may yet change. */
     bool taken = false;
     for (uint32_t i = 0; i < init->plan.node_count; i++)
         taken |=

@@ -147,6 +147,8 @@ static int plan_parse_zones(const char *text, struct plan *plan, char *message, 
     struct plan_list list = {text};
     const char *item;
     size_t len;
+
+    /* By default, each node gets a zone that is named after it. */
     if (text == NULL) {
         for (uint32_t i = 0; i < plan->node_count; i++)
             memcpy(plan->nodes[i].zone, plan->nodes[i].name, sizeof plan->nodes[i].zone);
@@ -173,8 +175,8 @@ static int plan_parse_zones(const char *text, struct plan *plan, char *message, 
     return 0;
 }
 
-/* Applies the defaults for partitions, replicas and quorums, and checks that the values are
- * consistent. */
+/* Applies the defaults for partitions and replicas, checks both, and checks that the map would not
+ * be too large. Returns 0, -EINVAL or KHO_ETOOLARGE. */
 static int plan_set_replication(const struct kho_cluster_plan *from, struct plan *plan,
                                 char *message, size_t size)
 {

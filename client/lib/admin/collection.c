@@ -117,8 +117,9 @@ static int collection_edit_rename(struct client *client, struct map_update *chan
     if (holder != NULL && !wanted->take_over)
         return KHO_ECOLLECTIONEXISTS;
 
-    /* The collection inherits the holder's settings, so both must be of the same kind, and this
-     * release must know all those settings. */
+    /* A hold or a ledger in use is neither renamed nor replaced. The collection inherits the
+     * holder's settings, so both must be of the same kind, and this release must know all those
+     * settings. */
     if (collection_is_protected(collection) ||
         (holder != NULL && (collection_is_protected(holder) || holder->kind != collection->kind)))
         return -EPERM;
@@ -133,7 +134,8 @@ static int collection_edit_rename(struct client *client, struct map_update *chan
     return 0;
 }
 
-/* Applies the settings that `which` selects. Returns -EALREADY if nothing changes. */
+/* Applies the settings that `which` selects. Returns 0, -EALREADY if nothing changes, or an error
+ * if the collection does not allow the change. */
 static int settings_apply(struct map_update_parts *parts, struct map_collection *collection,
                           const struct map_collection *settings, unsigned which)
 {
@@ -141,6 +143,8 @@ static int settings_apply(struct map_update_parts *parts, struct map_collection 
 
     /* Each of the next four settings is requested alone, never together with others. */
     if (which == KHO_SET_DATASET) {
+        /* Only a hold or a collection in the trash moves in this way. The data set of one in use
+         * follows its name (dataset.c). */
         bool movable = before.kind == KHO_COLLECTION_HOLD || before.state == KHO_COLLECTION_TRASHED;
         if (!movable || settings->dataset == 0)
             return -EPERM;
@@ -274,6 +278,8 @@ static void collection_start(struct client *client, struct admin_call *base, str
         map_collection_by_name(&client->map, collection->name) >= 0)
         rc = KHO_ECOLLECTIONEXISTS;
 
+    /* The call polls while the update cannot start for lack of nodes, and reports that cause at its
+     * deadline. */
     base->deadline_status = rc == KHO_EUNAVAILABLE ? rc : 0;
     if (rc == KHO_EUNAVAILABLE)
         admin_call_retry(client, base, now.mono_ns + COLLECTION_POLL_NS);

@@ -5,7 +5,8 @@
 #include "client/lib/base/result.h"
 #include "client/lib/map/map_update.h"
 
-/* Returns 0 if each member of `settings` is in range, else KHO_ECOLLECTIONNAME or -EINVAL. */
+/* Returns 0 if each member of `settings` is in range, else KHO_ECOLLECTIONNAME, KHO_EFEATURE or
+ * -EINVAL. */
 int client_collection_check(const struct kho_collection_info *settings);
 /* Creates a collection in `parts`, a draft of `map`. If its name exists, it gets all the settings
  * that can change. Returns 0, or an error of kho_collection_create() or kho_collection_set().

@@ -257,7 +257,8 @@ static void dataset_follow_name(struct map_update_parts *parts, struct map_colle
 
     /* A name with a history continues its data set, so that its erasures and holds still apply.
      * Under a fresh name, a collection that cannot keep its data set begins a copy of it (R14.13).
-     */
+     * / In a merge, the name's id survives unless the collection is restored. A data set that stays
+     * in use is not merged, and the collection only leaves it. */
     if (previous != NULL && is_copy)
         collection->dataset = previous->dataset;
     else if (previous != NULL && is_restored)
@@ -271,6 +272,9 @@ static void dataset_follow_name(struct map_update_parts *parts, struct map_colle
      * former name, so that predecessor_find() finds them. */
     if (previous == NULL && returns_renamed)
         ledgers_mark(parts, &before);
+
+    /* The fence of the former name does not bind a copy that returns beside the collection in use.
+     * dataset_rename() decides whether the new name is fenced. */
     if (returns_renamed && is_copy)
         collection->fenced = false;
     collection->quarantined |= previous != NULL && previous->quarantined;
@@ -375,6 +379,7 @@ void dataset_drop(struct client *client, struct map_update *change, struct map_u
         if (strcmp(parts->collections[i].former_name, collection->name) == 0)
             time_s = kho_max(time_s, parts->collections[i].trashed_s + 1);
 
+    /* The name in the trash is not stored. Readers of the map derive it from the id. */
     memcpy(collection->former_name, collection->name, sizeof collection->name);
     collection->was_mirrored = collection->state == KHO_COLLECTION_MIRRORED;
     collection->state = KHO_COLLECTION_TRASHED;

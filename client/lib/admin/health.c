@@ -189,6 +189,9 @@ static void damage_frame(struct client *client, struct request *request,
     bool digest = request->type == WIRE_DIGEST;
     size_t entry_size = digest ? WIRE_DIGEST_ENTRY : WIRE_PROBE_RESPONSE;
     (void)now;
+
+    /* The responses to probes name no partition. They come in the order of `probed`, so there must
+     * be no more than were sent. */
     query->malformed |= len != header->count * entry_size ||
                         (!digest && header->count > request->count - query->probes_answered);
 
@@ -395,6 +398,8 @@ static int health_begin(struct client *client, struct health *health, struct kho
     if (client->crypto != NULL)
         rc = map_may_follow(client->crypto, NULL, &client->map, now.wall_ms / 1000, &judgement);
     health->map_refused = rc != 0;
+
+    /* A damage query asks about one collection, which must be one that every replica stores. */
     health->collection = widest_collection(&client->map);
     return rc == -ENOMEM ? rc : health_mark_stopping(health);
 }
@@ -411,6 +416,8 @@ static void health_start(struct client *client, struct admin_call *base, struct 
         health_advance(client, health, now);
 }
 
+/* Frees the state of the queries. `node_health` is part of the result, and stays. The pointers are
+ * cleared, because this may run again, and a new map starts the call afresh. */
 static void health_stop(struct client *client, struct admin_call *base)
 {
     struct health *health = health_of(base);

@@ -91,6 +91,7 @@ static void lease_responded(struct client *client, struct request *request, int 
     }
 }
 
+/* Asks the first shard of the next node for the lease, or ends the call if no node is left. */
 static void lease_send(struct client *client, struct lease *lease, struct kho_now now)
 {
     if (lease->skipped_nodes >= client->map.node_count) {

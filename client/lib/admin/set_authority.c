@@ -120,6 +120,8 @@ static int handover_edit(struct client *client, struct map_update *change,
     int index = map_node_by_name(&client->map, handover->authority);
     if (index < 0)
         return -ENOENT;
+
+    /* A handover from one node to another is a change of membership (membership_edit.c). */
     if (!in_etcd)
         return client->map.authority == index ? -EALREADY : KHO_ENOTAUTHORITY;
     if (parts->nodes[index].state != MAP_NODE_UP)

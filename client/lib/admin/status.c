@@ -314,6 +314,9 @@ int status_request_all(struct client *client, struct status *status, struct kho_
             .stat_names = status_names,
             .stats = node->stats,
         };
+
+        /* This is the map's incarnation. status_copy_hello() replaces it with the one that the node
+         * reports. */
         memcpy(result->incarnation, node->node.incarnation.bytes, sizeof result->incarnation);
 
         for (uint32_t shard = 0; shard < node->node.shards && rc == 0; shard++)

@@ -31,6 +31,8 @@ void status_metrics_add(struct status_metrics *metrics, uint32_t count, const ui
 
     offset += wire_metrics_length(body + offset);
     warnings_copy(metrics->warnings, body + offset, len - offset);
+
+    /* The version and the warnings describe the whole node, so they are copied and not summed. */
     memcpy(metrics->sum.version, shard.version, sizeof shard.version);
 
     wire_histogram_add(&metrics->sum.commit_latency, &shard.commit_latency);

@@ -77,6 +77,7 @@ static void verify_partition(const struct client *client, const struct verify *v
             continue;
         }
 
+        /* A replica without records in the partition may have sent no entry. */
         const struct wire_digest_entry *entry =
             digest_set_find(digest_set, node, collection->id, partition);
         entry = entry != NULL ? entry : &empty_digest;
@@ -90,6 +91,8 @@ static void verify_partition(const struct client *client, const struct verify *v
                          previous->sum_high != entry->sum_high;
         previous = entry;
 
+        /* `copies` counts the records of all replicas. The size of the collection counts only the
+         * fullest one. */
         result->copies += entry->count;
         records = kho_max(records, entry->count);
         bytes = kho_max(bytes, entry->bytes);

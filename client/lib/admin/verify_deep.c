@@ -122,7 +122,8 @@ static void reader_discard_page(struct client *client, struct reader *reader)
     reader->state = HEAD_NONE;
 }
 
-/* Makes the next entry of the page the head, and checks its record. */
+/* Makes the next entry of the page the head, and checks its record. After the last entry, it frees
+ * the page. */
 static void reader_advance(struct client *client, struct reader *reader)
 {
     client_release(client, reader->fetched);
@@ -400,7 +401,8 @@ static int records_differ(struct client *client, const struct record *a, const s
     return !equal;
 }
 
-/* Compares two heads of one key. Returns true after it has reported them as a conflict. */
+/* Compares two heads of one key. Returns true if they conflict. Every conflict is counted, but only
+ * the first KHO_VALUE_CONFLICTS_MAX are described. */
 static bool deep_compare(struct client *client, struct deep *deep, const struct reader *a,
                          const struct reader *b)
 {
@@ -471,6 +473,8 @@ static struct reader *deep_reader(struct client *client, struct deep *deep, uint
 {
     struct map_node node;
     struct checker *checker = NULL;
+
+    /* A new map may have changed the nodes' indices, so the checker is found by name. */
     map_node(&client->map, index, &node);
     for (uint32_t i = 0; i < deep->checker_count && checker == NULL; i++)
         if (strcmp(deep->checkers[i].checks->node, node.name) == 0)
@@ -513,6 +517,8 @@ static bool deep_check_partition(struct client *client, struct deep *deep, uint3
     for (uint32_t k = 0; k < count; k++)
         in_turn &= readers[k]->needed_in_step != deep->step;
 
+    /* A key is compared only when all readers have their heads. Each one is asked even if another
+     * is not ready, so that their requests run in parallel. */
     for (bool ready = in_turn; ready && !deep->out_of_memory;) {
         for (uint32_t k = 0; k < count; k++)
             ready &= reader_ready(client, readers[k], now);

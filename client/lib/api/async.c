@@ -282,6 +282,9 @@ static void core_deliver(void *owner)
     struct kho *client = owner;
     struct client_done d;
     bool closed = false;
+
+    /* net.c drives only the connections to nodes, so the step's requests to etcd are started
+     * here. */
     etcd_submit_ops(client);
     deliver_events(client);
 
@@ -398,6 +401,7 @@ int async_open(struct uv_loop_s *loop, const struct client_options *options, kho
     if (error != 0)
         return error;
 
+    /* The core makes no system calls, so it gets its source of randomness from here. */
     struct client_options core_options = *options;
     core_options.entropy = os_entropy;
     error = client_create(&core_options, os_seed(), os_now(), &client->core);
@@ -410,6 +414,8 @@ int async_open(struct uv_loop_s *loop, const struct client_options *options, kho
         return error;
     }
 
+    /* The network starts only now that nothing can fail, because closing it is asynchronous. The
+     * first step lets the core connect to the seeds. */
     net_request_step(&client->net);
     net_start(&client->net);
     *ret_client = client;

@@ -57,6 +57,8 @@ int kho_blocking_call(struct kho_blocking *client, const struct kho_request *req
         return call_reject(-EINVAL, ret);
 
     struct kho_completion completion;
+
+    /* A request without an actor gets the one that this thread has set. */
     struct kho_request own = *request;
     if (own.actor == NULL)
         own.actor = thread_actor;

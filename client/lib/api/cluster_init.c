@@ -53,6 +53,7 @@ int kho_cluster_init(struct uv_loop_s *loop, const struct kho_cluster_plan *plan
     if (error != 0)
         return error;
 
+    /* The core makes no system calls, so it gets its source of randomness from here. */
     options.entropy = os_entropy;
     struct init_result *result = os_allocate_zeroed(&client->heap, sizeof *result);
 

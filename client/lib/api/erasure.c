@@ -42,6 +42,7 @@ int kho_receipt_read(const void *bytes, size_t len, const char *ca_file,
         credentials_trust_retired(cas, ca_file);
 
     if (status == 0) {
+        /* receipt_verify() gives a reason for every failure except for -ENOMEM. */
         reason = "out of memory";
         status = receipt_verify(cas != NULL ? credentials_crypto(cas) : NULL, NULL, bytes, len,
                                 ret_receipt, &reason);

@@ -39,6 +39,8 @@ int kho_map_decode(const void *bytes, size_t len, struct kho_map *ret_map)
                                 .in_etcd = map_in_etcd(&view),
                                 .additions = view.additions};
     memcpy(ret_map->cluster, view.cluster.bytes, sizeof ret_map->cluster);
+
+    /* The other accessors read the private view, which points into the caller's bytes. */
     memcpy(ret_map->opaque, &view, sizeof view);
     return 0;
 }

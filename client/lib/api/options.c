@@ -26,7 +26,7 @@ struct setting {
     char problem[ADDRESS_MESSAGE_SIZE];
 };
 
-/* Each parser sets s->member and returns NULL, or leaves it untouched and returns an error text. */
+/* Each parser sets s->member and returns NULL, or returns an error text. */
 
 static const char *parse_text(struct setting *s)
 {

@@ -27,7 +27,8 @@ int kho_cluster_preview(const struct kho_cluster_plan *plan, void *ret_map, char
     if (rc == 0) {
         struct map_parts parts = bootstrap_spec_parts(&parsed, table, since);
         domains_find(parsed.nodes, parsed.node_count, domains);
-        /* A valid map needs ids that are distinct and not zero. */
+        /* A valid map needs ids that are distinct and not zero, and a shard on each node. The real
+         * values are unknown, because no node is contacted. */
         parts.cluster.bytes[0] = 1;
         for (uint32_t i = 0; i < parsed.node_count; i++) {
             kho_store32(parsed.nodes[i].incarnation.bytes, i + 1);

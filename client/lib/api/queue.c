@@ -332,7 +332,7 @@ static int submit_admit(struct kho_queue *q, const struct kho_request *request, 
         ticket->private = private;
 
         /* A request that fits still waits behind the line, so that small ones cannot starve a large
-         * one. */
+         * one. A request without a cost takes no room, so it never waits. */
         int status = 0;
         if (cost == 0 || (queue_empty(&q->line) && has_room(q, cost)))
             q->bytes += cost;
@@ -444,6 +444,8 @@ void queue_collect_work(struct kho_queue *q, struct queue_work *ret_work)
 {
     uint64_t now_ns = os_now().mono_ns;
     eventfd_t count;
+
+    /* Reset the descriptor before taking the work, so that no wake-up for later work is lost. */
     eventfd_read(q->wake_fd, &count);
     queue_init(&ret_work->accepted);
     queue_init(&ret_work->cancelled);
@@ -482,6 +484,9 @@ size_t queue_publish(struct kho_queue *q, struct queue *ended)
         KHO_ASSERT(ticket->state == TICKET_ACCEPTED && q->bytes >= ticket->cost);
         queue_remove(&ticket->cancel_link);
         q->bytes -= ticket->cost;
+
+        /* Private tickets do not count towards a burst, because a private request always wakes the
+         * client's thread at once. */
         count += !ticket->private;
 
         /* A ticket without a tag has closed a scan, and nobody takes a completion for it. */

@@ -511,6 +511,9 @@ static int ticket_submit(struct kho_queue *q, struct ticket *ticket, struct kho_
 
     unsigned list_flags = request->flags & KHO_REQUEST_WITH_VALUES ? KHO_LIST_WITH_VALUES : 0;
     list_flags |= request->flags & REQUEST_HEADS_ONLY ? LIST_HEADS_ONLY : 0;
+
+    /* All tickets share one client, so each must set its own actor and its access to the records of
+     * objects. */
     kho_set_actor(client, request->actor); /* ticket_problem() has found it valid */
     client_allow_objects(client->core, (request->flags & REQUEST_OBJECT_RECORDS) != 0);
 

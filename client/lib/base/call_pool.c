@@ -2,7 +2,7 @@
  *
  * The most recently returned block is reused first, because it may still be in the CPU cache. A
  * full pool evicts its oldest block, so that sizes no longer in use do not stay. If an allocation
- * fails, the pool frees all cached blocks and tries again. */
+ * fails while large blocks are cached, the pool frees all cached blocks and tries again. */
 #include "client/lib/base/call_pool.h"
 
 #include "client/lib/base/context.h"

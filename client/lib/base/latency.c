@@ -83,6 +83,7 @@ uint64_t latency_window_percentile(const struct latency_window *window, uint32_t
         }
     }
 
+    /* The last bucket has no upper bound, so the longest sample stands for it. */
     for (uint32_t bucket = 0; bucket < LATENCY_BUCKETS - 1; bucket++) {
         seen += counts[bucket];
         if (seen * 100 >= total * percent)

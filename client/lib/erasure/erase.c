@@ -66,6 +66,8 @@ static int statement_store(const struct client *client, struct receipt *receipt,
 static int statements_keep(const struct client *client, const struct receipt *old,
                            struct receipt *receipt, enum erasure_kind kind)
 {
+    /* A statement is checked against the digest of the request that it answers, so those digests
+     * must be current. */
     int status = receipt_bind(client->crypto, receipt);
     for (uint32_t i = 0; old != NULL && i < old->slot_count && status != -ENOMEM; i++) {
         const struct receipt_slot *slot = &old->slots[i];
@@ -118,6 +120,7 @@ int erasure_rebuild(struct client *client, struct erasure_call *call,
     if (status == 0 && boundaries_are_provisional(call) && boundaries_missing(receipt) == 0)
         memset(receipt->slots[0].boundary, 0, ERASURE_STATEMENT_SIZE);
 
+    /* A PROGRESS is signed for one set of boundaries, so it can be checked only now. */
     if (status == 0)
         status = statements_keep(client, call->receipt, receipt, ERASURE_PROGRESS);
 
@@ -242,10 +245,13 @@ static int receipt_prepare(struct client *client, struct erasure_call *call, str
     call->base.call.done.collection = claim.scheme.collection;
 
     /* Anybody can write a receipt, so the call acts only on one that it has created or that enough
-     * nodes have signed (R14.9). */
+     * nodes have signed (R14.9). A receipt whose ledger an admin has distrusted never advances
+     * (R14.15). */
     call->authentic |= is_authentic(call->receipt, &client->map);
     if (!call->authentic || erasure_is_distrusted(&client->map, call->receipt))
         return KHO_ERECEIPT;
+
+    /* The erasure of a node deletes no keys, so that node must have no partitions left. */
     if (!kho_id_is_zero(&claim.node))
         status = receipt_check_drained(&client->map, &claim.node);
     return status == 0 && call->started ? erasure_rebuild(client, call, &claim) : status;
@@ -633,7 +639,7 @@ static void attempt_ended(struct client *client, struct erasure_call *call, int 
                           struct kho_now now)
 {
     /* A lagging shard may be able to sign soon. The limit on retries applies only if the call can
-     * do without it. */
+     * do without it. The pause for it must leave half of the remaining time. */
     bool lagging = some_shard_has(call, KHO_EBEHIND) || some_shard_has(call, KHO_EBUSY) ||
                    tombstones_are_missing(call);
     bool needs_lagging =
@@ -771,6 +777,8 @@ static int erasure_admit(const struct client *client, struct erasure_call *call)
     if (status != 0)
         return status;
 
+    /* Clearing `given` spares later attempts this check. `started` says that the erasure's first
+     * deletes are done, which is true of any receipt that a call has returned. */
     call->receipt = call->given;
     call->given = NULL;
     call->started = true;
@@ -903,6 +911,8 @@ static int erasure_check(const struct kho_erasure *erasure)
         erasure->count > (groups ? KHO_RECEIPT_GROUPS_MAX : KHO_RECEIPT_KEYS_MAX))
         return -EINVAL;
 
+    /* Two kinds of erasure have no items: that of a drained node, and one that only has a
+     * collection recompacted. */
     if (erasure->node != NULL)
         return !groups && erasure->collection == NULL && erasure->count == 0 &&
                        erasure->node[0] != '\0' && strlen(erasure->node) <= KHO_PRINCIPAL_NAME_MAX

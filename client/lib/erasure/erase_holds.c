@@ -87,6 +87,8 @@ static void request_keys(const struct client *client, const struct search *searc
 bool erasure_holds_request(const struct client *client, const struct erasure_call *call,
                            struct erasure_shard *shard)
 {
+    /* `shard->holds` keeps the position between requests. The first held record sets `call->error`,
+     * which ends the search on all shards. */
     for (; call->error == 0 && shard->holds.index < client->map.collection_count;
          shard->holds.index++, shard->holds.item = 0) {
         const struct search search = search_of(client, call, shard->holds.index);

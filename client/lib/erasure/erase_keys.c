@@ -150,7 +150,7 @@ static bool list_record(struct client *client, struct erasure_call *call,
     }
 
     /* A listing is not a snapshot, so it may have missed a chunk's head or marker. Their keys are
-     * prefixes of the chunk's, and are added with it. */
+     * prefixes of the chunk's, and a new erasure adds them with it (R14.14). */
     prefix_add(client, call, listing, record, len);
     /* The name must be in the group too, which it may not be if the key is malformed. */
     if (listing->objects && !call->started && name_len + OBJECT_KEY_MARKER_SUFFIX <= len &&

@@ -189,6 +189,9 @@ static int delete_start(struct client *client, struct erasure_call *call, struct
             key_list_remove(client, &call->keys, call->deleted + --count);
         return 0;
     }
+
+    /* The passes delete markers, then heads, then all other keys (R14.14). `call->deleted` is the
+     * position within a pass, so it also skips the keys of other passes. */
     if (selected == 0) {
         call->deleted += count;
         return 0;
@@ -230,6 +233,9 @@ static int delete_ended(const struct client *client, struct erasure_call *call,
 {
     struct map_collection collection;
     int status = 0;
+
+    /* Even failed deletes may have been applied, so a legal hold no longer stops a later
+     * attempt. */
     call->has_deleted = true;
     if (!map_find_collection(&client->map, deletes->collection, &collection))
         return 0; /* delete_start() will forget the keys */
@@ -267,6 +273,7 @@ static int catch_up_start(struct client *client, struct erasure_call *call, stru
         bytes += keys[count++].key_len;
     call->catch_up.checked += count;
 
+    /* A dropped collection needs no tombstones, because recompaction removes all its records. */
     if (map_collection_by_id(&client->map, id) < 0)
         return 0;
 

@@ -104,6 +104,7 @@ int erasure_resolve(const struct map *map, struct erasure_call *call)
     struct map_collection collection = {0};
     claim->cluster = map->cluster;
 
+    /* The erasure of a drained node covers all collections in that node's data directory. */
     if (call->node[0] != '\0') {
         struct map_node node;
         int index = map_node_by_name(map, call->node);

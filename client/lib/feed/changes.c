@@ -371,8 +371,9 @@ static bool query_skips(const struct changes_query *query, uint32_t record_len)
            record_len - KHO_RECORD_HEADER > query->options.value_len_max;
 }
 
-/* Adds one key to the batch. `highest` is the entry with that key's highest version. `heads` has
- * each replica's next entry, or NULL; those with the same key are merged into the result. */
+/* Adds one key to the batch, unless it is an old tombstone that hides no value. `highest` is the
+ * entry with that key's highest version. `heads` has each replica's next entry, or NULL; those with
+ * the same key are merged into the result. */
 static void merge_key(const struct client *client, const struct replicas *replicas,
                       const struct wire_list_entry *const *heads,
                       const struct wire_list_entry *highest, struct changes_batch *batch)
@@ -425,7 +426,8 @@ static bool entry_precedes(const struct wire_list_entry *entry, const struct wir
     return order < 0 || (order == 0 && version_compare(entry->version, other->version) > 0);
 }
 
-/* Merges keys until the batch is full, or the partition or one of the responses ends. */
+/* Merges keys until the batch is full, the partition or one of the responses ends, or a response
+ * reports damage. */
 static void merge_run(const struct client *client, struct changes *changes,
                       const struct replicas *replicas, struct changes_batch *batch)
 {

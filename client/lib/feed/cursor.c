@@ -213,7 +213,8 @@ int cursor_merge(struct kho_feed_cursor *cursor, const struct kho_feed_cursor *o
 
     /* The earlier of the two cursors skips nothing for either lane. In a first round, its counter
      * is the fence above which deletions are still delivered (R9.6). That round starts again, and
-     * an `attempts` of 1 allows it to use disk order although the cursor is bound. */
+     * an `attempts` of 1 allows it to use disk order although the cursor is bound. With the lower
+     * epoch, an accepted loss that either lane has missed invalidates the result (R9.5). */
     uint64_t oldest = kho_min(oldest_needed(&a), oldest_needed(&b));
     const struct cursor merged = {.after = first_round ? 0 : oldest,
                                   .fence = first_round ? oldest : 0,

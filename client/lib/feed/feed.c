@@ -226,7 +226,8 @@ static void feed_seek_deletes(struct kho_feed *feed, const struct changes_batch 
 static int feed_list(struct client *client, struct kho_feed *feed, struct kho_now now,
                      uint64_t *ret_due_ns)
 {
-    /* One shard may have to supply the whole page, and must do so well within the deadline. */
+    /* A rate limit makes the page smaller, because one shard may have to supply all of it, well
+     * within the deadline. */
     struct allowance allowance = own_allowance(client);
     struct changes_batch batch = {.changes = feed->listed,
                                   .count_max =

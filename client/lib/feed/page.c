@@ -90,7 +90,8 @@ static bool is_placeholder(const struct client *client, const struct page *page,
 }
 
 /* Stores `record`, whose version a quorum has, as the result of the change at `index`. Unless
- * `summary` is NULL, it takes the place of the value. */
+ * `summary` is NULL, it takes the place of the value in a look-up. The change is skipped instead if
+ * the consumer does not need the record. */
 static void page_store_record(struct client *client, struct page *page, uint32_t index,
                               const struct record *record, const uint8_t *summary)
 {

@@ -9,6 +9,8 @@
 int certs_load(struct certs *certs, const char *directory, enum kho_role role,
                char ret_error[CREDENTIALS_ERROR_SIZE])
 {
+    /* The stamp is taken before the files are read, so that a change in between is noticed
+     * later. */
     struct certs loaded = {.stamp = credentials_files_stamp(directory)};
     /* Symbolic links are not resolved, because replacing one is a way to install new files. */
     bool relative = directory[0] != '/';

@@ -169,6 +169,8 @@ static void on_poll(uv_poll_t *handle, int status, int events)
     finish_all(etcd);
 }
 
+/* libcurl calls this to say which events of a socket the loop must poll for. `known` is what
+ * multi_assign() has attached to the socket, or NULL. Returns 0, or -1 on failure. */
 static int on_socket(CURL *easy, curl_socket_t socket, int what, void *arg, void *known)
 {
     struct etcd *etcd = arg;
@@ -368,7 +370,8 @@ static bool set_options(struct etcd_request *request)
     (void)libcurl.easy_setopt(easy, CURLOPT_QUICK_EXIT, 1L);
 
     /* An empty proxy makes libcurl ignore the proxies in the environment. A watch has no timeout,
-     * so only the keepalive probes detect that its connection is dead. */
+     * so only the keepalive probes detect that its connection is dead. Other requests give up
+     * connecting sooner than a health check, because another member can serve them. */
     return request->headers != NULL && (request->check || request->body != NULL) &&
            libcurl.easy_setopt(easy, CURLOPT_URL, url) == CURLE_OK &&
            libcurl.easy_setopt(easy, CURLOPT_HTTPHEADER, request->headers) == CURLE_OK &&
@@ -406,6 +409,8 @@ static void request_begin(struct etcd_request *request)
 {
     struct etcd *etcd = request->etcd;
     queue_push(&etcd->requests, &request->link);
+
+    /* A health check has no body, and etcd_check() has chosen its member. */
     if (!request->check) {
         request->member = etcd->member;
         request->body =
@@ -475,6 +480,8 @@ static void authenticated(struct etcd_request *request, int status, long http)
     etcd->authenticating = false;
     request_free(request);
 
+    /* The list is detached first, so that an op which a report's callback starts waits for the next
+     * authentication. */
     queue_init(&waiting);
     queue_append_all(&waiting, &etcd->waiting);
     while ((link = queue_pop(&waiting)) != NULL) {

@@ -201,6 +201,9 @@ static int sock_open(struct conn *conn, unsigned index)
         error = -errno;
         goto out_free;
     }
+
+    /* The core batches its requests itself, so Nagle's algorithm would only delay them. The
+     * connection also works without these options, so errors are ignored. */
     setsockopt(sock->fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
     setsockopt(sock->fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &unsent, sizeof unsent);
     setsockopt(sock->fd, SOL_SOCKET, SO_KEEPALIVE, &one, sizeof one);
@@ -383,6 +386,8 @@ static void conn_connected(struct conn *conn, struct sock *sock)
     conn->attempts[sock->address] = NULL;
     conn_stop_attempts(conn);
     conn->sock = sock;
+
+    /* sock_open() has started to poll for this event. conn_flush() below adds reading. */
     conn->events = UV_WRITABLE;
 
     /* The next connection to this host begins with the address that has worked. */
@@ -483,6 +488,8 @@ static void conn_resolved(struct conn *conn, int error)
 {
     const struct lookup *lookup = conn->lookup;
     uint16_t port = htons(conn->connect->port);
+
+    /* This tells the core that the name is no longer being resolved (see conn_look_up()). */
     conn->connect->attempt_ns = os_now().mono_ns;
     if (lookup->address_count == 0) {
         conn_fail(conn, error);

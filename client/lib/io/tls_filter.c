@@ -10,7 +10,9 @@
  *
  * The metadata of the certificate files is checked once per second, and before each handshake.
  * Invalid files leave the old credentials in use. They are reported only if they are still there a
- * second later, because the files of a valid set are not replaced at the same instant. */
+ * second later, because the files of a valid set are not replaced at the same instant. Calls into
+ * OpenSSL hold the fork guard, so that a forked child inherits none of OpenSSL's locks in the
+ * locked state. */
 #include "client/lib/io/tls_filter.h"
 
 #include <errno.h>

@@ -173,9 +173,11 @@ const char *key_op_detail(struct client *client, const struct key_op *key_op, in
     if (status == KHO_EDENIED)
         return detail_denial(client, key_op->call);
 
-    /* A queued key op has asked no replica yet, so no node is to blame for its timeout. */
+    /* If the service has a rate limit, that may have caused the wait. */
     if (waited && own_limit(client, &limit))
         culprits.limit = &limit;
+
+    /* A queued key op has asked no replica yet, so no node is to blame for its timeout. */
     if (key_op->state == KEY_OP_QUEUED && culprits.limit == NULL)
         return waited ? "an earlier write to the same key had not ended" : NULL;
 

@@ -147,6 +147,7 @@ int items_set(struct client *client, struct kv_call *call, uint32_t index,
             (from->condition != KHO_IF_NEWER &&
              object_rejects(from->key, from->key_len, from->value, from->value_len));
     } else if (!kv_call_is_write(call) && from->value == NULL) {
+        /* In a read, a length without a value is a limit on the value's length (items.h). */
         key_op->value_len_max = (uint32_t)kho_min(from->value_len, KHO_VALUE_MAX);
     }
     key_op->record.flags = call->verb == CLIENT_DEL ? KHO_RECORD_TOMBSTONE : 0;

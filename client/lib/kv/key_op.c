@@ -158,6 +158,9 @@ static void transition_to_preparing(struct client *client, struct key_op *key_op
                                     struct kho_now now)
 {
     uint64_t wall_ms = draw_time(client, key_op, now);
+
+    /* Only the front of a key queue, which has a `bucket_link`, may run a ballot. An attested
+     * rewrite must also collect the signatures of this ballot's promises (R11.4). */
     KHO_ASSERT(key_op->bucket_link != NULL || KHO_MUTATION(order_swapped));
     if (key_op->attested && proof_begin_ballot(client, key_op) != 0) {
         key_op_abort(client, key_op, -ENOMEM);
@@ -232,6 +235,8 @@ static void advance_preparing(struct client *client, struct key_op *key_op, stru
         return;
     }
 
+    /* A write that must read backs off to release its promises. Its next attempt begins with the
+     * read. */
     switch (writer_check_promises(key_op)) {
     case WRITER_READY:
         transition_to_proposing(client, key_op, now);
@@ -500,8 +505,8 @@ static void end_applied(struct client *client, struct key_op *key_op, struct kho
     result_set_applied(key_op);
     write_window_grow(&client->write_window);
 
-    /* The caller gets its result now. The key op lives on if it can still reach a lagging
-     * replica. */
+    /* The caller gets its result now. The key op lives on if it can still reach a lagging replica.
+     * Otherwise a write that some replica lacks is counted as left to repair. */
     if (replica_ops_outstanding(key_op)) {
         transition(client, key_op, KEY_OP_RETAINED);
         report_result(client, key_op);
@@ -727,6 +732,8 @@ void key_op_on_unanswered(struct client *client, struct replica_op *replica_op, 
                           struct kho_now now)
 {
     struct key_op *key_op = replica_op->key_op;
+
+    /* The replica may have stored the proposal, although no acknowledgement has arrived. */
     if (replica_op->kind == REPLICA_OP_WRITE)
         doubt_note_unanswered(replica_op, status);
 

@@ -94,7 +94,8 @@ int client_records(struct client *client, enum client_verb verb, const char *col
         return status;
     }
 
-    /* The submission can no longer fail. From here on, errors become results of the call. */
+    /* The submission can no longer fail. From here on, errors become results of the call. The call
+     * may outlive them, to finish its writes to lagging replicas. */
     call->call.outlives_result = true;
     call->call.done.records.results = call->results;
     call->call.done.records.count = count;
@@ -245,6 +246,7 @@ static void kv_call_resolve_and_start(struct client *client, struct kv_call *cal
         return;
     }
 
+    /* The wait for a map may have set an earlier timer. */
     call_timer_set(client, &call->call,
                    call->call.deadline_ns +
                        (KHO_MUTATION(deadline_missed) ? 1000 * CLIENT_MS_NS : 0));
@@ -307,6 +309,8 @@ int kv_call_start_internal(struct client *client, struct kv_call *call, uint32_t
     }
 
     queue_push(&client->internal_calls, &call->call.link);
+
+    /* A later flush waits for these writes too. */
     if (kv_call_stores(call)) {
         call->serial = ++client->write_serial;
         client->unsettled_writes++;
@@ -368,7 +372,8 @@ static bool kv_call_may_follow_name(const struct client *client, const struct ke
 }
 
 /* Restarts the call's unfinished key ops in `collection`, which has taken over the name of the
- * call's original collection. */
+ * call's original collection. They end with KHO_ECOLLECTIONGONE if the call cannot be bound to
+ * it. */
 static void kv_call_follow_name(struct client *client, struct kv_call *call,
                                 const struct map_collection *collection, struct kho_now now)
 {
@@ -398,8 +403,10 @@ static void kv_call_follow_name(struct client *client, struct kv_call *call,
 
 /* Handles a call whose collection name is missing from the current map (`successor` is NULL), or
  * now has another id. A write in flight was meant for the old collection, so it ends. A read
- * restarts in the collection that now has the name. kv_call_may_follow_name() has the exact rule.
- * A call also ends here if its collection now needs a feature that this library lacks. */
+ * restarts in the collection that now has the name. kv_call_may_follow_name() has the exact rule. A
+ * call also ends here if its collection now needs a feature that this library lacks, or has become
+ * live while the call copies into it (items_copy_is_late()). `successor` is then the same
+ * collection. */
 static void kv_call_lost_collection(struct client *client, struct kv_call *call,
                                     const struct map_collection *successor, struct kho_now now)
 {
@@ -680,6 +687,9 @@ static void kv_call_timer(struct client *client, struct call *base, struct kho_n
          * which may be dead, unless it is the only node. */
         uint32_t spared = client->endpoint_count > 1 ? 1 : 0;
         bool has_map = client_has_map(client);
+
+        /* A refresh that began before this call may have missed a new collection, so the call needs
+         * another one. */
         if (has_map && routing_refresh_precedes(client, base))
             kv_call_await_refresh(client, call, now);
         else if (has_map ? client->refreshes_pending > spared : !routing_seeds_unusable(client))

@@ -336,6 +336,7 @@ static int request_frame_read_entry(struct client *client, struct request_frame 
             return KHO_EMALFORMED;
     }
 
+    /* In the look-up of an object, the summary of its head follows the record. */
     uint32_t end = offset + response.record_len;
     if (!object_summary_valid(from + end, response.summary_len, len - end, read.record.raw_len))
         return KHO_EMALFORMED;
@@ -394,6 +395,7 @@ static bool request_frame_large_begin(struct client *client, struct request_fram
     if (replica_op == NULL)
         return true;
 
+    /* Later reads in this collection may be large too, so they get more time before a hedge. */
     hedge_note_large(client, replica_op->key_op, now);
     /* An error that makes the value unusable is reported to the key op after the last frame. */
     frame->large.status = request_frame_check_header(replica_op->key_op, record);
@@ -536,6 +538,8 @@ void response_move_reads(struct client *client, struct session *session, struct 
     queue_append_all(&moved, &session->waiting[REPLICA_OP_READ]);
     queue_append_all(&moved, &session->waiting[REPLICA_OP_PROBE]);
     session->waiting_count[REPLICA_OP_READ] = session->waiting_count[REPLICA_OP_PROBE] = 0;
+
+    /* Reads are moved only once per period of silence (hedge.c), so note which period this is. */
     session->reads_moved_ns = session->waiting_since_ns;
 
     while ((link = queue_pop(&moved)) != NULL) {

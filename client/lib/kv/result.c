@@ -83,7 +83,8 @@ int result_precise_status(const struct client *client, const struct key_op *key_
     if (status == KHO_ENOCOLLECTION && client_has_map(client) && nodes_refusal(client) != 0)
         return nodes_refusal(client); /* the client gets no new map, which may have the name */
 
-    /* The request is still queued, because its node admits no connection. */
+    /* If a request is still queued because its node admits no connection, that explains the
+     * timeout. */
     REPLICA_FOREACH (r, key_op)
         if (status == KHO_EDEADLINE && r->stage == REPLICA_OP_WAITING &&
             session_overloaded(r->session))

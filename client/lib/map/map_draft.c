@@ -10,6 +10,9 @@ static void draft_unpack(const struct map *map, struct map_update_parts *to, str
 {
     uint16_t *table = to->table;
     uint32_t *since = to->since;
+
+    /* `term` is the epoch of the latest forced map, or 0 if that is unknown. It becomes at least 1,
+     * because only a known term below the epoch marks a map as committed (map.h). */
     to->parts = (struct map_parts){
         .cluster = map->cluster,
         .epoch = map->epoch + 1,
@@ -117,9 +120,13 @@ int map_draft_add_ledger(struct map_update_parts *parts, uint32_t id)
     const struct map_collection *end = first + parts->parts.collection_count;
     while (owner < end && owner->id != id)
         owner++;
+
+    /* Only an ordinary collection can be erased from, so no other needs a ledger. */
     if (owner == end || owner->kind != KHO_COLLECTION_ORDINARY)
         return 0;
 
+    /* The ledger serves the whole data set. This replica count makes it as durable as its owner,
+     * and as any collection with the default count. */
     struct map_collection ledger = {.replicas =
                                         (uint8_t)kho_max(owner->replicas, parts->parts.replicas),
                                     .separator = KHO_NO_SEPARATOR,
@@ -173,6 +180,9 @@ int map_draft_create(struct client *client, struct map_update *update,
          * can tell that it has lost. */
         parts->parts.change_id = ++client->change_serial;
         update->now = now;
+
+        /* Any edit may add one security entry of each kind. One that adds more must say how
+         * many. */
         rc = signing_unpack(client, &parts->parts, 1 + update->entries_added_max, &parts->entries);
     }
 

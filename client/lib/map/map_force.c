@@ -217,7 +217,8 @@ static void map_force_gathered(struct client *client, struct map_update *update,
     bool ours_may_be_committed = 2 * (ours + silent) > voters_total;
 
     /* The nodes are split between our map and another of the same epoch, and neither map can reach
-     * a majority. Propose a successor of our map, which is newer than both. */
+     * a majority. If our map is the proposal itself, propose a successor, which is newer than both.
+     * Otherwise the proposal is already such a successor. */
     if (rival != NULL && !rival_may_be_committed && !ours_may_be_committed &&
         map_update_is_current(client, update)) {
         int rc = map_update_propose_raise(client, update, now);

@@ -200,7 +200,8 @@ static bool map_update_node_lost_in(struct client *client, const struct map_upda
         return true;
 
     /* The admin's word that a node is lost counts only if that node is silent, or if another data
-     * directory or cluster responds at its address. */
+     * directory or cluster responds at its address. With `draining_lost`, the admin has given that
+     * word for all draining nodes. */
     if (status != KHO_EUNAVAILABLE && status != KHO_EDEADLINE && status != KHO_EINCARNATION &&
         status != KHO_ECLUSTER)
         return false;
@@ -281,7 +282,8 @@ static void map_update_distribute_responded(struct client *client, struct map_pu
         client->undistributed_epoch = 0;
 
     /* Without a majority, a newer map not known to descend from ours may lack the change, so that
-     * is checked again. With one, the slower nodes get only a grace period. */
+     * is checked again. With one, the slower nodes get only a grace period, unless `await_all` is
+     * set. */
     update->busy =
         push->waiting == 0 && !update->has_majority && map_push_has_status(push, KHO_EBUSY);
     if (push->waiting == 0 && !update->has_majority && newer && !has_successor)
@@ -530,6 +532,8 @@ static int map_update_prepare(struct client *client, const struct map_update *up
             now.mono_ns < update->started_ns + MAP_UPDATE_GRACE_NS)
             return -EAGAIN;
 
+    /* Only signing needs more preparation. map_update_propose() refuses a client that cannot
+     * sign. */
     if (!map_is_signed(&client->map) || !signing_is_admin(client))
         return 0;
     uint32_t lost = 0;
@@ -635,6 +639,8 @@ static int map_update_commit_if_backed(struct client *client, struct map_update 
 /* Starts an attempt, with a new or a repeated proposal. After an error, nothing has started. */
 static int map_update_try(struct client *client, struct map_update *update, struct kho_now now)
 {
+    /* A regular proposal becomes current only once it is committed, so an earlier attempt has
+     * succeeded. */
     if (map_update_is_current(client, update) && !map_force_needed(client, update)) {
         map_update_distribute(client, update, now);
         return 0;

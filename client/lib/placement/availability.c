@@ -304,6 +304,8 @@ void availability_compute(const struct map *map, const struct availability_node 
                           uint8_t ret_unavailable[KHO_PARTITIONS_MAX / 8])
 {
     uint32_t used = replica_counts_used(map);
+
+    /* The tolerated failures start at an upper bound, which examine() lowers. */
     *ret_report = (struct kho_health_report){
         .epoch = map->epoch,
         .partitions = map->partitions,

@@ -75,7 +75,7 @@ static void move_directly(struct placement *p, const struct search *search, uint
 }
 
 /* Finds the shortest chain from node `from` by breadth-first search. Returns the node at its end,
- * or NO_INDEX. */
+ * or NO_INDEX if there is none or the searches have used up SEARCH_STEPS_MAX. */
 static uint32_t chain_find(const struct placement *p, struct search *search, uint32_t from)
 {
     uint32_t head = 0, tail = 1, count = p->targets.node_count;

@@ -26,8 +26,8 @@
 
 /* --- Emptying and filling --------------------------------------------------------------------- */
 
-/* Copies the cells of the current table that may stay. If a row has too many nodes of one zone, the
- * most loaded of them are removed. */
+/* Copies the cells of the current table that may stay. If a row has too many nodes of one zone or
+ * machine, the most loaded of them are removed. */
 static void keep_valid_cells(struct placement *p, const uint16_t *current)
 {
     size_t cells = (size_t)p->partitions * p->width;
@@ -195,6 +195,7 @@ int placement_balance(const struct map_node *nodes, uint32_t node_count, uint32_
     if (width < 1 || width > KHO_MAP_REPLICAS_MAX || node_count >= PLACEMENT_NONE)
         return -EINVAL;
 
+    /* The work is done on a table of its own, so that an error leaves `ret_table` unchanged. */
     p.table = malloc(bytes > 0 ? bytes : 1);
     int rc =
         p.table == NULL ? -ENOMEM : targets_init(&p.targets, nodes, node_count, partitions, width);

@@ -6,7 +6,8 @@
  * on one node) with records takes 64 bytes of the client's memory, which is about 800 KiB per
  * collection for 3 nodes and 4,096 partitions.
  *
- * The whole operation fails only if memory runs out or a newer map arrives (KHO_EEPOCHOLD). */
+ * The whole operation fails only if memory runs out, a newer map arrives (KHO_EEPOCHOLD), or access
+ * is denied and no node sends digests. */
 #include "client/lib/reconcile/digests.h"
 
 void digest_set_stop(struct client *client, struct digest_set *digest_set)

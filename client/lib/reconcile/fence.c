@@ -48,8 +48,8 @@ static void fence_request_ended(struct client *client, struct request *request, 
     const struct fence_shard *shard = request->owner;
     struct fence *fence = shard->fence;
 
-    /* Only a newer map ends the whole fence. Any other error fails the node, whose index is in
-     * `user_data`. */
+    /* Of a request's errors, only that of a newer map ends the whole fence. Any other error fails
+     * the node, whose index is in `user_data`. */
     int rc = status == KHO_EEPOCHOLD ? status : 0;
     if (status == 0 && !shard->responded)
         status = KHO_EMALFORMED;

@@ -602,7 +602,8 @@ static void merge_send(struct client *client, struct merge *merge, uint32_t inde
     struct merge_replica *replica = &merge->per_replica[index];
 
     /* The request can end with the name of a group, or with one mode per partition, which says what
-     * to list there. */
+     * to list there. With modes, the node also omits the records of tombstones (wire.h), so they
+     * are worth sending even for one run with records. */
     uint32_t first = merge->from.partition;
     bool has_modes = merge->run_count > 1 || (merge->span > 0 && merge->runs[0].with_records);
     uint32_t suffix_len = merge->group != NULL ? merge->group_len : 0;

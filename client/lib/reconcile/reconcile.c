@@ -257,6 +257,8 @@ static void reconcile_decide(struct client *client, struct reconcile *reconcile,
         reconcile_finish(client, reconcile, slot, 0);
     else if (enough)
         slot->targets = 0; /* the record must be read, but not copied */
+
+    /* Only a repair copies (R8.8), so a listing settles a key that still has targets. */
     reconcile_avoid_copy(reconcile, slot);
 }
 

@@ -232,8 +232,8 @@ static bool summaries_equal(const struct purge_summary *a, const struct purge_su
            a->sum_high == b->sum_high;
 }
 
-/* Runs when all collections have been counted. The SURVEY phase stores the summary. The PURGE phase
- * sends the purge requests if the summary is unchanged. */
+/* Runs when all collections have been counted. The SURVEY phase stores the summary if it has any
+ * tombstones. The PURGE phase sends the purge requests if the summary is unchanged. */
 static void unit_counted(struct client *client, struct purge_unit *unit, struct kho_now now)
 {
     struct repair_purge *purge = unit->repair->purge;

@@ -151,6 +151,8 @@ int purge_find(struct client *client, struct repair *repair, struct kho_now now)
         shard_count += repair->skip_reasons[i] == 0 ? node.shards : 0;
     }
 
+    /* The extra query avoids an allocation of zero bytes. After a failure, purge_find_stop() frees
+     * what was allocated. */
     struct purge_find *search = client_allocate_zeroed(client, sizeof *search);
     repair->purge_find = search;
     if (search != NULL) {

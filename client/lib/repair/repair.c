@@ -128,7 +128,8 @@ static void repair_end(struct client *client, struct repair *repair, int status)
     call_end(client, &repair->call, status);
 }
 
-/* Cancels everything in flight, and restarts the pass after a pause. */
+/* Cancels everything in flight, and restarts the pass after a pause. After REPAIR_RESTARTS_MAX
+ * restarts, it ends the repair with KHO_EEPOCHOLD instead. */
 static void repair_restart(struct client *client, struct repair *repair, struct kho_now now)
 {
     if (repair->phase == REPAIR_ENDED || repair->phase == REPAIR_WAIT)
@@ -393,6 +394,9 @@ static void repair_begin_work(struct client *client, struct repair *repair, stru
         unit->reconcile.end = repair_reconcile_ended;
     }
 
+    /* No listing of this pass is from before `proof_epoch`, so only older markers may be cleared
+     * (R2). The findings of the previous pass are reset, because this one repeats those that still
+     * apply. */
     repair->proof_epoch = repair->resumed_epoch = client->map.epoch;
     repair->too_many_damaged = false;
     repair->loss_count = 0;
@@ -424,6 +428,9 @@ static void repair_epoch_raised(struct client *client, struct map_update *change
     if (status != 0)
         repair->loss_unrecorded = false;
 
+    /* The pass's arrays are sized for the nodes and partitions of the map that it began with. After
+     * a failed update, the work reuses the old comparison, so that also needs the same
+     * placement. */
     if (status == -ENOMEM)
         repair_end(client, repair, status);
     else if (repair->node_count != client->map.node_count ||
@@ -706,8 +713,10 @@ static void repair_resumed(struct client *client, struct map_push *push, struct 
     map_push_stop(client, push);
     repair->resumed_epoch = client->map.epoch;
 
+    /* The push can also end because a newer map has removed the last node that it waited for. The
+     * pass's proofs do not hold under such a map. */
     if (repair_placement_hash(client) != repair->placement_hash) {
-        repair_restart(client, repair, now); /* a newer map has removed the last pending node */
+        repair_restart(client, repair, now);
     } else if (busy && now.mono_ns < repair->suspended_ns + REPAIR_PUSH_TIMEOUT_NS) {
         /* A node is still storing a map, so pause and push again instead of losing that node. */
         repair_suspend(client, repair, now);
@@ -903,6 +912,8 @@ int client_repair(struct client *client, const struct kho_repair_options *option
     /* Tombstones from this time on must stay, so a purge ends just below its first counter. */
     uint64_t kept_ms = options != NULL ? options->keep_deletes_since_ms : 0;
     repair->purge_max = kept_ms != 0 ? version_counter_at(kept_ms) - 1 : KHO_COUNTER_MAX;
+
+    /* In the options, a rate of 0 selects the default. In the throttle, it means no limit. */
     if (max_rate != KHO_RATE_UNLIMITED)
         repair->throttle.max_rate = max_rate != 0 ? max_rate : KHO_RATE_DEFAULT;
     queue_init(&repair->active_units);

@@ -160,7 +160,8 @@ struct backfill_view {
     uint64_t max_records, bytes;
 };
 
-/* Returns true if a quorum has the same digest as the node, for this collection and partition. */
+/* Returns true if a quorum has the same digest as the node, for this collection and partition. It
+ * also returns true if the node has no such records, because it then sends none. */
 static bool table_is_chosen(const struct client *client, const struct repair *repair, uint32_t node,
                             const struct map_collection *collection, uint32_t partition)
 {
@@ -326,7 +327,8 @@ static bool view_needs_backfill(const struct repair *repair, const struct backfi
 
 /* Returns the number of nearly complete copies of a partition that needs a backfill. It also
  * increments `suppliable_partitions` for each node that could be its source. Returns BACKFILL_NONE
- * if no replica needs a backfill, if there is no source, or if the records are large. */
+ * if no replica needs a backfill, if the partition has already had one, if there is no source, or
+ * if the records are large. */
 static uint8_t partition_copies(const struct client *client, struct repair *repair,
                                 uint32_t partition)
 {
@@ -452,6 +454,10 @@ static bool plan_streams(struct client *client, struct repair *repair, const uin
 void repair_backfill_plan(struct client *client, struct repair *repair)
 {
     repair_backfill_stop(client, repair);
+
+    /* The work postpones the partitions with more copies than `backfill_copies`, so this value
+     * postpones none. A stream has all collections, so the repair of a single one gets no
+     * backfill. */
     repair->backfill_copies = REPLICA_INDEXES_MAX;
     if (!repair->all_collections || repair->node_count > BACKFILL_NODES_MAX)
         return;
@@ -646,10 +652,14 @@ static void read_ended(struct request *request, int status, struct kho_now now)
     stream->exhausted |= status != 0 || stream->last_page.done || !advanced;
 
     /* Scanning the log loads the source even if little of it is sent, so it counts towards the rate
-     * too. */
+     * too. The source reports that amount itself, so the cap keeps a wrong report from stalling the
+     * repair. */
     uint64_t scanned = kho_min(stream->last_page.scanned, UINT64_C(2) * query.limit);
     throttle_charge(&repair->throttle, &stream->step, scanned / BACKFILL_SCAN_COST_DIVISOR,
                     now.mono_ns);
+
+    /* A stream reads one page at a time, so slower pages must be larger to reach the reserved
+     * rate. */
     stream->throttled_page_bytes = throttle_serial_bytes(&stream->step, now.mono_ns);
 }
 

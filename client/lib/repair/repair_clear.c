@@ -195,6 +195,8 @@ static void partition_fenced(const struct client *client, struct repair *repair,
         repair_bit_clear(repair->nodes[nodes[k]].proved, partition);
     }
 
+    /* `unfenced` has the partitions whose new replicas have all records. They count as moved only
+     * now that those replicas have the promises too. */
     if (moved && !failed)
         repair_bit_set(repair->moved, partition);
     repair_bit_clear(repair->unfenced, partition);

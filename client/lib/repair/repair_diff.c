@@ -55,8 +55,9 @@ static void repair_markers_frame(struct client *client, struct request *request,
         KHO_CONTAINER_OF(request, struct repair_marker_query, request);
     struct repair *repair = request->owner;
 
-    /* A backfill streams only up to this commit, which was durable before the digests were
-     * taken. */
+    /* A backfill streams only up to this commit, which was durable before the digests were taken. A
+     * connection that is newer than `responded_ns` shows that the shard may have restarted
+     * since. */
     query->responded_ns = now.mono_ns;
     query->durable = header->durable;
 
@@ -267,7 +268,8 @@ static bool repair_partition_damaged(const struct client *client, const struct r
 
 /* Returns the number of complete copies of the partition, for the collection that has the fewest. A
  * replica is complete if it is reachable, has no damage marker, and has at least as many records as
- * every other such replica. The result is 0 if all replicas with records are damaged. */
+ * every other such replica. The result is 0 if all replicas with records are damaged, and
+ * REPLICA_INDEXES_MAX if no reachable replica has any record. */
 static uint8_t repair_count_copies(const struct client *client, const struct repair *repair,
                                    uint32_t partition)
 {
@@ -359,6 +361,9 @@ int repair_diff(struct client *client, struct repair *repair, struct kho_now now
         return -ENOMEM;
 
     repair->damaged_partitions = repair->marker_epoch = 0;
+
+    /* Digests serve as a proof only while these two are equal. The work sets `proof_epoch` again
+     * when it begins. */
     repair->digest_epoch = repair->proof_epoch = client->map.epoch;
     for (uint32_t i = 0; i < repair->node_count; i++) {
         if (repair->skip_reasons[i] == 0 && digest_set->nodes[i].status != 0)

@@ -558,6 +558,8 @@ static void unit_collection_begin(struct client *client, struct repair_unit *uni
     struct map_collection collection;
 
     map_collection(&client->map, unit->collection, &collection);
+
+    /* Data may be given up only once the map has recorded the loss (repair_loss.c). */
     unit->loss_recorded = repair_loss_is_recorded(unit->repair, &collection);
     merge->collection = collection.id;
     merge->replicas = (uint8_t)placements_nodes(&client->map, unit->partition, collection.replicas,
@@ -638,6 +640,8 @@ static bool unit_digests_prove_moved(const struct client *client, const struct r
                                      uint32_t collection)
 {
     const struct repair *repair = unit->repair;
+
+    /* Digests from an earlier epoch may lack later writes, so they prove nothing. */
     if (repair->digest_epoch != repair->proof_epoch)
         return false;
 
@@ -699,6 +703,8 @@ static void unit_start(struct client *client, struct repair_unit *unit, uint32_t
 
     unit->active = true;
     queue_push(&repair->active_units, &unit->link);
+
+    /* The throttle treats work that restores redundancy as more urgent than a planned move. */
     unit->step.restores = repair_restores(client, repair, partition);
 
     /* The unit is reused, and the copies of its last partition must not be charged again. */

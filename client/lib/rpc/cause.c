@@ -279,8 +279,11 @@ static void denial_add_right(const struct client *client, enum client_verb verb,
 
     struct map_collection collection = {.name = "?"};
     map_find_collection(&client->map, collection_id, &collection);
+
+    /* The right to read a ledger comes from `list` on the data set's collection (R14.11), so the
+     * text names that collection. */
     if (collection.kind == KHO_COLLECTION_LEDGER && needs[verb].right == KHO_RIGHT_LIST)
-        collection = current_collection(&client->map, &collection); /* it gives that right */
+        collection = current_collection(&client->map, &collection);
 
     /* A fence also covers the collection's holds (R12.6). */
     if (collection.kind == KHO_COLLECTION_HOLD)

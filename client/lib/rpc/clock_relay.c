@@ -23,6 +23,7 @@ static void relay_frame(struct client *client, struct request *request,
     if (request->count != 0 || header->count != 1 || len != WIRE_CLOCK_STATEMENT)
         return;
 
+    /* One implausible clock discredits the whole statement. */
     bool is_new = !clocks->answered;
     for (int kind = 0; kind < LOGICAL_CLOCKS; kind++) {
         uint64_t ms = wire_clock_time(body, kind);

@@ -189,7 +189,8 @@ int epoch_on_node_ahead(struct client *client, struct session *session, struct k
 
 /* Checks whether the client should return to an older map. If the nodes that are behind may
  * outnumber the others, it returns the highest epoch among them, and *ret_from is a session that
- * reported that epoch. Otherwise, or if a call needs the newest map, it returns 0.
+ * reported that epoch. It returns 0 otherwise, if a call needs the newest map, or if that epoch is
+ * below a witness.
  *
  * *ret_sure is true if the nodes that are behind outnumber all others, including those that have
  * not responded yet. A disconnected node that had reached our epoch counts among the others,
@@ -326,10 +327,11 @@ int epoch_on_map(struct client *client, struct session *session, const uint8_t *
     if (status < 0)
         return status;
 
-    /* Calls would fail while the client waits for more nodes to get the newer map, if our map lists
-     * another incarnation of the sender, or removed nodes, which never get that map. They could
-     * read from a rolled-back node if a majority has already left our epoch (R16.5). Adopt it at
-     * once, unless the client has already adopted it and gone back. */
+    /* In three cases, the client must not wait for more nodes to get the newer map. Calls would
+     * fail if our map lists another incarnation of the sender, or lists removed nodes, which never
+     * get that map. They could read from a rolled-back node if a witness shows that a majority has
+     * left our epoch (R16.5). The map is then adopted at once, unless the client has already gone
+     * back from it. */
     bool urgent =
         client->newer_map.hash == map.hash &&
         (epoch_map_removes_node(client, &map) || map_latest_witness(&map) > client->map.epoch);

@@ -71,6 +71,8 @@ static int refusal_apply(struct client *client, struct session *session,
     }
     case KHO_EBEHIND:
     case KHO_ENOMAP:
+        /* The node lacks our map. It becomes unavailable if that lasts too long, counted from its
+         * first refusal (reachability.c). */
         if (session->epoch_refused_since_ns == 0)
             session->epoch_refused_since_ns = now.mono_ns;
         session_pause_key_ops(session, now);
@@ -170,6 +172,8 @@ static void response_note(struct session *session, const struct wire_header *hea
         session->map_hash = header->map_hash;
     }
 
+    /* A connection alone does not reset the backoff, because a node may accept every connection
+     * and then fail. */
     if (header->status == 0) {
         session->backoff_ns = SESSION_BACKOFF_MIN;
         session->connect_attempts = 0;
@@ -202,6 +206,8 @@ static void receive_frame(struct client *client, struct session *session, const 
         return;
     }
 
+    /* Unlike a heartbeat, a response shows that the node makes progress with our requests. Only
+     * requests have labels, so a response with one is malformed. */
     session->waiting_since_ns = now.mono_ns;
     if (status == 0 &&
         (header.labels > 0 || !wire_node_numbers_valid(header.epoch, header.durable)))

@@ -147,7 +147,8 @@ void request_end_sent(struct client *client, struct session *session, int status
             continue;
 
         /* A node that closes a connection because of its connection limit (an eviction) has
-         * executed none of the unanswered requests, so they can be sent again. */
+         * executed none of the unanswered requests, so they can be sent again. Frames of key ops
+         * and large writes end instead, and their owners decide what to repeat. */
         bool evicted = session->error == KHO_ECONNLIMIT && !key_ops;
         /* Resend after a network error (an errno value, which has no kho name). Also resend after a
          * certificate error, because the certificate may have been replaced by now. */

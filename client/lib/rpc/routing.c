@@ -173,6 +173,8 @@ static bool routing_most_nodes_failing(const struct client *client)
         !any_session_failing(&client->activity.disconnected))
         return false;
 
+    /* An overloaded node has refused the connection itself, so it is still at its address. A parked
+     * session does not try to connect, so it shows nothing. */
     uint32_t failing = 0, responding = 0;
     for (uint32_t i = 0; i < client->endpoint_count; i++) {
         const struct endpoint *endpoint = client->endpoints[i];
@@ -314,6 +316,8 @@ static struct endpoint **routing_endpoints(struct client *client, const struct m
     if (endpoints == NULL)
         return NULL;
 
+    /* Create the missing endpoints first, because that can fail. A node that this client has found
+     * at another address keeps that address (relocation.h). */
     for (uint32_t i = 0; i < map->node_count; i++) {
         struct map_node node;
         relocation_read_node(client, map, i, &node);
@@ -375,7 +379,8 @@ static void routing_follow_move(struct client *client, const struct endpoint *ol
     }
 }
 
-/* Replaces the current map. Reads and writes of keys are withdrawn first; other requests end. */
+/* Replaces the current map, and takes over `bytes` and `endpoints`. Reads and writes of keys are
+ * withdrawn first. Other requests end, unless nodes serve them in any epoch. */
 static void routing_map_swap(struct client *client, const struct map *map, uint8_t *bytes,
                              struct endpoint **endpoints, struct kho_now now)
 {
@@ -418,7 +423,8 @@ static void routing_map_swap(struct client *client, const struct map *map, uint8
     client_release(client, old_bytes);
 }
 
-/* Verifies a map and makes a copy of it current. No map becomes current in any other way. */
+/* Verifies a map and makes a copy of it current. No map becomes current in any other way. Returns 1
+ * or an error. */
 static int routing_map_replace(struct client *client, const struct map *next, struct kho_now now)
 {
     int status = routing_map_verify(client, next);

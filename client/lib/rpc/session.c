@@ -83,6 +83,8 @@ struct session *session_create(struct client *client, struct endpoint *endpoint,
     if (session == NULL)
         return NULL;
 
+    /* The session starts in a backoff that is already over, so the next tick connects it. A key op
+     * sums the `id_hash` of its sessions to identify its set of replicas. */
     session->endpoint = endpoint;
     session->shard = shard;
     session->id_hash = (uint32_t)XXH3_64bits_withSeed(endpoint->address, strlen(endpoint->address),
@@ -175,7 +177,8 @@ static void session_backoff(struct client *client, struct session *session, stru
     session->retry_ns = now.mono_ns + half + kho_random_below(&client->random, half + 1);
 
     /* The first attempt after `unavailable_after` decides whether the node is unreachable, so the
-     * backoff must not delay it. */
+     * backoff must not delay it. No such decision is due for an overloaded node, or for a slow one
+     * that the client has chosen to wait for. */
     uint64_t decisive_ns =
         kho_max(session->down_since_ns + client->unavailable_after_ns, now.mono_ns + CLIENT_MS_NS);
     if (!session->unreachable && !session->awaited && !session_overloaded(session))
@@ -228,6 +231,8 @@ static void session_connect(struct client *client, struct session *session, stru
          * towards declaring it unreachable. */
         reachability_reset(session, now);
     session_state_set(client, session, SESSION_CONNECTING, now);
+
+    /* Note which certificates this connection uses, so that it is renewed if they are replaced. */
     session->crypto_serial = client->crypto_serial;
     if (session_conn_open(client, session) != 0) {
         session->renewal = SESSION_RENEWAL_NONE;
@@ -275,6 +280,8 @@ void session_break(struct client *client, struct session *session, int error, st
     if (session->state == SESSION_BACKOFF || session->state == SESSION_CLOSING)
         return;
 
+    /* Only the loss of a working connection to a node of the map affects quorums. An eviction does
+     * not, because that node is still running. */
     bool seed = session->endpoint != NULL && session->endpoint->seed && !session->endpoint->adhoc;
     if (session->state == SESSION_UP && !session->incarnation_mismatch && !seed &&
         error != KHO_ECONNLIMIT) {
@@ -344,6 +351,8 @@ static void session_hello_send(struct client *client, struct session *session, s
         hello.cluster = client->map.cluster;
         hello.epoch = client->map.epoch;
     }
+
+    /* Ask whether the shard knows of lost commits, and report a loss that it denied (R16.6). */
     rollback_ask(client, session, &hello);
 
     wire_hello_client_encode(&hello, session->hello_bytes);
@@ -444,6 +453,8 @@ static bool session_up(struct client *client, struct session *session, struct kh
     session->waiting_since_ns = now.mono_ns;
     session->renewal = SESSION_RENEWAL_NONE;
 
+    /* A peer with another incarnation is not the node of our map, so that node's outage
+     * continues. */
     if (!session->incarnation_mismatch) {
         reachability_reset(session, now);
         session->error = 0;
@@ -631,6 +642,7 @@ static void sessions_check_certificates(struct client *client, struct kho_now no
     struct session *due = NULL;
     bool blocked = false, draining = false;
 
+    /* A session that changes below sets this to 0, so that the next step checks again. */
     client->trust_check_s = UINT64_MAX;
     QUEUE_FOREACH (link, &client->sessions) {
         struct session *session = KHO_CONTAINER_OF(link, struct session, link);
@@ -781,7 +793,7 @@ void sessions_deactivate(struct client *client)
         activity->disconnected_due_ns = CLIENT_NEVER;
 
     /* Each step visits only the active sessions. An idle one needs no visit, and a disconnected one
-     * only at its deadline. */
+     * only at its deadline. A retired one stays active, where session_free_retired() finds it. */
     QUEUE_FOREACH_SAFE (link, &activity->active) {
         struct session *session = activity_session(link);
         bool idle = session_is_idle(session);

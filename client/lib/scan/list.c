@@ -463,6 +463,7 @@ static void list_reconcile(struct client *client, struct list *list, struct kho_
     struct reconcile *reconcile = &list->reconcile;
     list_set_phase(list, LIST_RECONCILE);
 
+    /* All entries of a batch have the same replicas, so the first one stands for all. */
     reconcile->collection = list->collection;
     reconcile->replicas =
         (uint8_t)placements_nodes(&client->map, list->batch[0].position.partition, list->replicas,
@@ -513,6 +514,8 @@ static enum list_verdict list_process_entry(struct client *client, struct list *
     bool enough = entry->chosen || KHO_MUTATION(list_returns_unchosen);
     bool settled = enough && entry->state == WIRE_PRESENT;
 
+    /* A tombstone that is not chosen may still be overruled, so it is reconciled like a value. A
+     * scan may have its own reason to skip an entry. */
     if ((enough && entry->state == WIRE_TOMBSTONE) ||
         (list->part != NULL && list->part->should_skip(client, list->part, entry, settled))) {
         list->skipped++;
@@ -653,6 +656,8 @@ static uint64_t list_offset(struct position position)
 static void list_merged(struct client *client, struct merge *merge, int status, struct kho_now now)
 {
     struct list *list = merge->owner;
+
+    /* The merge has ended, so the call's deadline replaces the timer for hedging. */
     call_timer_set(client, &list->call, list->call.deadline_ns);
     if (status != 0) {
         list_retry(client, list, status, now);
@@ -752,6 +757,8 @@ static void list_start_range(struct client *client, struct list *list, struct kh
         return;
     }
 
+    /* If the tags differ, the name now belongs to another collection than the one that the listing
+     * began with. */
     struct map_collection collection;
     map_collection(map, (uint32_t)index, &collection);
     if (list->collection_tag != 0 && list->collection_tag != list_collection_tag(collection.id)) {
@@ -909,6 +916,7 @@ static int list_begin(struct client *client, enum client_verb verb, const char *
     if (list == NULL)
         return -ENOMEM;
 
+    /* `range_entries` is only a first guess. list_merged() adapts it to the records' size. */
     list->phase = LIST_WAIT;
     memcpy(list->name, collection, strlen(collection) + 1);
     list->from = list->cursor = at;

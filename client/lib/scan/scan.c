@@ -127,9 +127,10 @@ static int scan_init_partitions(struct client *client, struct kho_scan *scan)
 }
 
 /* Looks up the collection's name in the current map, and copies its id and settings. If the name
- * now belongs to another collection, the scan switches to that one only if it has not listed any
- * range yet. Returns 0, or an error if the scan's collection has been moved to the trash, or holds
- * objects that the caller must not see. */
+ * now belongs to another collection, the scan switches to that one unless a listed range or an
+ * owner has fixed its collection. Returns 0, or an error if the scan's collection has been moved to
+ * the trash, needs a feature that this client lacks, or holds objects that the caller must not
+ * see. */
 static int scan_follow_name(const struct client *client, struct kho_scan *scan)
 {
     struct map_collection collection;

@@ -110,6 +110,8 @@ static void plan_responded(struct client *client, struct request *request, int s
 {
     struct kho_scan *scan = request->owner;
     uint32_t node = (uint32_t)request->user_data;
+
+    /* This only sets the page's timer, so the page sees the outcome of the steps below. */
     scan_wake(client, scan, now);
 
     /* Under a new map, the index may belong to another node. The scan stays in SCAN_PLAN, and
@@ -216,7 +218,9 @@ int scan_plan(struct client *client, struct kho_scan *scan, struct kho_now now)
         scan->part.modes[p] = LIST_MODE_SKIP;
     }
 
-    if (own_allowance(client).is_low) { /* the nodes adapt only a listing's pages to a rate limit */
+    /* Under a low rate limit, all remaining partitions are listed. The nodes adapt the pages of a
+     * listing to that limit, but not those of a stream. */
+    if (own_allowance(client).is_low) {
         for (uint32_t p = 0; p < scan->partition_count; p++)
             if (!scan->partitions[p].planned)
                 plan_add(scan, p);

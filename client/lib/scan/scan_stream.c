@@ -39,6 +39,7 @@ struct stream_frame {
 
 void scan_stream_begin(struct kho_scan *scan)
 {
+    /* After its fixed part, the request has one byte per partition, and then the collection. */
     uint8_t *wanted = scan->request_body + WIRE_STREAM_REQUEST;
     scan->pending = 0;
     for (uint32_t p = 0; p < scan->partition_count; p++) {
@@ -55,6 +56,7 @@ void scan_stream_begin(struct kho_scan *scan)
         memset(wanted, 0, scan->partition_count);
     kho_store32(wanted + scan->partition_count, scan->part.collection);
 
+    /* The stream may cost as much as reading each pending record on its own would. */
     scan->stream.position = (struct wire_stream_position){0};
     scan->stream.budget_bytes = scan->pending * STREAM_RECORD_COST_BYTES;
     scan->stream.failure_score = 0;
@@ -169,6 +171,7 @@ static void stream_request(struct client *client, struct kho_scan *scan, struct 
         stream->frame_bytes >= STREAM_READ_AHEAD_BYTES)
         return;
 
+    /* A new map may have renumbered or removed the source since the plan. */
     int node = map_node_by_incarnation(&client->map, &scan->source.incarnation);
     if (node < 0 || scan->source.shard >= client->endpoints[node]->shards)
         return;

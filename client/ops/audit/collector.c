@@ -163,6 +163,8 @@ static void blocks_add(struct source *source, const struct kho_audit_result *res
     struct collector *collector = source->collector;
     struct item *items = abort_if_null(calloc(result->count, sizeof *items));
     uint16_t logged = 0; /* flaws already logged, so that a hostile node cannot flood the log */
+
+    /* libkho has already checked the blocks' headers, so they can be decoded. */
     for (size_t i = 0, at = 0; i < result->count; at += items[i++].header.length) {
         items[i].block = result->blocks + at;
         int status = audit_header_decode(items[i].block, result->len - at, &items[i].header);
@@ -257,6 +259,7 @@ static void source_advanced(struct source *source, const struct kho_audit_result
         source->goal = 0;
         source->done = source->collector->once;
     } else if (!progressed && source->collector->once) {
+        /* A single run retries nothing, so a shard that stops short of its goal has failed. */
         source_failed(source, source->rewound ? KHO_EROLLEDBACK : KHO_EDAMAGED);
     }
 }
@@ -275,7 +278,9 @@ static void response_cb(struct kho *client, int status, const struct kho_audit_r
     if (collector->error != 0 || collector->finishing || chain_of(source)->departed)
         return;
 
-    /* Count failed reads, not time, so that no block is skipped just because its node was down. */
+    /* Count failed reads, not time, so that no block is skipped just because its node was down.
+     * Once there are enough, the next request asks only for the bounds of the log, with which
+     * unreadable_skip() finds the block. */
     if (status == KHO_EDAMAGED && !source->skipping) {
         source->skipping = source->unreadable >= collector->skip_after_s / RETRY_S;
         if (source->skipping)
@@ -608,6 +613,8 @@ static int archive_fill(struct collector *collector, struct ops_error *error)
     struct ops_progress progress = {.what = "collect"};
     struct sealer *sealer = &collector->sealer;
     double expire_s = 0, reload_s = 0;
+
+    /* Clearing `map_hash` makes map_follow() archive the map and create the sources again. */
     collector->blocks = collector->bytes = collector->map_hash = 0;
     collector->error = collector->shard_error = 0;
     do {

@@ -115,6 +115,7 @@ const char *key_shell_word(const void *key, size_t len, struct key_text *text, b
     }
     *to = '\0';
 
+    /* A text key that looks like a UUID would otherwise be read back as 16 bytes. */
     *ret_escaped |= escape_uuid_lookalike(text);
     return text->text;
 }

@@ -22,6 +22,7 @@ int state_file_read(const char *path, size_t count_min, uint64_t **ret_numbers)
     if (fd < 0)
         return -errno;
 
+    /* A file that is too long, or that is read only in part, fails its checksum below. */
     off_t size = lseek(fd, 0, SEEK_END);
     int status = size < 0 ? -errno : 0;
     size_t len = size < 0 ? 0 : kho_min((uint64_t)size, FILE_MAX);

@@ -173,7 +173,9 @@ void connection_close(struct connection *connection)
     else
         connection->closed = true;
 
-    /* Give lagging replicas time to store the writes that the client retains. */
+    /* Give lagging replicas time to store the writes that the client retains. The short wait is
+     * repeated while a replica is merely busy. With `lingers`, it lasts until the client has
+     * closed. */
     uv_update_time(&connection->loop);
     uint64_t until_ms = uv_now(&connection->loop) + CLOSE_LAGGING_MS;
     do {

@@ -15,6 +15,8 @@ struct hold *holds_list(const struct kho_cluster_info *info, const char *case_id
         const struct kho_collection_info *one = &info->collections[i];
         char id[HOLD_NAME_SIZE];
         kho_hold_case(one->name, id);
+
+        /* A released hold is in the trash (R14.7). */
         if (one->kind != KHO_COLLECTION_HOLD || one->state == KHO_COLLECTION_TRASHED ||
             (case_id != NULL && strcmp(id, case_id) != 0))
             continue;

@@ -140,6 +140,8 @@ bool peers_may_have_moved(const struct connection *connection)
 {
     struct peers failed = peers_get(connection->client);
     bool suspected = false;
+
+    /* The nodes come first in the list, so its first entry shows whether any node has failed. */
     if (failed.count > 0 && failed.errors[0].kind == KHO_PEER_NODE && !connection->located) {
         char *listed = topology_addresses(connection->client);
         struct address seed;

@@ -55,6 +55,7 @@ int target_options(const struct target *target, struct kho_options **ret_options
     uint8_t cluster_id[LOCAL_CLUSTER_ID];
     char text[2 * LOCAL_CLUSTER_ID + 1];
 
+    /* If the user has named no certificate, an error must say whose certificate was tried. */
     int rc = kho_options_set(options, "certs", target_certs(target));
     const char *owner = rc != 0 && target->certs == NULL ? "the local cluster's admin: " : "";
     if (rc == 0)

@@ -306,6 +306,7 @@ static uint32_t predict_change(struct kho_map_node *nodes, uint32_t count,
         count++;
     }
 
+    /* These are the states in which the rebalance will leave the node. */
     if (change->verb == KHO_NODE_DRAIN || change->verb == KHO_NODE_REMOVE)
         node->state = KHO_STATE_OUT;
     else if (change->verb == KHO_NODE_ADD || change->verb == KHO_NODE_UNDRAIN ||

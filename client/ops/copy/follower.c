@@ -333,6 +333,8 @@ int follower_next(struct follower *follower, int timeout_ms, struct page *ret_pa
             step_begin(follower, FOLLOWER_REPLACED);
         }
 
+        /* The page shows the batch's records. Their chunks' values belong to the completion of the
+         * get, which the caller releases. */
         page.completion.records = batch->records;
         page.completion.count = batch->count;
         *ret_page = page;

@@ -47,6 +47,9 @@ static int feed_next(struct pages *pages, int timeout_ms, struct page *ret_page)
         return rc == -ETIMEDOUT ? 0 : rc;
 
     pages->tag = 0;
+
+    /* A positive status counts records that have failed. A copy must not skip those, so the whole
+     * page fails. */
     if (page.status != 0) {
         rc = page.status < 0 ? page.status : KHO_EDAMAGED;
         remote_note_denial(pages->remote, rc, page.detail);

@@ -322,7 +322,8 @@ void remote_report_target(struct remote *remote, const char *prefix, const char 
         return;
     }
 
-    /* All further targets have the same stamp, so that one waiver covers them. */
+    /* No number is left. All targets without one report the same `point` and `started_at_ms`, so
+     * that one waiver covers them. */
     record.point = record.started_at_ms = 0;
     record.failed_at_ms = wall_clock_ms();
     (void)remote_report(remote, prefix, more, run_record_encode(&record), true);

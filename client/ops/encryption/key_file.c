@@ -84,6 +84,7 @@ static int old_lines_append(const char *path, struct change *change)
         line += line_len;
     }
 
+    /* The new key must not make the file longer than its readers accept. */
     return status == 0 && change->len > KEY_SOURCE_TEXT_MAX ? -EFBIG : status;
 }
 

@@ -91,6 +91,7 @@ static int explain_failure(const struct erase *erase, int status, bool has_recei
     case KHO_EDENIED:
         return ops_fail(erase->error, status, "%s: %s", name, ops_strerror(status));
     default:
+        /* An erasure can simply be repeated, so a write in doubt needs no advice of its own. */
         return ops_fail(erase->error, status == KHO_EINDOUBT ? KHO_EUNAVAILABLE : status,
                         "%s: %s; some records may have been deleted without a receipt, so run "
                         "the same command again",

@@ -167,6 +167,8 @@ int forgery_check(struct forgery_search *search, const struct kho_collection_inf
     struct connection *connection = search->connection;
     struct ledger ledger = {.proceed = search->proceed, .arg = search->arg};
     struct ledger_mark mark = {.identity = ledger_identity(connection, collection->dataset)};
+
+    /* The data set has no ledger, so nothing can be suppressed. */
     if (mark.identity == 0)
         return 0;
 
@@ -263,7 +265,9 @@ int forgery_rotate(struct forgery_search *search, const struct kho_collection_in
     if (rc == 0 && (rc = walk_list(&walk, search->connection, collection->name)) != 0)
         ops_fail(error, rc, "cannot list '%s': %s", collection->name, ops_strerror(rc));
 
-    if (!ledger_view_has_failed(&rotating.view)) { /* otherwise the next step repeats this one */
+    /* If a look-up in the ledger has failed, the position stays, so that the next step repeats this
+     * one. */
+    if (!ledger_view_has_failed(&rotating.view)) {
         /* After the collection's end, the id is one higher, which selects the next collection. */
         position->id = collection->id + walk.complete;
         position->cursor = walk.complete ? (struct kho_cursor){{0}} : walk.cursor;

@@ -566,6 +566,8 @@ struct ledger_unlocated ledger_locate(struct ledger *ledger, struct connection *
          i++) {
         /* The time 0 would begin a first round, which omits old tombstones (R9.6). */
         uint64_t time_ms = oldest_ms > passes[i].margin_ms ? oldest_ms - passes[i].margin_ms : 1;
+
+        /* A failure only leaves entries unlocated, which the result shows. */
         (void)walk_changes_in_lanes(walk, connection, name, &passes[i].options, time_ms);
         unlocated = count_unlocated(ledger, &oldest_ms);
     }
@@ -749,7 +751,8 @@ static int applying_run(struct applying *applying, struct connection *connection
     const bool has_keys = applying->keys.count > 0;
 
     /* A kill could come between the deletes and the recompaction, so first tell ledger_catch_up().
-     */
+     * With `always_recompacts` that is unnecessary, because a repetition asks for the recompaction
+     * even if it finds no record. */
     if (status == 0 && !applying->always_recompacts && has_keys)
         (void)reserved_store(connection, HEALTH_KEY_RECOMPACTION, "");
     if (status == 0 && (applying->always_recompacts || has_keys))
@@ -820,6 +823,8 @@ void ledger_catch_up(struct connection *connection, struct kho_version *seen)
     if (!connection_has_collection(connection, HEALTH_COLLECTION))
         return;
 
+    /* applying_run() leaves this record as a request for a recompaction. The version stays 0 if
+     * there is none. */
     if (walk_keys(lookup, connection, HEALTH_COLLECTION, &request, 1) != 0 ||
         request.version.counter == 0)
         return;
@@ -868,6 +873,9 @@ int ledger_apply_new(struct ledger *ledger, struct connection *connection, const
     ledger->located_only = all || (deletions_copied && enough);
 
     int status = applying_run(&applying, connection, name, erased, error);
-    ledger->located_only = all; /* another collection may have the remaining ones */
+
+    /* The caller may apply the ledger to another collection next, which may have the keys that were
+     * not located here. */
+    ledger->located_only = all;
     return status;
 }

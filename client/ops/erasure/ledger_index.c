@@ -211,7 +211,9 @@ static void index_open(struct ledger_index *index, const struct connection *conn
         return;
 
     sqlite3_busy_handler(index->db, busy_cb, index->path);
-    execute(index, "PRAGMA page_size = 2048"); /* nearly every lookup is in another page */
+
+    /* Nearly every lookup is in another page, so small pages mean less to read. */
+    execute(index, "PRAGMA page_size = 2048");
     execute(index,
             "CREATE TABLE IF NOT EXISTS entries (id INTEGER PRIMARY KEY, body BLOB, checksum "
             "INTEGER)");
@@ -296,6 +298,9 @@ int ledger_index_update(struct ledger_index *index, const struct ledger *owner,
 {
     const struct walk walk = {
         .visit = entry_visit, .arg = index, .proceed = owner->proceed, .proceed_arg = owner->arg};
+
+    /* An index is valid for one set of ledgers. The identity 0 means that there is no ledger or, in
+     * `index`, that it is closed. */
     uint64_t identity = ledger_identity(connection, dataset);
     if (identity != index->identity)
         ledger_index_close(index);

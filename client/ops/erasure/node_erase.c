@@ -110,6 +110,8 @@ static int await_recompaction(const struct rebalance *rebalance, const char *nod
     /* The client has the CA, so a receipt stays unverified only if memory has run out. */
     if (status == 0 && call->receipt->state == KHO_RECEIPT_UNVERIFIED)
         return -ENOMEM;
+
+    /* A node that has become unreachable may only be restarting, so it is not given up. */
     return status == 0 && call->nodes[0].wait == KHO_WAIT_UNREACHABLE ? KHO_EUNAVAILABLE : status;
 }
 

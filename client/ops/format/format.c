@@ -232,6 +232,8 @@ bool splitter_line(struct splitter *s, size_t *ret_end, size_t *ret_next)
         return s->ended && s->overlong;
     }
 
+    /* Resume the search where the last call stopped, so that a long line is searched only once. The
+     * file's last line needs no terminator. */
     if (s->seen < s->scan)
         s->seen = s->scan;
     s->seen = (size_t)(format_find_line_end(s->bytes + s->seen, s->bytes + s->end) - s->bytes);

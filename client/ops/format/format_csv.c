@@ -172,6 +172,8 @@ static int refuse_unknown_delimiter(struct splitter *s)
         s->bytes + (s->end - s->begin < SAMPLE_MAX ? s->end : s->begin + SAMPLE_MAX);
     size_t line_len;
     (void)splitter_first_line(s, &line, &line_len);
+
+    /* Trailing spaces are padding, and must not be taken for a separator. */
     while (line_len > 0 && line[line_len - 1] == ' ')
         line_len--;
 
@@ -233,6 +235,7 @@ static int detect_rare_delimiter(struct splitter *s)
         return 1;
     }
 
+    /* The file seems to have one column, so it gets its format's usual delimiter. */
     s->csv.delimiter = s->options.format == &format_tsv ? '\t' : ',';
     return refuse_unknown_delimiter(s);
 }
@@ -330,6 +333,8 @@ static int csv_start(struct splitter *s)
     if (!splitter_first_line(s, &line, &len))
         return 0;
 
+    /* Refuse a file that seems to have another format, unless its "sep=" line or the options show
+     * that a table is meant. */
     bool first_row_known = s->csv.sep_line || s->options.force_header ||
                            (s->options.no_header && s->options.csv.delimiter != 0);
     if (!first_row_known && starts_like_document(line, len))
@@ -485,6 +490,8 @@ static int choose_key_column(struct splitter *s, const struct format_record *hea
     /* Without a name, the key is the first column, whose index 0 is already set. */
     if (name == NULL)
         return 0;
+
+    /* An exact name takes precedence over a padded one, and both over a column number. */
     if (header != NULL &&
         (find_named_column(s, header, index, false) || find_named_column(s, header, index, true))) {
         s->unverified_header_line = 0; /* A row in which --key names a column is a header. */
@@ -702,6 +709,7 @@ static int csv_key(struct splitter *s, struct format_record *record)
                              "it, or --header to skip it");
     s->unverified_header_line = 0;
 
+    /* Without a header, the first record sets the expected number of columns. */
     if (s->csv.columns == 0)
         s->csv.columns = (size_t)columns;
     for (size_t i = 0; i < s->key_template.count; i++)

@@ -75,6 +75,7 @@ static int add_key_field(struct splitter *s, struct format_record *record, size_
     uint64_t line = record->line;
     int found = 0;
 
+    /* The loop continues after a match, in order to find malformed lines and a repeated field. */
     for (const uint8_t *next; at < stanza_end; at = next, line++) {
         const uint8_t *end = format_find_line_end(at, stanza_end);
         next = end < stanza_end ? end + 1 : stanza_end;

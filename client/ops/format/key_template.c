@@ -6,7 +6,7 @@
 
 bool key_template_parse(struct key_template *key, const char *text)
 {
-    /* A text without braces is the name of a single field. */
+    /* A text without an opening brace is the name of a single field. */
     key->count = 1;
     key->fields[0] = text;
     key->literals[0] = key->literals[1] = "";

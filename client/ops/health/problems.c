@@ -192,6 +192,8 @@ static void add_failure(struct snapshot *snapshot, const struct snapshot_node *n
     char *cause = summary_of(peers_describe_error(node->cause));
     char *move = ops_format("%s %s", node->name, node->moved_to);
 
+    /* These facts serve all kinds of failure, whose texts each use only some of them. If several
+     * nodes have moved, the advised command updates them all at once. */
     struct finding *problem = finding_add(
         snapshot, failures[failure].code, node,
         FACTS({"since", since}, {"owner", node->owner != NULL ? node->owner->name : NULL},

@@ -210,12 +210,15 @@ static enum concern concern_of_missing(const struct snapshot *snapshot,
     bool empty = collection != NULL && snapshot->has_contents && collection->contents.records == 0;
     switch (protection->kind) {
     case PROTECTION_BACKUP:
+        /* An empty collection has nothing to lose. Any other that lacks a backup is a lapse if the
+         * cluster relies on backups. */
         if (empty)
             return SILENT;
         return reliance->backups ? LAPSE : reliance->production ? WARNING : SILENT;
     case PROTECTION_MIRROR:
         KHO_ASSERT(collection != NULL);
-        /* A grant alone may be left from a mirror that was ended on purpose. */
+        /* A mute mirror cannot report, and a mirrored copy shows that a mirror is expected. A grant
+         * alone may be left from a mirror that was ended on purpose. */
         if (protection->mute || collection->state == KHO_COLLECTION_MIRRORED)
             return LAPSE;
         return protection->granted || (reliance->mirrors && !empty) ? WARNING : SILENT;
@@ -226,6 +229,8 @@ static enum concern concern_of_missing(const struct snapshot *snapshot,
             return LAPSE;
         return reliance->production ? WARNING : SILENT;
     case PROTECTION_REPAIR:
+        /* A trial needs the daemon only if its records expire. Backups or expiry show that somebody
+         * relies on the cluster, so the absence is a lapse once the time for the setup is over. */
         if (!reliance->production && !reliance->retention)
             return SILENT;
         return reliance->settled && (reliance->backups || reliance->retention) ? LAPSE : WARNING;
@@ -247,6 +252,8 @@ static enum remedy_code remedy_of(const struct snapshot *snapshot,
     bool denied = strcmp(protection->report.code, status_code_name(KHO_EDENIED)) == 0;
     bool foreign = strcmp(protection->report.code, status_code_name(OPS_EFOREIGN)) == 0;
     bool idle_local = snapshot->local_dir != NULL && protection->report.failed_at_ms == 0;
+
+    /* A local cluster starts no repair daemon, so without a failure there is no job to check. */
     if (protection->kind == PROTECTION_REPAIR)
         return idle_local ? REMEDY_start_local_repair : REMEDY_check_job;
     if (protection->kind == PROTECTION_BACKUP && denied)
@@ -259,6 +266,8 @@ static enum remedy_code remedy_of(const struct snapshot *snapshot,
         return REMEDY_grant_report;
     if (protection->kind == PROTECTION_ARCHIVE && damaged)
         return REMEDY_verify_archive;
+
+    /* A subject means that the check has found a flaw, which the job keeps as a finding. */
     if (kinds[protection->kind].code == FINDING_check_lapsed &&
         protection->report.subject[0] != '\0')
         return REMEDY_review_findings;
@@ -274,8 +283,9 @@ static void judge(struct snapshot *snapshot, const struct protection *protection
         report->started_at_ms != 0 && report->valid_ms != 0 && age_s > report->valid_ms / 1000;
     enum concern concern = protection->filling ? WARNING : LAPSE;
 
-    /* The first description that applies is used. If none does, there is no finding. The last
-     * of `health_targets` stands for all targets that have got no report of their own. */
+    /* The first description that applies is used. If none does, there is no finding. The last of
+     * `health_targets` stands for all targets that have got no report of their own. From the backup
+     * job, KHO_ERECEIPT means that a ledger seems to have a forged entry. */
     struct small_text age;
     char *state = NULL;
     if (overdue && report->started_at_ms > snapshot->taken_at_ms)
@@ -398,6 +408,8 @@ static void judge_directory(struct snapshot *snapshot, const struct protection *
         warning->protection = protection;
     }
 
+    /* A failure means that the directory has changed (directory_watch.h). The fact "archive"
+     * selects the message for an audit archive. */
     if (report->failed_at_ms == 0 || protection->waived)
         return;
     const char *state = strcmp(report->code, DIRECTORY_SHRUNK) == 0
@@ -439,7 +451,8 @@ static void judge_alarm(struct snapshot *snapshot, const struct protection *prot
     if (!protection->alarms.incomplete)
         return;
 
-    /* One finding stands for all alarms that the report does not name. */
+    /* One finding stands for all alarms that the report does not name. Collections are usually
+     * dropped on purpose, so ALARM_GONE is no lapse. */
     bool gone = strcmp(report->code, alarm_texts[ALARM_GONE].name) == 0;
     struct finding *finding =
         finding_add(snapshot, FINDING_backup_alarm, NULL,
@@ -467,6 +480,7 @@ void protections_judge(struct snapshot *snapshot, bool audit_blocked)
             snapshot_collection(snapshot, one->subject)->state == KHO_COLLECTION_LIVE;
     }
 
+    /* The first node stands for all, because a cluster normally uses loopback for all or none. */
     reliance.settled = snapshot->local_dir == NULL &&
                        snapshot->taken_at_ms > snapshot->map_changed_at_ms + SETUP_MS;
     reliance.production = address_scope(snapshot->nodes.items[0].address) != ADDRESS_LOOPBACK;

@@ -87,8 +87,8 @@ void slow_disks_find(struct connection *connection, struct snapshot *snapshot)
         node->disk_slow = node->health.can_write && node->health.partitions > 0 &&
                           stands_out(snapshot, NULL, node, latency_us(node, NULL), SUSPECT_FACTOR);
 
-    /* The percentile only raises a suspicion. A node counts as slow if it stays so in every
-     * round. */
+    /* The percentile only raises a suspicion. A node counts as slow if it stays so in every round.
+     * If a survey fails, `now` stays NULL, which clears all suspects. */
     uint64_t until_ms = uv_now(&connection->loop) + WATCH_MS;
     bool is_last = false;
     for (unsigned round = 1; !is_last && has_suspect(snapshot); round++) {

@@ -315,7 +315,8 @@ static void measure(struct collector *collector)
     uint32_t deadline_ms = deadline_of_query(collector);
     find_moved_nodes(collector);
 
-    /* The digests are awaited only after the progress has been fetched, so that the two overlap. */
+    /* The digests are awaited only after the progress has been fetched, so that the two overlap.
+     * With a silent node there is no second sample, which would wait for that node again. */
     bool reused = reuse_contents(snapshot, collector->previous, options->contents_interval_ms);
     int rc = reused ? 0 : kho_verify(connection->client, NULL, deadline_ms, digests_cb, collector);
     snapshot->fewest_shards = topology_fewest_shards(connection->client);
@@ -334,6 +335,9 @@ static void measure(struct collector *collector)
     exchange_records(collector);
     if (options->probe && snapshot->probe.status == 0)
         probe(collector);
+
+    /* The watch repeats the probe and queries all nodes in each round, so it needs a probe that
+     * works, and would keep waiting for a silent node. */
     if (snapshot->probe.outcome == PROBE_PASSED && !collector->node_silent)
         slow_disks_find(connection, snapshot);
 }

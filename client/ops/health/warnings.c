@@ -225,8 +225,8 @@ static bool certificate_is_old(const struct snapshot_principal *principal, uint6
     return principal->ends_at_ms != 0 && left_ms * parts <= life_ms;
 }
 
-/* Warns about certificates that expire soon: the one that signed the map if `of_signer` is set,
- * else all others. Those share one warning, which names the first to expire. */
+/* Warns about certificates that expire soon or have expired: the one that signed the map if
+ * `of_signer` is set, else all others. Those share one warning, which names the first to expire. */
 static void warn_certificates(struct snapshot *snapshot, bool of_signer)
 {
     const struct snapshot_principal *first = NULL;

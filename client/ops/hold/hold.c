@@ -358,6 +358,8 @@ static int source_find(struct adding *adding)
     int rc = remote_find(adding->remote, options->collection, &adding->source);
     if (rc != 0)
         return ops_fail(adding->error, rc, "cannot get the cluster map: %s", ops_strerror(rc));
+
+    /* remote_find() returns the settings without their name. */
     adding->source.name = options->collection;
 
     if (source->id == 0)

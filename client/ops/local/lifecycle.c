@@ -138,7 +138,8 @@ static int start_gateway(const struct local *local, const struct ops_observer *o
     return rc != 0 ? rc : local_start(local, &gateway, 1, error);
 }
 
-/* Starts the nodes and etcd, and gives the nodes their first or the current map. */
+/* Starts the nodes and any etcd, and gives the nodes their first or the current map. If there is an
+ * etcd, it then becomes the map authority. */
 static int start_nodes(const struct local *local, const struct target *target,
                        const struct ops_observer *observer, struct ops_error *error)
 {
@@ -168,6 +169,8 @@ int local_up(struct local *local, struct local_extras extras, const struct ops_o
     char seeds[LOCAL_SEEDS_SIZE];
     const struct target target = target_of(local, seeds);
     int rc = 0;
+
+    /* A process whose port is 0 is not yet part of the cluster's description. */
     if (extras.etcd && local->etcd.port == 0) {
         local_add_etcd(local);
         rc = local_save(local, error);

@@ -104,6 +104,7 @@ static bool is_node(pid_t pid, const struct local *local, const struct local_nod
         return false;
     line[len] = '\0';
 
+    /* The arguments are separated by NULs, so as a string `line` is only the program's path. */
     const char *slash = strrchr(line, '/');
     if (strcmp(slash != NULL ? slash + 1 : line, program_of(node)) != 0)
         return false;

@@ -116,7 +116,8 @@ static int check_nodes(struct rebalance *rebalance, const struct kho_node_change
     return rc;
 }
 
-/* If the drain includes the map authority, makes another node the authority by force. */
+/* If the drain includes the map authority, and another node can take over, makes that node the
+ * authority. It uses force unless an ordinary handover works. */
 static int replace_lost_authority(const struct rebalance *rebalance,
                                   const struct kho_node_change *drain, struct ops_error *error)
 {
@@ -196,6 +197,9 @@ int node_change_run(struct rebalance *rebalance, struct kho_node_change wanted,
     bool authority_lost = wanted.force && (wanted.verb == KHO_NODE_SET_AUTHORITY || wanted.plan);
     if (!authority_lost)
         rc = connection_final_status(connection, rc);
+
+    /* A plan commits nothing, so only the last refresh shows whether the authority would
+     * respond. */
     if (rc == 0 && wanted.plan && !wanted.force)
         rc = connection_plan_status(connection, rebalance->observer);
 
@@ -241,6 +245,7 @@ void node_change_warn(const struct rebalance *rebalance, const struct kho_node_c
                  "share a zone fail together",
                  zones, plural(zones), info.replicas);
 
+    /* The search before the change may have found further nodes at new addresses. */
     if (rebalance->connection->located)
         warn_moved(client, observer);
     if (wanted->verb == KHO_NODE_SET_ADDRESS) {

@@ -313,6 +313,8 @@ int first_copy_step(struct track *track)
 {
     struct mirror *mirror = track->mirror;
     struct first_copy *job = mirror->first_copy;
+
+    /* The first step divides the copy among lanes, and a later one starts them. */
     if (track->claim.state.lane_count == 0) {
         divide(track);
         return 0;

@@ -179,6 +179,9 @@ static bool step_tracks(struct mirror *mirror, struct ops_error *result)
         if (!(once && track->ended) && copy_now_s() >= track->failure.retry_s) {
             int rc = track_step(track);
             bool failed = note_result(mirror, &track->failure, track->name, rc);
+
+            /* With `once`, each track fails only once, so the result lists all failures. A daemon
+             * keeps only the latest. */
             if (failed && result->status != 0 && once)
                 ops_detail(result, "%s: %s", track->name, mirror->error->message);
             else if (failed)
@@ -214,6 +217,7 @@ static void report_target(struct mirror *mirror)
             until_ms = kho_min(until_ms, track->claim.state.copied_until_ms);
     }
 
+    /* The status takes the report's start as the time up to which the target is current. */
     struct run_record record = run_record_of(status, HEALTH_JOB_SILENT_MS);
     record.started_at_ms = kho_min(record.started_at_ms, until_ms);
 
@@ -270,12 +274,16 @@ static int finish(struct mirror *mirror, int status)
             reachable = rc == 0 || rc == -EBUSY;
             if (status == 0 && rc != 0)
                 status = mirror_claim_fail(&track->claim, rc, mirror->error);
+
+            /* The last report is awaited only if the track's latest step has worked, because a
+             * cluster may otherwise be down. */
             if (rc == 0)
                 session_report(track, track->failure.status == 0);
         }
         track_destroy(track);
     }
 
+    /* A request to stop is the normal end of a daemon, but leaves a run with `once` unfinished. */
     if (status == KHO_ECANCELED && mirror->options->once)
         ops_fail(mirror->error, status, "it was interrupted; run it again to continue");
     else if (status == 0 || status == KHO_ECANCELED)

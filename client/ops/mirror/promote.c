@@ -288,7 +288,8 @@ static bool has_auditor(const struct kho_policy *policy, const char *name)
     return false;
 }
 
-/* Adds the auditors of both clusters. Those that only one has need the admin's consent. */
+/* Chooses the auditors. One that only the source has needs the admin's consent. One that only the
+ * target has stays with `keeps_own` or `without_rules`, or if there would be none otherwise. */
 static void want_auditors(struct promotion *promotion, const struct kho_policy *target,
                           const struct kho_policy *source)
 {

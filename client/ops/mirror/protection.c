@@ -118,6 +118,9 @@ static int match_rules(struct track *track, const struct side *previous,
                      "the target's grant to %s on %s for '%s' is %s to match the source",
                      own->service, copy->name, own->purpose, effect);
         }
+
+        /* A grant without rights is removed. The loop runs backwards, so it has already seen the
+         * last grant, which takes its place. */
         if (own->rights == 0)
             wanted.grants[i] = wanted.grants[--wanted.grant_count];
     }
@@ -229,6 +232,7 @@ int protection_match_holds(struct track *track)
         if (is_sealed(copy))
             continue;
 
+        /* Until all holds are copied, session_report() counts the lag from this time. */
         if (track->hold_since_ms == 0)
             track->hold_since_ms = wall_clock_ms();
         if (copy == NULL)
@@ -466,7 +470,8 @@ static int store_entries(struct track *track, struct ledger *entries)
     if (rc <= 0)
         return rc;
 
-    /* Note up to where the entries are applied, so that a restart need only load the later ones. */
+    /* Note up to where the entries are applied, so that a restart need only load the later ones.
+     * The copy of another data set gets no mark, for the reason above. */
     if (!state->erasing) {
         rc = update_view(track);
         if (rc != 0)
@@ -481,7 +486,8 @@ static int store_entries(struct track *track, struct ledger *entries)
     ledger_add_all(&track->ledger, entries);
     track->erased_current = false;
 
-    /* Save first. Otherwise a crash could leave entries in the target that nobody applies. */
+    /* Save first. Otherwise a crash could leave entries in the target that nobody applies. The
+     * deletions behind the new entries may only arrive with the next round. */
     state->erasing = 1;
     state->deletions_copied = false;
     rc = session_save(track);

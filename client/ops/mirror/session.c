@@ -129,6 +129,7 @@ static int side_fetch(struct mirror *mirror, struct side *side)
         if (features_lacking(&view.additions, FEATURE_ADMINS, FEATURE_ANYWHERE))
             return KHO_EFEATURE;
 
+        /* The map has changed between the two fetches. */
         if (epoch != view.epoch)
             continue;
         side_install(mirror, side, map, len);
@@ -392,6 +393,8 @@ int stream_write(struct mirror *mirror, const struct stream *stream, const struc
         session_filter(page, ledger, mirror->options->observer, stream->from, &copy.count);
     copy.records = records;
 
+    /* The heartbeat continues during a long write. Its failure cancels the write only if the mirror
+     * must end. */
     copy_start(&copy);
     while (!copy_poll(&copy, POLL_MS))
         if (session_heartbeat(mirror) != 0 && mirror->stopped != 0)

@@ -202,6 +202,8 @@ static int match_drop(struct track *track, const struct view *view)
     /* Without this id, session_report() stops reporting a lag under the dropped name. */
     track->records.to_id = 0;
 
+    /* Each call makes one change of the map. An unfinished copy is deleted first, and the complete
+     * one then goes to the trash. */
     if (view->staging != NULL)
         return session_delete(mirror, view->staging_name);
     if (view->current == NULL)
@@ -335,6 +337,7 @@ static int match_copy(struct track *track, const struct view *view)
     if (to == NULL || !can_continue(track, view->source))
         return restart(track, view);
 
+    /* session_report() counts the lag of a first copy from this time. */
     if (!filling)
         track->filling_since_ms = 0;
     else if (track->filling_since_ms == 0)
@@ -346,7 +349,8 @@ static int match_copy(struct track *track, const struct view *view)
     return 0;
 }
 
-/* Makes at most one change of the target's map. Returns 0 if the maps match. */
+/* Makes at most one change of the target's map. Returns 0 if the maps match, SESSION_AGAIN if they
+ * must be compared again, or an error. */
 static int match_once(struct track *track)
 {
     struct mirror *mirror = track->mirror;
@@ -526,6 +530,8 @@ int track_step(struct track *track)
     /* After an error, streams may be closed, and the next comparison of the maps reopens them. */
     if (rc < 0)
         track->maps_serial = 0;
+
+    /* The lanes retry a temporary failure themselves, so they keep running after one. */
     if (rc < 0 && !copy_is_transient(rc))
         first_copy_stop(track);
 

@@ -304,6 +304,8 @@ bool ca_has_signed(const char *directory, const char *path)
     struct cert_path file, roots_path;
     STACK_OF(X509) *chain = NULL, *roots = NULL;
     bool found = false;
+
+    /* `path` may be a certificate directory instead of a certificate. */
     if (strlen(path) <= CERT_DIRECTORY_MAX && cert_file_exists(path, CREDENTIALS_CERTIFICATE))
         path = cert_path(path, CREDENTIALS_CERTIFICATE, &file);
 
@@ -471,8 +473,8 @@ static X509 *certify(const struct ca *ca, const struct ca_request *request, EVP_
     return certificate;
 }
 
-/* A renewal also generates a new key. A revocation ends when the revoked certificate expires, so it
- * would not cover a later certificate with the same key. */
+/* A renewal also generates a new key, unless the party supplies its own. A revocation ends when the
+ * revoked certificate expires, so it would not cover a later certificate with the same key. */
 int ca_issue(const struct ca *ca, const struct ca_request *request,
              const struct ops_observer *observer, struct ca_issued *ret_issued,
              struct ops_error *error)

@@ -395,6 +395,8 @@ int policy_entry_parse(struct kho_policy *policy, struct kho_collection_info *co
     if (collection != NULL && strcmp(word, "grant") != 0)
         return policy_setting_parse(collection, word, text, ret_entry, error);
 
+    /* Each parser may change the copy. It returns NULL on success, and otherwise the expected form,
+     * for the message. */
     char *copy = ops_format("%s", text);
     const char *form = "auditor, limit or revoke in this section";
     if (collection != NULL)

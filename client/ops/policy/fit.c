@@ -91,7 +91,8 @@ static int check_room(const struct policy_plan *plan, const struct map *map,
     bool recovers = (plan->flags & POLICY_RECOVER) != 0;
 
     /* The rules of a lost cluster do not count as growth, so the limit on rules cannot refuse them.
-     * Until the feature is on, that limit must hold for the sake of older admins. */
+     * Until the feature is on, that limit must hold for the sake of older admins. Such a policy may
+     * also use the space that a signed map reserves for revocations and rebalances. */
     if (recovers && feature_is_on(&map->additions, FEATURE_GRANTS))
         before.rules = after.rules;
     size_t excess = map_excess(before, after, &map->additions,

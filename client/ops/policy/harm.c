@@ -38,10 +38,11 @@ static bool harm_of_expiry(struct connection *connection, const char *name,
     int rc = expiry_lanes_run(&preview.expiry, connection);
     rc = rc != 0 ? rc : result->status;
 
-    /* If the records cannot be counted, the change is assumed to be harmful. */
     if (assumed->retention_s != 0)
         snprintf(cause, sizeof cause, "a retention of %s",
                  period_words(assumed->retention_s, &period));
+
+    /* If the records cannot be counted, the change is assumed to be harmful. */
     if (rc != 0)
         snprintf(ret_text, HARM_TEXT_SIZE,
                  "%s may permanently delete records of '%s', which cannot be counted now (%s)",

@@ -38,6 +38,9 @@ static int merge_collection(struct policy_plan *plan, struct kho_collection_info
         return ops_fail(error, refuse_setting(plan, wanted.name, "replicas"),
                         "%s: %u replicas exceed the cluster's %u; lower the number", wanted.name,
                         wanted.replicas, default_replicas);
+
+    /* policy_from_map() gives the cluster's count as 0, so any other spelling would look like a
+     * change. */
     if (wanted.replicas == default_replicas)
         wanted.replicas = 0;
 
@@ -107,7 +110,8 @@ static void merge_grants(struct policy_plan *plan)
             continue;
 
         /* A name in the trash may stand for other records in another cluster, so it gains nothing.
-         */
+         * With `replaces`, it gets back only what both the cluster and the policy grant. Otherwise
+         * its grants have not been removed above. */
         if (one->state == KHO_COLLECTION_TRASHED && !sets_trash) {
             const struct kho_grant *own = policy_grant(&plan->current, one->name, &grant.grant);
             if (!replaces || !policy_grant_restrict(&grant.grant, own))

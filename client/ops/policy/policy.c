@@ -117,6 +117,7 @@ int policy_commit(struct connection *connection, struct kho_security_change chan
     struct kho_map map = policy_map(connection);
     KHO_ASSERT(change.action < KHO_COUNT_OF(actions) && actions[change.action] != NULL);
 
+    /* An insecure cluster has no auditors. Say so before the next check reports a missing one. */
     if (change.auditor[0] != '\0' && rules_counts(&map).level == KHO_SECURITY_OFF)
         return ops_fail(error, KHO_EUNSIGNED, "%s", POLICY_NOT_SECURED);
 
@@ -191,5 +192,7 @@ int policy_commit_grant(struct connection *connection, struct kho_security_chang
 
     int rc = policy_commit(connection, *change, ret_changed, error);
     struct kho_map map = policy_map(connection);
+
+    /* A removal that has changed nothing fails, so that a mistyped name is noticed. */
     return rc == 0 && removes && !*ret_changed ? no_grant(&map, grant, collection, error) : rc;
 }

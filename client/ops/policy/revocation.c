@@ -63,7 +63,8 @@ static bool node_fingerprint(const struct revoker *revoker, const struct kho_map
     return known;
 }
 
-/* Refuses the key that the map authority uses, because nobody could change the map afterwards. */
+/* Refuses the key that the map authority uses, because nobody could change the map afterwards. It
+ * also fails if that node cannot be asked for its key. `force` skips the check. */
 static int check_not_authority(const struct revoker *revoker, const char *path,
                                const struct principal *principal, struct ops_error *error)
 {

@@ -26,7 +26,8 @@ struct revocation {
 int revoker_init(struct revoker *revoker, struct ops_error *error);
 void revoker_fini(struct revoker *revoker);
 /* Revokes a certificate, or that of a certificate directory. Returns 0, -EBUSY for the key of the
- * map authority, or an error of credentials_read_issued() or policy_commit(). */
+ * map authority, KHO_EAUTHORITYUNREACHABLE if that key cannot be determined, or an error of
+ * credentials_read_issued() or policy_commit(). */
 int revoker_revoke(const struct revoker *revoker, const char *path,
                    struct revocation *ret_revocation, struct ops_error *error);
 /* If `path` lies in a CA's directory, finds the certificates with which its principal can still

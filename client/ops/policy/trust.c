@@ -161,6 +161,8 @@ int policy_choose(struct connection *connection, struct policy_source *sources, 
 
     size_t chosen = 0;
     rc = choose_newest(candidates, count, &chosen, error);
+
+    /* A later release may have stored rules that this one would silently omit. */
     if (rc == 0 &&
         features_lacking(&candidates[chosen].map.additions, FEATURE_ADMINS, FEATURE_ANYWHERE))
         rc =

@@ -211,7 +211,8 @@ static void on_deleted(struct kho *client, const struct kho_result *results, siz
     page_end(expiry, 0);
 }
 
-/* Deletes the expired records among `results`, schedules the others, and then ends the page. */
+/* Deletes the expired records among `results`, schedules the others, and then ends the page. A dry
+ * run only counts the expired ones. */
 static void delete_expired(struct expiry *expiry, const struct kho_collection_info *settings,
                            const struct kho_result *results, size_t count)
 {
@@ -486,8 +487,11 @@ static void pass_end(struct expiry *expiry)
 static void on_timer(uv_timer_t *timer)
 {
     struct expiry *expiry = timer->data;
+
+    /* Keep the growing schedule within its share of the memory. DUE must not do that, because it
+     * relies on the order of the entries. */
     if (expiry->stage == EXPIRY_CHANGES || expiry->stage == EXPIRY_FIRST)
-        schedule_trim(expiry); /* DUE relies on the order of the entries */
+        schedule_trim(expiry);
 
     if (expiry->stage_ended || expiry->cancelled)
         expiry->stage = stage_close(expiry);
@@ -496,6 +500,8 @@ static void on_timer(uv_timer_t *timer)
         return;
     }
 
+    /* If the previous stage has ended, the new one must be opened first. The actor marks the reads
+     * as expiry in the audit log. */
     expiry->page_begun_ms = now_ms(expiry);
     expiry->page_bytes = 0;
     kho_set_actor(expiry->connection->client, KHO_ACTOR_EXPIRY);

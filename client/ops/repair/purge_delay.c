@@ -66,6 +66,7 @@ static int try_set(struct connection *connection, struct delay own)
     if (rc != 0 && rc != KHO_ENOTFOUND)
         return rc;
 
+    /* Keep the lines of the other points, and replace this point's. The time 0 only removes it. */
     for (const struct delay *one = delays.items; one < delays.items + delays.count; one++)
         if (one->id != own.id)
             len +=

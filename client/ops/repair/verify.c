@@ -98,6 +98,9 @@ static int lane_work(struct lane *lane, void *arg, struct ops_error *error)
         connection_refresh_if_missing(connection, options.collection);
     options.bytes_per_second = lanes_share_rate(lane->lanes, options.bytes_per_second);
     rc = kho_verify_deep(connection->client, &options, deep_cb, &own, &call);
+
+    /* A cancelled call still runs its callback, which uses `own`, so the loop waits for that
+     * too. */
     while (rc == 0 && !own.waited.done) {
         if (!lane_proceeds(lane))
             kho_cancel(connection->client, call);

@@ -156,6 +156,8 @@ void csv_layout_save(struct connection *connection, const char *collection,
         merged.header = old.header;
         merged.header_len = old.header_len;
     }
+
+    /* The ragged rows of an earlier import may still be in the collection. */
     merged.dialect.allow_ragged |= old.dialect.allow_ragged;
 
     /* Remember if the files have differed, so that an export can warn that its header may not fit

@@ -175,7 +175,8 @@ static void export_record(struct export_lane *own, const struct kho_result *resu
     enum format_fit fit = ex->format == &format_records ? FORMAT_FITS /* it can hold any bytes */
                                                         : format_fit(&own->validator, &record);
     bool json = fit != FORMAT_FITS && is_json(&record);
-    /* With its envelope, the record must still be small enough for an import. */
+    /* A JSON value from which an import would not get the key goes into an envelope, unless the
+     * user has named the key's field. The result must still be small enough for an import. */
     bool enveloped = json && format_is_json(ex->format) && ex->options->key_field == NULL &&
                      record.value_len <= KHO_VALUE_MAX - 2 * KEY_TEXT_MAX;
 
@@ -188,6 +189,8 @@ static void export_record(struct export_lane *own, const struct kho_result *resu
     }
     own->counts.other_keys += fit == FORMAT_OTHER_KEY && !enveloped;
 
+    /* A lane cannot know which record will be the array's first, so each gets a comma. write_page()
+     * replaces the first one. */
     if (ex->format == &format_json)
         append_text(own, ",\n");
     uint8_t prefix[FORMAT_PREFIX_MAX];

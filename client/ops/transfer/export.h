@@ -34,8 +34,9 @@ struct export_counts {
 };
 
 /* Returns 0 if the output was kept. If records were omitted, that output is FILE.part, not FILE.
- * Errors: OPS_EUSAGE if the CSV options do not fit the collection, OPS_EFAILED if an export to a
- * file omitted all records, the -errno of a failed write, or an error of the cluster. */
+ * Errors: OPS_EUSAGE if the CSV options do not fit the collection or it holds objects, OPS_EFAILED
+ * if an export to a file omitted all records, the -errno of a failed write, or an error of the
+ * cluster. */
 int export_run(struct connection *connection, const struct export_options *options,
                struct export_counts *ret_counts, struct ops_error *error);
 

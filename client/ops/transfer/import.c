@@ -107,6 +107,8 @@ static void report_slot(struct import *im, const struct batch *batch, const stru
     struct ops_error failure;
     bool differs = slot->status == KHO_ECHANGED;
 
+    /* Only the first error that stops the import gets advice and becomes its result. The others are
+     * reported per record. */
     ops_fail(&failure, differs ? OPS_EUSAGE : slot->status, "%s:%llu: %s: %s%s",
              im->options->splitter.source, (unsigned long long)slot->line,
              key_escape(batch->bytes + slot->key, slot->key_len, &key),
@@ -362,7 +364,9 @@ static void send_current(struct import *im)
     batch->if_absent = im->options->if_absent;
     batch->store_all = im->options->store_all;
 
-    /* If the keys are probably new, a conditional put saves the round trip of the stat. */
+    /* An erased key needs a stat, which shows whether its value has survived. A plain put needs
+     * none if all records are stored without the guard. If the keys are probably new, a conditional
+     * put saves the round trip of the stat. */
     batch->step = batch->has_erased                     ? BATCH_STAT
                   : batch->store_all && !batch->guarded ? BATCH_PUT
                   : im->keys_are_new                    ? BATCH_CREATE
@@ -714,8 +718,8 @@ static bool inspect_source(struct import *im)
 }
 
 /* Reads a regular file once before the import. This finds the last record of each key, so that
- * repeated runs store the same records. It also finds a file that cannot be read at all. Returns
- * false if the file has errors and no valid record. */
+ * repeated runs store the same records. Returns false if the file cannot be read or decoded to its
+ * end, or if it has errors and no valid record. */
 static bool look_ahead(struct import *im)
 {
     bool has_errors = false;

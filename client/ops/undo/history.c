@@ -213,8 +213,9 @@ static void keys_clear(struct history *history)
 
 /* --- Step 1 ----------------------------------------------------------------------------------- */
 
-/* Notes a key of this part that has changed since the period began, with its newest state. Returns
- * PART_FULL if the part needs too much memory and can still be halved. */
+/* Notes a key of this part that has changed since the period began, with its newest state. Of an
+ * object, only the head counts. Returns PART_FULL if the part needs too much memory and can still
+ * be halved, else 0. */
 static int change_cb(const struct kho_result *record, void *arg)
 {
     struct history *history = arg;
@@ -523,7 +524,8 @@ static void writers_find(struct history *history)
         key->undated = is_undated(history, key);
 
         /* Without an archive, the version alone selects a write (R17.1). With one, a gap may hide
-         * the earlier state of a selected key (R17.3). */
+         * the earlier state of a selected key (R17.3). A write in the period whose writer is
+         * unknown may be a selected one, so its key counts as affected. */
         if (key->writer != WRITER_SELECTED && !in_period(history, key->newest.version))
             key->writer = WRITER_OTHER;
         else if (!audited)

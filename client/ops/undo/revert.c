@@ -262,6 +262,9 @@ static int head_write(struct revert *revert, struct changed_key *key, const stru
     head.info.time_ms = wall_clock_ms();
     revert->committing = key;
     int rc = head_commit(&revert->history->store, name_of(key), &head, &options);
+
+    /* commit_check() gives -ESTALE if the key is no longer in a selected state, which then
+     * stays. */
     if (rc != 0 && rc != -ESTALE)
         return rc;
 
@@ -296,8 +299,9 @@ static int key_settle(struct revert *revert, size_t index, const struct kho_resu
     }
 
     guard_condition(&revert->guarded[index], &item);
-    /* The end of the retention must not become an expiry time. That would outlast a later update of
-     * the record or a longer retention, and so delete a current record. */
+    /* The record gets back only its own expiry time, and not the end of its former retention. That
+     * would outlast a later update of the record or a longer retention, and so delete a current
+     * record. */
     if (history->settings.expiry)
         item.expires_s = key->saved.expires_s;
 
@@ -423,6 +427,8 @@ static int record_cb(const struct kho_result *record, void *arg)
         history_compare(history, record->version, key->saved.version) != 0)
         return 0;
 
+    /* Chunks are uploaded only for an object that is going to be reverted. For any other, the head
+     * is enough to find the outcome. */
     if (fields.kind == OBJECT_KEY_CHUNK) {
         bool wanted = !history->options->plan && key->writer == WRITER_SELECTED &&
                       goal_of(revert, key) == UNDO_REVERTED;

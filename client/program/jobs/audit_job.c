@@ -141,7 +141,8 @@ static void check_step(struct audit_state *state)
         if (check->status != 0)
             state->verified.started_at_ms = intact_ms;
 
-        /* In an archive's report, `point` holds the number of flaws. */
+        /* In an archive's report, `point` holds the number of flaws. The new result is reported at
+         * once. */
         state->verified.point = check->flaws;
         state->verified.rotation_ms = check->rotation_ms;
         state->report_due_ms = 0;

@@ -71,7 +71,8 @@ static int derive_target(const struct args *args, const struct target *source,
     if (ret_target->etcd.endpoints == NULL)
         ret_target->etcd = (struct target_etcd){.user = NULL};
 
-    /* Check the options now. If they were invalid, the mirror would try to connect forever. */
+    /* Check the options now. If they were invalid, the mirror would try to connect forever.
+     * Unusable certificate files become OPS_EUSAGE, so that systemd does not restart the job. */
     int rc = target_options(ret_target, &checked, error);
     const char *problem = rc != 0 ? error->message : kho_options_error(checked);
     if (problem != NULL)

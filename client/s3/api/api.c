@@ -108,7 +108,8 @@ static bool is_conditional(const struct route *route)
                                    route->finish == multipart_complete);
 }
 
-/* Returns false if the header asks for something that the operation would not do. */
+/* Returns false if the header asks for something that the operation would not do. A header in
+ * FEATURES asks for nothing if it is empty. */
 static bool header_is_honoured(const struct call *call, const struct s3_field *header)
 {
     const struct route *route = call->route;

@@ -50,6 +50,8 @@ bool bucket_list(struct call *call)
     }
     qsort(names, count, sizeof *names, name_compare);
 
+    /* The token for the next page is the last name of this one. The map does not record when a
+     * collection was created, so each date is 0. */
     struct xml xml;
     xml_begin(&xml, "ListAllMyBucketsResult");
     xml_owner(&xml, "Owner");
@@ -118,6 +120,7 @@ bool bucket_create(struct call *call)
             return s3_fail_with(request, S3_INVALID_BUCKET_NAME,
                                 "Use 3 to 63 of a-z, 0-9, '.' and '-', and not the prefix 'kho.'.");
 
+        /* Another request may have created the bucket meanwhile, which counts as success. */
         status = kho_blocking_call(call->api->client, &creation, NULL);
         if (status == 0 || status == KHO_ECOLLECTIONEXISTS)
             status = bucket_find(call, request->bucket, CACHED_MAP, &call->bucket);

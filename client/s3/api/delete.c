@@ -40,7 +40,7 @@ bool delete_object(struct call *call)
 }
 
 /* Adds an element of the request to the batch. Returns false if it is unknown, repeated or beyond
- * the limit. At the end of an item, `field` is NULL. */
+ * the limit, or if an item has no key. At the end of an item, `field` is NULL. */
 static bool on_element(const char *item, const char *field, const char *text, void *arg)
 {
     struct batch *batch = arg;

@@ -95,6 +95,8 @@ static bool parse(struct call *call, struct listing *listing)
         (strcmp(version, "null") != 0 || listing->marker.len == 0))
         return refuse(listing, "version-id-marker", "'null', and needs a key-marker");
 
+    /* In S3, only ListObjectsV2 omits the owner by default. Only it has a continuation token, which
+     * replaces the marker. */
     listing->url_encoded = encoding != NULL;
     listing->with_owner = listing->kind != LISTING_OBJECTS_V2 ||
                           strcmp(s3_parameter_or(listing->request, "fetch-owner", ""), "true") == 0;
@@ -422,6 +424,8 @@ bool list_keys(struct call *call)
     if (!s3_reserve(request, bytes))
         return false;
 
+    /* A page may come from the gateway's own table, so the look-ups of heads and page_audit() let
+     * the nodes log what the caller sees. */
     int error = bucket->objects ? page_read_heads(&listing, call->api->client, bucket->name) : 0;
     if (error == 0)
         error = page_audit(&listing, call);

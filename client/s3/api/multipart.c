@@ -70,6 +70,7 @@ bool multipart_create(struct call *call)
         !metadata_from_headers(call, &metadata))
         return false;
 
+    /* This checksum has no value yet. It only records the algorithm and the type for the parts. */
     const struct object_checksum checksum = checksum_store(&chosen, composite);
     if (!call_check(
             call, object_upload_create(&call->bucket.store, call->name, metadata, &checksum, &id)))
@@ -173,7 +174,8 @@ static bool etag_parse(const char *text, uint8_t ret_md5[OBJECT_MD5_SIZE])
            hex_decode(memcpy(digits, text + quote, len), ret_md5, OBJECT_MD5_SIZE);
 }
 
-/* Adds an element of the request to the list of parts. At the end of a part, `field` is NULL. */
+/* Adds an element of the request to the list of parts, and ignores an unknown field of a part.
+ * Returns false if the list is invalid. At the end of a part, `field` is NULL. */
 static bool on_element(const char *item, const char *field, const char *text, void *arg)
 {
     struct part_list *list = arg;

@@ -162,6 +162,7 @@ static bool copy_prepare(struct call *call, bool onto_itself, enum s3_algorithm 
         return s3_fail_with(call->request, S3_INVALID_REQUEST,
                             "A copy onto itself must change the metadata, checksum or expiry.");
 
+    /* Unless the request names an algorithm, the copy keeps that of its source. */
     if (*algorithm == S3_NO_CHECKSUM)
         *algorithm = checksum_load(&source->info.checksum).algorithm;
     if (!call->bucket.info.objects && source->info.size > KHO_VALUE_MAX)
@@ -174,6 +175,8 @@ static bool copy_prepare(struct call *call, bool onto_itself, enum s3_algorithm 
             object_etag(&source->info, s3_allocate(call->request, OBJECT_ETAG_SIZE));
     if (onto_itself)
         call->condition.source = &call->source; /* the ETag covers only the data */
+
+    /* A copy onto itself keeps its expiry time, unless the request sets another. */
     if (onto_itself && !sets_expiry && call->bucket.info.expiry)
         call->expires_s = call->source.expires_s;
 
@@ -191,6 +194,8 @@ static bool copy_begin(struct call *call)
         return false;
 
     struct range range = {0, call->source.head.info.size};
+
+    /* A source without chunks has arrived with its head, so reading it needs no more memory. */
     if (call->source.head.run_count > 0 && !transfer_reserve(call, from, range.len))
         return false;
     bool prepared = is_part(call) ? part_copy_prepare(call, &range, &algorithm)
@@ -254,7 +259,7 @@ bool put_begin(struct call *call)
     struct s3_request *request = call->request;
     struct s3_body *body = &request->body;
     if (s3_header(request, COPY_SOURCE) != NULL)
-        return s3_body_collect(request, 0); /* A copy would drop a body. */
+        return s3_body_collect(request, 0); /* A copy has no use for a body, so it refuses one. */
 
     if (body->checksum.algorithm == S3_NO_CHECKSUM &&
         !checksum_requested(call, &body->checksum.algorithm))

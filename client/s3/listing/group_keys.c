@@ -79,6 +79,9 @@ int group_keys_scan(struct group_keys *keys, const uint8_t *from, size_t from_le
     for (;;) {
         while (keys->taken < keys->batch.count) {
             const struct kho_result *record = &keys->batch.records[keys->taken++];
+
+            /* The batch may stem from an earlier scan, and so begin below `from`. S3 can show only
+             * keys in UTF-8, but the internal records of objects have other keys. */
             if (is_below(record, from, from_len) ||
                 (!keys->all_records && !xml_is_utf8(record->key, record->key_len)))
                 continue;

@@ -207,6 +207,8 @@ int key_table_open(const char *name, struct key_table **ret_table,
 
     if (error == 0)
         error = cursor_load(table, ret_cursor);
+
+    /* A table without a stored cursor still needs the feed's first round. */
     if (error == 0)
         error = key_table_filled(table) ? updates_begin(table) : fill_begin(table);
 
@@ -274,6 +276,8 @@ int key_table_commit(struct key_table *table, const struct kho_feed_cursor *curs
      * so far are only in the temporary database. */
     if (cursor_ms == 0)
         return changed ? execute(table, "COMMIT") : 0;
+
+    /* Without changes, the cursor is stored only now and then, which saves writes. */
     if (!changed && filled && cursor_ms < table->cursor_ms + CURSOR_AGE_MAX_MS)
         return 0;
 

@@ -191,7 +191,8 @@ static bool table_outdated(const struct key_slot *slot)
     return clock_ms() > slot->progress_ms + KEY_TABLES_OUTDATED_MS;
 }
 
-/* Returns 0, an error of the feed or the table, or KHO_ECURSOR if the table is no longer wanted. */
+/* Returns 0, an error of the feed or the table, KHO_ECURSOR if the table is no longer wanted, or
+ * KHO_ECLOSED if the gateway is stopping. */
 static int catch_up(struct key_slot *slot)
 {
     static _Atomic uint64_t feeds_opened;
@@ -310,8 +311,8 @@ static void *slot_run(void *arg)
 
 /* --- Reading ---------------------------------------------------------------------------------- */
 
-/* Returns the bucket's slot, or NULL if it has none and none is free. A new slot begins a catch-up
- * by itself. The caller holds the lock. */
+/* Returns the bucket's slot. Returns NULL if it has none, and either none is free or no thread can
+ * be started. A new slot begins a catch-up by itself. The caller holds the lock. */
 static struct key_slot *slot_find(struct key_tables *tables, const char *name, bool objects)
 {
     struct key_slot *unused = NULL;
@@ -405,7 +406,8 @@ void key_slot_release(struct key_slot *slot)
 
 /* --- The set of tables ------------------------------------------------------------------------ */
 
-/* Gives a slot to each table in the directory, so that none keeps erased or forbidden keys. */
+/* Gives a slot to each table in the directory, so that none keeps erased or forbidden keys. A table
+ * that cannot get a slot is deleted. */
 static int tables_resume(struct key_tables *tables)
 {
     struct path_list files = {0};

@@ -153,6 +153,7 @@ static bool read_checksums(struct s3_request *request, struct s3_decoder *decode
         if (suffix == NULL)
             continue;
 
+        /* These headers share the prefix, but carry no checksum. */
         bool is_setting = strcmp(suffix, "algorithm") == 0 || strcmp(suffix, "mode") == 0 ||
                           strcmp(suffix, "type") == 0;
         if (is_setting || (is_completion && s3_algorithm_find(suffix) != S3_NO_CHECKSUM))

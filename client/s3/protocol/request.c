@@ -92,6 +92,8 @@ bool s3_request_add_header(struct s3_request *request, const char *name, const c
     if (!header_is_valid(name, value))
         return s3_fail_with(request, S3_INVALID_ARGUMENT, "The header '%s' is malformed.", name);
 
+    /* In HTTP, trailing blanks are not part of a value. `i` becomes the index of the header with
+     * this name, or of a new one. */
     size_t name_size = strlen(name) + 1, len = strlen(value), i = 0;
     while (len > 0 && isblank((uint8_t)value[len - 1]))
         len--;

@@ -55,6 +55,7 @@ void s3_add_header(struct s3_request *request, const char *name, const char *for
     size_t name_size = strlen(name) + 1, value_size = (size_t)vsnprintf(NULL, 0, format, list) + 1;
     va_end(list);
 
+    /* One allocation holds the struct, then the name, and then the value. */
     struct s3_response_header *header =
         s3_allocate(request, sizeof *header + name_size + value_size);
     char *value = mempcpy(header + 1, name, name_size);

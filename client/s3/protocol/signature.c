@@ -95,7 +95,8 @@ static bool check_lifetime(struct s3_request *request, int64_t start_s, int64_t 
     return now_s < end_s || s3_fail_with(request, S3_ACCESS_DENIED, "Request has expired");
 }
 
-/* Removes the parameters that belong to the signature, and moves those that stand for headers. */
+/* Removes the parameters that belong to the signature, and "x-id", with which SDKs label an
+ * operation. It moves those that stand for headers. Returns false after s3_fail(). */
 static bool move_parameters(struct s3_request *request)
 {
     static const char *const dropped[] = {
@@ -299,7 +300,8 @@ static bool check_signed_headers(struct s3_request *request, const struct claim 
     return true;
 }
 
-/* Checks the time of the request, and stores it in the signer. */
+/* Checks the time of the request, and stores it in the signer. A presigned URL must be within its
+ * lifetime, and any other request within SKEW_MAX_S of `now_s`. */
 static bool check_time(struct s3_request *request, const struct claim *claim,
                        struct s3_signer *signer, int64_t now_s)
 {
@@ -460,7 +462,9 @@ static bool verify_version2(struct s3_request *request, struct s3_signer *signer
                                 "The header %s needs a signature of Version 4.",
                                 request->headers[i].name);
 
-    /* Such a URL has no start time, so the latest one that the clock skew allows is assumed. */
+    /* Such a URL has no start time, so the latest one that the clock skew allows is assumed.
+     * Version 2 signs the x-amz-* parameters as headers, so they are moved before the signature is
+     * checked. */
     if (!check_lifetime(request, now_s + SKEW_MAX_S, (int64_t)end_s, now_s) ||
         !move_parameters(request))
         return false;

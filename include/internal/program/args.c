@@ -121,6 +121,7 @@ bool args_parse_argv(struct args *args, int argc, char **argv, int at)
     if (args->words == NULL)
         return args_fail(args, "out of memory");
 
+    /* A lone dash is a positional argument, which by convention names a standard stream. */
     bool words_only = false;
     while (at < argc) {
         const char *arg = argv[at];

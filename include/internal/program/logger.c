@@ -176,6 +176,9 @@ static bool line_write(const struct entry *entry)
     struct pollfd out = {.fd = stream->fd, .events = POLLOUT};
     if (stream->fd <= STDERR_FILENO && poll(&out, 1, 0) == 0)
         return false;
+
+    /* Any other error counts as written, because a broken stream could not take a report of the
+     * dropped lines either. */
     return write(stream->fd, line, (size_t)len) >= 0 || errno != EAGAIN;
 }
 

@@ -35,6 +35,8 @@ __attribute__((format(printf, 2, 3))) static void add(struct changes *changes, c
     vsnprintf(item, sizeof item, format, arguments);
     va_end(arguments);
 
+    /* The item needs 2 more bytes for its separator. If the text is full, pass it on as a part, or
+     * else only count the item. */
     if (changes->len + strlen(item) + 2 >= MAP_CHANGES_TEXT_SIZE - TAIL_SIZE) {
         if (changes->cb == NULL) {
             changes->omitted++;
@@ -122,6 +124,9 @@ static void node_compare(struct changes *changes, const struct map_node *old,
                          const struct map_node *node)
 {
     struct address_text from, to;
+
+    /* A readmission that keeps the data directory means that an admin has accepted its rollback
+     * (R16.2). */
     if (!kho_id_equal(&old->incarnation, &node->incarnation))
         add(changes, "node %s has a new data directory", node->name);
     else if (old->readmitted != node->readmitted)
@@ -310,13 +315,15 @@ static struct placement_changes placement_compare(const struct map *before, cons
                 partitions_add(
                     since > map_replica_since(before, p, k) ? &found.renewed : &found.backdated, p);
 
-            /* A node that has missed some maps may have missed a whole rebalance. */
+            /* A replica normally leaves only through a rebalance. Report an exception only for
+             * consecutive maps, because a whole rebalance may lie between others. */
             if (!stays && after->epoch == before->epoch + 1 && !map_is_rebalancing(before, p))
                 partitions_add(&found.evicted, p);
 
             if (before->width != after->width || node != map_replica(after, p, k))
                 partitions_add(&found.moved, p);
 
+            /* Only a partition that is being rebalanced has a row in the previous placement. */
             if (old_row == NULL && row == NULL)
                 continue;
             if (old_row == NULL || row == NULL || before->width != after->width ||
@@ -440,7 +447,7 @@ static void lost_compare(struct changes *changes, const struct map *map, const s
     }
 }
 
-/* Reports the changes that an audit or an erasure depends on. They come first in the text, so that
+/* Reports the changes that an audit or an erasure depends on. They come early in the text, so that
  * many other changes in the same map cannot displace them. */
 static void privacy_compare(struct changes *changes)
 {
@@ -493,6 +500,8 @@ static void node_details_compare(struct changes *changes, const int16_t *indexes
         fields_compare(changes, node_fields, node_entry(changes->before, i),
                        node_entry(changes->after, index), "node", old.name);
 
+        /* Repairs raise the witnesses routinely, so one sentence covers all nodes. A lower witness
+         * could hide a rollback (R16), so its node is named. */
         witnessed += map_node_witness(changes->after, index) > old.witness;
         if (map_node_witness(changes->after, index) < old.witness)
             add(changes, "the witness of node %s fell", old.name);
@@ -515,7 +524,8 @@ static void list_compare(struct changes *changes, const char *name, size_t size,
         add(changes, "%s changed (%u before, %u now)", name, old_count, count);
 }
 
-/* Reports each field and list that differs, whether or not a sentence has covered it. */
+/* Reports the differences in the tables' named fields, the collections' states and the security
+ * lists, whether or not a sentence has covered them. */
 static void details_compare(struct changes *changes, const int16_t *indexes)
 {
     const struct map *before = changes->before, *after = changes->after;

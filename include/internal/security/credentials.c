@@ -231,6 +231,9 @@ static int verify_self(struct credentials *credentials, const char *path, uint64
                        char *ret_error)
 {
     struct principal *self = &credentials->crypto.self;
+
+    /* certificate_verify() sets the cause only if it rejects the path to a CA. The name has been
+     * checked already, so any other fault of the chain is in its dates. */
     const char *cause = "a malformed period";
     char when[32];
     int status = certificate_verify(credentials->cas, credentials->chain, credentials->name.domain,

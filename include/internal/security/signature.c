@@ -103,6 +103,8 @@ static int ecdsa_to_der(const EVP_PKEY *key, struct crypto_bytes signature,
         return -ENOMEM;
     }
 
+    /* `pair` now owns r and s. OpenSSL would accept either form of s, so refuse the higher one
+     * here. */
     BIGNUM *low = ecdsa_low_s(key, s);
     int len = low == NULL ? 0 : i2d_ECDSA_SIG(pair, &ret_der);
     if (len <= 0)

@@ -234,6 +234,9 @@ static int peer_verify(int valid, X509_STORE_CTX *store)
 {
     SSL *ssl = X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx());
     struct tls *tls = BIO_get_data(SSL_get_rbio(ssl));
+
+    /* A wrong key usage or a violated name constraint means that the certificate may not have its
+     * role or name. Any other fault, except for the dates, is blamed on the issuer. */
     if (!valid) {
         int error = X509_STORE_CTX_get_error(store);
         enum refusal_kind kind = REFUSAL_ISSUER;
@@ -393,6 +396,9 @@ const char *tls_error_detail(const struct tls *tls)
 static void handshake_continue(struct tls *tls)
 {
     const struct crypto_bytes *input = tls->input;
+
+    /* A TLS peer starts with a handshake record or an alert. A client checks that itself, to give a
+     * more precise error than OpenSSL would. */
     if (!tls->input_seen && input->len > 0) {
         tls->input_seen = true;
         if (tls->side == TLS_CLIENT && input->data[0] != TLS_FIRST_BYTE &&
@@ -409,6 +415,7 @@ static void handshake_continue(struct tls *tls)
         if (!tls->input_exhausted)
             fail_in_openssl(tls);
     } else if (tls->peer.role == KHO_ROLE_NONE || SSL_get0_verified_chain(tls->ssl) == NULL) {
+        /* This is a safeguard: no handshake counts unless peer_verify() has named the peer. */
         fail(tls, KHO_ETLS, "the peer was not authenticated");
     } else {
         /* A callback may have recorded an error, although OpenSSL reports success. */
@@ -445,7 +452,9 @@ int tls_receive(struct tls *tls, struct crypto_bytes *input, uint8_t *plain, siz
         len = decrypt(tls, plain, capacity);
     tls->input = NULL;
 
-    /* Return the data that the peer sent before it closed. It may say why the peer closed. */
+    /* Return the data that the peer sent before it closed. It may say why the peer closed. The
+     * remaining input is discarded, because the caller expects it to be consumed. The next call
+     * returns the error. */
     if (tls->error == -ECONNRESET && len > 0) {
         input->data += input->len;
         input->len = 0;

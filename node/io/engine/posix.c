@@ -149,6 +149,7 @@ static void task_dispatch(struct posix *posix, struct task *task)
         break;
     case IO_ACCEPT:
     case IO_READABLE:
+        /* An accept cannot be tried at once, because it would block. */
         socket_watch(posix, task);
         break;
     }

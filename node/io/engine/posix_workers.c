@@ -49,6 +49,8 @@ static ssize_t request_execute(const struct io_request *request)
         return pread(request->fd, request->to, request->len, (off_t)request->offset);
     default:
         KHO_ASSERT(request->kind == IO_WRITE);
+
+        /* Unlike pwrite(), this call takes the flag RWF_DSYNC, which makes a write durable. */
         struct iovec bytes = {.iov_base = (void *)request->from, .iov_len = request->len};
         return pwritev2(request->fd, &bytes, 1, (off_t)request->offset, request->flags);
     }
@@ -139,6 +141,7 @@ int posix_workers_create(const char *name, struct posix_workers **ret_workers)
     queue_init(&workers->waiting);
     queue_init(&workers->completed);
 
+    /* With one thread from the start, every task is executed even if the pool cannot grow. */
     workers->event_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     int code = workers->event_fd < 0 ? -errno : worker_add(workers);
     if (code == 0)

@@ -511,5 +511,7 @@ void uring_start(struct uring *uring, struct task *task)
     }
 
     io_uring_sqe_set_data(sqe, task);
+
+    /* The count decides whether a sleep is reported as iowait. */
     uring->file_requests += is_for_file(request);
 }

@@ -91,8 +91,8 @@ enum frame_result handle_status(struct conn *conn, const struct wire_header *hea
     if (len != 0 && len != WIRE_HEALTH_REPORT)
         return FRAME_MALFORMED;
 
-    /* Only a client that may report is believed, or any service could make the node appear to be
-     * behind. */
+    /* The request's epoch shows whether this node has missed a map. Only a client that may report
+     * is believed, or any service could make the node appear to be behind. */
     if (access_permits(conn, KHO_ALL, ACCESS_REPORT))
         health_epoch_seen(server, header->epoch);
 
@@ -170,7 +170,8 @@ static int map_check_commit(const struct server *server, uint64_t expected_epoch
     if (map != NULL && !kho_id_equal(&map->cluster, &next->cluster))
         return KHO_ECLUSTER;
 
-    /* A node without a map commits the first one only if that map names it as the authority. */
+    /* Only the authority commits. For a node without a map, the proposed map says who that is. If
+     * that map does not even list this data directory, the more precise error is returned. */
     const struct map *deciding_map = map != NULL ? map : next;
     if (map_node_by_incarnation(deciding_map, &options->incarnation) !=
         (int)deciding_map->authority)
@@ -217,8 +218,9 @@ static int map_admit(struct server *server, const struct map *next, enum map_tru
     return status;
 }
 
-/* Checks the signature of a pushed map (R10), and logs a refusal. A map that is not newer passes,
- * because store_map_set() never installs it. */
+/* Checks the signature of a pushed map (R10), and records a denial if the map is at fault. A map
+ * that is not newer, or is of another cluster, passes, because store_map_set() never installs
+ * it. */
 static int map_authenticate(struct conn *conn, const struct map *next)
 {
     struct server *server = server_of(conn);
@@ -321,6 +323,7 @@ enum frame_result handle_map_push(struct conn *conn, const struct wire_header *h
     if (takes_turn)
         server_of(conn)->signatures_left = 0;
 
+    /* If the store has begun to write the map, handle_admin_done() ends the request. */
     int status = map_push(conn, body, len, request, &done);
     if (status < 0 || done)
         map_push_end(request, status);
@@ -378,6 +381,8 @@ enum frame_result handle_damage_markers(struct conn *conn, const struct wire_hea
     if (len != 0)
         return FRAME_MALFORMED;
 
+    /* The first call only counts. The response has one frame, so any further markers are left
+     * out. */
     uint32_t count = store_markers(server->store, NULL, 0);
     if (count > KHO_FRAME_ENTRIES_MAX)
         count = KHO_FRAME_ENTRIES_MAX;
@@ -461,7 +466,7 @@ enum frame_result handle_marker_clear(struct conn *conn, const struct wire_heade
     }
 
     /* Each marker that the store begins to clear stays pending until handle_admin_done() has its
-     * result. */
+     * result. An entry has the marker's id, and then the partition. */
     for (uint32_t i = 0; i < header->count; i++) {
         const uint8_t *at = body + (size_t)i * WIRE_MARKER_CLEAR_REQUEST;
         request->statuses[i] =

@@ -99,8 +99,10 @@ enum coroutine_result handle_audit_run(struct request *request)
         return coroutine_await_audit(request);
     server->auditing.reading = request;
 
-    /* Until the first block is in the response, the range follows the log. A request for the
-     * sequence 0 asks only for that range. */
+    /* The response reports the range of stored blocks, from `after` to `mark`. It is refreshed
+     * until the first block is sent, because files may be freed meanwhile. A request for the
+     * sequence 0 asks only for that range, and one for a freed block starts at the next stored
+     * one. */
     if (request->page_bytes == 0) {
         request->after = audit_log_oldest(log, request->sequence);
         request->mark = kho_max(request->mark, audit_log_next(log));

@@ -22,6 +22,8 @@ enum frame_result handle_lease(struct conn *conn, const struct wire_header *head
     uint64_t now_ns = server->shared.now.mono_ns;
     if (header->count != 1 || len != WIRE_LEASE_REQUEST || !wire_lease_request_decode(body, &query))
         return FRAME_MALFORMED;
+
+    /* Without a limit, a holder that has died could keep the other daemons from repairing. */
     if (query.ttl_ms > WIRE_LEASE_MS_MAX && !KHO_MUTATION(lease_unbounded))
         query.ttl_ms = WIRE_LEASE_MS_MAX;
 

@@ -166,6 +166,8 @@ void health_stats(const struct server *server, uint64_t *stats)
         health->writes_durable_sequence == store_durable(server->store))
         stats[STAT_writes_stalled_ms] = stalled_ms(health->writes_waiting_since_ns, now);
 
+    /* A series of refusals is measured up to its last one, so that a single refusal never becomes a
+     * condition. */
     if (refusing_clients(health, now))
         stats[STAT_clients_refused_ms] = stalled_ms(
             health->refusing_since_ns, (struct kho_now){.mono_ns = health->last_refusal_ns});
@@ -174,6 +176,8 @@ void health_stats(const struct server *server, uint64_t *stats)
 
     /* Both offsets are from the monotonic clock, so their difference is the wall clock's skew. */
     wire_clock_stats((int64_t)(wall_clock_offset_ms(now) - health->cluster_clock_offset_ms), stats);
+
+    /* Every new map reaches some nodes later than others, so a short lag is not reported. */
     if (map_lagging(server) && now.mono_ns - health->behind_since_ns >= KHO_MAP_LAG_MS * NS_PER_MS)
         stats[STAT_epochs_behind] = health->cluster_epoch - health->behind_epoch;
 }

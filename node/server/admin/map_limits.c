@@ -106,11 +106,15 @@ static const char *legal_hold_refusal(const struct map *current, const struct ma
  * maps. */
 static const char *replica_since_refusal(const struct map *current, const struct map *next)
 {
+    /* The check covers only the simple case: consecutive maps with the same partitions, of which
+     * the first has a single placement. */
     if (next->epoch != current->epoch + 1 || current->previous_count > 0 ||
         next->partitions != current->partitions)
         return NULL;
     for (uint32_t p = 0; p < next->partitions; p++)
         for (uint32_t k = 0; k < next->width; k++) {
+            /* A replica is marked as new by the map's own epoch. Nodes are matched by data
+             * directory, because their indexes may differ between the maps. */
             if (map_replica_since(next, p, k) != next->epoch)
                 continue;
 

@@ -109,6 +109,7 @@ enum frame_result handle_blocks(struct conn *conn, const struct wire_header *hea
     if (request == NULL)
         return backpressure_wait(conn, CONN_WAIT_POOL);
 
+    /* Without a block, handle_write_entries() stores the records one by one. */
     for (int i = 0; i < count; i++) {
         const struct received_block *block =
             block_storable_as_received(&blocks[i]) ? &blocks[i] : NULL;

@@ -197,6 +197,8 @@ enum coroutine_result handle_changes_run(struct request *request)
         if (server->work_units_left == 0)
             return COROUTINE_YIELD;
 
+        /* The range may include the partitions of other shards and nodes, which are skipped. The
+         * cursor stays in a partition as long as that has more changes. */
         server->work_units_left--;
         request->page_batches++;
         if (access_is_replica(server, cursor->partition_from, request->replicas) &&

@@ -100,6 +100,8 @@ static int statement_sign(const struct request *request, uint8_t to[ERASURE_STAT
     struct store_erasure_progress progress;
     store_erasure_progress(server->store, server->shared.now, &progress);
 
+    /* A boundary is signed with the generation in which its keys were checked. If that has risen
+     * since, the receipt needs a new boundary (R14.6). */
     struct erasure_statement statement = {
         .kind = erase->asked.kind,
         .shard = server->options->shard,
@@ -192,13 +194,16 @@ static int erase_begin(struct request *request, const struct erasure_request *as
     if (status != 0)
         return status;
 
+    /* The frame is gone by the time that a boundary is signed, so its digest is kept. That digest
+     * binds the statement to this request. */
     if (!request_body_allocate_admitted(request, sizeof(struct erase)))
         return -ENOMEM;
     struct erase *erase = erase_of(request);
     *erase = (struct erase){.asked = *asked};
     status = erasure_subject(server->options->crypto, body, len, erase->subject);
 
-    /* An eraser asks for the progress first, so the fence also precedes its ledger entries. */
+    /* An eraser asks for the progress first, so the fence also precedes its ledger entries. A
+     * client that may only check erasures must not affect writers, so it sets no fence. */
     if (status == 0 && access_permits(request->conn, asked->collection, ACCESS_ERASE))
         status = fence_later_writes(server, asked->collection, asked->time_ms);
     if (asked->kind != ERASURE_BOUNDARY)

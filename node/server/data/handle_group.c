@@ -143,6 +143,9 @@ static void cursor_after(struct wire_list_request *cursor, const struct wire_lis
 static void group_deliver(struct request *request, const struct read_slot *slot)
 {
     const struct store_read *read = &slot->read;
+
+    /* An unreadable record may be of another group, so its entry has no fingerprint or version, and
+     * it ends the listing. Marking the page as full discards the later reads. */
     struct wire_list_entry entry = {.partition = read->partition, .state = WIRE_VALUE_UNKNOWN};
     if (read->status != 0) {
         metrics_note_error(&request->tally, KHO_EDAMAGED);
@@ -233,6 +236,8 @@ static bool group_read(struct request *request, const struct wire_list_entry *en
      * hash. */
     slot->read.hash = (struct key_hash){.high = entry->fingerprint.high,
                                         .low = (uint64_t)entry->fingerprint.low << 56};
+
+    /* This tells the cache that the record is unlikely to be read again soon. */
     slot->read.sequential = true;
     slot->read_started = true;
     queue_push(&request->queued_slots, &slot->link);

@@ -110,6 +110,8 @@ static enum frame_result large_begin(struct conn *conn, const struct wire_header
         return backpressure_wait(conn, CONN_WAIT_LARGE);
     }
 
+    /* The DATA frames append the value to the record's header and key. The preamble is kept at the
+     * end of the buffer, because large_write() needs it after this frame is gone. */
     request->body_offset = (uint32_t)record_prefix_size(record);
     memcpy(request->body, body + preamble_len, request->body_offset);
     memcpy(request->body + large_preamble_offset(record), body, preamble_len);
@@ -133,6 +135,8 @@ enum frame_result handle_large(struct conn *conn, const struct wire_header *head
     if (header->count != 1 || size < 0)
         return FRAME_MALFORMED;
 
+    /* The frame must end before the value, which must not be empty. DATA frames find their request
+     * by its id, so that must be unique. */
     uint32_t preamble_len = (uint32_t)size;
     int used = record_decode_header(body + preamble_len, len - preamble_len, &record);
     if (used < 0 || (uint32_t)used != len - preamble_len || record.stored_len == 0 ||

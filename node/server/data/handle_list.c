@@ -248,7 +248,8 @@ static bool list_issue(struct request *request, const struct wire_list_entry *en
 {
     struct server *server = server_of(request->conn);
 
-    /* Mode 0 lists only the index entries. A damaged or large record is not listed in any mode. */
+    /* Mode 0 lists only the index entries. In any mode, a damaged or large record gets only its
+     * entry. */
     bool readable = entry->state == WIRE_PRESENT || entry->state == WIRE_TOMBSTONE;
     bool wanted = request->query.mode != 0 && readable &&
                   entry->record_len <= KHO_LIST_RECORD_MAX && list_wants_record(request, entry);
@@ -317,8 +318,9 @@ static bool list_group_write(struct request *request, const struct store_read *r
 }
 
 /* Looks up the next STORE_LOOKUP_BATCH entries at the cursor, and writes them until one is not
- * cached or does not fit. The cursor then stops before that entry. Returns false if not even the
- * first entry could be written; the caller must then read it through a slot. */
+ * cached or does not fit. The cursor then stops before that entry. Returns false if it has written
+ * nothing and the range is not exhausted; the caller must then handle the next entry with
+ * list_issue(). */
 static bool list_write_cached(struct request *request)
 {
     struct server *server = server_of(request->conn);

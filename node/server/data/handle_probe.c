@@ -8,8 +8,9 @@
 
 #include "node/rpc/auditing.h"
 
-/* Overrides `response` if the collection is unknown, access is denied, or this node is not a
- * replica of the partition. In an audited collection, it also logs the access to the key. */
+/* Overrides `response` if the collection is unknown, access is denied or cannot be audited, or this
+ * node is not a replica of the partition. In an audited collection, it also logs the access to the
+ * key. */
 static void probe_check(struct conn *conn, struct access_policy *policy, enum access_kind kind,
                         const struct wire_probe_request *query, uint32_t index,
                         struct wire_probe_response *response)

@@ -78,6 +78,9 @@ static uint64_t prepare_group(struct conn *conn, struct access_policy *policy, c
     for (uint32_t i = 0; i < count; i++) {
         struct wire_prepare_response response = {.probe = probes[i],
                                                  .refusal = WIRE_REFUSED_UNABLE};
+
+        /* The lookup reports a key of an unknown collection as absent, so its result alone does not
+         * show whether a promise is allowed. */
         if (access_policy(conn, policy, keys[i].collection, ACCESS_DELETE) == 0)
             store_promise(server->store, &entries[i], &proposer, &probes[i], server->shared.now,
                           &response);
@@ -113,6 +116,8 @@ static uint64_t prepare_attested(struct conn *conn, struct access_policy *policy
     if (access_policy(conn, policy, plain.key.collection, ACCESS_READ) == 0 &&
         attested_check_prepare(conn, policy, &entry) == 0)
         store_promise(server->store, &plain, &proposer, &probe, server->shared.now, &response);
+
+    /* A reader cannot use a promise without its signature, so that counts as a refusal. */
     if (response.refusal == WIRE_PROMISED &&
         attested_sign_promise(conn, &entry, to + WIRE_PREPARE_RESPONSE) != 0)
         response.refusal = WIRE_REFUSED_UNABLE;
@@ -122,6 +127,9 @@ static uint64_t prepare_attested(struct conn *conn, struct access_policy *policy
     /* The promise mark must be above the promised counter (R8.3). */
     if (response.refusal == WIRE_PROMISED)
         return response.promise + 1;
+
+    /* The buffer is reused, so a refusal must not carry the bytes that an earlier frame left
+     * there. */
     memset(to + WIRE_PREPARE_RESPONSE, 0, ATTESTATION_SIZE);
     server->promises_refused++;
     return 0;

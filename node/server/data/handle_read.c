@@ -106,6 +106,8 @@ static void read_emit_entry(struct request *request, const struct wire_read_resp
 {
     struct conn *conn = request->conn;
     bool attested = (request->flags & KHO_FRAME_ATTESTED) != 0;
+
+    /* An attestation precedes the record, so an entry without a record has no room for one. */
     uint32_t offset =
         read_entry_size(attested && record != NULL ? KHO_READ_ATTESTED : KHO_READ_RECORD);
     uint32_t bytes = offset + response->record_len + response->summary_len;
@@ -216,8 +218,9 @@ static void read_emit_denial(const struct read_slot *slot)
     read_emit_refusal(slot->request, slot->index, &query, KHO_EDENIED);
 }
 
-/* Writes the result of a completed read, or queues its large value. If the read was never started,
- * the result is KHO_EDENIED. Returns true if that ended the request. */
+/* Writes the result of a completed read, or queues its large value. The result is KHO_EDENIED if
+ * the grant ended before the read could start, or has ended since (R12.3). A closing connection
+ * gets no result. Returns true if that ended the request. */
 static bool read_deliver(struct read_slot *slot)
 {
     struct request *request = slot->request;
@@ -406,6 +409,8 @@ static struct read_slot *read_issue(struct request *request, const struct wire_r
                                     const struct store_read *read, enum coroutine_result *ret_why)
 {
     struct conn *conn = request->conn;
+
+    /* The index knows only a part of a record's length, so this is an upper bound. */
     uint32_t size = read->record_len > 0 ? store_record_size_max(read->record_len) : 0;
     size += size > 0 && query->mode == KHO_READ_ATTESTED ? ATTESTATION_SIZE : 0;
     bool large = size > READ_DATA_MAX && read_has_value(query->mode);
@@ -488,6 +493,8 @@ enum coroutine_result handle_read_run(struct request *request)
         if (server->work_units_left == 0)
             return COROUTINE_YIELD;
 
+        /* `i` is the position in the current batch of lookups. Each run starts a new batch, because
+         * the index may have changed since the last one. */
         if (i == group.count) {
             read_lookup_deferred(request, &group);
             i = 0;
@@ -550,6 +557,8 @@ static uint32_t read_group_respond(struct request *request, struct access_policy
             continue;
         }
 
+        /* Even a cached record is deferred if it needs DATA frames, or if there is no room for it
+         * now. Only a coroutine can wait. */
         read_make_response(server, read, group->index[i], group->queries[i].mode, &response);
         if (read_is_large(read, group->queries[i].mode) ||
             !read_may_write(server, conn,
@@ -631,6 +640,7 @@ static bool read_serve_cached(struct request *request, const uint8_t *body, uint
             cache_is_cold = deferred_mask == UINT32_MAX;
         }
 
+        /* The buffer is allocated only once, so it has room for all entries of the frame. */
         if (conn->phase == CONN_CLOSING ||
             !read_defer(request, &group, deferred_mask, len + READ_INDEX_BYTES * request->count))
             return false;
@@ -657,6 +667,8 @@ enum frame_result handle_read(struct conn *conn, const struct wire_header *heade
     bool attested = (header->flags & KHO_FRAME_ATTESTED) != 0;
     if (read_check(body, len, header->count, attested) < 0)
         return FRAME_MALFORMED;
+
+    /* Without entries, no result would open a frame, so the empty response is sent here. */
     if (header->count == 0) {
         request_send_status(conn, header->type, header->request, 0);
         return FRAME_DONE;

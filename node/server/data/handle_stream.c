@@ -106,6 +106,9 @@ enum frame_result handle_stream(struct conn *conn, const struct wire_header *hea
     struct server *server = server_of(conn);
     const struct map *map = store_map(server->store);
     struct wire_stream_request query;
+
+    /* The fixed fields are followed by one byte per partition, and optionally by a collection. The
+     * frames that the client asks for must be able to hold any block. */
     uint32_t collection_offset = WIRE_STREAM_REQUEST + map->partitions;
     if (len != collection_offset && len != collection_offset + WIRE_STREAM_COLLECTION)
         return FRAME_MALFORMED;
@@ -134,8 +137,9 @@ enum frame_result handle_stream(struct conn *conn, const struct wire_header *hea
 
     memcpy(request->body, body + WIRE_STREAM_REQUEST, map->partitions);
 
-    /* A zero byte asks for a whole partition. This test must see the client's own bytes, which
-     * stream_restrict() changes. */
+    /* A zero byte asks for a whole partition. If all are zero, the store may send whole blocks
+     * without filtering them. This test must see the client's own bytes, which stream_restrict()
+     * changes. */
     query.all_partitions = all_zero(request->body, map->partitions);
     stream_restrict(server, request->body);
 
@@ -237,6 +241,9 @@ enum coroutine_result handle_stream_run(struct request *request)
     if (!first->begun &&
         store_stream_begin(server->store, request, &first->query, request->body) != 0)
         return stream_finish(request, KHO_EBUSY);
+
+    /* The page's whole range is logged before any record is sent. handle_stream_preempt() measures
+     * the page's turn from now. */
     if (!first->begun) {
         first->begun_ns = server->shared.now.mono_ns;
         auditing_stream(request->conn, request->query.collection, request->body);

@@ -172,7 +172,8 @@ static inline const struct footer_entry *entry_of_sort_key(const struct footer_b
     return &builder->entries[key % (1u << KEY_FINGERPRINT)];
 }
 
-/* Sorts the keys by the digit that begins at bit `shift`. */
+/* Sorts the keys by the digit that begins at bit `shift`. The two arrays then swap roles, so the
+ * result is in keys[0] again. */
 static void sort_pass(struct footer_builder *builder, uint32_t shift)
 {
     const uint64_t *from = builder->keys[0];
@@ -355,7 +356,7 @@ static void columns_find(const uint8_t *start, const struct footer_header *heade
 }
 
 /* Writes the columns. Every value is stored as 8 bytes, whatever its width. The excess bytes are
- * overwritten by the next value or by the column's zero padding. */
+ * overwritten by the next value, or fall into the column's padding, which is zeroed last. */
 static void columns_encode(const struct footer_builder *builder, const struct footer_header *header,
                            uint8_t *start)
 {
@@ -471,7 +472,8 @@ void footer_encode(struct footer_builder *builder, const struct identity *identi
     memset(body + header->body, 0, header->length - FOOTER_HEADER - header->body);
     footer_finish(header, identity, to);
 
-    /* Later footers of the segment list this one. */
+    /* Later footers of the segment list this one. Its entries are dropped, so that the next commit
+     * begins a new range. */
     struct footer_ref ref = {.offset = (uint32_t)header->offset,
                              .length = header->length,
                              .from = (uint32_t)header->from,
@@ -609,8 +611,8 @@ int footer_open(uint8_t *bytes, const struct footer_header *header, const struct
     const uint8_t *body = bytes + FOOTER_HEADER;
     struct footer f = {.header = *header, .refs = body};
 
-    /* An entry has the 9 bytes of its fingerprint, and a value in each of the four narrow
-     * columns. */
+    /* An entry has the 9 bytes of its fingerprint, and a value in each of the four narrow columns.
+     * Those values are loaded as 8 bytes, and the masks cut them to their width. */
     uint64_t row = 9;
     for (int k = 0; k < 4; k++) {
         row += header->widths[k];

@@ -537,6 +537,8 @@ static uint8_t copied_percent(const struct segment *s)
 
 static uint8_t *encode_lists(const struct manifest *manifest, uint8_t *p)
 {
+    /* manifest.h gives the offsets. The caller has zeroed the buffer, so the fields that are
+     * skipped, such as most of an unsealed segment, are 0. */
     const struct segment *s;
     for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
         s = manifest_segment(manifest, i);
@@ -708,10 +710,12 @@ static int decode_segments(struct manifest *manifest, const uint8_t **p, uint32_
             .file = -1,
         };
 
+        /* The summary's list ends at the first zero, which is the id of no collection. */
         for (size_t k = 0; k < SUMMARY_ENTRIES && kho_load32(*p + 96 + 4 * k) != 0; k++)
             summary_add(&s.summary, kho_load32(*p + 96 + 4 * k));
 
-        /* The file has these two amounts only as percentages. */
+        /* The file has these two amounts only as percentages. Rounding up keeps them from falling
+         * with each restart. */
         s.copied_bytes = (s.stored * kho_min((*p)[21], 100) + 99) / 100;
         s.loose_bytes = (s.size * kho_min((*p)[22], 100) + 99) / 100;
         memcpy(s.last_checksum.bytes, *p + 48, 16);
@@ -770,6 +774,8 @@ static int decode_markers(struct manifest *manifest, const uint8_t **p, uint32_t
             e->kind < WIRE_MARKER_SUSPECT || e->kind > WIRE_MARKER_WIPED)
             return KHO_EMALFORMED;
 
+        /* `versions_known` is not stored, so after a restart every marker counts, except for that
+         * of a suspect shard. */
         manifest->unknown_markers += marker_hides_versions(e);
         *p += MANIFEST_MARKER + bytes;
     }
@@ -830,6 +836,8 @@ static int file_check(const uint8_t *from, size_t available)
     if (length < AT_CHECKSUMMED || length > available || length > MANIFEST_LENGTH_MAX)
         return KHO_EMALFORMED;
 
+    /* The checksum comes first, so that corruption is not reported as another format. Another
+     * format may have a shorter header, so that length is checked last. */
     struct kho_id checksum = manifest_checksum(from, length);
     if (memcmp(checksum.bytes, from + 16, 16) != 0)
         return KHO_ECHECKSUM;
@@ -841,7 +849,7 @@ static int file_check(const uint8_t *from, size_t available)
     if (from[AT_ENCRYPTED] == 0)
         return 0;
 
-    /* The envelope ends the file, and has a key per segment. Offset 116 holds their number. */
+    /* The envelope ends at `length`, and has a key per segment. Offset 116 holds their number. */
     uint64_t envelope = manifest_keys_length(kho_load32(from + 116));
     return MANIFEST_HEADER + envelope <= length ? (int)(length - envelope) : KHO_EMALFORMED;
 }
@@ -919,7 +927,8 @@ int manifest_decode(struct manifest *m, const uint8_t *from, size_t available)
     if (envelope < 0)
         return envelope;
 
-    /* Refuse an unencrypted manifest, or an attacker could substitute files of their own. */
+    /* A shard with a master key refuses an unencrypted manifest, or an attacker could substitute
+     * files of their own. */
     if (envelope == 0 && manifest_encrypts(m) && !KHO_MUTATION(plaintext_accepted))
         return KHO_EWRONGKEY;
 

@@ -95,6 +95,8 @@ int manifest_keys_decode(struct manifest *manifest, struct crypto_bytes rest,
                          const uint8_t *envelope)
 {
     size_t len = manifest_keys_length(manifest->listed) - ENVELOPE_HEADER;
+
+    /* The id is set even if decryption fails, so that the error can name the missing key. */
     manifest->key_id = envelope_key_id(envelope);
     if (manifest->keyring == NULL)
         return KHO_EWRONGKEY;

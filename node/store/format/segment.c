@@ -128,6 +128,8 @@ int commit_header_decode(const uint8_t *from, const struct identity *identity,
         !all_zero(from + reserved, AT_COMMIT_CHECKSUM - reserved))
         return KHO_EMALFORMED;
 
+    /* The unit has no body, so this only verifies the authenticator. Anybody could have computed
+     * the checksum. */
     const struct encrypted_unit unit = commit_unit(from, h.offset);
     if (identity_encrypts(identity) && !KHO_MUTATION(commit_unauthenticated) &&
         !unit_decrypt(&identity->encryption, &unit, from + AT_COMMIT_AUTHENTICATOR))
@@ -203,7 +205,8 @@ void commit_hash_block_header(struct kho_id *headers_hash, const uint8_t *block_
     *headers_hash = content_hash(bytes, sizeof bytes);
 }
 
-/* Verifies the blocks in order. Returns false if a block header is invalid. */
+/* Verifies the blocks in order, and records the damage in `check`. Returns false if a block header
+ * is invalid, or if the headers do not match the commit's hash of them. */
 static bool check_blocks(const uint8_t *commit, const struct commit_header *header,
                          const struct identity *identity, struct commit_check *check)
 {

@@ -310,6 +310,7 @@ static slab_ref bucket_resize(struct slab_allocator *allocator, slab_ref ref, ui
     memmove(to + entry_offset(to, 0), from + entry_offset(from, 0),
             (size_t)count * INDEX_ENTRY_BYTES);
 
+    /* The notification makes the bucket's directory or table refer to the new object. */
     bucket_destroy(allocator, ref);
     slab_notify_moved(allocator, ref, to_ref);
     return to_ref;

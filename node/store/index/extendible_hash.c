@@ -245,7 +245,8 @@ bool extendible_hash_after(const uint8_t *bucket, struct key_fingerprint fingerp
     if (depth == 0)
         return false;
 
-    /* Add one at the lowest bit of the bucket's prefix, and clear the bits below it. */
+    /* Add one at the lowest bit of the bucket's prefix, and clear the bits below it. A fingerprint
+     * has 72 bits, so a prefix of over 64 ends in `low`, and the sum may carry into `high`. */
     if (depth > 64) {
         uint8_t step = (uint8_t)(1u << (72 - depth));
         *ret_fingerprint = (struct key_fingerprint){

@@ -172,6 +172,8 @@ static size_t groups_bytes(const struct index *index)
     return sizeof(struct table *) << index->group_bits;
 }
 
+/* Adds a collection without tables, or returns NULL if there is no memory. The sorted list is
+ * copied into a longer one, so pointers to the other collections become invalid. */
 static struct collection *collection_make(struct index *index, uint32_t id)
 {
     uint32_t at = collection_position(index, id), count = index->collection_count;
@@ -635,7 +637,8 @@ static int load_bucket(struct bulk_load *load)
     uint32_t count = bucket_count(bucket), end = load_run_end(load, bucket), new_count = 0;
     uint32_t new_per_half[2] = {0}; /* new entries per half, if the bucket is split */
 
-    /* Such a run cannot fit in one bucket, and would overflow the arrays above. */
+    /* The entries have distinct fingerprints, so such a run cannot fit in one bucket. It would also
+     * overflow the arrays above. */
     if (end - load->next_entry > BUCKET_ENTRIES_MAX)
         return extendible_hash_split(allocator, load->tree, ref, new_per_half);
 

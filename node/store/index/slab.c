@@ -112,6 +112,7 @@ static uint32_t find_free_slab_id(struct slab_allocator *allocator)
     if (id < allocator->slab_max || id == SLABS_MAX)
         return id;
 
+    /* The table is full, so it doubles. `id` is then the first of its new entries. */
     uint32_t max = (uint32_t)kho_max(allocator->slab_max * UINT64_C(2), SLAB_IDS_INITIAL);
     struct slab **slabs = slab_heap_allocate(allocator, max * sizeof *slabs);
     if (slabs == NULL)

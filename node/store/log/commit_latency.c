@@ -37,6 +37,8 @@ uint64_t commit_latency_p99_us(const struct commit_latency *latency)
     if (count == 0)
         return 0;
 
+    /* Find the bucket of the 99th percentile. `rank` ends as the position within that bucket, by
+     * which the result is interpolated between its bounds. */
     uint64_t rank = count - count / 100;
     unsigned bucket = 0;
     while (rank > recent.buckets[bucket])

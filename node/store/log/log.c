@@ -49,7 +49,7 @@ int log_init(struct log *log, struct store_state *shared)
     uint32_t slots = shared->options.commits_max + 2;
     KHO_ASSERT(shared->options.commits_max >= 1 && slots <= LOG_SLOTS_MAX);
 
-    /* Commit buffers may use at most a fifth of the memory. */
+    /* Commit buffers should use at most a fifth of the memory, but the log needs three. */
     while (slots > 3 && commit_slots_memory(slots) > shared->options.memory_max / 5)
         slots--;
 
@@ -141,7 +141,8 @@ static void commit_open(struct log *log)
     log->filling = c;
 }
 
-/* Ensures that the filling commit's buffer has space for `bytes` more bytes. */
+/* Ensures that the filling commit's buffer has space for `bytes` more bytes, and for the commit's
+ * padding. Returns 0 or -ENOMEM. */
 static int commit_grow(struct log *log, uint64_t bytes)
 {
     struct shard_env *env = log->shared->env;
@@ -155,6 +156,9 @@ static int commit_grow(struct log *log, uint64_t bytes)
     uint8_t *buffer = env_allocate(env, needed, state_buffer_alignment(log->shared));
     if (buffer == NULL)
         return -ENOMEM;
+
+    /* This buffer is freed with the commit, so the store must not take it for a lasting lack of
+     * memory. */
     env->transient_bytes += needed;
 
     memcpy(buffer, c->buffer, c->used);
@@ -185,6 +189,7 @@ static void block_add(struct log *log, uint32_t collection, uint32_t raw_len, ui
     if (!manifest_encrypts(&log->shared->manifest))
         block->hash = content_hash(c->buffer + c->used + BLOCK_HEADER, stored_len);
 
+    /* The buffer is reused, and recovery treats padding that is not zero as damage. */
     memset(c->buffer + body_end, 0, end - body_end);
     c->used = end;
 }
@@ -324,6 +329,8 @@ int log_append_block(struct log *log, const struct store_entry *entries,
     /* The open block is closed first, because its records already refer to the next block
      * number. */
     close_open_block(log);
+
+    /* A block with records of several collections has the collection 0 (block.h). */
     uint32_t collection = entries[0].record.collection;
     for (uint32_t i = 0; i < count; i++) {
         const struct store_entry *e = &entries[i];
@@ -423,8 +430,8 @@ static void add_commit_to_footer(struct log *log, const struct commit *c)
     }
 }
 
-/* Starts writing the pending footer, or skips it if the segment has no space for it. Returns false
- * if the previous footer is still in flight. */
+/* Starts writing the pending footer, or skips it if the segment has no space for it or already has
+ * FOOTERS_MAX footers. Returns false if it must wait for the previous footer's write. */
 static bool footer_start(struct log *log)
 {
     KHO_ASSERT(log->current != LOG_NO_SEGMENT);

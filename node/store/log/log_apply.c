@@ -31,6 +31,9 @@ static void apply_copy(struct log *log, const struct commit *c, const struct pen
         index_remove(log->index, p->collection, p->partition, p->fingerprint))
         return;
     usage_add(manifest, p->collection, location, old.value_bytes);
+
+    /* The original was found damaged after compaction had read it, so the copy restores the
+     * value. */
     if (old.location == LOCATION_UNKNOWN && log->shared->damaged_values > 0)
         log->shared->damaged_values--;
 }
@@ -57,6 +60,8 @@ bool log_apply_entry(struct log *log, const struct commit *c, const struct pendi
     if (newest->tombstone)
         usage_note_tombstone(&log->shared->manifest, p->partition, newest->version.counter);
 
+    /* The replaced record becomes dead space, which compaction can reclaim. If its value was
+     * damaged, that damage no longer counts. */
     if (put == 1) {
         if (exists)
             usage_remove(&log->shared->manifest, p->collection, old.location, old.value_bytes);
@@ -69,6 +74,9 @@ bool log_apply_entry(struct log *log, const struct commit *c, const struct pendi
     if (put == 1)
         recent_add(&log->shared->recent, p->collection, p->partition, p->fingerprint,
                    p->version.counter);
+
+    /* The index has allocated what it needs, so the memory that the write had reserved is
+     * returned. */
     if (p->reserved)
         index_unreserve(log->index, 1);
     return true;

@@ -118,6 +118,8 @@ int log_check_capacity(const struct log *log, uint64_t bytes, uint32_t records)
     uint64_t blocks = kho_min(records, bytes / (BLOCK_RAW_MAX / 2) + 2);
     uint64_t bound = bytes + blocks * (BLOCK_HEADER + BLOCK_ALIGN);
 
+    /* If the records may not fit into the filling commit, a free one must be available. The two
+     * extra blocks match log_filling_full(), which counts the open block and a new one. */
     const struct commit *c = log->filling;
     bool fits = c != NULL && c->used + log->raw_used + bound < LOG_COMMIT_TARGET &&
                 c->entry_count + records <= LOG_COMMIT_RECORDS &&
@@ -206,7 +208,8 @@ struct prealloc_pace log_prealloc_pace(const struct log *log, uint64_t size, str
                    : (struct prealloc_pace){.zeroed_bytes = size};
 
     /* The work is spread over the time in which the log fills the current segment from 1/8 to
-     * 13/16. Small commits advance the zeros, and large ones advance the clearing. */
+     * 13/16, so that it ends before the limit of 7/8 above. Small commits advance the zeros, which
+     * stay one chunk ahead. Large commits advance the clearing. */
     uint64_t used = log->position - kho_min(log->position, eighth), span = eighth * 11 / 2;
     uint64_t large = kho_min(used, log->large_commit_bytes);
     return (struct prealloc_pace){.zeroed_bytes = (used - large) * size / span + PREALLOC_CHUNK,

@@ -111,6 +111,9 @@ void prealloc_start(struct prealloc *prealloc)
     prealloc->id = shared->manifest.next_segment++;
     prealloc->file = state_segment_file(prealloc->slot);
     prealloc->zeroed = 0;
+
+    /* prealloc_completed() writes the first chunk of zeros at once. The rest waits for
+     * prealloc_throttle(). */
     prealloc->pace = (struct prealloc_pace){.zeroed_bytes = PREALLOC_CHUNK};
     prealloc->hurried_ns = 0;
     prealloc->waiting = false;
@@ -327,6 +330,8 @@ bool prealloc_completed(struct prealloc *prealloc, struct op *op, struct kho_now
     }
 
     int error = op->result < 0 ? op->result : 0;
+
+    /* A short write counts as a failure (R4). */
     if (error == 0 && op->kind == OP_WRITE && (uint32_t)op->result != op->len)
         error = -EIO;
     if (prealloc->step == STEP_OPEN && env_open_error_transient(error)) {

@@ -130,6 +130,8 @@ static uint64_t records_requested(const struct compaction *compaction)
  * Otherwise compaction would keep its full rate during a burst, until the next sample. */
 static void notice_rising_load(struct compaction *compaction, struct kho_now now)
 {
+    /* Client writes defer a separation, and so does the shard's start. `bulk_since_ns` follows the
+     * clock until a bulk load begins. */
     uint64_t written = compaction->log->bytes_accepted - compaction->sampled_write_bytes;
     if (written > QUIET_BYTES_PER_S || compaction->separate_ns == 0)
         compaction->separate_ns = now.mono_ns + WRITE_PAUSE_NS;
@@ -152,8 +154,8 @@ static void sample_load(struct compaction *compaction, struct kho_now now)
     compaction->clients_busy = rate > BUSY_RECORDS_PER_S;
     compaction->clients_idle = rate < IDLE_RECORDS_PER_S;
 
-    /* The count falls only gradually, so that a short pause in the load does not restart the
-     * wait. */
+    /* `loaded_s` tells how long reclustering has waited for the load to end. It falls only
+     * gradually, so that a short pause in the load does not restart the wait. */
     if (compaction->clients_busy || now.mono_ns < compaction->separate_ns)
         compaction->loaded_s += compaction->loaded_s < 2 * LOAD_WAIT_S;
     else
@@ -162,6 +164,9 @@ static void sample_load(struct compaction *compaction, struct kho_now now)
     /* The current segment is sealed early only after the clients have been idle for a while. */
     if (!compaction->clients_idle || compaction->sampled_ns == 0)
         compaction->seal_ns = kho_max(compaction->seal_ns, now.mono_ns + SEAL_IDLE_NS);
+
+    /* While clients write, fewer segments count as loose (usage.h), and the buffers stay allocated
+     * between victims. */
     if (compaction->log->records_accepted != compaction->sampled_writes)
         compaction->writing_until_ns = now.mono_ns + WRITE_PAUSE_NS;
 
@@ -319,12 +324,16 @@ static bool keeps_memory(const struct compaction *compaction, struct kho_now now
                recluster_memory(env, compaction->shared->manifest.partitions);
 }
 
+/* Chooses a victim and starts compacting it. Compaction stays idle if there is no victim, or no
+ * memory for the buffers. */
 static void begin_compaction(struct compaction *compaction, struct kho_now now)
 {
     KHO_ASSERT(compaction->phase == PHASE_IDLE);
     uint32_t victim = choose_purpose(compaction, now);
     if (compaction->reclustering)
         victim = choose_for_reclustering(compaction, now);
+
+    /* choice_due() allows the next choice after a second, or once there is a new segment. */
     compaction->choose_ns = env_next_check_ns(now.mono_ns, CHECK_NS);
     compaction->newest_at_choice = compaction->shared->manifest.newest;
 
@@ -405,6 +414,7 @@ static bool submit_block(struct compaction *compaction, uint32_t collection, con
     if (!may_copy(compaction))
         return false;
 
+    /* Only blocks of small records are compressed. Without memory for the encoder, they get LZ4. */
     bool wants_zstd = raw_len <= BLOCK_RAW_MAX && packs_with_zstd(compaction, collection);
     struct zstd_encoder *zstd = wants_zstd ? encoder_get(compaction) : NULL;
     compaction->zstd_bytes += zstd != NULL ? raw_len : 0;
@@ -425,7 +435,7 @@ static bool submit_block(struct compaction *compaction, uint32_t collection, con
     return error == 0;
 }
 
-/* Removes the records that the index no longer has from an output block. */
+/* Removes the records whose version the index no longer has from an output block. */
 static void output_drop_dead(const struct compaction *compaction, struct compaction_output *out)
 {
     struct record record;
@@ -590,6 +600,8 @@ static uint64_t full_rate(const struct compaction *compaction)
 static uint64_t current_rate(const struct compaction *compaction)
 {
     const struct shard_options *options = &compaction->shared->options;
+
+    /* Overdue reclustering must outweigh the clients' writes, even above its configured rate. */
     if (compaction->reclustering)
         return kho_max(options->recluster_rate /
                            (compaction->clients_idle ? 1 : RECLUSTER_SLOWDOWN),
@@ -598,7 +610,8 @@ static uint64_t current_rate(const struct compaction *compaction)
     uint64_t full = full_rate(compaction), needed = 0;
 
     /* Without load, or if the disk is nearly full, compaction runs at the full rate. Otherwise,
-     * freeing a byte takes reading about 100 / compact_dead_percent bytes. */
+     * freeing a byte takes reading about 100 / compact_dead_percent bytes. A recompaction need not
+     * keep up with writes, so it gets the minimum rate. */
     if (compaction->clients_idle || state_disk_low(compaction->shared))
         needed = full;
     else if (!compaction->recompacting)
@@ -752,6 +765,8 @@ static bool should_yield(const struct compaction *compaction, struct kho_now now
     return other != MANIFEST_NO_SLOT && other != compaction->victim;
 }
 
+/* Reads one slice of the victim and copies its live records. A full recluster buffer is drained
+ * first. */
 static void copy_slice(struct compaction *compaction, struct kho_now now)
 {
     if (compaction->draining && !drain_recluster_buffer(compaction, now))
@@ -780,6 +795,7 @@ static void copy_slice(struct compaction *compaction, struct kho_now now)
     else if (found == BLOCK_ITER_NO_MEMORY)
         wait_for_memory(compaction, now);
     if (found != BLOCK_ITER_FAILED) {
+        /* Postponing closes the iterator, so it must wait for a read in flight. */
         bool waited_too_long = compaction->no_memory_since_ns != 0 &&
                                now.mono_ns - compaction->no_memory_since_ns >= MEMORY_WAIT_NS;
         if (waited_too_long && !compaction->block_iter.read_in_flight)
@@ -787,8 +803,8 @@ static void copy_slice(struct compaction *compaction, struct kho_now now)
         return;
     }
 
-    /* Read the segment again from its start. Records that were already copied are no longer live
-     * there, and are skipped. */
+    /* A read has failed, or compaction_restart() was called. Read the segment again from its start,
+     * after a pause. Records whose copies are applied are no longer live there, and are skipped. */
     block_iter_open(&compaction->block_iter, compaction->victim);
     compaction->resume_offset = 0;
 
@@ -829,6 +845,8 @@ static void reclaim_victim(struct compaction *compaction, struct kho_now now)
         return;
     }
 
+    /* Only one segment is reclaimed at a time. A later step tries again, as it does if
+     * reclaim_start() lacks memory. */
     if (reclaim_busy(&compaction->reclaim))
         return;
 
@@ -854,6 +872,8 @@ static void reclaim_victim(struct compaction *compaction, struct kho_now now)
 
     compaction->segments++;
     end_compaction(compaction);
+
+    /* The next victim can be chosen at once. */
     compaction->choose_ns = now.mono_ns;
 }
 
@@ -921,6 +941,8 @@ void compaction_step(struct compaction *compaction, struct kho_now now)
 
     notice_rising_load(compaction, now);
 
+    /* A separation is a kind of reclustering, so its batch is abandoned between two victims if
+     * reclustering is no longer allowed. */
     if (compaction->phase == PHASE_IDLE && !may_recluster(compaction->shared))
         separation_stop(&compaction->separation, compaction->log);
     if (compaction->phase == PHASE_IDLE && choice_due(compaction, now))
@@ -966,6 +988,8 @@ uint64_t compaction_deadline(const struct compaction *compaction)
             return UINT64_MAX; /* an op completion will trigger the next step */
         return compaction->next_ns;
     default:
+        /* The other phases wait for a commit or for the previous reclaim, whose completion triggers
+         * a step. */
         return UINT64_MAX;
     }
 }

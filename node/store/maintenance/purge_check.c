@@ -110,6 +110,8 @@ void purge_check_watch(struct purge_check *purge_check, struct store_state *shar
     if (shared->index == NULL || now.mono_ns < purge_check->watch_ns)
         return;
 
+    /* A tombstone is overdue if its counter is below `limit`. It has then outlasted the retention
+     * of deletes, and the scrub has had ample time to check it. */
     uint64_t age_ms =
         shared->map.keep_deletes_ms + kho_max(3 * shared->options.scrub_ms, OVERDUE_MIN_MS);
     uint64_t limit = version_counter_at(now.wall_ms - kho_min(now.wall_ms, age_ms));
@@ -119,15 +121,19 @@ void purge_check_watch(struct purge_check *purge_check, struct store_state *shar
     for (uint32_t p = shared->options.shard; p < shared->manifest.partitions;
          p += shared->options.shard_count) {
         const struct watermark *watermark = &shared->manifest.watermarks[p];
+
+        /* `oldest` and the purge watermark are both lower bounds for the tombstones that still wait
+         * for a purge. */
         if (kho_max(watermark->oldest, watermark->counter) >= limit)
             continue;
 
-        /* The oldest tombstone may have been overwritten. A call scans at most one partition. */
+        /* `oldest` may be too low, because that tombstone may have been overwritten. A call scans
+         * at most one partition that has tombstones. */
         (void)partition_survey(shared, p);
         purge_check->overdue = watermark->oldest < limit;
 
-        /* A partition without tombstones took no scan, so the loop goes on. After a scan that found
-         * nothing overdue, the remaining partitions are checked soon. */
+        /* A partition without tombstones was cheap to survey, so the loop goes on. After a scan
+         * that found nothing overdue, the remaining partitions are checked soon. */
         if (watermark->oldest == UINT64_MAX)
             continue;
         if (!purge_check->overdue)

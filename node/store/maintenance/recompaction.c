@@ -65,7 +65,7 @@ bool recompaction_mark(struct store_state *shared, uint64_t boundary, uint32_t c
         }
     }
 
-    /* A reclaimed segment has no summary any more. */
+    /* A reclaimed segment has no summary any more, so its file is marked whatever the scope. */
     for (uint32_t i = 0; i < manifest->reclaimed.count; i++) {
         struct reclaimed_file *file = manifest_reclaimed(manifest, i);
         if (lacks_mark(file->id, file->erase_by, boundary)) {

@@ -74,6 +74,8 @@ static void open_at(struct scrub *scrub, uint64_t position)
     read_window_open(&scrub->read_window, s->file, s->size);
 }
 
+/* Advances the purge check, and starts verifying the least recently checked segment. If none is
+ * due, the scrub stays inactive until the next poll. */
 static void begin_segment(struct scrub *scrub, struct kho_now now)
 {
     struct store_state *shared = scrub->shared;
@@ -134,6 +136,8 @@ static bool verify_commit(struct scrub *scrub, uint8_t *bytes, const struct comm
         check.intact = false;
         if (manifest_damage_known(&shared->manifest, scrub->segment, block.offset, BLOCK_HEADER))
             continue;
+
+        /* The cache may have this corrupt block, and it can drop only a whole segment's blocks. */
         for (uint32_t cursor = 0; !cache_invalidate_segment(*scrub->cache, scrub->slot, &cursor);)
             ;
         damage_add(shared, &damaged, scrub->slot, block.offset, KHO_ECHECKSUM, now);
@@ -248,7 +252,8 @@ void scrub_step(struct scrub *scrub, struct kho_now now)
     if (!scrub->active)
         return;
 
-    /* Compaction may have reclaimed the segment since the last step, and its slot may be reused. */
+    /* Compaction may have reclaimed the segment since the last step, and its slot may be reused. In
+     * that case, or after a transient read error, a later step chooses a segment again. */
     struct segment *s = manifest_segment(&shared->manifest, scrub->slot);
     if (s->state != SEGMENT_LISTED || s->id != scrub->segment || scrub->failed) {
         scrub->active = scrub->failed = false;

@@ -167,10 +167,16 @@ uint32_t separation_next_victim(struct separation *separation, struct log *log)
         for (; separation->next < separation->count; separation->next++) {
             uint32_t slot = separation->slots[separation->next];
             struct segment *s = manifest_segment(&log->shared->manifest, slot);
+
+            /* If another compaction has freed the slot since the batch began, `separating` is
+             * clear. */
             if (!s->separating || !summary_has_live(&s->summary, separation->collection))
                 continue;
             /* If the last pass fails to empty the segment, no later batch tries again. */
             s->separated = separation->collection == KHO_ALL;
+
+            /* A batch can include the segment that the log has just left. That is sealed only once
+             * its last writes have completed. */
             return s->sealed ? slot : MANIFEST_NO_SLOT;
         }
 

@@ -170,6 +170,9 @@ uint32_t victim_choose_for_space(const struct store_state *shared, struct kho_no
         /* Corrupt bytes, and versions that block a purge, must go whatever the gain. */
         if (segment_must_compact(s) && s->open)
             return i;
+
+        /* Repacking a very loose segment frees space too. It is the fallback if there are too few
+         * dead bytes. */
         if (has_small_records(s) && s->loose_bytes * 100 >= s->size * VERY_LOOSE_PERCENT)
             very_loose = i;
         if (s->open && reclaimable_bytes(s) > best_dead) {

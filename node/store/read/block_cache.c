@@ -273,6 +273,8 @@ void cache_evict_for(struct cache *cache, size_t bytes)
 
 int cache_create(struct shard_env *env, uint64_t bytes_max, struct cache **ret_cache)
 {
+    /* A full cache has about one block per bucket, and one ghost entry per block. The count is a
+     * power of two, so that a mask selects the bucket. */
     uint32_t buckets = 64;
     while (buckets < bytes_max / BLOCK_BYTES_TYPICAL && buckets < 1u << 24)
         buckets *= 2;

@@ -23,6 +23,8 @@ enum { FETCH_GAP = 8 << 10 };
 
 /* --- Setup and teardown ----------------------------------------------------------------------- */
 
+/* Returns the size of the largest disk read for a block of `block_bytes`. A location gives only the
+ * block's size class, and the block need not start on an alignment boundary. */
 static size_t read_span_bytes(const struct reader *reader, uint32_t block_bytes)
 {
     uint32_t alignment = reader->shared->options.alignment;
@@ -223,7 +225,7 @@ static void fail_sequential_reads(struct reader *reader, struct queue *reads)
 }
 
 /* Starts a fetch for the first waiting reads. If a large read cannot get a page, it is moved to
- * `deferred`. Returns false if no fetch is free. */
+ * `deferred`, or fails if it is sequential. Returns false if no suitable fetch is free. */
 static bool fetch_start(struct reader *reader, struct queue *deferred)
 {
     struct store_state *shared = reader->shared;
@@ -284,6 +286,8 @@ static void fetches_start(struct reader *reader)
     queue_init(&deferred);
     while (!queue_empty(&reader->waiting) && !reader->out_of_memory) {
         struct store_read *read = read_of(reader->waiting.next);
+
+        /* Another fetch may have cached the block while the read was waiting. */
         if (read_cached(reader, read)) {
             read_finish(reader, read);
             continue;
@@ -341,6 +345,8 @@ static void reads_sort(struct queue *reads)
         queue_append_all(&runs[i], &carry);
     }
 
+    /* The higher runs hold the earlier reads, so they come first in each merge to keep the sort
+     * stable. */
     for (int i = 0; i < RUNS; i++) {
         struct queue merged;
         queue_init(&merged);

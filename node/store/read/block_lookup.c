@@ -96,6 +96,9 @@ bool block_lookup_next(const struct block_lookup *lookup, struct block_lookup_se
         uint32_t offset = slot & 0xFFFF;
         if (slot >> 16 != search->check_bits)
             continue;
+
+        /* The hash bits may match by chance, so compare the record's collection, which is its first
+         * field, and its version. */
         const uint8_t *header = raw + offset; /* block_lookup_fill() checked that the header fits */
         if (kho_load32(header) == search->collection &&
             version_compare(version_at(header), search->version) == 0 &&

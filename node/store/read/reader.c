@@ -283,6 +283,8 @@ static uint32_t reads_lookup(struct reader *reader, struct store_read *reads, ui
         if (reads[i].record_len == 0)
             continue;
         wanted |= 1u << i;
+
+        /* The block is looked up in the cache next, so prefetch its hash bucket. */
         cache_prefetch(reader->cache, location_block(reads[i].location), 0);
     }
     return wanted;

@@ -65,7 +65,8 @@ int stream_begin(struct stream *stream, void *owner, const uint8_t *wanted,
     if (stream->memory == NULL)
         return -ENOMEM;
 
-    /* If this request continues the previous one, the read buffer may hold the next blocks. */
+    /* The iterator stays open only if this request continues the previous one. Its read buffer may
+     * then hold the next blocks. */
     if (request->from.segment != stream->position.segment ||
         request->from.offset != stream->position.offset ||
         request->collection != stream->collection)
@@ -285,6 +286,9 @@ static bool process_block(struct stream *stream, const struct block_iter_item *b
     /* If the index points to the block, it is real, and not an imitation inside a value. */
     uint32_t wanted = stage_wanted(stream, header, raw);
     stream->aligned = stream->aligned || wanted > 0;
+
+    /* A small block is repacked even if all of it is wanted, so that it is compressed together with
+     * other records. */
     if (wanted < header->records || header->codec != KHO_CODEC_LZ4 || header->raw_len < FORWARD_MIN)
         return false;
 
@@ -318,7 +322,9 @@ static bool compress_staged(struct stream *stream, struct store_stream_block *re
     return true;
 }
 
-/* Processes the next block of the log. */
+/* Processes the next block of the log. Returns STORE_STREAM_BLOCK if `*ret` forwards it as stored,
+ * STORE_STREAM_YIELD if there is nothing to send yet, STORE_STREAM_WAIT or STORE_STREAM_FAILED. The
+ * caller limits the work by records, so the iterator needs no byte budget. */
 static enum store_stream_result next_block(struct stream *stream, uint32_t *record_budget,
                                            struct store_stream_block *ret)
 {

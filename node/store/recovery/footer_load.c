@@ -143,6 +143,8 @@ static bool load_open(const struct footer_load *loader, const struct footer_read
     KHO_ASSERT(range->end - range->offset >= FOOTER_HEADER && range->end <= loader->limit);
     if (load->op.result < 0 || (uint32_t)load->op.result < load->op.len)
         return false;
+
+    /* An intact footer that names another place is stale or misdirected. */
     if (footer_header_decode(bytes, &identity, &header) != 0 ||
         header.segment != segment_of(loader)->id || header.offset != range->offset ||
         header.length != range->end - range->offset ||
@@ -205,7 +207,9 @@ static int entries_load(struct footer_load *loader, const struct footer *footer)
     return error;
 }
 
-/* If a footer that has been read is valid, fills in its footer_range and loads its entries. */
+/* If a footer that has been read is valid, and its commits begin where the last footer says, fills
+ * in its footer_range and loads its entries. Returns 0, also for an invalid footer, or
+ * KHO_EFULL. */
 static int range_load(struct footer_load *loader, const struct footer_read *load)
 {
     struct segment *segment = manifest_segment(&loader->shared->manifest, loader->slot);

@@ -55,7 +55,9 @@ static void submit_read(struct readahead *readahead, struct readahead_chunk *chu
     state_push_op(readahead->shared, &chunk->op, OP_READ, PURPOSE_READAHEAD, readahead);
 }
 
-/* Frees the chunks before the one that contains `offset`, and starts reads for all free chunks. */
+/* Frees the chunks before the one that contains `offset`, and starts reads in file order for as
+ * long as the next chunk is free. An obsolete chunk that is still being read is freed when its read
+ * completes. */
 static void start_reads(struct readahead *readahead, uint64_t offset)
 {
     uint64_t alignment = readahead->shared->options.alignment;

@@ -458,6 +458,9 @@ static int phase_unlisted_segments(struct recovery *recovery, bool completed, st
 
         /* The file may have to stay, so no new segment may get its id. */
         shared->manifest.next_segment = kho_max(shared->manifest.next_segment, f->name.id + 1);
+
+        /* A crash during preallocation can leave an unlisted file that is empty. The log fills a
+         * segment from its start, so only the first chunk is read to recognise such a file. */
         int error = buffer_make(recovery, READAHEAD_CHUNK_BYTES);
         if (error != 0)
             return fail_start(recovery, "reading the data directory", error,

@@ -213,6 +213,8 @@ static int record_load(struct replay *replay, const struct record *r, uint64_t e
     return index_load_record(&replay->index_load, r->collection, partition, &entry, epoch);
 }
 
+/* Loads the records of a block that block_open() has verified. A block that cannot be decompressed,
+ * or whose records do not match its header, is recorded as damage. */
 static int block_load(struct replay *replay, const struct commit_header *commit,
                       const struct block_header *block, const uint8_t *body)
 {
@@ -367,6 +369,9 @@ static int truncate_log(struct replay *replay, uint64_t position, bool torn)
     /* The sequences of the dropped commits count as used, so that none is assigned again. */
     s->last_sequence = replay->highest_sequence;
     s->last_checksum = replay->predecessor;
+
+    /* The manifest must name the last footer, so that the next start can load the segment from its
+     * footers. */
     replay_footer_store_position(replay, s);
     shared->manifest_dirty = true;
 
@@ -421,7 +426,7 @@ static int check_log_continues(struct replay *replay, const struct commit_header
     }
 
     /* The commit follows the previous one, but there is a gap between them. Only a footer can lie
-     * there, so the gap is an invalid footer. */
+     * there, so the gap is an invalid footer. The next footer must not cover its remains. */
     if (chained) {
         if (replay->gap_has_data)
             replay_footer_abandon(replay);
@@ -436,6 +441,8 @@ static int check_log_continues(struct replay *replay, const struct commit_header
     return error != 0 ? error : 1;
 }
 
+/* Verifies the commit at the current position. Then either loads it and moves past it, or ends the
+ * log before it. Returns 0 to continue, 1 if a read is in flight, or an error. */
 static int commit_scan(struct replay *replay, const struct commit_header *header,
                        struct kho_id checksum)
 {
@@ -490,6 +497,8 @@ static int footer_scan(struct replay *replay, const struct footer_header *header
     if (error != 0)
         replay_damage_skip_footer(replay, replay->position);
 
+    /* The next footer lists this one only if it is valid and directly follows its last commit. In
+     * either case, the next footer covers only later commits. */
     if (error == 0 && follows)
         replay_footer_register(replay, header);
     else
@@ -606,6 +615,9 @@ static void blocks_begin(struct replay *replay, uint64_t position)
 static int footers_begin(struct replay *replay)
 {
     struct segment *s = replay_segment(replay, replay->slot);
+
+    /* The prescan has ended, so the durable sequence is final, and may now cover the last
+     * footer. */
     if (!s->sealed)
         confirm_seen_footer(replay, s);
     replay->end = s->sealed ? s->end : s->data_end;
@@ -626,8 +638,8 @@ static int footers_begin(struct replay *replay)
 }
 
 /* Checks the segment's header, and then starts loading its footers. A damaged header makes the
- * shard suspect. If the header has another identity or segment id, the file is marked as foreign
- * and is not read. */
+ * shard suspect. If the header has another identity or segment id, the file is marked as foreign,
+ * and the next step treats it as missing. */
 static int segment_begin(struct replay *replay)
 {
     struct segment_header header;
@@ -747,6 +759,8 @@ static int replay_step(struct replay *replay)
         return segment_begin(replay);
     if (replay->step == SLOT_FOOTERS)
         return footers_step(replay);
+
+    /* The blocks end either where the range of a valid footer begins, or at the segment's end. */
     if (replay->position >= replay->limit)
         return replay->range < replay->footer_load.range_count ? blocks_end(replay)
                                                                : segment_end(replay);
@@ -849,7 +863,8 @@ int replay_run(struct replay *replay, struct kho_now now)
             state = replay->prescanning ? prescan_step(replay) : replay_step(replay);
         } else if (replay->prescanning) {
             /* The prescan has found what was durable, so the replay can now tell torn writes from
-             * corruption (R3). It starts again at the first segment. */
+             * corruption (R3). It starts again at the first segment, whose chain of commits
+             * continues from `base`, the end of the reclaimed segments before it. */
             replay->prescanning = false;
             replay->slot = 0;
             replay->step = SLOT_NEW;

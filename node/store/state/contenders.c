@@ -106,7 +106,8 @@ uint8_t contenders_note_request(struct contenders *contenders,
     if (!queue_serves(queue, request->key) || (at == queue->count && !lost))
         return 0;
 
-    /* A full queue takes no further contender. */
+    /* A full queue takes no further contender. The client is told the last position all the same,
+     * so that it pauses accordingly. */
     if (at == CONTENDERS_PER_KEY)
         return CONTENDERS_PER_KEY;
 
@@ -115,6 +116,8 @@ uint8_t contenders_note_request(struct contenders *contenders,
         *own = (struct contender){.client = request->client, .joined = queue->writes};
         queue->count++;
     }
+
+    /* contenders_note_write() recognises the contender's write by this ballot. */
     own->ballot = ballot_hash(request->ballot);
     own->seen_ms = queue->seen_ms = request->now_ms;
     own->seen_at = queue->writes;

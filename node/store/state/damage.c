@@ -38,6 +38,7 @@ static struct damage_found *range_containing(const struct damage_scan *scan, uin
     return hit ? found : NULL;
 }
 
+/* The callback of index_scan(). Returns true if it has changed the entry. */
 static bool mark_entry_if_damaged(void *arg, uint32_t collection, uint32_t partition,
                                   struct index_entry *entry)
 {
@@ -48,6 +49,8 @@ static bool mark_entry_if_damaged(void *arg, uint32_t collection, uint32_t parti
     if (found == NULL)
         return false;
 
+    /* One marker serves the whole scan. It is opened only now, because damage to dead records needs
+     * none. */
     if (scan->marker == NULL && !scan->marker_failed && !KHO_MUTATION(damage_without_marker))
         scan->marker = manifest_open_marker(&shared->manifest, WIRE_MARKER_CORRUPTION,
                                             shared->epoch, scan->now_ms, true);

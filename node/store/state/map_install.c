@@ -22,6 +22,8 @@ void map_install_fini(struct map_install *map_install)
     map_install->shared = NULL;
 }
 
+/* Returns 0 if `map` fits this data directory and may follow the current map. It also returns 0,
+ * and sets *ret_same, if `map` is the current map. */
 static int map_check(const struct store_state *shared, const struct map *map, bool *ret_same)
 {
     const struct map *now = &shared->map;
@@ -135,9 +137,11 @@ int map_install_start(struct map_install *map_install, const uint8_t *bytes, siz
         return error;
     }
 
+    /* If the map changes the compression of a collection, the segments must be repacked. */
+    state_handle_compression(shared, &map_install->map);
+
     /* A raised erasure generation must be durable before the shard accepts records in a new
      * partition (R14.3). */
-    state_handle_compression(shared, &map_install->map);
     state_handle_new_partitions(shared, &map_install->map);
     shared->manifest_dirty |= !state_erasure_generation_durable(shared);
 

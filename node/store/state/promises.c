@@ -73,6 +73,8 @@ void promises_separate(struct promises *promises, const struct map *map)
     for (uint32_t i = 0; i < map->collection_count; i++) {
         struct map_collection collection;
         map_collection(map, i, &collection);
+
+        /* If a region passes to another collection, its length of reservations starts afresh. */
         if (promises->regions[count] != collection.id) {
             promises->reservations[count] = (struct promise_reservation){0};
             moved = true;
@@ -254,6 +256,8 @@ void promises_note_write(struct promises *promises, uint32_t collection, struct 
                          struct version ballot, uint64_t mono_ns)
 {
     const struct promise_entry *entry = entry_with_tag(place_of(promises, collection, key));
+
+    /* Only a write that arrives for its own reservation shows how long writers need. */
     if (entry == NULL || entry->reservation_start_ms == 0 || given_to_reader(entry) ||
         version_compare(ballot_of(entry), ballot) != 0)
         return;

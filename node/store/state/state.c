@@ -127,7 +127,10 @@ int state_handle_readmission(struct store_state *shared, const struct map *map, 
         return error;
 
     shared->manifest.readmitted = node.readmitted;
-    shared->manifest.erasure.undone |= shared->rolled_back; /* a salvage keeps the old files */
+
+    /* A rolled-back directory keeps its files, which may hold erased values again. This flag has
+     * them recompacted after the repair (R16.6). */
+    shared->manifest.erasure.undone |= shared->rolled_back;
     shared->manifest_dirty = true;
     return 0;
 }

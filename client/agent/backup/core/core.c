@@ -281,6 +281,8 @@ static void on_task_ended(struct backup_core *core, const struct backup_event *e
     case TASK_BACKUP:
         /* A slow backup must leave time for the work that it has interrupted. */
         core->interim.due_ms = core->now_ms + interim_pause_ms(core);
+
+        /* A loss check must follow. After an interim backup, no stage of the round provides it. */
         core->interim.unchecked = task->action.interim;
         if (!task->action.interim)
             on_whole_backup_ended(core, task->failure != 0);
@@ -321,6 +323,8 @@ static void on_task_event(struct backup_core *core, const struct backup_event *e
 {
     KHO_ASSERT(core->task_count > 0);
     struct backup_task_state *task = &core->tasks[core->task_count - 1];
+
+    /* The task has had its turn, so another one may interrupt it again. */
     task->interrupted = false;
 
     switch (event->kind) {
@@ -376,9 +380,13 @@ static void on_reported(struct backup_core *core, bool denied)
         core->report.repeat_ms = 0;
 }
 
+/* Applies the end of a write. The end of a log entry arrives here too, and changes nothing. */
 static void on_write_ended(struct backup_core *core, enum backup_outcome outcome)
 {
     const struct backup_action *write = &core->action;
+
+    /* The write stays due, but choose() refuses its kind for a while, so that other work goes
+     * on. */
     if (outcome == OUTCOME_FAILED) {
         core->writes.failed |= 1u << write->kind;
         core->writes.retry_due_ms = core->now_ms + interim_pause_ms(core);
@@ -437,7 +445,8 @@ static void apply_event(struct backup_core *core, const struct backup_event *eve
         return;
     }
 
-    /* Once their pause has ended, the writes that have failed may be tried again. */
+    /* Once their pause has ended, the writes that have failed may be tried again. A stopping job
+     * retries none, so that it can exit. */
     if (core->now_ms >= core->writes.retry_due_ms && !core->stopping)
         core->writes.failed = 0;
 }
@@ -538,12 +547,14 @@ static bool choose_backup(struct backup_core *core, bool interim)
         core->damage.chain_wanted = false;
     }
 
+    /* Any backup does the work of an interim one, and reports the new alarms. */
     core->interim.due_ms = core->now_ms + interim_pause_ms(core);
     core->interim.alarmed = false;
     if (!interim)
         core->whole.began_ms = core->now_ms;
 
-    /* After a failure, the cluster may still show it, so the backup must renew its reports. */
+    /* After a failure, the cluster may still show it, so the backup must renew its reports. If a
+     * chain is still wanted here, it must wait for its pause to end and for a whole backup. */
     const bool current = core->round.current || (interim && failures_have_ceased(core));
     return choose_task(core, (struct backup_action){.kind = TASK_BACKUP,
                                                     .interim = interim,
@@ -661,6 +672,7 @@ static bool choose_next_stage(struct backup_core *core)
 
     switch (++core->round.stage) {
     case STAGE_LOAD:
+        /* A new round retries everything that has failed. */
         core->round.failed = false;
         core->writes.failed = 0;
         return choose_task(core, (struct backup_action){.kind = TASK_LOAD});

@@ -263,6 +263,7 @@ int client_locate(struct client *client, const char *addresses, uint32_t deadlin
         ok = locate_connect(client, locate, node.address, node.port, now);
     }
 
+    /* The addresses were checked above, so only an allocation can have failed. */
     if (ok)
         call_timer_set(client, &locate->call, now.mono_ns);
     else

@@ -160,8 +160,8 @@ static void member_stats_received(struct client *client, struct request *request
         member->subject->stats[i] = kho_load64(body + i * WIRE_STAT_VALUE);
 }
 
-/* Only the node's HELLO decides. The request itself may have failed, because a new node has no
- * map. */
+/* Identifies the node at a new address, and goes on to the next one. Only the node's HELLO decides.
+ * The request itself may have failed, because a new node has no map. */
 static void member_contacted(struct client *client, struct request *request, int status,
                              struct kho_now now)
 {
@@ -222,7 +222,7 @@ static void member_contact(struct client *client, struct member *member, struct 
         .owner = member,
     };
     if (member->intake_cb != NULL) {
-        KHO_ASSERT(member->dry_run); /* no map depends on this response, so no model has it */
+        KHO_ASSERT(member->dry_run); /* only a plan may depend on this response */
         member->request.type = WIRE_STATUS;
         member->request.count = 1; /* the node need not have a map */
         member->request.frame = member_stats_received;
@@ -269,6 +269,7 @@ static bool member_copy_name(char to[33], const char *from)
 static int member_copy_subject(struct member_subject *subject, enum kho_node_verb verb,
                                const struct kho_node_change *change)
 {
+    /* A rebalance and a change of the replica count concern no single node. */
     if (verb != KHO_NODE_REBALANCE && verb != KHO_NODE_SET_REPLICAS &&
         !member_copy_name(subject->name, change->name))
         return verb == KHO_NODE_ADD || change->name == NULL ? -EINVAL : -ENOENT;

@@ -66,6 +66,9 @@ int member_address_check(struct client *client, const struct member *member, str
     const struct map *map = &client->map;
     struct map_node node;
     bool was_loopback = false;
+
+    /* If the map already has this node at this address, as in a repeated command, nothing new is
+     * recorded. */
     int self = map_node_by_incarnation(map, &member->subject->hello.incarnation);
     if (self >= 0) {
         map_node(map, (uint32_t)self, &node);

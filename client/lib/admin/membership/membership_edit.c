@@ -69,6 +69,8 @@ static int member_add(const struct member *member, struct map_update_parts *part
 {
     uint32_t count = parts->parts.node_count;
     int existing = parts_find_node(parts, name);
+
+    /* One data directory must not have two names, and one name must not have two directories. */
     for (uint32_t i = 0; i < count; i++) {
         if (!kho_id_equal(&parts->nodes[i].incarnation, &member->subject->hello.incarnation))
             continue;
@@ -152,14 +154,16 @@ static int member_new_authority(struct client *client, const struct map_update_p
     return -1;
 }
 
-/* Applies the requested operation to the list of nodes. Returns 0 also if the map already contains
- * the change. */
+/* Applies the requested operation to the list of nodes. Returns 0, also if the map already contains
+ * the change, or the reason for a refusal. A node that is not in the map gives -ENOENT, even for a
+ * removal. */
 static int member_edit_nodes(struct member *member, struct map_update_parts *parts)
 {
     int index =
         member->subject->name[0] != '\0' ? parts_find_node(parts, member->subject->name) : -1;
     struct map_node *node = index >= 0 ? &parts->nodes[index] : NULL;
 
+    /* 100 is the default weight. */
     if (member->verb == KHO_NODE_ADD)
         return member_add(member, parts, member->subject->name,
                           member->subject->weight != 0 ? member->subject->weight : 100,
@@ -177,6 +181,8 @@ static int member_edit_nodes(struct member *member, struct map_update_parts *par
         node->state = node->state == MAP_NODE_DRAINING ? MAP_NODE_UP : node->state;
         return 0;
     case KHO_NODE_REPLACE:
+        /* The old node stays as a source of the copying. By default, the new one gets its weight
+         * and its zone. */
         node->state = MAP_NODE_DRAINING;
         return member_add(member, parts, member->replacement,
                           member->subject->weight != 0 ? member->subject->weight : node->weight,
@@ -261,6 +267,8 @@ static void member_count_transfer(const struct client *client, struct member *me
         uint32_t used =
             collection.replicas < map->replicas ? kho_min(collection.replicas, width) : width;
         uint32_t replicas_new = row_count_new_nodes(to, from, used);
+
+        /* The fullest present replica shows how much each new one must receive. */
         struct map_placement old = map_previous_placement(map, partition, collection.replicas);
         for (uint32_t k = 0; k < old.count; k++) {
             const struct wire_digest_entry *entry = digest_set_find(
@@ -353,6 +361,7 @@ static int member_start_round(struct client *client, struct member *member,
             continue;
         }
 
+        /* The estimate covers all rounds, so it includes the rows that are deferred below. */
         uint32_t new_replicas = row_count_new_nodes(to, from, p->width);
         member->result.replicas += new_replicas;
         member_count_transfer(client, member, partition, from, to, p->width);
@@ -522,6 +531,8 @@ static void parts_set_replicas(struct map_update_parts *parts, uint8_t replicas)
     for (uint32_t i = 0; i < p->collection_count; i++)
         if (parts->collections[i].replicas >= kho_min(p->replicas, replicas))
             parts->collections[i].replicas = replicas;
+
+    /* In a rise, the first `previous_width` columns are the previous placement. */
     p->previous_width = replicas > p->width ? p->width : 0;
     p->replicas = p->width = replicas;
 }
@@ -533,6 +544,8 @@ static int member_raise_replicas(struct client *client, struct member *member,
 {
     struct map_parts *p = &parts->parts;
     struct kho_node_change_result *result = &member->result;
+
+    /* The present load must be measured before the rows get their empty cells. */
     result->max_load =
         placement_fullest(parts->nodes, p->node_count, p->partitions, p->width, parts->table);
     parts_set_replicas(parts, (uint8_t)member->replicas);
@@ -647,7 +660,8 @@ static int member_check_old_address(struct client *client, const struct member *
 }
 
 /* Checks a requested change of the map authority, and selects a new authority if the current one is
- * draining or has lost its data directory. */
+ * not up or has lost its data directory. Returns 0, or KHO_EUNAVAILABLE if the next authority is
+ * not connected yet. */
 static int member_edit_authority(struct client *client, struct member *member,
                                  struct map_update_parts *parts, struct kho_now now)
 {
@@ -682,6 +696,7 @@ static int member_edit_authority(struct client *client, struct member *member,
         (!lost || parts->parts.node_count == 1))
         return 0;
 
+    /* A node that is up may merely not have connected yet, so the call then retries. */
     int authority = member_new_authority(client, parts, now);
     bool some_node_up = false;
     for (uint32_t i = 0; i < parts->parts.node_count; i++)
@@ -777,6 +792,8 @@ int member_edit(struct client *client, struct map_update *change, struct map_upd
     if (member->verb == KHO_NODE_SET_REPLICAS && member->replicas != client->map.replicas)
         return member_edit_replicas(client, member, parts);
 
+    /* During a rebalance, a change that moves data must be one of the exceptions at the top of this
+     * file. */
     bool no_data_moves =
         member->verb == KHO_NODE_SET_AUTHORITY || member->verb == KHO_NODE_SET_ADDRESS;
     int rc = client->map.partitions_rebalancing > 0 && !no_data_moves

@@ -45,6 +45,8 @@ static bool plan_add_collection(const struct map *map, struct member *member, ui
         bytes = kho_max(bytes, digest_copy_bytes(entry));
     }
 
+    /* The fullest other replica shows how much the node needs, if it is a replica of this
+     * collection. */
     member->rebuild_plan.records += own != 0 ? records : 0;
     member->rebuild_plan.bytes += own != 0 ? bytes : 0;
 
@@ -77,6 +79,8 @@ void member_rebuild_plan(const struct client *client, struct member *member)
     const struct map *map = &client->map;
     struct kho_node_change_result *plan = &member->rebuild_plan;
     *plan = (struct kho_node_change_result){0};
+
+    /* The node may have left the map meanwhile. The edit then fails with -ENOENT. */
     if (map_node_by_name(map, member->subject->name) < 0)
         return;
 

@@ -92,6 +92,7 @@ static void admin_push_progress(struct client *client, struct map_push *push, st
         return;
     }
 
+    /* A node that was busy storing a map gets another push after a pause. */
     if (status == KHO_EBUSY)
         readmit_retry(client, admin, now);
     else

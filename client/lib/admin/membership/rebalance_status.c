@@ -108,6 +108,8 @@ static bool collection_count(const struct client *client, struct rebalance *reba
         result->records += records;
         result->bytes += bytes;
         result->records_left += records - have;
+
+        /* The missing records are assumed to have the average size. */
         result->bytes_left +=
             (uint64_t)((double)bytes * (double)(records - have) / (double)records);
         complete &= have == records;
@@ -141,6 +143,8 @@ static bool replicas_check_blocked(const struct client *client, struct rebalance
     struct placements placements;
     uint16_t nodes[REPLICA_INDEXES_MAX];
     uint32_t sources = 0, targets = 0;
+
+    /* Each of these is a node to blame for one of the causes, or -1. */
     int unreachable = -1, damaged = -1, missing = -1, joining = -1;
     uint32_t replica_count = placements_nodes(map, partition, replicas, nodes, &placements);
 
@@ -221,7 +225,7 @@ static void rebalance_page_listed(struct client *client, struct merge *merge, in
     struct kho_rebalance_status *result = &rebalance->result;
     struct map_collection collection;
     /* If a replica refused the request because it has a newer map, the other responses are
-     * incomplete and outdated. */
+     * incomplete and outdated. The call then ends with the counts that it has. */
     for (uint32_t k = 0; k < merge->replicas; k++)
         if (merge->per_replica[k].ended && merge->per_replica[k].status == KHO_EEPOCHOLD) {
             admin_call_end(client, &rebalance->base, 0, now);
@@ -254,7 +258,8 @@ static void rebalance_page_listed(struct client *client, struct merge *merge, in
         return;
     }
 
-    /* A `partition_to` of 0 tells the search to begin the listing of the next collection. */
+    /* The search only adds a diagnosis, so it skips a listing that fails. A `partition_to` of 0
+     * tells it to begin the listing of the next collection. */
     merge->from = merge->next;
     if (status != 0 || merge->responded == 0 || merge->from.partition >= merge->partition_to) {
         rebalance->collection++;

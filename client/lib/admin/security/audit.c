@@ -76,6 +76,8 @@ static int frame_add(struct client *client, struct audit_call *call, uint32_t co
     if (at != len)
         return KHO_EMALFORMED;
 
+    /* The frame begins with the sequence numbers of the shard's oldest block and of its next
+     * one. */
     call->responded = true;
     call->result.oldest = kho_load64(body);
     call->result.next = kho_load64(body + 8);
@@ -141,6 +143,7 @@ static void audit_start(struct client *client, struct admin_call *base, struct k
         return;
     }
 
+    /* A retry discards the frames of the previous attempt. */
     call->result = (struct kho_audit_result){0};
     call->responded = false;
     call->request = (struct request){.type = WIRE_AUDIT,

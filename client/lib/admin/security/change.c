@@ -222,6 +222,9 @@ static int security_edit(struct client *client, struct map_update *change,
 static void security_start(struct client *client, struct admin_call *base, struct kho_now now)
 {
     struct security *security = security_of(base);
+
+    /* The repair daemon asks for a renewal after each health check, so one that is not due sends
+     * nothing. A client that is no admin goes on, and is denied. */
     if (security->wanted.action == KHO_SECURITY_RENEW &&
         (!map_is_signed(&client->map) ||
          (signing_is_admin(client) && !signing_renewal_due(client, now)))) {
@@ -241,6 +244,9 @@ static void security_start(struct client *client, struct admin_call *base, struc
         security->change.entries_added_max = policy_edit_entries(security->wanted.policy);
 
     int rc = map_update_start(client, &security->change, now);
+
+    /* The call polls while a node that the edit needs is not connected, and reports that cause at
+     * its deadline. */
     base->deadline_status = rc == KHO_EUNAVAILABLE ? rc : 0;
     if (rc == KHO_EUNAVAILABLE)
         admin_call_retry(client, base, now.mono_ns + SECURITY_POLL_NS);
@@ -268,6 +274,7 @@ static bool security_change_valid(const struct kho_security_change *change)
         return kho_principal_name_valid(grant->service) && kho_purpose_valid(grant->purpose) &&
                grant->rights != 0 && (grant->rights & ~KHO_RIGHTS_ALL) == 0 && grant->until_s != 0;
     case KHO_SECURITY_REMOVE_GRANT:
+        /* An empty purpose selects the grants of all purposes. */
         return kho_principal_name_valid(grant->service) &&
                (grant->purpose[0] == '\0' || kho_purpose_valid(grant->purpose));
     case KHO_SECURITY_LIMIT:

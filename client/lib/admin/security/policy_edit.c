@@ -22,6 +22,8 @@ int policy_edit(const struct map *map, const struct kho_policy *policy,
                 struct map_update_parts *draft)
 {
     struct map_security *s = &draft->parts.security;
+
+    /* An insecure cluster accepts the collections of a policy, but no access rules. */
     if (s->level == KHO_SECURITY_OFF && policy_edit_entries(policy) > 0)
         return KHO_EUNSIGNED;
     if (policy_edit_entries(policy) > UINT16_MAX || policy->auditor_count > KHO_AUDITORS_MAX)
@@ -34,6 +36,7 @@ int policy_edit(const struct map *map, const struct kho_policy *policy,
             return rc;
     }
 
+    /* The policy's entries overwrite those of the map, so whatever it lacks is removed. */
     for (size_t i = 0; i < policy->limit_count; i++)
         map_limit_encode(&policy->limits[i], draft->entries.limits + i * MAP_LIMIT);
     for (size_t i = 0; i < policy->auditor_count; i++) {

@@ -179,6 +179,7 @@ static void principals_start(struct client *client, struct admin_call *base, str
     for (uint32_t i = 0; i < client->endpoint_count; i++)
         shards += client->endpoints[i]->shards;
 
+    /* A new map restarts the call, so the entries of an earlier attempt are discarded. */
     call->epoch = client->map.epoch;
     call->count = 0;
     call->queries = client_allocate_zeroed(client, shards * sizeof *call->queries);

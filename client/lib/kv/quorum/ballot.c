@@ -94,6 +94,8 @@ static struct ballot_view ballot_summarise(const struct client *client, const st
                                            struct kho_now now)
 {
     struct ballot_view view = {0};
+
+    /* Until the ballot is contended, every outstanding response is worth waiting for. */
     bool patient = ballot_of(key_op)->contention == BALLOT_UNCONTENDED;
     REPLICA_FOREACH (r, key_op) {
         if (r->session->unavailable)
@@ -318,6 +320,9 @@ void ballot_note_prepare_response(struct client *client, struct replica_op *repl
     } else if (refusal != WIRE_REFUSED_UNABLE ||
                (ballot->hears_all && probe->state == WIRE_UNKNOWN)) {
         draw_note_counter(client, key_op, heard, now);
+
+        /* An attested ballot has a lower limit (R11.7), so the rewrite may have to do without a
+         * replica whose counter is beyond it. */
         if (key_op->attested)
             draw_note_reach(client, replica_op, heard, now);
     }
@@ -509,8 +514,8 @@ enum ballot_outcome ballot_check_acks(struct client *client, struct key_op *key_
 
 /* --- Backing off ------------------------------------------------------------------------------ */
 
-/* Returns the pause of a write that has a position among the key's contenders. The first two ask
- * again at once, and the others sleep for most of the time that they need to get there. While no
+/* Returns the pause of a write that has a position among the key's contenders. The first two pause
+ * only briefly, and the others sleep for most of the time that they need to get there. While no
  * write succeeds, a random part grows, so that writers that block each other spread out. */
 static uint64_t ballot_queued_pause_ns(struct client *client, const struct key_op *key_op,
                                        struct kho_now now)
@@ -584,5 +589,7 @@ uint64_t ballot_give_up(struct client *client, struct key_op *key_op, bool relea
                             : kho_random_below(&client->random, 2 * ballot_pause_ns(key_op, now));
     if (ballot->losses < BALLOT_LOSSES_MAX)
         ballot->losses++;
+
+    /* The pause is never 0, so that the timer cannot fire again within the same tick. */
     return 1 + pause_ns;
 }

@@ -140,7 +140,8 @@ enum reader_outcome chosen_fetch_target(struct client *client, struct key_op *ke
     /* A rewrite needs the value. A client that may not write also needs its attestation (R11). */
     if (version_is_zero(target->highest)) {
         /* Rewriting an absent key writes a tombstone. That cannot be attested, so it needs the
-         * right to delete. */
+         * right to delete. Without that, the read waits for the pending responses, which may make
+         * the rewrite unnecessary. */
         if (!kv_call_is_write(key_op->call) &&
             !client_has_right(client, collection, KHO_RIGHT_WRITE | KHO_RIGHT_ERASE, now))
             return target->pending != 0 ? READER_WAITING : reader_fail(key_op, KHO_EUNAVAILABLE);

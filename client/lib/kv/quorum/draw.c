@@ -90,7 +90,8 @@ bool draw_awaits_clock(const struct key_op *key_op, struct kho_now now)
         KHO_MUTATION(version_from_slow_clock))
         return false;
 
-    /* The wait is brief, so that a silent replica leaves the write most of its time (R15.7). */
+    /* The wait is brief, so that a silent replica leaves the write most of its time (R15.7). In any
+     * other state than AWAITING_CLOCKS, the wait has yet to begin. */
     uint64_t wait_ns =
         kho_min(DRAW_CLOCK_WAIT_NS, (key_op->call->call.deadline_ns - ballot->drawn_ns) / 4);
     return key_op->state != KEY_OP_AWAITING_CLOCKS || now.mono_ns < ballot->drawn_ns + wait_ns;
@@ -118,6 +119,9 @@ static uint64_t draw_floor(const struct client *client, const struct key_op *key
 {
     const struct ballot *ballot = ballot_of(key_op);
     struct key_condition condition = key_op_condition(key_op);
+
+    /* Replicas promise only above the key's version and the purge watermark (R8.1). A rewrite must
+     * also exceed the lowest version that its read may return. */
     uint64_t floor = kho_max(key_op->highest_version.counter, client->map.watermark);
     floor = kho_max(floor, proposer_of(key_op)->search.at_least.counter);
 
@@ -133,7 +137,8 @@ static uint64_t draw_floor(const struct client *client, const struct key_op *key
         return floor;
 
     /* A hostile reader can keep the key's promised ballot ahead of the clock. To overtake that
-     * ballot, a slow write adds `ahead_ms` to `floor`, as it does to the nodes' time. */
+     * ballot, a slow write adds `ahead_ms` to `floor`, as it does to the nodes' time. `limit` keeps
+     * that addition within the lead that a writer may have (R11.7). */
     uint64_t limit = version_counter_at(wall_ms + DRAW_READER_LEAD_MS + DRAW_AHEAD_MAX_MS);
     return kho_max(floor, kho_min(floor + version_counter_at(ballot->ahead_ms), limit));
 }
@@ -243,7 +248,8 @@ bool draw_note_too_far(struct client *client, struct key_op *key_op, uint64_t wa
 
     uint64_t lead_ms = key_op->attested ? DRAW_READER_LEAD_MS : DRAW_WRITER_LEAD_MS;
     if (counter <= draw_counter_in(client, key_op, lead_ms, now)) {
-        /* The replica's clock is slow. The relay lifts its limit only for a restricted client. */
+        /* The replica's clock is slow. The relay lifts its limit only for a restricted client, so
+         * an admin must insist instead. */
         ballot->insist |= !client_is_restricted(client);
         return true;
     }

@@ -267,7 +267,8 @@ void reader_forget_record(struct key_op *key_op)
 }
 
 /* Asks the replicas that reader_ask_any() would choose, but ranks each of them only once. That
- * requires healthy replicas in a single placement. Otherwise it returns false, and asks none. */
+ * requires healthy replicas in a single placement, and hedging, without which all replicas are
+ * probed. Otherwise it returns false, and asks none. */
 static bool reader_ask_healthy(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     if (placements_joint(key_op->placements) || client->hedge_ns == CLIENT_NEVER)
@@ -362,6 +363,9 @@ void reader_note_record(struct client *client, struct replica_op *replica_op,
     int status = response->status;
     if (status != 0) {
         replica_op_note_error(client, replica_op, status);
+
+        /* With a `value_error`, this replica is not chosen as the source again. Only a collision of
+         * key hashes has its own error if no source is left. */
         replica_op->value_error = status == KHO_ECOLLISION ? KHO_ECOLLISION : KHO_EDAMAGED;
         /* After KHO_EUNKNOWN, the replica may have lost the version that it reported earlier, so it
          * has to vote again. */
@@ -435,6 +439,8 @@ enum reader_outcome reader_fetch(struct client *client, struct key_op *key_op,
     if (reader_has_record(key_op, view->highest))
         return READER_SUCCEEDED;
 
+    /* A record of another version is dropped. If it is newer, it would keep the wanted one from
+     * being accepted. */
     key_op->have_record = false;
 
     /* Wait for a healthy READ only if its replica may have the wanted version. Otherwise hedges

@@ -81,6 +81,8 @@ enum writer_outcome writer_check_promises(struct key_op *key_op)
                             : !writer_condition_met(key_op, ballot->highest, ballot->highest_state);
     if (writer->must_read)
         return WRITER_MUST_READ;
+
+    /* writer_end_read() has already taken the parent from the base. */
     if (writer->has_base)
         return WRITER_READY;
 

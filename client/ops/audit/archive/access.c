@@ -232,7 +232,8 @@ static uint32_t step_count(const struct access *entry, const struct access *prev
     if (!same)
         count = 0;
 
-    /* The next page or part of a listing is no repetition, unless it returns values again. */
+    /* An uncertain range is taken for the next page or part of a listing. That is no repetition,
+     * unless it overlaps the previous one and so returns values again. */
     bool overlaps =
         same && verb == VERB_SCANNED && key_fingerprint_compare(entry->from, previous->to) <= 0;
 
@@ -265,7 +266,7 @@ static void verbs_choose(struct access *access, uint32_t verbs, uint32_t counts[
     bool is_step = (verbs & ~VERB(COPIED)) != 0 && !is_by_admin(access);
     uint32_t hidden = is_step ? VERB(COPIED) : 0;
 
-    /* A read hides a scan, so its count must include the values that the scan has sent. */
+    /* Reads and scans both send the value, so a call that has done both shows their sum. */
     counts[VERB_READ] += counts[VERB_SCANNED];
     for (enum verb verb = 0; verb < VERBS; verb++)
         if (verbs_have(verbs, verb) && !verbs_have(hidden, verb))
@@ -339,7 +340,8 @@ static void upload_recognise(struct access *access, const struct access *entries
         other |= flags == 0;
         access->upload |= flags;
 
-        /* The entries of an object are adjacent, so each change of the fingerprint counts one. */
+        /* The entries of an object are adjacent, so each change of the fingerprint counts one. An
+         * uncertain entry may be about another group, and does not count. */
         objects +=
             !entry->uncertain &&
             (objects == 0 || key_fingerprint_compare(access->fingerprint, entry->fingerprint) != 0);
@@ -386,6 +388,8 @@ static struct access call_merge(struct access *entries, size_t length)
                           (access.records == 0 ||
                            key_fingerprint_compare(entry[-1].fingerprint, entry->fingerprint) != 0);
 
+        /* `repeated` means that one shard has sent the value twice, which hedging does not
+         * explain. */
         count = step_count(entry, previous, count);
         repeated |= verb == VERB_READ && count > 1 && previous != NULL &&
                     previous->sources[0] == entry->sources[0];
@@ -401,6 +405,8 @@ static struct access call_merge(struct access *entries, size_t length)
 
     /* A read that rewrites its record (R8.7) is logged as a write with AUDIT_ENTRY_AGAIN. */
     access.claims_rewrite = fetched && !changed && (verbs & (VERB(WROTE) | VERB(DELETED))) != 0;
+
+    /* An event has no verbs and no section, so it needs only its count. */
     access.times = access.kind == AUDIT_EVENT ? counts[verb_of(&access)] : 1;
     if (access.kind == AUDIT_EVENT)
         return access;
@@ -586,6 +592,9 @@ static size_t transfers_merge(struct access *accesses, size_t count)
     for (size_t at = 0; at < count; at++) {
         const struct access *call = &accesses[at];
         struct access *line = NULL;
+
+        /* Other accesses may lie between the calls of a transfer, so search the recent lines,
+         * newest first. */
         for (size_t i = kept; line == NULL && i > 0 && kept - i < TRANSFER_LINES_MAX; i--)
             if (transfer_continues(&accesses[i - 1], call))
                 line = &accesses[i - 1];
@@ -723,6 +732,7 @@ size_t accesses_summarise(struct access *accesses, size_t count)
             continue;
         }
 
+        /* The accesses may share keys, so the larger number of records is all that is certain. */
         line_extend(line, &next);
         line->verbs |= next.verbs;
         if ((line->verbs & VERB(REFUSED_READ)) != 0)

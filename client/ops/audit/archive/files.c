@@ -63,6 +63,8 @@ int file_map(const char *path, uint64_t limit, struct crypto_bytes *ret_bytes)
         *ret_bytes = (struct crypto_bytes){data, len};
     close(fd);
 
+    /* The guard turns an unreadable page into zeros, where the process would otherwise get
+     * SIGBUS. */
     if (ret_bytes->len > 0)
         mapping_guard_add(data, len);
     return status;
@@ -233,6 +235,8 @@ int archive_map_volume(const char *dir, const struct checkpoint *head,
     if (pack_count(file) == 0)
         return status;
 
+    /* A page that cannot be read has zeros, so it looks like damage. It is reported as an I/O error
+     * instead. */
     *ret_volume = (struct crypto_bytes){NULL, 0};
     status = volume_unpack(file, wanted, ret_volume);
     if (status != 0 && file_read_status(file) != 0)

@@ -121,6 +121,8 @@ int checkpoint_decode(struct crypto_bytes bytes, struct checkpoint *ret_checkpoi
     memcpy(checkpoint.volume_hash, from + 48, CRYPTO_DIGEST_SIZE);
     memcpy(checkpoint.maps_hash, from + 88, CRYPTO_DIGEST_SIZE);
 
+    /* Anybody can compute the checksum, so the numbers need bounds too. A new archive has the first
+     * volume 1, but no last one yet. */
     size_t count = kho_load32(from + 44);
     bool valid = count <= CHAINS_MAX && checkpoint.first_volume >= 1 &&
                  checkpoint.first_volume <= kho_max(checkpoint.volume, 1) &&

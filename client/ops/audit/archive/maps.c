@@ -137,6 +137,8 @@ int maps_load(struct maps *maps, struct crypto_bytes file, const struct checkpoi
         int status = map_check_signature(crypto, &map, &head->cluster);
         if (status == -ENOMEM || (crypto != NULL && maps_hash_add(crypto, &map, hash) != 0))
             return -ENOMEM;
+
+        /* A feature that this release lacks may change how an auditor must read the map. */
         if (status == 0 && features_lacking(&map.additions, FEATURE_AUDITORS, FEATURE_ANYWHERE))
             status = KHO_EFEATURE;
 

@@ -38,11 +38,13 @@ struct maps {
     bool compact;           /* FEATURE_ARCHIVE is on */
 };
 
-/* Adds the keys, the names and the audit settings of a map. Returns true if one of them is new. */
+/* Adds the keys, the names and the audit settings of a map. Returns true if one of them is new, or
+ * if the length of its additions has changed, as when a feature is turned on. */
 bool maps_add(struct maps *maps, const struct map *map);
 /* Adds the committed maps in `file` to `maps`. If `crypto` is not NULL, each needs an admin's
  * signature, and together they must match head->maps_hash. Returns 0, -ENOMEM, KHO_ECHECKSUM for a
- * changed file, or a signature error. Valid maps are added even after an error. */
+ * changed file, KHO_EFEATURE, or a signature error. A refused map does not keep later ones from
+ * being added, but one that cannot be decoded does. */
 int maps_load(struct maps *maps, struct crypto_bytes file, const struct checkpoint *head,
               const struct crypto *crypto);
 bool maps_have_key(const struct maps *maps, const struct kho_id *incarnation,

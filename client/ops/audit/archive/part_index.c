@@ -72,7 +72,9 @@ static void page_add(struct builder *builder, struct index_row row)
         !item_entry(&page.item, row.entry, AUDIT_RANGE, &range))
         return; /* somebody has changed the file during the scan */
 
-    /* Leave out the time and the place in the chain, so that repeated pages compare equal. */
+    /* Leave out the time and the place in the chain, so that repeated pages compare equal. Of the
+     * flaws, only a forged signature concerns the page itself. The CLIENT entry gets no actor, so
+     * that it has the fixed size CLIENT_ENTRY. */
     uint64_t time_ms = item_time_ms(&page.item, range.after_ms);
     client.actor_len = 0;
     uint32_t len =

@@ -73,9 +73,12 @@ static int index_write(const struct sealing *sealing, uint32_t number)
     KHO_ASSERT(number >= sealing->head.first_volume && number < sealing->head.volume);
     int status =
         archive_map_volume(sealing->dir, &sealing->head, NULL, number, VOLUME_MAX, &volume);
+
+    /* A volume that is missing or unreadable must not keep later ones from being sealed. The
+     * verification reports it. */
     if (checkpoint_size(volume) == 0) {
         file_unmap(&volume);
-        return status == -ENOMEM ? status : 0; /* The verification names the volume. */
+        return status == -ENOMEM ? status : 0;
     }
 
     if (sealing->compact && !is_compressed(volume_path(sealing->dir, number, &path)))

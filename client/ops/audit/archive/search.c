@@ -366,6 +366,8 @@ static void keys_read(struct search *search, const struct candidate *candidate,
         if (!is_of_row || entry->collection != target->collection || !target_spans(target, &key))
             continue;
 
+        /* In the search for an object, another fingerprint of its group matters only if it may be
+         * that of one of the object's chunks. */
         bool other_key =
             !target->is_group && key_fingerprint_compare(key.fingerprint, target->first) != 0;
         if (other_key && !may_read_chunk(entry, &key))
@@ -403,8 +405,9 @@ static void range_read(struct search *search, const struct search_target *target
         (first.group != 0 && first.group != target->tag))
         return;
 
-    /* A STREAM's range includes partitions that it has skipped. A scan lists its partitions too, so
-     * only the streams of a backfill must count. */
+    /* A STREAM's range includes partitions that it has skipped, so it normally earns no witnesses.
+     * A scan earns them with its listings. The stream of a backfill, which names all collections,
+     * is the exception. */
     bool exact = (entry->flags & AUDIT_ENTRY_PAGE) == 0 || entry->collection == KHO_ALL;
     for (size_t i = 0; i < ACCESS_WITNESSES && exact && first.group == 0; i++) {
         const struct audit_key *witness = &search->witnesses[i];
@@ -458,6 +461,8 @@ static bool entry_read(struct search *search, const struct candidate *candidate,
     if (chain == NULL || !item_entry(item, row->entry, kind, &entry))
         return false;
 
+    /* `place` identifies the entry within the archive, so that it counts once even if several
+     * targets match it. */
     uint64_t time_ms = item_time_ms(item, entry.after_ms);
     struct access access = {.time_ms = time_ms,
                             .until_ms = time_ms,
@@ -625,6 +630,7 @@ static bool parts_select(struct search *search, struct crypto_bytes index, struc
             return false;
     }
 
+    /* The notes have a term of their own here, so the other events are needed only on request. */
     memcpy(terms, search->wanted, sizeof terms);
     terms[BUCKET_EVENTS] = search->events;
     return part_index_find_others(index, terms, parts);
@@ -650,6 +656,8 @@ static bool parts_read(struct search *search, struct crypto_bytes file, size_t l
         } else {
             items = (struct crypto_bytes){file.data + start, end - start};
         }
+
+        /* A pack may be longer than `len` if its volume has ended since the head was read. */
         items.len = kho_min(items.len, len - start);
 
         /* Only the first part begins with a checkpoint, which the scan must skip. */
@@ -809,6 +817,8 @@ void search_run(struct search *search)
         if (gap_of_chain(&search->head, &search->head.chains[i], &gap))
             gap_add(search, gap);
 
+    /* Every search needs the gaps, and the events that turned auditing off or on, because both show
+     * where entries may be missing. */
     search->wanted[BUCKET_GAPS] = search->wanted[BUCKET_EVENTS] = search->wanted[TERM_NOTES] = true;
     volumes_read(search);
 

@@ -76,6 +76,7 @@ static bool gave_up(const struct replay *replay)
 /* Reports a change unless the replay of a shard has ended at the block that a checkpoint names. */
 static void chain_compare(struct replay *replay, const struct chain *signed_chain)
 {
+    /* If the replay has met no block of the shard, its chain counts as empty. */
     static const struct chain empty;
     const struct chain *found =
         checkpoint_find(&replay->state, &signed_chain->incarnation, signed_chain->shard);
@@ -256,6 +257,7 @@ static void index_compare(struct replay *replay, uint32_t number, struct crypto_
             result, path.text,
             "it does not match its volume, and may hide entries; delete it and " REBUILD_ADVICE);
 
+    /* `periods` is compared with the rebuilt index, because the stored one may be forged too. */
     (void)(of_parts ? part_index_open : index_open)(again, number, &len, &summary);
     if (!periods_cover(&replay->periods, number, summary))
         change_add(result, "periods", "it may hide volume %" PRIu32 "; delete " REBUILD_ADVICE,
@@ -323,6 +325,8 @@ static int volumes_verify_all(struct replay *replay)
     }
 
     ops_progress(result->observer, NULL);
+
+    /* No volume follows the last one, so the head has its signed state. */
     if (status == 0 && !gave_up(replay))
         checkpoint_compare(replay, head);
     return status;
@@ -426,6 +430,9 @@ static int round_run(struct replay *replay)
 {
     const struct checkpoint *head = &replay->result->head;
     struct rotation *rotation = replay->result->rotation;
+
+    /* The volumes from `mark` on are new, and are all verified. Of the older ones, a round takes
+     * `quota`. If the mark is outside the archive, all volumes count as new. */
     if (rotation->mark < head->first_volume || rotation->mark > head->volume)
         rotation->mark = head->first_volume;
     uint64_t now_ms = wall_clock_ms(), first_new = rotation->mark;
@@ -444,6 +451,7 @@ static int round_run(struct replay *replay)
             rotation->mark = number + 1;
     }
 
+    /* The cursor wraps around to the newest old volume once it has passed the oldest. */
     for (; status == 0 && quota > 0; quota--) {
         if (rotation->cursor < head->first_volume || rotation->cursor >= first_new)
             rotation->cursor = first_new - 1;
@@ -454,6 +462,7 @@ static int round_run(struct replay *replay)
         rotation->time_ms += rotation->unit_ms;
     }
 
+    /* A complete round owes no more volumes for the time up to its start. */
     if (status == 0)
         rotation->time_ms = now_ms;
     rotation_store(rotation);

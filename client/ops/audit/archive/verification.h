@@ -41,7 +41,8 @@ struct verification {
 };
 
 /* Returns 0 if the archive has been checked, whatever the findings are. Otherwise it returns
- * -ENOMEM, or the error with which the head cannot be read. */
+ * -ENOMEM, KHO_EFEATURE if a map needs a newer release, or the error with which the head or a
+ * volume after its last one cannot be read. */
 int verification_run(struct verification *verification);
 void verification_fini(struct verification *verification);
 

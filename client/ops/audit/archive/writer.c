@@ -177,7 +177,8 @@ int writer_commit(struct writer *writer)
 
 /* --- Volumes ---------------------------------------------------------------------------------- */
 
-/* Reads the size and the time of the checkpoint with which a volume starts. */
+/* Reads the size and the time of the checkpoint with which a volume starts. Returns false if that
+ * cannot be read, or if this auditor has not signed it for this place in this archive. */
 static bool volume_read_start(const struct writer *writer, uint32_t number, uint32_t *ret_length,
                               uint64_t *ret_time_ms)
 {
@@ -230,6 +231,8 @@ static int volume_create(struct writer *writer, struct crypto_bytes checkpoint)
     int status = write_at(writer->volume_fd, checkpoint.data, checkpoint.len, 0);
     if (status == 0)
         status = volume_hash_start(writer->crypto, checkpoint, head->volume_hash);
+
+    /* The file's name must be durable before a head lists the volume. */
     return status == 0 ? directory_sync_fd(writer->dir_fd) : status;
 }
 
@@ -318,6 +321,8 @@ static int volume_resume(struct writer *writer)
     writer->volume_fd = open(path.text, O_WRONLY | O_NOFOLLOW | O_CLOEXEC);
     if (writer->volume_fd < 0 || ftruncate(writer->volume_fd, head->length) != 0)
         return -errno;
+
+    /* If the start cannot be read, both values stay 0, so writer_expire() soon ends this volume. */
     (void)volume_read_start(writer, head->volume, &writer->start_length, &writer->started_ms);
     return sync_fd(writer->volume_fd);
 }
@@ -396,8 +401,8 @@ int writer_open(struct writer *writer, const struct kho_id *cluster)
         return failed(writer, status, "cannot use the file 'maps'");
     status = volume_resume(writer);
 
-    /* A crash or an error may have interrupted this removal. A file that cannot be removed must not
-     * stop the collecting for ever. */
+    /* A crash or an error may have interrupted the removal of the last expired volume. A file that
+     * cannot be removed must not stop the collecting for ever. */
     if (status == 0)
         (void)volume_remove(writer, writer->head.first_volume - 1);
     return failed(writer, status, "cannot open the last volume");
@@ -458,6 +463,8 @@ int writer_add_map(struct writer *writer, const struct map *map)
 
     if (head->chain_count > CHAINS_MAX)
         return failed(writer, -E2BIG, "it has seen too many shards");
+
+    /* The chains need a commit in any case, but the map itself is stored only if it has news. */
     writer->dirty = true;
     int status = maps_add(&writer->maps, map) ? map_append(writer, map) : 0;
     return failed(writer, status, "cannot write the file 'maps'");

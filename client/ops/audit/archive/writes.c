@@ -209,7 +209,8 @@ static void item_read(struct writes *writes, const struct item *item, logged_wri
         if (entry.collection != writes->collection->id)
             continue;
 
-        /* A note says that auditing was turned off or on, so earlier writes may not be logged. */
+        /* A note says that auditing was turned off or on, so earlier writes may not be logged. A
+         * note after the period makes only its own instant a gap. */
         if (entry.action == AUDIT_ACTION_NOTE)
             gap_add(writes, gap.node,
                     (struct period){write.time_ms <= writes->period.until_ms ? 0 : write.time_ms,

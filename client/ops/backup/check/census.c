@@ -154,6 +154,7 @@ void census_add(const struct census *census, struct census_point *point,
     if (settings->retention_s != 0)
         expires_s = kho_min(expires_s, written_s + settings->retention_s);
 
+    /* The records of a hold never expire, so no time excuses their loss. */
     *ARRAY_PUSH(sample->entries, sample->count) = (struct census_entry){
         .key_hash = key_hash,
         .counter = record->version.counter,
@@ -356,6 +357,9 @@ struct census_verdict census_apply(struct census *census, struct census_point *p
             next = seen->entries[k++];
             bool created = next.value_hash != 0 && is_sampled(next.key_hash, shift);
             counts.created += created;
+
+            /* A new value's age begins at its point, because the turnover drains only for the time
+             * in which the census has counted it. */
             if (created && !is_first)
                 next.changed_s = (uint32_t)point->time_s;
         } else {
@@ -364,6 +368,8 @@ struct census_verdict census_apply(struct census *census, struct census_point *p
             if (is_sampled(known->key_hash, shift))
                 next = follow(known, found ? &seen->entries[k++] : NULL, point, &counts);
         }
+
+        /* Only live keys stay in the census. */
         if (next.value_hash != 0)
             *ARRAY_PUSH(merged.entries, merged.count) = next;
     }

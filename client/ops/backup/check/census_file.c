@@ -60,6 +60,7 @@ static bool read_contents(const struct catalog *catalog, FILE *file,
                   header.shift < 64 && header.position.collection[COLLECTION_NAME_SIZE - 1] == '\0';
 
     if (intact && ret_census != NULL) {
+        /* The extra entry avoids calloc(0), which may return NULL. */
         struct census_entry *entries = abort_if_null(calloc(header.count + 1, sizeof *entries));
         size_t len = header.count * sizeof *entries;
         intact = read_exactly(file, decrypter, entries, len) &&

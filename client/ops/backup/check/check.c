@@ -187,8 +187,9 @@ static bool remove_points(struct check *check, const char *const *paths, size_t 
     return rc == 0;
 }
 
-/* Removes the points from `first` up to `kept`. That is a full point with the header `point`, or
- * the end of the points of a former name. */
+/* Removes the points from `first` up to `kept`, except those that are still necessary or that an
+ * alarm keeps. `kept` is a full point with the header `point`, or the end of the points of a
+ * dropped or renamed collection. It overwrites point->cluster. */
 static void prune(struct check *check, const struct catalog_entry *first,
                   const struct catalog_entry *kept, struct point *point)
 {
@@ -225,6 +226,7 @@ static void prune(struct check *check, const struct catalog_entry *first,
             batch[count++] = entry->path;
         chain_stays &= !entry->full;
 
+        /* Each removal locks and syncs the directory, so the points go in batches. */
         if (count < REMOVAL_BATCH && entry > first)
             continue;
         if (!remove_points(check, batch, count))
@@ -315,6 +317,8 @@ static bool is_long_gone(struct check *check, const struct point *last)
                                                    .kind = last->kind,
                                                    .dataset = last->dataset});
         policy_fini(&policy);
+
+        /* A policy from before the last point may simply predate the collection. */
         if (known || (same && is_old(check, &point)))
             return !known && point.started_ms > last->started_ms;
     }
@@ -379,6 +383,7 @@ static int check_point(struct check *check, const struct catalog_entry *entry,
  * name that is `keep_s` old. The check of that name reports any damage. */
 static bool is_long_renamed(struct check *check, const struct point *last)
 {
+    /* The latest policy must be known, and must no longer have this name. */
     if (last->kind != KHO_COLLECTION_ORDINARY || check->policy.collection_count == 0 ||
         policy_collection(&check->policy, last->collection) != NULL)
         return false;
@@ -450,14 +455,16 @@ static void check_collection(struct check *check, const struct catalog_entry *fi
         if (!proceed_cb(check))
             return;
 
-        /* Do not check the link to a previous point that has already been reported as failed. */
+        /* If a point does not seem to continue its predecessor, catalog_previous() says why. That
+         * is skipped after a point that has already been reported as failed. */
         bool is_incremental = rc == 0 && !entry->full;
         bool link_is_suspect =
             is_incremental && (restorable ? !point_follows(&point, &previous) : !any_failed);
         if (link_is_suspect)
             rc = catalog_previous(&check->catalog, entry, &point, &previous, &failure);
 
-        /* One finding covers the rest of its chain. */
+        /* Only the job sets `damaged`, so any other caller must tell it. One finding covers the
+         * rest of its chain. */
         if (backup->damaged == NULL && (restorable || entry->full || entry == first))
             check_notify_job(backup->dir, entry, rc, backup->observer);
 
@@ -482,9 +489,9 @@ static void check_collection(struct check *check, const struct catalog_entry *fi
         }
     }
 
-    /* The points of the policy (id 0) and of ledgers must outlive dropped collections. */
-    /* A collection that was dropped or renamed long ago loses all points of this name. Any other
-     * keeps its newest full point that is old enough, and all later points. */
+    /* A collection that was dropped or renamed long ago loses all points of this name. That never
+     * applies to the policy (id 0) or to a ledger, which must outlive dropped collections.
+     * Otherwise, the newest full point that is old enough stays, with all later points. */
     bool is_of_rules = point.collection_id == 0 || point.kind == KHO_COLLECTION_LEDGER;
     if (restorable && prunes && !is_of_rules &&
         (is_long_gone(check, &point) || is_long_renamed(check, &point)))
@@ -536,6 +543,8 @@ int check_backups(const struct check_options *options, struct ops_error *error)
 
     if (rc == 0 && options->journal != NULL)
         journal_open(&check, options->journal);
+
+    /* The points of a collection are adjacent, and the number 0 finds its latest one. */
     for (size_t at = 0, count; rc == 0 && at < catalog->count; at += count) {
         const struct catalog_entry *first = &catalog->entries[at];
         count = (size_t)(catalog_find(catalog, first->collection, 0) - first) + 1;

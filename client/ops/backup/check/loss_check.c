@@ -85,6 +85,7 @@ static bool read_position(const struct point_reader *reader, struct census_posit
 
     bool found = settings != NULL;
     if (found) {
+        /* Only the map has `lossy`, and it lists the collections in the policy's order. */
         kho_map_collection(&map, (uint32_t)(settings - policy.collections), &listed);
         *ret_settings = *settings;
 
@@ -187,7 +188,9 @@ static int judge_point(struct check *check, struct census_position next, struct 
     bool full = check->point.link != CENSUS_CHANGES;
     bool renamed = strcmp(last->collection, next.collection) != 0;
 
-    /* Without deletions to date it, the loss may be as old as the previous full point. */
+    /* The alarm must keep the points from before the loss, which began after the last steady one. A
+     * full point has no deletions to date a loss, so that may be as old as the previous full
+     * point. */
     uint32_t first =
         full ? (uint32_t)kho_min(last->full_number, last->steady_number) : last->steady_number;
     int rc = 0;
@@ -223,10 +226,14 @@ static int skip_point(struct check *check, const struct catalog_entry *entry,
     const struct backup_options *options = check->options;
     const struct catalog *catalog = &check->catalog;
     const bool final = point_check_is_final(failure->status);
+
+    /* An error that is not the file's fault ends the check. So does one that may be temporary,
+     * unless the caller can record damage. */
     if (!point_check_blames_file(failure->status) || (!final && options->damaged == NULL))
         return failure->status;
 
-    /* A bad sector must not stop the loss check for ever. */
+    /* A bad sector must not stop the loss check for ever, so known damage is skipped once a later
+     * chain exists. */
     const bool replaced =
         backup_knows_damage(options, catalog, entry) && has_later_chain(catalog, entry);
 
@@ -273,7 +280,9 @@ static int compare_point(struct check *check, const struct catalog_file *file,
     return rc;
 }
 
-/* A collection that takes the name of another must have the records of that one, and its own. */
+/* Judges one point. A collection that takes the name of another must have the records of that one,
+ * and its own. A point is ignored if it lacks the required encryption, because anybody could have
+ * written it, or if its map lacks its collection. */
 static int check_point(struct check *check, const struct catalog_entry *entry,
                        struct ops_error *error)
 {
@@ -302,7 +311,8 @@ static int check_point(struct check *check, const struct catalog_entry *entry,
 /* --- One collection --------------------------------------------------------------------------- */
 
 /* Returns true if a later policy has neither the collection nor a successor in use. The successor's
- * points show whether it has the records, so within a cluster it must have the id or the name. */
+ * points show whether it has the records, so within a cluster it must have the id or the name.
+ * Without a later policy, the previous verdict stands. */
 static bool is_gone(const struct check *check)
 {
     const struct census_position *last = &check->position;
@@ -394,6 +404,8 @@ static int check_collection(struct check *check, const struct catalog_entry *fir
 
     /* Read only the position at first, because often there is nothing new to check. */
     int stored = census_file_read(&check->catalog, name, position, NULL, error);
+
+    /* Adding the name each time rebuilds a history whose file was lost. */
     if (stored > 0)
         name_history_add(check->names, position);
     if (stored > 0 && position->number == last->number && position->gone == is_gone(check))
@@ -501,6 +513,8 @@ static int check_ledger(struct check *check, const struct catalog_entry *first,
         rc = read_ledger_point(check, entry, error);
     }
 
+    /* If damage could not be recorded, the position stays, so that the next check finds it
+     * again. */
     if (position->number != start && !check->unrecorded)
         store_census(check, first->collection);
     return rc;
@@ -521,7 +535,8 @@ static int check_collections(struct check *check, struct ops_error *error)
         struct ops_error failure;
         int rc = 0;
 
-        /* Of the other names, the ledgers are read only to find damage, which needs a callback. */
+        /* Collections and holds are checked for losses. The ledgers are read only to find damage,
+         * which needs a callback. */
         if (catalog_lock_of(first->collection) == CATALOG_RECORDS)
             rc = check_collection(check, first, last, &failure);
         else if (strcmp(first->collection, POLICY_POINTS) != 0 && check->options->damaged != NULL)

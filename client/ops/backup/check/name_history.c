@@ -69,6 +69,7 @@ static int load(struct name_history *history, struct ops_error *error)
     if (file != NULL)
         fclose(file);
 
+    /* The update fails if the file was not a JSON object. */
     if (rc != 0)
         ops_fail(error, rc, "cannot read %s: %s; nothing is pruned until it can be read",
                  history->path, kho_strerror(rc));

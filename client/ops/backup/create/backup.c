@@ -203,6 +203,8 @@ static struct run_record check_record(struct remote *remote,
     if (last.started_at_ms != 0 && strcmp(last.code, record.code) == 0 &&
         strcmp(last.subject, record.subject) == 0)
         record.started_at_ms = last.started_at_ms;
+
+    /* A result without the time of a rotation keeps the one that was last reported. */
     if (record.rotation_ms == 0)
         record.rotation_ms = last.rotation_ms;
     return record;
@@ -443,8 +445,9 @@ static void find_old_chain(struct next *next, const struct backup *backup, const
                  failure.message);
 }
 
-/* Decides how a full point goes on after a round. The last round holds the lock, so further rounds
- * precede it for as long as they get much shorter. */
+/* Decides how a full point goes on after a round. Returns 1 if it is complete, 0 for another round,
+ * or an error. The last round holds the lock, so further rounds precede it for as long as they get
+ * much shorter. */
 static int full_round_ended(void *arg)
 {
     struct rounds *rounds = arg;
@@ -506,6 +509,7 @@ static int reserve_full(struct backup *backup, const struct point *point, struct
 /* Writes and reports a full point. After a failure, the directory may be unlocked. */
 static int write_full(struct backup *backup, struct point fresh, struct ops_error *error)
 {
+    /* `fresh` may have been prepared as an incremental point. */
     fresh.parent = 0;
     fresh.from = (struct kho_feed_cursor){{0}};
     struct point point = fresh;
@@ -601,7 +605,8 @@ static int back_up(struct backup *backup, const struct kho_collection_info *coll
     if (broken)
         locate_damage(backup, last);
 
-    /* A broken chain is replaced only on request. Its cause may be a key that was forgotten. */
+    /* A broken chain is replaced only on request, or once its damage is recorded. Its cause may
+     * otherwise be a key that was forgotten. */
     bool replaces = last != NULL && backup_knows_damage(options, backup->catalog, last);
     bool wants_new_chain = replaces || (!broken && next.renew);
 
@@ -625,6 +630,8 @@ static int back_up(struct backup *backup, const struct kho_collection_info *coll
     bool incremental = !full && next.point.parent != 0;
     if (incremental) {
         rc = write_changes(backup, &next, is_optional(backup, &next), error);
+
+        /* No new chain is due, so nobody is about to continue an unfinished full point. */
         if (rc == 0 && !next.renew)
             discard_abandoned(backup, next.point);
         if (rc != KHO_ECURSOR)
@@ -745,6 +752,7 @@ static int back_up_all(struct backup *backup, struct ops_error *error)
     if (rc == 0)
         rc = back_up_rules(backup, error);
 
+    /* A name that does not exist is reported, but does not stop the other collections. */
     for (size_t i = 0; rc == 0 && options->names[i] != NULL; i++) {
         if (dataset_of(backup, options->names[i]) != 0)
             continue;
@@ -842,7 +850,9 @@ int backup_run(const struct target *target, const struct backup_options *options
     int status = rc;
     for (size_t i = 0; status == 0 && i < KHO_COUNT_OF(backup.failures); i++)
         status = backup.failures[i];
-    /* An interim backup omits work, so it cannot tell that a failure is over. */
+    /* An interim backup omits work, so it cannot tell that a failure is over. It therefore leaves
+     * the job's report alone if an earlier failure may still show, or if it has copied only the
+     * rules. */
     bool partial = rules_only || (options->interim && options->renew_reports);
     if (options->every_ms != 0 && !partial && backup.policy.collection_count > 0 &&
         (rc == 0 || failed))

@@ -121,7 +121,8 @@ static void consider_size(struct stream *stream)
         delay_purge(writing);
 }
 
-/* Writes the feed to a file, up to the end of the stream or of a piece. */
+/* Writes the feed to a file, up to the end of the stream or of a piece. A piece ends after
+ * PIECE_MS, or when the point is divided into lanes. A ledger's point is always a single file. */
 static int write_records(struct stream *stream, struct point_indexer *indexer)
 {
     struct point *point = stream->point;
@@ -244,6 +245,8 @@ static int close_file(struct stream *stream, struct atomic_file *file,
     if (rc == 0 && last && point->parent == 0)
         rc = catalog_number_pieces(dump->catalog, point);
 
+    /* Only now is it known whether the file is a piece or the last one, so its final name is set
+     * here. */
     free(file->file);
     file->file =
         last ? catalog_path(dump->catalog, point) : catalog_piece_path(unfinished, point->pieces);
@@ -483,7 +486,10 @@ static int resume(struct writing *writing, struct ops_error *error)
         bool removed = rc > 0;
         gap |= !adopted;
         discarded |= removed;
-        if (i == 0 && (adopted || removed)) /* the lanes' temporary files have higher numbers */
+
+        /* The directory is listed only if piece 0 shows that there was an earlier attempt. The
+         * lanes' temporary files may have higher numbers than any piece. */
+        if (i == 0 && (adopted || removed))
             last = highest_piece(writing) + LANES_MAX;
     }
 
@@ -514,7 +520,8 @@ int dump_run(const struct dump *dump, struct ops_error *error)
         delay_purge(&writing);
 
     /* The single stream ends early if a round is large, and sets point->lanes. The lanes then read
-     * that round, and the single stream takes over again. */
+     * that round, and the single stream takes over again. A point of the policy has no records, so
+     * its stream is complete from the start. */
     do {
         struct stream single = {.writing = &writing,
                                 .remote = dump->remote,

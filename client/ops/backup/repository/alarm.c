@@ -175,7 +175,8 @@ void alarm_mark_kept(const struct alarm *alarm, const struct catalog *catalog, b
     for (const struct catalog_entry *entry = entries; entry < entries + catalog->count; entry++) {
         bool *keeps = &kept[entry - entries];
         *keeps |= entry >= first && entry <= last;
-        /* A point of the rules is in force until the next one. */
+        /* A point of the policy, a ledger or a hold is in force until the next one of its name, so
+         * the test does not apply to the latest. */
         if (!*keeps && collection_is_reserved(entry->collection) &&
             entry != catalog_find(catalog, entry->collection, 0))
             *keeps =

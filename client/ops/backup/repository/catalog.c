@@ -109,6 +109,8 @@ static int list_points(struct catalog *catalog, const enum catalog_lock *held,
         if (held != NULL && name_parse(files[i]->d_name, PART_SUFFIX, &entry) &&
             catalog_lock_of(entry.collection) == *held)
             remove_partial(path);
+
+        /* The number 0 is reserved for the pieces of an unfinished full point. */
         if (name_parse(files[i]->d_name, "", &entry) && entry.number != 0) {
             entry.path = path;
             entry.header = abort_if_null(calloc(1, sizeof *entry.header));
@@ -265,7 +267,8 @@ int catalog_number_pieces(const struct catalog *catalog, const struct point *poi
         if (rc != 0)
             break;
 
-        /* A small piece has no index. */
+        /* A small piece has no index. Each piece is synced by itself, so that a power cut keeps the
+         * order of the renames. */
         rc = rename_file(catalog_index_path(unfinished, i), catalog_index_path(path, i));
         if (rc == 0 || rc == -ENOENT)
             rc = directory_sync(catalog->dir);
@@ -374,6 +377,8 @@ void catalog_remove_abandoned(const struct catalog *catalog,
         char *point = ops_format("%s/" NAME_FORMAT, catalog->dir, orphan->collection,
                                  orphan->number, kind_name(true));
         char *first = catalog_piece_path(point, 0);
+
+        /* No backup can continue a point whose collection or first piece is gone. */
         if (!exists(arg, orphan->collection) || path_is_missing(first))
             remove_partial(orphan->path);
         free(first);
@@ -460,6 +465,7 @@ static int open_point(struct catalog_file *file)
         pread(fileno(file->stored), start, sizeof start, 0) < 0)
         return -errno;
 
+    /* A file that does not begin with the header of an encrypted one is read directly. */
     uint32_t key_id;
     if (!encrypted_key_id(start, &key_id))
         return point_reader_init(&file->reader, file->stored, (uint64_t)status.st_size);
@@ -616,6 +622,8 @@ static int visit_blocks(struct catalog_file *file, const struct visitor *visitor
         features_lacking(&saved.additions, FEATURE_USERS, reader->point.collection_id))
         return ops_fail(error, KHO_EFEATURE, "%s: %s", file->path, kho_strerror(KHO_EFEATURE));
 
+    /* With an index, only the blocks that it lists are read. Otherwise, all are read until the
+     * reader returns 0. */
     const bool indexed = search_index(file, visitor, &offsets);
     struct point_block *block = abort_if_null(malloc(sizeof *block));
     block->raw = (struct point_buffer){0};
@@ -778,7 +786,8 @@ int catalog_chain(const struct catalog *catalog, const struct catalog_entry *las
     return 0;
 }
 
-/* Adds the next point of the chain's name. Returns 1, or 0 if it is of another collection. */
+/* Adds the next point of the chain's name. Returns 1, 0 if that is of another collection, or an
+ * error. */
 static int chain_extend(const struct catalog *catalog, struct point_chain *chain,
                         struct ops_error *error)
 {
@@ -811,7 +820,8 @@ int catalog_chain_at(const struct catalog *catalog, const char *collection, uint
     struct small_text time;
     int rc = 0;
 
-    /* A point that cannot be read matters only if the chain is extended to it. */
+    /* Go back to the last point that had ended by then. A point that cannot be read matters only if
+     * the chain is extended to it, or if no earlier one is left. */
     while (entry != NULL &&
            ((rc = catalog_header(entry, &point, error)) != 0 || point.ended_ms >= before_ms))
         entry = entry > catalog->entries && strcmp(entry[-1].collection, collection) == 0

@@ -484,6 +484,9 @@ int inventory_load_ledger(const struct inventory *inventory, uint64_t dataset,
     const struct inventory_head *head = inventory_decider(inventory, dataset);
     bool found = false;
     int rc = 0;
+
+    /* Each round takes all points of one name. A distrusted ledger may have forged entries, so it
+     * is left out (R14.15). */
     for (const struct catalog_entry *first = catalog->entries, *last;
          rc == 0 && first < catalog->entries + catalog->count; first = last + 1) {
         last = catalog_find(catalog, first->collection, 0);
@@ -521,6 +524,8 @@ int inventory_load_ledger_until(const struct inventory *inventory, uint64_t data
     for (const struct catalog_entry *first = catalog->entries, *last, *end;
          rc == 0 && first < catalog->entries + catalog->count; first = last + 1) {
         last = catalog_find(catalog, first->collection, 0);
+
+        /* A ledger that had already been superseded at that moment does not count (R14.15). */
         if (!is_ledger_of(inventory, first, last, dataset) ||
             has_saved_successor(inventory, until.cluster,
                                 inventory_point(inventory, last)->header.dataset, until.machine_ms))
@@ -532,6 +537,8 @@ int inventory_load_ledger_until(const struct inventory *inventory, uint64_t data
             uint64_t cursor_ms = kho_feed_cursor_time_ms(&point->to);
             if (point->started_ms > until.machine_ms || cursor_ms > until.nodes_ms)
                 break;
+
+            /* The earlier of the two clocks counts, so that this never claims too much. */
             *saved_ms =
                 kho_max(*saved_ms, kho_min(point->started_ms, cursor_ms + CURSOR_JITTER_MS));
         }
@@ -563,7 +570,7 @@ static void search_cb(void *arg, const struct point_block *block)
             continue;
 
         /* A later deletion or write may yet clear a suppressed value, so note each key's highest
-         * version too. */
+         * version too. `latest` is a ledger only because that is a table of highest versions. */
         pthread_mutex_lock(&search->mutex);
         ledger_add_object(&search->latest, one->key, one->key_len, one->version);
         if (!one->deleted &&
@@ -587,8 +594,9 @@ uint64_t inventory_count_at_stake(const struct inventory *inventory, uint64_t da
     struct ops_error failure = {.status = 0};
     uint64_t count = 0, saved_ms = 0;
 
-    /* Collect the suppressed values in the latest chain. Only the entries that were saved before
-     * its last point count, because a later erasure cannot have left its deletions there. */
+    /* Collect the suppressed values in the latest chain, unless it is of another data set of the
+     * line. Only the entries that were saved before its last point count, because a later erasure
+     * cannot have left its deletions there. */
     bool complete =
         last != NULL && catalog_chain(&inventory->catalog, last, &chain, &failure) == 0 &&
         chain.point.dataset == dataset &&

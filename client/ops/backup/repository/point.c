@@ -280,6 +280,7 @@ static int read_block(struct point_reader *reader)
     if (rc != 0)
         return rc;
 
+    /* No checksum has confirmed the lengths yet, so they are bounded before memory is allocated. */
     uint32_t stored_len = kho_load32(header + 8), raw_len = kho_load32(header + 12);
     stored->len = sizeof header + stored_len;
     if (raw_len == 0 || raw_len > BLOCK_RAW_MAX || stored_len > LZ4_COMPRESSBOUND(raw_len) ||
@@ -325,6 +326,7 @@ int point_reader_init(struct point_reader *reader, FILE *in, uint64_t size)
     if (rc != 0)
         return rc;
 
+    /* The checksum comes before the format, so that damage is not taken for a newer format. */
     if (kho_load32(header) != POINT_MAGIC)
         return damaged(reader, "the file does not start like a backup point");
     if (kho_load64(header + CHECKSUM_AT) != XXH3_64bits(header, CHECKSUM_AT))

@@ -43,6 +43,9 @@ static int lane_work(struct lane *lane, void *arg, struct ops_error *error)
 {
     struct checking *checking = arg;
     const struct point_check *check = checking->check;
+
+    /* The reader gets an observer without progress, because block_cb() reports that across
+     * files. */
     const struct ops_observer warnings = {.warning = lane->observer.warning,
                                           .arg = lane->observer.arg};
     struct reading reading = {.check = check, .lane = lane};

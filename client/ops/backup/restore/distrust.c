@@ -125,6 +125,8 @@ static void limit_trusted_time(struct restore_plan *plan, const struct restore_i
     struct kho_policy policy = policy_in(plan, item->trusted);
     plan->trusted_ms = kho_min(plan->trusted_ms, trusted->started_ms);
 
+    /* Each ledger in the point's policy is known up to its last trusted point, so the earliest of
+     * those times counts. A ledger without such a point makes it 0. */
     for (size_t c = 0; c < policy.collection_count; c++) {
         const struct kho_collection_info *one = &policy.collections[c];
         uint64_t saved_ms = 0;

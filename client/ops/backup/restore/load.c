@@ -98,6 +98,8 @@ static int slot_take(struct loader *loader, struct slot *slot, struct ops_error 
     if (rc > 0) {
         point_block_keep_before(&slot->block, &load->file.reader.point,
                                 load->item->chain.before_ms);
+
+        /* The block expires an hour after this, so that a stalled lane cannot write it too late. */
         slot->copy.read_s = copy_now_s();
         slot->position = load->read;
         load->read.blocks++;
@@ -250,7 +252,8 @@ static int lane_work(struct lane *lane, void *arg, struct ops_error *error)
 
 /* --- The supervisor --------------------------------------------------------------------------- */
 
-/* Stores a checkpoint in the journal if one is due. */
+/* Stores a checkpoint in the journal if one is due. Returns false to stop the lanes, if the restore
+ * was cancelled or the journal cannot be written. */
 static bool proceed_cb(void *arg)
 {
     struct load *load = arg;

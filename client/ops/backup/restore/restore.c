@@ -151,7 +151,8 @@ static int copy(struct restore_plan *plan, struct restore_item *item, struct ops
     KHO_ASSERT(!item->ledger_partial);
 
     /* An erasure from before the collection's creation does not wait for this restore (R14.8), so
-     * the ledger is read again now that the collection exists. */
+     * the ledger is read again now that the collection exists. No erasure covers a hold
+     * (R14.12). */
     int rc =
         item->settings.kind == KHO_COLLECTION_ORDINARY
             ? ledger_load(&item->ledger, plan->remote.connection, item->settings.dataset, error)
@@ -237,6 +238,9 @@ static int make_live(struct restore_plan *plan, struct ops_error *error)
     int rc = 0;
     remote_refresh(&plan->remote);
     struct kho_policy policy = policy_of_cluster(connection);
+
+    /* Another id means that somebody has replaced the copy. One under a temporary name stays as it
+     * is for take_name(). */
     for (size_t i = 0; rc == 0 && i < plan->item_count; i++) {
         const struct restore_item *item = &plan->items[i];
         struct kho_collection_info *filled = policy_collection(&policy, item->filled);
@@ -347,6 +351,8 @@ int restore_run(struct restore_plan *plan, struct ops_error *error)
     if (rc == 0)
         rc = for_each_item(plan, after_switch, error);
 
+    /* While the journal's collection exists, the restore counts as unfinished, and backups refuse
+     * the cluster. */
     if (rc == 0 && is_whole(plan) && (rc = remote_drop(&plan->remote, RESTORE_JOURNAL)) != 0)
         ops_fail(error, rc, "the collections are restored, but %s could not be removed: %s",
                  RESTORE_JOURNAL, ops_strerror(rc));

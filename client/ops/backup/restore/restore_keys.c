@@ -185,6 +185,8 @@ static int ask_guard(struct restore_keys *keys, struct restored_key *first, size
             *ARRAY_PUSH(asked, asked_count) = &key->guarded;
     }
 
+    /* The guard finds the ledgers in the connection's map, which must be as new as that of the
+     * look-ups. */
     keys->guard.connection = remote_caught_up(&keys->plan->remote);
     int rc = ask(&keys->guard, asked, asked_count, error);
     for (struct restored_key *key = first; key < first + count; key++)
@@ -229,6 +231,8 @@ static struct object_name name_of(const struct restored_key *key)
     return (struct object_name){key->saved.key, key->saved.key_len};
 }
 
+/* Compares a saved record with the live one, and sets its action and both sizes. It notes the live
+ * version, on which the later write is conditional. An absent key keeps the action KEY_ADD. */
 static int compare(struct restore_keys *keys, struct restored_key *key, struct ops_error *error)
 {
     const struct kho_result *saved = &key->saved;
@@ -439,6 +443,9 @@ static int write_object(struct restore_keys *keys, struct restored_key *key,
                         struct ops_error *error)
 {
     KHO_ASSERT(key->action <= KEY_OVERWRITE && key->head.body != NULL);
+
+    /* The guard's version makes the write fail if an erasure has deleted the name since
+     * (R14.11). */
     struct kho_item required = {0};
     guard_condition(&key->guarded, &required);
     const struct object_write_options options = {.condition = {is_as_planned, key},

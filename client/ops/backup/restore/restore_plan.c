@@ -454,6 +454,7 @@ static int check_name(const struct restore_plan *plan, struct ops_error *error)
                         "finish that, or choose another name with --as",
                         options->name);
 
+    /* Objects cannot go into a collection of records, or the reverse. */
     const struct kho_collection_info *saved = &plan->items[0].saved;
     if (existing != NULL && saved->id != 0 && existing->objects != saved->objects)
         return ops_fail(error, -EMEDIUMTYPE, "%s: %s", options->name, ops_strerror(-EMEDIUMTYPE));
@@ -656,7 +657,8 @@ static int count_at_stake(struct restore_plan *plan, struct restore_item *item, 
     if (rc == 0 || adds > 0)
         return rc;
 
-    /* The damage that prevents a listing may be the reason for the restore. */
+    /* The damage that prevents a listing may be the reason for the restore. A failed count is
+     * therefore only a warning, unless the backup adds entries, which could erase live records. */
     ops_warn(plan->options->observer, "warning: forged erasures may go unnoticed: %s",
              error->message);
     return 0;
@@ -676,6 +678,9 @@ static int judge_ledger(struct restore_plan *plan, struct restore_item *item,
     int rc = own != 0 ? count_at_stake(plan, item, own, error) : 0;
     if (rc == 0 && named != 0 && named != own)
         rc = count_at_stake(plan, item, named, error);
+
+    /* The remaining checks are about what the ledger keeps out of a copy. With a trusted point, the
+     * admin has already chosen which entries count. */
     if (rc != 0 || item->action != RESTORE_COPY || plan->options->trusted_point != 0)
         return rc;
 

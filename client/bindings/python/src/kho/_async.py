@@ -172,6 +172,7 @@ class _Dispatcher:
                 self.submit_burst()
                 return
 
+            # The queue has closed, and all its completions were taken.
             self.closed.set()
             self.loop.remove_reader(self._fd)
             self.queue = None
@@ -426,6 +427,8 @@ class AsyncClient:
         return AsyncPages(self, pager)
 
     async def _run_steps(self, steps: retries.Steps) -> Record:
+        # The generator yields calls and pauses. Each result or exception goes
+        # back into it, so that it decides whether to retry.
         resume: Callable[[Any], calls.Call[Any] | float] = steps.send
         outcome: object = None
         while True:
@@ -446,6 +449,9 @@ class AsyncClient:
 
     async def _run(self, call: calls.Call[T]) -> T:
         dispatcher = self._dispatcher
+
+        # Only the client's own loop delivers completions. A fork and a closed
+        # client get their usual errors.
         if asyncio.get_running_loop() is not dispatcher.loop:
             if dispatcher.pid != os.getpid():
                 raise Error(native.EFORKED)

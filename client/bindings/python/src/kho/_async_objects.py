@@ -50,6 +50,8 @@ class ObjectThreads:
         outcome = asyncio.wrap_future(job)
 
         try:
+            # libkho's deadlines do not cover the wait for a thread. A job that
+            # has not started can simply be withdrawn.
             if must_wait and not await self._wait(outcome, handle.timeout):
                 if job.cancel():
                     raise Error(native.EDEADLINE, _WAITED)

@@ -140,6 +140,7 @@ def _item_row(item: Item, has_value: bool) -> Row:
     elif item.if_absent:
         condition = native.IF_ABSENT
 
+    # The first member is the token, which a new write does not have.
     options = ffi.NULL, condition, _seconds(item.expires, "expires"), version
     key, value, _ = _row(item.key, item.value if has_value else b"")
     return key, value, options
@@ -477,6 +478,9 @@ class ListCollections(_GeneralCall[list[Collection]]):
                 bool(info.objects),
                 _ledgers(completion, info.dataset),
             )
+
+            # The map also has ledgers, legal holds, and collections that are
+            # not in use, such as those in the trash.
             for info in completion.collections[0:completion.count]
             if info.kind == native.COLLECTION_ORDINARY
             and info.state in (native.COLLECTION_LIVE, native.COLLECTION_MIRRORED)
@@ -669,6 +673,8 @@ class ReadBatch(_BatchCall[list[Record | None]]):
 
             value = b"" if with_values else None
             if with_values and length:
+                # `address` is a plain integer. The addition makes it a
+                # pointer.
                 value = unpack(_ADDRESS_ZERO + address, length)
             version = new_tuple(Version, (counter, writer))
             results.append(
@@ -783,11 +789,13 @@ class ReadPage(_GeneralCall[Page]):
         if cursor is not None:
             self.request.cursor = cursor
 
+        # The items' keys are the group and, in key order, its three bounds.
         if group is not None:
             self.request.operation = native.OP_LIST_GROUP
             keys = [group, *order[:3]] if order else [group]
             self._set_rows([_row(key, b"") for key in keys])
 
+        # This replaces the number of items that _set_rows() has stored.
         what = "memory_max" if scan else "page_size"
         self.request.count = unsigned(count, what, 8 * ffi.sizeof("size_t"))
         if values and not scan:

@@ -295,6 +295,7 @@ def library() -> Any:
         for name in dir(lib):
             getattr(lib, name)
     except (OSError, AttributeError) as error:
+        # cffi appends a remark about its other ways of finding a library.
         cause = str(error).partition(".  Additionally")[0]
         if isinstance(error, AttributeError):
             cause = f"it is too old: {cause}"

@@ -116,6 +116,8 @@ class Handle:
         if status := lib.kho_object_open(queue, request, opened):
             raise Error(status)
 
+        # `calling` allows one call at a time. cancel() must work during a
+        # call, so it takes only `_closing`.
         self._pointer, self.subject = opened[0], f"collection {collection!r}"
         self.calling, self._closing = threading.RLock(), threading.RLock()
         self.timeout = timeout

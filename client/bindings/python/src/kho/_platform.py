@@ -34,6 +34,7 @@ def diagnose(path: str, report: str) -> tuple[str, str] | None:
 
     `report` is the dynamic linker's error for the library at `path`.
     """
+    # glibc's dynamic linker is missing, or musl's cannot resolve a symbol.
     if re.search(r"ld-linux[^ /]*: (cannot open|No such)|Error relocating", report):
         return "it needs glibc, but this system has another C library", REBUILD
 
@@ -47,6 +48,7 @@ def diagnose(path: str, report: str) -> tuple[str, str] | None:
             "Move it to a file system that allows programs",
         )
 
+    # A missing file that is not libkho itself is one of its dependencies.
     missing = re.search(r"([^ /]+): (cannot open [a-z ]+: )?No such file", report)
     if missing and not path.endswith(missing[1]):
         is_openssl = missing[1] in ("libssl.so.3", "libcrypto.so.3")

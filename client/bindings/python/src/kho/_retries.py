@@ -100,12 +100,14 @@ def update(
             yield backoff.pause_after(error)
             continue
 
-        # This is outside of `try`, because the function may raise an Error.
+        # This is outside of `try`, so that an Error from the function causes
+        # no retry.
         value = _new_value(function(old.value if old else None))
 
         try:
             return (yield from _replace(collection, key, old, value, backoff))
         except InDoubtError:
+            # Another attempt could apply the function's change twice.
             raise
         except Error as error:
             yield backoff.pause_after(error)
@@ -138,11 +140,14 @@ def _replace(
         item.value = value
         item.expires = expires = old.expires if old else None
 
+    # The record keeps its expiry time, even if that has passed. libkho tries
+    # to resolve a write in doubt itself.
     flags = native.REQUEST_KEPT_EXPIRY | native.REQUEST_RESOLVE
     record: Record = yield calls.WriteItem(
         operation, collection, item, backoff.remaining(), flags
     )
 
+    # The result of a write lacks these attributes.
     record.value, record.expires = value, expires
     record.deleted = value is None
     return record

@@ -136,6 +136,7 @@ class Client:
         Raises:
             ChangedError: The condition is false.
         """
+        # A write without options can reuse a request, which is faster.
         if if_version is OMITTED and not if_absent and expires is None:
             call = calls.Write(native.OP_PUT, collection, key, value, timeout)
         else:
@@ -207,6 +208,7 @@ class Client:
         """
         deadline, turn = retries.Deadline(timeout), threading.Event()
         with self._turns.join(collection, key, turn.set):
+            # If this wait times out, the first step reports the deadline.
             turn.wait(deadline.remaining())
             return self._run_steps(
                 retries.update(collection, key, function, deadline.remaining())
@@ -714,6 +716,7 @@ def _execute(queue: CData | None, call: calls.Call[T]) -> None:
     lib = library()
     completion = ffi.new(native.COMPLETIONS, 1)
     try:
+        # A call that has waited for room must be submitted again.
         while call.submit(queue, native.REQUEST_PRIVATE):
             # Python runs signal handlers only between calls into C, so wait in
             # slices.

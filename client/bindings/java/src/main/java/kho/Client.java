@@ -103,6 +103,7 @@ public final class Client implements AutoCloseable {
         Client client = new Client(queue, new Object(), new Turns(), NativeQueue.DEADLINE_DEFAULT, null);
         CLEANER.register(client.lifetime, queue::shutdown);
 
+        // Opening the queue does not wait for the cluster. This call reports a wrong address early.
         try {
             client.run(new Request(Op.CONNECT), Completion::nothing);
         } catch (KhoException e) {
@@ -246,7 +247,7 @@ public final class Client implements AutoCloseable {
                 continue;
             }
 
-            // This is outside of `try`, because the function may throw a KhoException.
+            // This is outside of `try`, so that a KhoException from the function causes no retry.
             byte[] value = requireNonNull(function.apply(old.map(Result::value).orElse(null)),
                     "the function returned null; return the new value, or Client.DELETE");
 
@@ -401,7 +402,7 @@ public final class Client implements AutoCloseable {
                 throw e;
             }
 
-            // The token was never presented, so the write is still in doubt.
+            // The call has failed without a verdict, so the write is still in doubt.
             throw new InDoubtException(Libkho.EINDOUBT, "resolve", e.getMessage(), write);
         }
     }

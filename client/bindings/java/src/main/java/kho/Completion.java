@@ -116,6 +116,9 @@ record Completion(Request request, long struct) {
             long info = element(i, CCollectionInfo.SIZE);
             byte kind = CMemory.getBytes(info + CCollectionInfo.KIND, 1)[0];
             byte state = CMemory.getBytes(info + CCollectionInfo.STATE, 1)[0];
+
+            // The map also has ledgers, legal holds, and collections that are not in use, such as
+            // those in the trash.
             boolean usable = state == CCollectionInfo.STATE_LIVE || state == CCollectionInfo.STATE_MIRRORED;
             if (kind != CCollectionInfo.KIND_ORDINARY || !usable) {
                 continue;
@@ -163,6 +166,8 @@ record Completion(Request request, long struct) {
 
         int length = (int) CMemory.getLong(result + CResult.VALUE_LEN);
         boolean deleted = request.op == Op.FEED && CMemory.getInt(result + CResult.DELETED) != 0;
+
+        // An empty value and one that was not read must differ, so the request decides.
         boolean hasValue = request.op == Op.GET || request.op == Op.SCAN
                 || (request.flags & CRequest.FLAG_WITH_VALUES) != 0
                 || (request.op == Op.FEED && !deleted);

@@ -141,6 +141,7 @@ final class Libkho {
                     "kho's client needs a 64-bit JVM on Linux. Use a Linux container, or kho's S3 gateway");
         }
 
+        // KHO_LIBRARY has precedence, then the jar's own copy, and then the system's library.
         String chosen = System.getenv("KHO_LIBRARY");
         boolean isChosen = chosen != null && !chosen.isEmpty();
         String file = isChosen ? chosen : "libkho.so.1";

@@ -61,6 +61,8 @@ final class LoadError {
         if (!missing.find()) {
             return null;
         }
+
+        // A missing file that is not libkho itself is one of its dependencies.
         if (!file.endsWith(missing.group(1))) {
             String name = missing.group(1).replaceFirst("^lib(ssl|crypto)\\.so\\.3$", "OpenSSL 3");
             return new Diagnosis("this system lacks " + name, "Install " + name);

@@ -35,6 +35,8 @@ final class NativeObject implements AutoCloseable {
             int deadlineMs) {
         List<Long> memory = new ArrayList<>();
         try {
+            // The struct is followed by the metadata's array of pointers, which alternates names
+            // and values, and ends with a null pointer.
             int size = CObjectRequest.SIZE + (2 * options.metadata.size() + 1) * Long.BYTES;
             long request = copy(new byte[size], memory), pair = request + CObjectRequest.SIZE;
             CMemory.putLong(request + CObjectRequest.COLLECTION, copy(subject.collection, memory));
@@ -91,6 +93,8 @@ final class NativeObject implements AutoCloseable {
             Libkho.kho_object_cancel(handle);
         }
         int status = function.applyAsInt(handle);
+
+        // The queue shuts down if the client becomes unreachable.
         Reference.reachabilityFence(client);
 
         if (status == Libkho.ECHANGED) {

@@ -88,6 +88,7 @@ final class NativeQueue {
             opened.thread.start();
             return opened;
         } catch (OutOfMemoryError e) {
+            // The thread, which would destroy the queue at its end, has not started.
             Libkho.kho_queue_destroy(queue[0]);
             throw e;
         }
@@ -118,6 +119,8 @@ final class NativeQueue {
             if (acquired) {
                 release();
             }
+
+            // No completion follows if submit() has failed or thrown.
             if (status < 0) {
                 pending.remove(tag);
             }

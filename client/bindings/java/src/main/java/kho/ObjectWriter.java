@@ -38,6 +38,8 @@ public final class ObjectWriter extends OutputStream {
     @Override
     public synchronized void write(byte[] bytes, int offset, int length) throws IOException {
         Objects.checkFromIndexSize(offset, length, bytes.length);
+
+        // From its first byte, an object that is never committed loses data.
         if (warning == null && length > 0 && !ended) {
             warning = new DiscardWarning(this, collection);
         }
@@ -49,6 +51,7 @@ public final class ObjectWriter extends OutputStream {
         }
 
         try {
+            // libkho needs native memory, so the bytes pass through the object's buffer.
             for (int done = 0; done < length; ) {
                 int from = offset + done, count = Math.min(length - done, NativeObject.BUFFER_SIZE);
                 object.call(handle -> {

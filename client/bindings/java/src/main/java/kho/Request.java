@@ -168,6 +168,8 @@ final class Request {
                 free = attach(item + CItem.VALUE, free, values[i]);
             }
         }
+
+        // A request with a token has only one item.
         return token == null ? free : attach(array + CItem.TOKEN, free, token);
     }
 
