@@ -93,7 +93,8 @@ void store_capacity_awaited(struct store *store, struct kho_now now);
  * - KHO_EDAMAGED: the record is a value below a tombstone that is damaged (R14).
  * - KHO_EBUSY: there is no memory until the large values in flight have been read or written, or
  *   the record is below a damaged value and the erasure generation is not durable yet.
- * - KHO_EFULL, KHO_ENOSPACE, KHO_EREADONLY: no memory, no disk space, or a failed disk. */
+ * - KHO_EFULL, KHO_ENOSPACE, KHO_EREADONLY: no memory, no disk space, or a failed disk.
+ * - KHO_ESTOPPING: the store is shutting down. */
 int store_write(struct store *store, uint32_t partition, struct key_hash hash,
                 const struct record *record, bool copy, uint64_t purge_generation,
                 struct kho_now now, uint64_t *ret_sequence);
@@ -284,7 +285,8 @@ bool store_suspect(const struct store *store);
 uint32_t store_markers(const struct store *store, struct wire_marker *ret, uint32_t max);
 /* Clears a marker in one partition. Returns 0 if persisting has begun; store_next_done() then
  * reports the result, with `owner` and `context` unchanged. Returns KHO_EDAMAGEMARKER if the marker
- * was opened in the current epoch or later, or -ENOENT if the partition has no such marker. */
+ * was opened in the current epoch or later, -ENOENT if the partition has no such marker, or
+ * KHO_ESTOPPING. */
 int store_marker_clear(struct store *store, uint64_t id, uint32_t partition, void *owner,
                        uint64_t context);
 
@@ -298,7 +300,7 @@ int store_marker_clear(struct store *store, uint64_t id, uint32_t partition, voi
  * - KHO_EBUSY: a write of the key is in flight, or the erasure generation is not durable yet.
  * - KHO_EDAMAGEMARKER: the partition has no marker from an earlier epoch, so the version may have
  *   been acknowledged in this one.
- * - KHO_EFULL or KHO_EREADONLY. */
+ * - KHO_EFULL, KHO_EREADONLY or KHO_ESTOPPING. */
 int store_discard(struct store *store, uint32_t collection, uint32_t partition,
                   struct key_hash hash, struct version version, struct kho_now now);
 
@@ -388,7 +390,7 @@ int store_map_self(const struct store *store);
  * Returns 0 if persisting has begun; store_next_done() then reports the result. If the map is
  * already current, it returns 0 and sets *ret_done. The errors are KHO_EEPOCHOLD (an older map),
  * KHO_EMAP (an invalid or conflicting map), KHO_ECLUSTER, KHO_EINCARNATION (the map does not list
- * this data directory) and KHO_EBUSY (another map is being persisted). */
+ * this data directory), KHO_EBUSY (another map is being persisted) and KHO_ESTOPPING. */
 int store_map_set(struct store *store, const uint8_t *bytes, size_t length, void *owner,
                   uint64_t context, struct kho_now now, bool *ret_done);
 

@@ -5,8 +5,8 @@
 #include "client/lib/kv/state/types.h"
 
 /* Returns kho_result.detail for a key op that is about to end with the error `status`. Its replica
- * ops must not have been detached yet. The text lives as long as the call. Returns NULL if no node
- * is to blame or memory runs out. */
+ * ops must not have been detached yet. The text lives as long as the call. Returns NULL if there is
+ * nothing to explain or memory runs out. */
 const char *key_op_detail(struct client *client, const struct key_op *key_op, int status);
 
 #endif

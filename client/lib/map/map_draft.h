@@ -12,9 +12,9 @@ int map_draft_create(struct client *client, struct map_update *update,
  * A `replicas` or `dataset` of 0 selects the default. Returns 0, -EINVAL if it has more replicas
  * than the cluster, or KHO_ETOOLARGE. */
 int map_draft_add_collection(struct map_update_parts *draft, const struct map_collection *settings);
-/* Adds a ledger for the data set of the collection `id`, unless it has one. map_draft_create() does
- * this for each right to erase, because a service cannot change the map. Returns 0, or
- * KHO_ETOOLARGE if the map has no room. */
+/* Adds a ledger for the data set of the collection `id`, unless it has one. Does nothing if `id` is
+ * unknown, a hold or a ledger. map_draft_create() calls this for each right to erase, because a
+ * service cannot change the map. Returns 0, or KHO_ETOOLARGE if the map has no room. */
 int map_draft_add_ledger(struct map_update_parts *parts, uint32_t id);
 /* Encodes the draft into update->body, and signs it if it has a security level. Returns 0, -ENOMEM,
  * KHO_ETOOLARGE, KHO_EFEATURE, or an error of map_decode(), signing_complete() or signing_sign().

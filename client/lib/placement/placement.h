@@ -12,7 +12,7 @@
  * hold. The target is proportional to the node's weight, as far as the rules for a row allow. If
  * those rules cap a node with a large weight, its excess goes to the other nodes.
  *
- * Only memory limits the numbers of nodes and partitions here. */
+ * There must be fewer than PLACEMENT_NONE nodes. Only memory limits the number of partitions. */
 #ifndef KHO_CLIENT_LIB_PLACEMENT_PLACEMENT_H
 #define KHO_CLIENT_LIB_PLACEMENT_PLACEMENT_H
 
@@ -20,14 +20,14 @@
 
 #define PLACEMENT_NONE UINT16_MAX
 
-/* Fills `ret_table` so that every node is within one cell of its target, and its shards are
+/* Fills `ret_table` so that every node is within a cell or two of its target, and its shards are
  * balanced (shards.h). The result differs little from the table `current`, and a
  * node that remains in its row keeps its replica index. A collection with k replicas uses only the
  * first k columns. If `current` is NULL, the first k columns are therefore also balanced by weight,
  * for every k. The same input gives the same table on every machine.
  *
- * Returns 0, -EINVAL if fewer than `width` nodes are eligible, or -ENOMEM. After an error,
- * `ret_table` is unchanged. */
+ * Returns 0, -ENOMEM, or -EINVAL if `width` is not in 1..KHO_MAP_REPLICAS_MAX, fewer than `width`
+ * nodes are eligible, or there are too many nodes. After an error, `ret_table` is unchanged. */
 int placement_balance(const struct map_node *nodes, uint32_t node_count, uint32_t partitions,
                       uint32_t width, const uint16_t *current, uint16_t *ret_table);
 

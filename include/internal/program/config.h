@@ -23,8 +23,8 @@ struct config_format {
 };
 
 /* Sets the defaults of `args` from a file. If the file has errors, it reports the first one and its
- * line through args_fail(), but still applies the valid lines. The values are checked later, by the
- * functions that convert them. */
+ * line through args_fail(), but still applies the valid lines, except those after a line that is
+ * too long. The values are checked later, by the functions that convert them. */
 bool config_read(struct args *args, const char *path, const struct config_format *format);
 
 /* Returns true if `names` contains `name`. `names` is a NULL-terminated array, or NULL. */

@@ -119,9 +119,9 @@ static inline struct index_entry index_merge(const struct index_entry *entry,
 int index_put_if_newer(struct index *index, uint32_t collection, uint32_t partition,
                        const struct index_entry *entry, bool *ret_existed,
                        struct index_entry *ret_old);
-/* Does the same as index_put_if_newer() for many entries of one table, which must be sorted by
- * fingerprint. All entries of a bucket are added together, so that the bucket grows once and can be
- * prefetched early. Returns 0, or KHO_EFULL if only some entries were stored. */
+/* Does the same as index_put_if_newer() for many entries of one table, whose fingerprints must be
+ * distinct and sorted. All entries of a bucket are added together, so that the bucket grows once
+ * and can be prefetched early. Returns 0, or KHO_EFULL if only some entries were stored. */
 int index_put_all(struct index *index, uint32_t collection, uint32_t partition,
                   const struct index_entry *entries, uint32_t count);
 /* Reserves memory for `count` new entries, so that inserting them stays within the budget. Returns

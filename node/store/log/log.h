@@ -184,8 +184,8 @@ void log_close_commit(struct log *log);
 /* Starts writing as many ready commits as options.commits_max allows. If `include_filling` is true
  * and another write may still start after that, the filling commit is closed and written too. */
 void log_start_writes(struct log *log, bool include_filling, struct kho_now now);
-/* Returns true if no commit is filling, ready or in flight. Commits that a read-only shard has
- * abandoned do not count. */
+/* Returns true if no commit is filling, ready or in flight, and no footer is in flight. Commits
+ * that a read-only shard has abandoned do not count. */
 bool log_idle(const struct log *log);
 /* Returns true if the log must move to the next segment, so that compaction can process the current
  * one: for an erasure (recompaction.h), or to pack its records more tightly. */

@@ -49,7 +49,7 @@ void reclaim_manifest_durable(struct reclaim *reclaim, uint64_t generation);
 /* Returns true if reclaim_step() has work that needs no further event. */
 bool reclaim_can_continue(const struct reclaim *reclaim);
 /* Continues a reclaim that is waiting for the manifest or for reads, and unlinks the file that was
- * kept for reuse if disk space is low. */
+ * kept for reuse if disk space is low or it can no longer be reused. */
 void reclaim_step(struct reclaim *reclaim);
 /* Unlinks the file of a reclaimed segment that nothing else uses. It does nothing if another such
  * file is being unlinked. */
