@@ -56,7 +56,8 @@ static unsigned write_response(struct http *http, struct MHD_Connection *connect
     return http->respond(path, out, ret_type, http->arg);
 }
 
-/* Responds to one request. If memory runs out, it returns MHD_NO, which closes the connection. */
+/* Responds to one request. If it cannot build or queue the response, it returns MHD_NO, which
+ * closes the connection. */
 static enum MHD_Result on_request(void *arg, struct MHD_Connection *connection, const char *path,
                                   const char *method, const char *version, const char *upload,
                                   /* NOLINTNEXTLINE(readability-non-const-parameter) */

@@ -3,7 +3,8 @@
  *
  * Each input advances key ops and requests immediately. client_step_end() then starts the writes
  * that are next in line for their key, limits the memory kept for lagging replicas, and packs
- * waiting requests into sends. Only creating a client and submitting a call can fail. */
+ * waiting requests into sends. Inputs and steps return no errors. Failures become the results of
+ * calls. */
 #include "client/lib/client.h"
 
 #include "client/lib/base/send_buffer.h"

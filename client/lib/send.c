@@ -1,10 +1,11 @@
 /* send.c: fills send buffers (send_buffer.h) with frames at the end of a step.
  *
- * A buffer of 256 KiB is filled in this order: a DATA frame of the large value being streamed,
- * whole-frame requests, and then replica ops, many per frame and grouped by kind. At most two sends
- * per session are in flight. Work that accumulates meanwhile goes out in larger frames, which gives
- * batching without a timer. The frames in flight are limited in number and in bytes, and the rest
- * waits. After one compression batch (write_block.h), the session sends nothing more in this step.
+ * A buffer of 256 KiB is normally filled in this order: a DATA frame of the large value being
+ * streamed, whole-frame requests, and then replica ops, many per frame and grouped by kind. At most
+ * two sends per session are in flight. Work that accumulates meanwhile goes out in larger frames,
+ * which gives batching without a timer. The frames in flight are limited in number and in bytes,
+ * and the rest waits. After one compression batch (write_block.h), the session sends nothing more
+ * in this step.
  *
  * On a large cluster, the PREPAREs of a call finish over many steps, and each step would send a few
  * writes to most nodes. A send costs as much CPU time as several records, and each one causes a

@@ -157,8 +157,8 @@ int head_commit(struct object_store *store, struct object_name name, const struc
     struct kho_result written;
     bool has_runs = head != NULL && head->run_count > 0;
     int status;
-    /* Without chunks or a condition, there is nothing to check first. Each repetition follows the
-     * success of another writer. */
+    /* Without chunks or a condition, there is nothing to check first. The write is repeated if the
+     * head has changed since it was examined. */
     do {
         status = has_runs || options->condition.check != NULL
                      ? head_examine(store, &options->condition, &item)

@@ -164,7 +164,7 @@ int kho_object_open(struct kho_queue *queue, const struct kho_object_request *re
     if (request->name != NULL)
         object->name = (struct object_name){string_copy(&at, request->name), strlen(request->name)};
 
-    /* Only the first call decides the handle's task, so reading, listing and writing are all
+    /* The handle's task is unknown until its first call, so reading, listing and writing are all
      * prepared. */
     object_cache_init(&object->cache, &object->store, &object->source);
     object->listing.store = &object->store;

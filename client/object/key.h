@@ -11,8 +11,8 @@
  *
  * UPLOAD (16 bytes) is the random id of an upload. The upload may finish while its marker exists.
  * A *run* is one attempt to send a body or a part. It has the part's number PART (2 bytes) and the
- * random id RUN (8 bytes), and INDEX (4 bytes) counts its chunks from 0. A chunk is written once,
- * and belongs to one object. A part record names the latest finished run of a part. Integers are
+ * random id RUN (8 bytes), and INDEX (4 bytes) counts its chunks from 0. A chunk never changes, and
+ * belongs to one object. A part record names the latest finished run of a part. Integers are
  * little-endian. head.h describes the values.
  *
  * Part numbers form *blocks* of 100. Before a part of any block but the first is committed, its

@@ -1,4 +1,5 @@
-/* list.h: lists the names of objects, and looks up their heads. store.h has the common rules. */
+/* list.h: lists the names of objects, so that the caller can look up their heads. store.h has the
+ * common rules. */
 #ifndef KHO_CLIENT_OBJECT_LIST_H
 #define KHO_CLIENT_OBJECT_LIST_H
 

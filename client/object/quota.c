@@ -36,7 +36,8 @@ __attribute__((constructor)) static void lock_reset_in_children(void)
     pthread_atfork(NULL, NULL, lock_reset);
 }
 
-/* Returns the collection's entry. A new one replaces the entry that was measured longest ago. */
+/* Returns the collection's entry. A new one replaces the entry with the earliest
+ * `renew_from_ms`. */
 static struct usage *usage_find(const struct object_store *store)
 {
     struct usage *oldest = usages;

@@ -69,9 +69,10 @@ struct object_reader {
  * `object` is borrowed until object_reader_fini(). */
 void object_reader_init(struct object_reader *reader, struct object_store *store,
                         const struct object *object, uint64_t offset, uint64_t len);
-/* Gets the next bytes of the range, which are valid until the next call. The following chunks are
- * fetched meanwhile. Returns their number, which is at most one chunk or record, or 0 at the end. A
- * missing chunk is the error KHO_EOBJECTCHUNK, and never KHO_ENOTFOUND. An error is final. */
+/* Gets the next bytes of the range, which are valid until the next call. Unless the window is 1,
+ * the following chunks are fetched meanwhile. Returns the number of bytes, which is at most one
+ * chunk or record, or 0 at the end. A missing chunk is the error KHO_EOBJECTCHUNK, and never
+ * KHO_ENOTFOUND. An error is final. */
 int object_reader_next(struct object_reader *reader, const void **ret_bytes);
 /* Ends a read, complete or not. */
 void object_reader_fini(struct object_reader *reader);

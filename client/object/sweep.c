@@ -232,8 +232,8 @@ static void records_sweep(struct pass *pass)
                                                            records[end]->fields.name.len))
             end++;
 
-        /* The loss of the collection ends the pass. Any other failure concerns only this name,
-         * which the next pass tries again. */
+        /* The loss of the collection ends the pass. After any other failure, this pass goes on, and
+         * the next one tries the name again. */
         int status = garbage_collect(&pass->collector, records + start, end - start);
         if (status == KHO_ECOLLECTIONGONE || status == KHO_ENOCOLLECTION) {
             pass->status = status;

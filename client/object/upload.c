@@ -1,6 +1,6 @@
 /* upload.c: the steps of a multipart upload (upload.h). write.c writes the parts.
  *
- * Parts are looked up by their numbers. A listing of the group would need the right `list`, and
+ * Parts are looked up by their numbers. A listing of the group would need a further right, and
  * would make the nodes read every chunk. */
 #include "client/object/upload.h"
 
@@ -118,7 +118,7 @@ int object_parts_list(const struct object_upload *upload, unsigned after,
     size_t found = 0;
 
     /* Looking up all possible numbers would be slow, so first learn which blocks of numbers are in
-     * use. Each has a record that says so, except for the first, which is always searched
+     * use. A block in use has a record that says so, except for the first, which is always searched
      * (key.h). */
     for (size_t i = 1; i < BLOCKS; i++)
         blocks[i].number = object_block_part(i);

@@ -7,9 +7,9 @@
  * Failure: no head or part record names a run before its commit, so its writer may delete it. That
  * frees the quota at once, and removes what an upload has written after its erasure.
  *
- * Each put follows a check of the collection's id. Otherwise, a take-over that is undone could
- * leave some chunks in the other collection. The marker is checked once per second, so that an
- * erased upload stops. */
+ * Each put of a chunk follows a check of the collection's id. Otherwise, a take-over that is undone
+ * could leave some chunks in the other collection. Before such a put, the marker is checked too, at
+ * most once per second, so that an erased upload stops. */
 #include "client/object/write.h"
 
 #include <errno.h>
@@ -301,7 +301,7 @@ int object_writer_commit(struct object_writer *writer, const uint8_t *md5,
     if (checksum != NULL)
         head.info.checksum = *checksum;
 
-    /* A small object fits in its head. A part always needs chunks, for the completed object to
+    /* A small object fits in its head. A part always needs a run, for the completed object to
      * name. */
     if (head.info.size > OBJECT_INLINE_MAX || object_id_is_multipart(&writer->upload)) {
         writer->status = run_commit(writer, &head);

@@ -1,8 +1,8 @@
 /* kho_conf.c: reads the files named kho.conf, and decides which source supplies each global option.
  *
- * A later file overrides an earlier one. A file that does not exist is skipped, unless KHO_CONFIG
- * names it. Any other failure is an error, because a command that ignored a file could use the
- * wrong cluster. */
+ * A later file overrides an earlier one. A file that does not exist or is in an inaccessible
+ * directory is skipped, unless KHO_CONFIG names it. Any other failure is an error, because a
+ * command that ignored a file could use the wrong cluster. */
 #include "client/program/kho_conf.h"
 
 #include <limits.h>

@@ -2,8 +2,8 @@
  *
  * A transfer starts with some credit. Time that is spent waiting for the client uses it up, and
  * each byte earns some more. The kernel counts the bytes, so those that only sit in the socket's
- * buffer are no progress, and a request pays nothing for the accounting. Time in which the gateway
- * waits for the cluster is never held against the client. */
+ * buffer are no progress, and a request pays nothing for the accounting. A tick that finds the
+ * gateway working on the request uses no credit. */
 #include "client/s3/peers.h"
 
 #include <linux/tcp.h>

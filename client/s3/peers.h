@@ -69,7 +69,7 @@ bool peers_activate(struct peers *peers, struct peer *peer, unsigned caller);
 void peers_deactivate(struct peers *peers, struct peer *peer);
 
 /* Evicts the connections that are idle or slow. Call it about once per second. If memory is short,
- * it also evicts those that hold memory and move less than 64 KiB per second. */
+ * it also evicts those that hold memory and move less than 64 KB per second. */
 void peers_tick(struct peers *peers, const struct s3_budget *budget);
 
 #endif

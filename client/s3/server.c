@@ -1,6 +1,6 @@
 /* server.c: see server.h. libmicrohttpd parses HTTP, and calls on_request() once for the headers,
- * once for each piece of the body, and once at its end. Only that last call can make a write
- * visible, and only if the body has been verified.
+ * once for each piece of the body, and once at its end. A write becomes visible only after that
+ * last call has verified the body.
  *
  * If a request fails earlier, its memory is freed at once, and only the response is kept. Most
  * clients do not read a response while they send, and a socket that is closed with unread bytes is
@@ -210,8 +210,8 @@ static struct MHD_Response *create_body(struct session *session)
     if (response->error != S3_OK)
         return MHD_create_response_from_buffer(error->len, error->text, MHD_RESPMEM_PERSISTENT);
 
-    /* A large body goes through download_cb() even if it is in memory, so that a revocation can end
-     * it. */
+    /* The body of a large download goes through download_cb() even if it is in memory, so that a
+     * revocation can end it. */
     bool is_download = session->exchange.is_admitted && request->method == S3_GET &&
                        response->len > UNSENT_BYTES_MAX;
     if (response->len == 0 || (response->bytes != NULL && !is_download))

@@ -7,7 +7,7 @@
  *
  * Nothing is ever written twice to one place. After a failed write, the same bytes go to a new file
  * with the same data key. The first failure is retried at once. After the second one the log counts
- * as failing (audit_log_failing()), and retries once per second. A crash loses both batches, and
+ * as failing (audit_log_failing()), and retries once per second. A crash can lose both batches, and
  * the next block then has AUDIT_BLOCK_GAP. */
 #include "node/audit/audit_log.h"
 
@@ -464,7 +464,8 @@ bool audit_log_noted_off(const struct audit_log *log, const struct map *map, uin
     return log->map.epoch == map->epoch || was_unaudited(log, collection);
 }
 
-/* Returns an upper bound on the bytes that logging this map adds to the buffer. */
+/* Returns the room that logging this map needs: that for the notes on settings, and for one entry
+ * of changes. Further entries are added only if they fit. */
 static uint32_t map_log_bytes(const struct audit_log *log, const struct map *map)
 {
     uint32_t bytes = EVENT_BYTES_MAX;
@@ -696,7 +697,7 @@ void audit_log_completed(struct audit_log *log, struct op *op, struct kho_now no
 }
 
 /* Records a clean stop in the state file once all blocks are durable. Enters AUDIT_STOPPED when
- * that file has been written, or its write has failed. */
+ * that file has been written, or its write has failed twice. */
 static void stop_step(struct audit_log *log)
 {
     if (!writing_has_ended(log) || log->write_busy || log->file_open)

@@ -5,7 +5,7 @@
  * later write follows it. The sequence of a torn frame may be used again, because auditors get only
  * what the state file covers, so none has seen that frame.
  *
- * If there are audit files, the shard does not start without the state file, since it could not
+ * If an audit file has data, the shard does not start without the state file, since it could not
  * continue the chain. */
 #include "node/audit/audit_recovery.h"
 

@@ -6,8 +6,8 @@
  * Invalid files leave the old credentials in use. They are tried again every second, because a
  * certificate that is not valid yet becomes valid without any change. An admin cannot replace the
  * three files at once, so invalid files count as rejected only if they are unchanged a second
- * later. A rejection is logged once. If the certificate in use expires, the node keeps running and
- * waits for new files. */
+ * later, or after a SIGHUP. A rejection is logged once per change or SIGHUP. If the certificate in
+ * use expires, the node keeps running and waits for new files. */
 #include "node/daemon/certs.h"
 
 #include <time.h>

@@ -1,8 +1,8 @@
 /* check.c: the checks of `kho-node check`, and their output.
  *
- * A *failure* means that the node would not start, and a *warning* that it would work badly. Where
- * possible, the checks use the code that `run` uses, so that the two agree. A check that depends on
- * a failed one is left out.
+ * A *failure* means that the node would not start or could not write, and a *warning* that it would
+ * work badly. Where possible, the checks use the code that `run` uses, so that the two agree. A
+ * check that depends on a failed one is left out.
  *
  * A node may be running in the directory, so nothing here takes its lock, opens a segment or leaves
  * a file behind. Before `init`, the volume of the directory or of its parent is checked. */

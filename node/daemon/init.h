@@ -5,7 +5,7 @@
 #include "node/daemon/options.h"
 
 /* Creates the directory and prints the result. Returns 0, -errno or KHO_EKEYSOURCE, with the cause
- * and the remedy in `error`, which has DATADIR_ERROR_MAX bytes. */
+ * and any known remedy in `error`, which has DATADIR_ERROR_MAX bytes. */
 int init_run(const struct options *options, char *error);
 /* Does nothing unless `run` was given --init and its directory does not exist. Then it creates the
  * directory, and logs that. It returns as init_run() does. */

@@ -1,6 +1,6 @@
 /* node_key.c: the file DIR/node-key.
  *
- * The first start with a master key creates the key. It writes a temporary file
+ * The first initialisation or start with a master key creates the key. It writes a temporary file
  * with mode 0600, syncs and renames it, and syncs the directory. Only then can a client learn the
  * key's id, so a crash cannot lose a key that a map names.
  *

@@ -3,7 +3,7 @@
  *
  * `path` is that of the data directory, and `keyring` must not be empty. The
  * functions with `error`, which has DATADIR_ERROR_MAX bytes, return 0, or a negative number with
- * the cause and the remedy. */
+ * the cause and any known remedy. */
 #ifndef KHO_NODE_DAEMON_NODE_KEY_H
 #define KHO_NODE_DAEMON_NODE_KEY_H
 

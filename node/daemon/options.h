@@ -1,7 +1,7 @@
 /* options.h: the options of kho-node, from the command line and from a configuration file.
  *
  * The command line overrides the file, and the file overrides the defaults. Both use the same
- * option names. Every error names the option, the value and the allowed values. */
+ * option names. The error for an invalid value names the option and what it allows. */
 #ifndef KHO_NODE_DAEMON_OPTIONS_H
 #define KHO_NODE_DAEMON_OPTIONS_H
 
@@ -80,8 +80,8 @@ int options_shards_check(const struct options *options, uint32_t shards, char *e
 /* Returns the options that a running shard can change, for a node with `shards` shards. */
 struct shard_tuning options_tuning(const struct options *options, uint32_t shards);
 /* Fills in the options of each of `shards` shards, except those that the data directory sets. If
- * the limit of open files allows fewer clients than wanted, it writes a warning to `ret_warning`,
- * which has CAPACITY_TEXT_MAX bytes. Otherwise that is empty. */
+ * the limit of open files is too low for the wanted clients and the segments, it writes a warning
+ * to `ret_warning`, which has CAPACITY_TEXT_MAX bytes. Otherwise that is empty. */
 void options_shard(const struct options *options, uint32_t shards, struct shard_options *ret_shard,
                    char *ret_warning);
 /* Returns the options of the I/O engine for a shard that options_shard() has described. */

@@ -13,8 +13,8 @@
  *      created-ms <n>               milliseconds since 1970
  *      checksum <16 hex digits>     XXH3-64 of all preceding lines
  *
- * The parser rejects another format version, a wrong checksum and trailing bytes. Every error
- * message names the path, the cause and the remedy. */
+ * The parser rejects another format version, a wrong checksum and trailing bytes. An error message
+ * names the path and the cause, and a remedy if one is known. */
 #include "node/io/datadir.h"
 
 #include <assert.h>
@@ -535,7 +535,7 @@ int datadir_init(const char *path, const struct identity *identity, char *error)
 
     result = owner_check(path, fd, "", error);
     if (result == 0)
-        result = datadir_check_empty(path, fd, error); /* a refusal must remove nothing */
+        result = datadir_check_empty(path, fd, error); /* check all before removing any */
     if (result == 0)
         result = contents_check(path, fd, true, error);
     if (result == 0)

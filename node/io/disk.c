@@ -1,10 +1,10 @@
 /* disk.c: executes the core's file ops with the I/O engine.
  *
- * Each op gets a call, a pooled struct that contains the engine's task. Most calls need one
- * request. A short read or write continues where it stopped, rounded down to the direct I/O
- * alignment. Creating a file first unlinks an old file of the same name. OP_CLOSE_FILE waits for
- * all other ops of its file. OP_SPACE calls fstatvfs() directly, because that does not wait for the
- * disk.
+ * An op that needs the engine gets a call, a pooled struct that contains the engine's task. Most
+ * calls need one request. A short read or write continues where it stopped, rounded down to the
+ * direct I/O alignment. Creating a file first unlinks an old file of the same name. OP_CLOSE_FILE
+ * waits for all other ops of its file. OP_SPACE calls fstatvfs() directly, because that does not
+ * wait for the disk.
  *
  * If a file system discards freed blocks, removing a whole segment stalls the disk for several
  * hundred milliseconds. A gradual unlink therefore frees SHRINK_BYTES at a time, with pauses.
@@ -65,8 +65,9 @@ struct disk {
     struct kho_now now;
     int ballast_fd; /* -1 until the file exists */
     uint64_t ballast_bytes;
-    /* The steps that manifests may still use: half of all, and one per map. They are written
-     * routinely, and would otherwise use up the ballast before an admin needs it. */
+    /* The steps that manifests may still use: half of all, and one more for each step that a map
+     * has used. Manifests are written routinely, and would otherwise use up the ballast before an
+     * admin needs it. */
     uint32_t manifest_steps;
 };
 
@@ -320,9 +321,9 @@ static void call_submit(struct disk_call *call)
     io_engine_start(call->disk->engine, &call->task, call_next_request(call));
 }
 
-/* Schedules a retry if the error is transient, and returns true if it did. A sync is retried only
- * after -ECANCELED. That error means that io_uring had no worker thread and never started the
- * sync, so no write error can have been lost. */
+/* Schedules a retry if the error is transient or freeing ballast may cure it, and returns true if
+ * it did. A sync is retried only after -ECANCELED. That error means that io_uring had no worker
+ * thread and never started the sync, so no write error can have been lost. */
 static bool call_retry(struct disk_call *call, int result)
 {
     bool sync = call->op->kind == OP_SYNC || call->op->kind == OP_SYNC_DIR;
@@ -434,8 +435,8 @@ static void call_ended(struct task *task, int result)
         transfer_ended(call, (uint32_t)result);
     } else if (op->kind == OP_ALLOCATE && result == -EOPNOTSUPP &&
                (op->flags & OP_ALLOCATE_ZEROS) == 0) {
-        /* The file system lacks fallocate(), so only set the file's size. The core writes zeros to
-         * the file before it uses it, which allocates the blocks. */
+        /* The file system lacks fallocate(), so only set the file's size. The blocks are then
+         * allocated when they are first written. */
         int fd = file_of(call->disk, op->file)->fd;
         call_end(call, ftruncate(fd, (off_t)(op->offset + op->len)) == 0 ? 0 : -errno);
     } else {

@@ -32,7 +32,7 @@ struct mailbox {
 };
 
 struct mailboxes {
-    pthread_mutex_t lock; /* protects the fields below, except the descriptors */
+    pthread_mutex_t lock; /* protects the fields below that change and are not atomic */
     uint32_t shards;
     int state_fd;
     struct mailbox_summary summary;

@@ -9,9 +9,10 @@
  * goes first. If the queues are full, the longest queue loses a socket. A burst from one machine is
  * therefore served, but a flood from it delays only that machine's clients.
  *
- * A handshake that fails, times out or is dropped is counted and logged. After a failure, the
- * socket stays open until the client closes it. Closing it with unread bytes would reset the
- * connection, and the client might lose the alert that gives the cause. */
+ * A handshake that fails, times out or is dropped is counted, and logged at a limited rate. After a
+ * TLS error, the socket stays open until the client closes it, for up to GRACE_S. Closing it with
+ * unread bytes would reset the connection, and the client might lose the alert that gives the
+ * cause. */
 #include "node/io/tls_handshake.h"
 
 #include <errno.h>

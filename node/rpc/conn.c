@@ -319,10 +319,10 @@ void conn_fini(struct conn *conn)
 /* --- Buffered input --------------------------------------------------------------------------- */
 
 /* Returns the size that the input buffer needs in order to append `len` bytes. The frame's header
- * gives the size of the whole frame, but the buffer is at most twice as large as what has arrived,
- * so that a header alone cannot claim much memory. A connection that holds the memory for a large
- * value may also take half as much at once if memory is plentiful. That saves copying its frames
- * while they grow. The buffer holds more than one frame only while reading is paused. */
+ * gives the size of the whole frame, but the buffer is at most about twice as large as what has
+ * arrived, so that a header alone cannot claim much memory. A connection that holds the memory for
+ * a large value may also take half as much at once if memory is plentiful. That saves copying its
+ * frames while they grow. The buffer holds more than one frame only while reading is paused. */
 static uint32_t conn_input_size_needed(const struct conn *conn, const uint8_t *bytes, size_t len)
 {
     uint32_t total = conn->input_len + (uint32_t)len;

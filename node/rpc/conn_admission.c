@@ -2,13 +2,13 @@
  *
  * A shard serves up to `clients_max` connections. The rest of its table is a reserve for admins. At
  * the limit, a new client replaces the least recently used connection that has nothing in flight. A
- * new connection is safe from eviction for EVICT_MIN_AGE_NS, so if more clients are active than the
- * limit allows, they are served in rotation. An admin is admitted at once, and server_tick() later
- * evicts other connections until the reserve is free again.
+ * new connection is normally safe from eviction for EVICT_MIN_AGE_NS, so if more clients are active
+ * than the limit allows, they are served in rotation. An admin is admitted at once, and
+ * server_tick() later evicts other connections until the reserve is free again.
  *
  * In a secured cluster, the principal that uses most of a scarce resource loses it first. Even its
- * busy connections are evicted to admit a principal with fewer connections, but never to admit one
- * with more. If a principal lacks memory, another that holds far more loses its largest
+ * busy or new connections are evicted to admit a principal with fewer connections, but never to
+ * admit one with more. If a principal lacks memory, another that holds far more loses its largest
  * connections.
  *
  * If no connection can be evicted, the new client is refused with KHO_ECONNLIMIT and retries until
@@ -20,7 +20,7 @@
 
 #define SECOND_NS UINT64_C(1000000000)
 
-/* How long an ordinary client's connection must have been open before it may be evicted. */
+/* How long an ordinary client's connection must have been open before evict_idle() takes it. */
 static const uint64_t EVICT_MIN_AGE_NS = SECOND_NS;
 /* The idle time after which an admin may be evicted. */
 static const uint64_t EVICT_ADMIN_IDLE_NS = 5 * SECOND_NS;

@@ -73,7 +73,7 @@ struct read_slot *slot_begin(struct request *request, uint32_t record_bytes,
     }
 
     /* The limits above are the connection's own, and the next ones are shared by the whole shard.
-     * Any record may be read if nothing else is pinned, so that a large one cannot wait for
+     * `pinned_max` does not apply if nothing else is pinned, so that a large record cannot wait for
      * ever. */
     uint32_t reserved_bytes = slot_budget_needed(expected_bytes + WIRE_READ_RESPONSE);
     if (server->free_slot_count == 0 || !coroutine_may_write(server, reserved_bytes) ||

@@ -4,8 +4,8 @@
  * from the pool, and the dispatcher counts those that were handled at once. A frame that has to
  * wait is not counted until it is handled, but its latency includes the wait.
  *
- * Durations are differences between the times of steps, so counting reads no clock. A request that
- * is served within the step that received it therefore has a latency of 0. */
+ * Durations are differences between the times that the driver passes in, so counting reads no
+ * clock. A request that is served as soon as it arrives therefore has a latency of 0. */
 #include "node/rpc/metrics.h"
 
 #include <errno.h>

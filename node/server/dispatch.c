@@ -546,7 +546,7 @@ void dispatch_coroutines(struct server *server)
         queue_append_all(&server->runnable, &server->starved);
     }
 
-    /* A connection that becomes starved or runnable during this loop runs in the next step. */
+    /* Each connection runs at most once per step, even if this loop schedules it again. */
     struct queue round;
     queue_init(&round);
     queue_append_all(&round, &server->runnable);

@@ -17,7 +17,8 @@
  * waits for it.
  *
  * If recovery cannot determine what was lost, the store ends in STORE_FAILED. A later failed write
- * or sync makes the shard read-only. */
+ * or sync makes the shard read-only. A write of the manifest that only lacks space or memory is
+ * retried instead. */
 #include "node/store/log/log_apply.h"
 #include "node/store/log/log_space.h"
 #include "node/store/read/block_fetch.h"

@@ -9,8 +9,9 @@
  *
  * A boundary waits until a recompaction (recompaction.h) starts that covers it. One recompaction
  * serves all boundaries that have arrived by then. It starts when the previous one has ended and
- * options.erasure_period_ms has passed since that one started. The times are in the manifest, so a
- * restart neither resets the period nor extends the deadline.
+ * options.erasure_period_ms has passed since that one started. An explicit start, as after a
+ * rollback, waits for neither. The times are in the manifest, so a restart neither resets the
+ * period nor extends the deadline.
  *
  * If the manifest cannot be written, the boundary is not reported, but its recompaction may still
  * run. A recompaction that cannot end makes the erasure overdue. */

@@ -1,8 +1,9 @@
 /* store_map.c: installs maps and clears damage markers (store.h). Both operations complete when
  * they are durable.
  *
- * A failure changes nothing, with one exception. If clearing a marker cannot be persisted, the
- * marker stays cleared in memory and is open again after a restart, which is safe. */
+ * If an installation fails, the old map stays in use. A failed write makes the shard read-only,
+ * unless it only lacked space or memory. If clearing a marker cannot be persisted, the marker stays
+ * cleared in memory and is open again after a restart, which is safe. */
 #include "node/store/log/log_inflight.h"
 #include "node/store/state/usage.h"
 #include "node/store/store_internal.h"
@@ -40,8 +41,8 @@ int store_marker_clear(struct store *store, uint64_t id, uint32_t partition, voi
     if (shared->epoch <= marker->epoch)
         return KHO_EDAMAGEMARKER;
 
-    /* The manifest is written only at the end of the step, so it includes the changes below. This
-     * call comes first because it can fail. */
+    /* The manifest is written only after this function has returned, so it includes the changes
+     * below. This call comes first because it can fail. */
     int error = store_await_manifest(
         store, (struct store_done){.kind = STORE_DONE_MARKER, .owner = owner, .context = context});
     if (error != 0)

@@ -264,7 +264,8 @@ static enum wire_refusal refusal_by_limit(const struct store *store,
 
 /* Returns true if the ballot is above the key's promise, version and purge watermarks. It may equal
  * the promise, unless the map is signed: a reader could then repeat a writer's ballot and get it
- * signed for another value (R11). */
+ * signed for another value (R11). The ballot of a rewrite must also be above the record that it
+ * rewrites. */
 static bool ballot_high_enough(const struct store *store, struct version ballot,
                                const struct store_proposer *proposer,
                                const struct wire_probe_response *probe, struct version promise)

@@ -101,8 +101,9 @@ void store_tombstones(const struct store *store, uint32_t collection, uint32_t p
 
 /* --- Purging ---------------------------------------------------------------------------------- */
 
-/* Purges the tombstones at or below `counter` in one table. `update_usage` is true if the segments'
- * counts of live records (usage.h) exist and must be updated. It is false during startup. */
+/* Purges the tombstones at or below `counter` in one table. It skips keys with a write in flight.
+ * `update_usage` is true if the segments' counts of live records (usage.h) exist and must be
+ * updated. It is false during startup. */
 static void table_purge(struct store *store, uint32_t collection, uint32_t partition,
                         uint64_t counter, bool update_usage)
 {

@@ -2,10 +2,10 @@
  *
  * A record is compared with the durable version of its key and with the versions in flight. It is
  * then appended, or acknowledged without storing because an equal or newer version exists (R1), or
- * refused. The reasons for refusal are a different value under the same version (R6), a counter too
- * far in the future (R6), a version that could undo a purged delete (R7), a ballot below the key's
- * promise (R8), a value below a damaged tombstone (R14), and a lack of memory or disk space (R4). A
- * refusal stores nothing.
+ * refused. The main reasons for refusal are a different value under the same version (R6), a
+ * counter too far in the future (R6), a version that could undo a purged delete (R7), a ballot
+ * below the key's promise (R8), a value below a damaged tombstone (R14), and a lack of memory or
+ * disk space (R4). A refusal stores nothing.
  *
  * Most records have a higher version counter than everything in their table (the index of one
  * collection in one partition). Such a record is first checked as if its key were absent, which
@@ -311,7 +311,8 @@ static int check_write(struct store *store, const struct incoming_write *write,
         return KHO_EPROMISED;
 
     /* A version that is not newer than the durable one is normally not stored. If the durable value
-     * is damaged, it is stored anyway (check_below_damaged()). */
+     * is damaged, it cannot stand in for the record, which goes on to the checks below (see
+     * check_below_damaged()). */
     if (order <= 0 && durable->location != LOCATION_UNKNOWN && !KHO_MUTATION(lower_replaces)) {
         *ret_sequence = store->log.durable;
         return VERDICT_COVERED;
@@ -376,8 +377,8 @@ static bool key_reserve_beyond_limit(const struct store *store)
            index_reserve(store->shared.index, 1) == 0;
 }
 
-/* Returns the status for a record that does not fit in memory: KHO_EBUSY if borrowed memory
- * is the cause, so that the client tries again, else KHO_EFULL. */
+/* Returns the status for a record that does not fit in memory: KHO_EBUSY if borrowed memory is the
+ * cause, so that the client tries again, else KHO_EFULL. */
 static int out_of_memory_error(struct store *store, struct kho_now now)
 {
     const struct shard_env *env = store->shared.env;

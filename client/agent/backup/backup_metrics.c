@@ -1,5 +1,5 @@
-/* backup_metrics.c: see backup_metrics.h. Each request lists the directory, so the response is
- * current even while the job is busy.
+/* backup_metrics.c: see backup_metrics.h. Each request for the metrics lists the directory, so the
+ * response is current even while the job is busy.
  *
  * Failure: if the directory cannot be read, the request fails, and the job counts as down. */
 #include "client/agent/backup/backup_metrics.h"

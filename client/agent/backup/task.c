@@ -1,6 +1,8 @@
 /* task.c: see task.h.
  *
- * Failure: each failure is logged here, and becomes an event. The core decides when to retry. */
+ * Failure: a failure is normally logged here, and becomes an event. If a verification or a search
+ * cannot reach the cluster, it is only skipped, because the backups report the outage. The core
+ * decides when to retry. */
 #include "client/agent/backup/task.h"
 
 #include <errno.h>

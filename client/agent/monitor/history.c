@@ -82,9 +82,9 @@ void history_add(struct history *history, const struct snapshot *before,
         measure(point, before, after, duration_ms);
 }
 
-/* Returns records per second, without the monitor's own records. Hedged reads, rewrites and
- * lagging replicas make `own_records` inexact. So it returns 0 if the other records are fewer than
- * about a tenth of `own_records`. */
+/* Returns records per second, without the monitor's own records, or null if nothing was measured.
+ * Hedged reads, rewrites and lagging replicas make `own_records` inexact. So it returns 0 if the
+ * other records are fewer than about a tenth of `own_records`. */
 static json_t *rate_json(double all_records, uint64_t own_records, uint64_t duration_ms)
 {
     if (duration_ms == 0)

@@ -1,8 +1,9 @@
 /* metrics.c: see metrics.h.
  *
- * Names follow Prometheus's conventions: values are in seconds and bytes, the unit ends the name,
- * and a metric is a counter if and only if its name ends in "_total". The format requires that all
- * samples of a metric are adjacent, so they are collected per metric and written at the end. */
+ * Names follow Prometheus's conventions: times are in seconds and sizes in bytes, and a name ends
+ * with its unit. A counter has the further suffix "_total", which decides its type. The format
+ * requires that all samples of a metric are adjacent, so they are collected per metric and written
+ * at the end. */
 #include "client/agent/monitor/metrics.h"
 
 #include <stdlib.h>

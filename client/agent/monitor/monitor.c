@@ -24,7 +24,7 @@ enum {
     DEFAULT_INTERVAL_MS = 5000,
     DEFAULT_DEADLINE_MS = 3000,
     PATIENCE_MS = 2000,        /* how long a snapshot waits for a node that no quorum needs */
-    COLLECTIONS_INTERVALS = 6, /* the collections are measured in every sixth snapshot */
+    COLLECTIONS_INTERVALS = 6, /* intervals between measurements of the collections */
     /* The latest snapshot is stale after STALE_INTERVALS intervals plus STALE_DEADLINES deadlines.
      * Taking a snapshot has several steps, and each may last until the deadline. */
     STALE_INTERVALS = 3,

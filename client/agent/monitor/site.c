@@ -1,5 +1,5 @@
-/* site.c: see site.h. The age of the data is added to each response, so that clients notice if the
- * monitor has stopped taking snapshots. */
+/* site.c: see site.h. The age of the data is added to the status, the metrics and the health check,
+ * so that clients notice if the monitor has stopped taking snapshots. */
 #include "client/agent/monitor/site.h"
 
 #include <stdlib.h>

@@ -32,8 +32,8 @@ static bool needs_officer(const struct kho_receipt *receipt)
     return false;
 }
 
-/* Tries to complete an open receipt. It fails if the receipt is invalid, overdue or needs an
- * officer. */
+/* Tries to complete an open receipt. It fails if that attempt does, or if the receipt is invalid,
+ * overdue or needs an officer. */
 static int advance(struct connection *connection, const struct receipt_file *file,
                    struct ops_error *error)
 {
@@ -67,7 +67,8 @@ static int advance_all(struct job *job, struct connection *connection,
     int status = 0;
     rotation->pending_count = 0;
 
-    /* The files are sorted by time. The newest come first, because they are most likely open. */
+    /* The files are sorted by name, and a generated name begins with the time. The newest come
+     * first, because they are most likely open. */
     for (size_t i = selection->count; i-- > 0 && job_supervise(job);) {
         struct receipt_files one = {0};
         bool failed = receipt_files_require(&one, selection->files[i].path, ca, error) != 0 ||

@@ -6,7 +6,8 @@
 
 #include "client/ops/cluster/topology.h"
 
-/* A timeout or an election may fail one attempt, so it takes several failures to raise an alarm. */
+/* A timeout or an election may fail one attempt, so it takes several failures to raise an alarm.
+ * Only KHO_EETCDMAP is reported at once. */
 enum { READ_INTERVAL_MS = 5000, FAILURES_MIN = 3 };
 
 static void read_cb(struct kho *client, int status, void *arg)

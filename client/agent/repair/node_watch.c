@@ -64,7 +64,8 @@ static struct watched_node update_node(const struct node_watch *health,
     for (uint32_t i = 0; node_conditions[i].code != NULL; i++)
         after.seen |= (uint32_t)node_has_condition(node, &node_conditions[i]) << i;
 
-    /* A condition starts once two consecutive checks have seen it, and ends when one has not. */
+    /* A condition starts once two consecutive checks have seen it, and ends when one has not. A
+     * node with an error keeps its conditions. */
     if (before != NULL) {
         after.conditions = node->status != 0 ? before->conditions
                                              : after.seen & (before->seen | before->conditions);

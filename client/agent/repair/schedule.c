@@ -46,7 +46,8 @@ bool schedule_repair_ended(struct schedule *schedule, const struct kho_repair_re
      * starts a repair as soon as the node is back. */
     bool waits_for_node = status == KHO_EUNAVAILABLE && result->partitions > 0;
 
-    /* The next repair would fail in the same way, so the pause doubles. */
+    /* If the repair has failed without progress, the next one will probably fail too, so the pause
+     * doubles. */
     schedule->stuck = !progressed && (schedule_is_failure(status) || waits_for_node);
     if (schedule->stuck)
         schedule->pause_ms = clamp_pause(schedule, 2 * (uint64_t)schedule->pause_ms);

@@ -1,4 +1,4 @@
-/* citizen_page.c: see citizen_page.h. Everything from the archive or the command line passes
+/* citizen_page.c: see citizen_page.h. Names and labels from the archive or the command line pass
  * through escaped_print(). Each phrase has the English text first. */
 #include "client/cli/audit/citizen_page.h"
 
@@ -202,8 +202,8 @@ static size_t omission_print(const struct page *page, const char *what, uint64_t
     return 1;
 }
 
-/* Prints each reason for which accesses may be missing from the page. Returns 0 if there is
- * none. */
+/* Prints the known gaps, periods without auditing and damage, because of which accesses may be
+ * missing from the page. Returns 0 if there are none. */
 static size_t omissions_print(const struct page *page)
 {
     const struct search *search = page->search;

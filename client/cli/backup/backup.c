@@ -1,4 +1,5 @@
-/* backup.c: the commands that add points to a directory of backups, verify them and prune them. */
+/* backup.c: the commands that add points to a directory of backups, and that list, verify and prune
+ * them. */
 #include <signal.h>
 
 #include <internal/base/clock.h>

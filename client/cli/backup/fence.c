@@ -1,4 +1,5 @@
-/* fence.c: `kho cluster fence`, which takes collections out of service for a failover.
+/* fence.c: `kho cluster fence`, which takes collections out of service for a failover, and the
+ * command that puts them back.
  *
  * Each collection is one change of the map, so an interrupted command is simply run again. */
 #include "client/cli/common/commands.h"
@@ -10,7 +11,8 @@
 #include "client/ops/copy/collection_name.h"
 #include "client/ops/policy/document.h"
 
-/* Without arguments, the copies that this site keeps for another one stay in service. */
+/* Only live or fenced collections can be selected, so the copies that this site keeps for another
+ * one stay in service. */
 static bool is_selected(const struct args *args, const struct kho_collection_info *collection)
 {
     return !collection_is_reserved(collection->name) &&

@@ -31,8 +31,9 @@ static bool replaces_collection(const struct restore_plan *plan)
     return plan->options->take_over && plan->items[0].replaced[0] != '\0';
 }
 
-/* Asks for confirmation, unless the restore only adds a collection. A script gives --yes as a
- * habit, so erasures that nobody has signed need an option of their own. */
+/* Asks for confirmation if the restore distrusts erasures, replaces a collection, adopts a policy
+ * or overwrites records. A script gives --yes as a habit, so erasures that nobody has signed need
+ * an option of their own. */
 static bool is_confirmed(const struct args *args, const struct restore_plan *plan,
                          const struct restore_keys *keys)
 {

@@ -159,7 +159,7 @@ static json_t *collection_json(const struct kho_collection_info *info)
 }
 
 /* The table of collections shows each of these columns only if some collection has a value other
- * than the default in it. Without them, the table fits into 80 characters. */
+ * than the default in it. This keeps the usual table narrow. */
 struct optional_columns {
     bool objects, quota, audit, compression, state;
 };

@@ -1,7 +1,8 @@
 /* feature.c: the commands `feature ls` and `feature enable` (base/feature.h).
  *
- * Both first ask the nodes who lacks which feature. That only serves the messages: libkho checks
- * the nodes again when it changes the map. */
+ * Both first ask the nodes who lacks which feature, unless the feature to enable is already on.
+ * That gives early and precise messages, but safety does not depend on it: libkho checks the nodes
+ * again when it changes the map. */
 #include "client/cli/common/input.h"
 #include "client/cli/output/print.h"
 #include "client/cli/output/table.h"

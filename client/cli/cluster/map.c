@@ -165,7 +165,7 @@ static json_t *collections_json(const struct kho_map *map)
 }
 
 /* Returns each partition's replicas as indexes into the list of nodes. During rebalancing, the
- * replicas of the previous placement follow those of the new one. */
+ * replicas that are only in the previous placement follow those of the new one. */
 static json_t *partitions_json(const struct kho_map *map)
 {
     json_t *list = abort_if_null(json_array());

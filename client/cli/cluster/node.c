@@ -1,5 +1,5 @@
-/* node.c: the commands that change the membership: `node add`, `drain`, `undrain`, `replace`,
- * `remove`, `reweight`, `set-zone`, `set-address` and `readmit`, `cluster rebalance` and `cluster
+/* node.c: the commands that change the membership: `node add`, `drain`, `undrain`, `replace`, `rm`,
+ * `set-weight`, `set-zone`, `set-address` and `readmit`, `cluster rebalance` and `cluster
  * set-replicas`. */
 #include <errno.h>
 #include <stdlib.h>
@@ -38,8 +38,8 @@ static int run_on_selected(const struct args *args, struct rebalance *rebalance,
     return code;
 }
 
-/* Checks the options, connects and applies the change. If it lacks a name, the arguments select the
- * nodes. Returns an exit code. */
+/* Checks the options, connects and applies the change. For a drain, an undrain or a removal, the
+ * arguments select the nodes. Returns an exit code. */
 static int run(const struct args *args, struct kho_node_change *wanted, const char *outcome)
 {
     struct rebalance rebalance = {.remove = node_erase_and_remove,

@@ -120,8 +120,9 @@ static void interrupted_cb(void *arg)
     raise(SIGINT);
 }
 
-/* Prints the result of a change. If the change has removed one of the user's seeds, it also prints
- * the new seed list. `before` lists the addresses of all nodes before the change. */
+/* Prints the result of a change. If the change has removed one of the user's seeds, the text also
+ * has the new seed list, except for a trial cluster. `before` lists the addresses of all nodes
+ * before the change. */
 static void report_done(const struct args *args, const struct rebalance *rebalance,
                         const struct kho_node_change *wanted, const char *outcome,
                         const char *before)

@@ -1,8 +1,8 @@
 /* trash.c: the commands that move collections between names and the trash: `collection rename`,
  * `drop` and `undrop`, and `trash ls` and `trash empty`.
  *
- * Each step is one change of the map that adds no entry, so it works even if the map or a disk is
- * full. */
+ * A drop is one change of the map that needs no new entry, so it works even if the map or a disk is
+ * full. This file also has the command that ends a quarantine. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>

@@ -283,7 +283,7 @@ static bool await_reply(void)
     return false;
 }
 
-/* Returns true if the reply begins with 'y'. It reads the whole line, because the rest would
+/* Returns true if the reply begins with 'y' or 'Y'. It reads the whole line, because the rest would
  * otherwise answer the next question. */
 static bool read_consent(void)
 {

@@ -1,5 +1,6 @@
 /* peer_errors.c: see peer_errors.h. Every command closes its connection before it returns, so the
- * errors are saved at that point and printed by main(). No command needs to know about them. */
+ * errors are saved at that point and printed by main(). A command can prevent that with
+ * peers_suppress(). */
 #include "client/cli/common/peer_errors.h"
 
 #include "client/cli/output/print.h"

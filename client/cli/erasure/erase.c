@@ -11,7 +11,8 @@
 #include "client/ops/base/escape.h"
 #include "client/ops/erasure/erase.h"
 
-/* Adds one key to the erasure. A UUID is added as text; erase_keys() also adds its 16 bytes. */
+/* Adds one key to the erasure. By default, a UUID is added as text, and erase_keys() also adds its
+ * 16 bytes. */
 static int add_key(const struct args *args, const char *text, void *arg)
 {
     struct erase *erase = arg;

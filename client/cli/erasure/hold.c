@@ -97,7 +97,7 @@ static int add_run(const struct args *args)
     for (size_t i = 0; i < count && code == EXIT_OK; i++) {
         const char *word = args->words[i + 2];
         code = input_key(args, word, &inputs[i]);
-        /* A UUID is passed as text, because hold_add() looks for both of its forms. */
+        /* By default, a UUID is passed as text, because hold_add() looks for both of its forms. */
         keys[i] = (struct kho_item){.key = escaped ? inputs[i].bytes : word,
                                     .key_len = escaped ? inputs[i].len : strlen(word)};
     }

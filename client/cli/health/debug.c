@@ -80,7 +80,7 @@ static json_t *urls_json(const char *urls)
     return json;
 }
 
-/* Returns the value and the source of each global option that is set. */
+/* Returns the value and the source of each global option that takes a value and is set. */
 static json_t *configuration_json(const struct args *args)
 {
     json_t *options = abort_if_null(json_object());
@@ -119,7 +119,8 @@ static int write_bundle(const json_t *bundle, FILE *out)
     return json_dumpf(bundle, out, JSON_INDENT(1)) == 0 && fputc('\n', out) != EOF ? 0 : -errno;
 }
 
-/* Writes the file with mode 0600, even if it replaces one that others could read. */
+/* Writes the bundle. A regular file gets the mode 0600, even if it replaces one that others could
+ * read. */
 static int save_bundle(const json_t *bundle, const char *name)
 {
     struct atomic_file file;

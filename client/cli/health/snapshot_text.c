@@ -1,6 +1,7 @@
 /* snapshot_text.c: see snapshot_text.h. From top to bottom, the text has the verdict with its
- * reasons and the next step, the table of nodes, the progress of background work, the four lines on
- * data quality, and the cluster's settings. For five nodes it fits on a screen of 24 lines. */
+ * reasons and the next step, the table of nodes, the progress of a rebalance, the lines on data
+ * quality, jobs and security, and the cluster's settings. Most lines on jobs and security appear
+ * only if they have something to report, so that the text of a small cluster fits on one screen. */
 #include "client/cli/health/snapshot_text.h"
 
 #include <internal/program/help.h>
@@ -14,7 +15,7 @@
 #include <string.h>
 
 enum {
-    PROBLEMS_SHOWN = 5, /* the most problems that are printed without --details */
+    PROBLEMS_SHOWN = 5, /* the most problems in the short form, apart from alarms */
     ZONES_SHOWN = 4,
     LABEL_WIDTH = 10,
     /* The characters that remain for a row's zone, name and state in the table of nodes. */

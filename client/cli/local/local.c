@@ -172,7 +172,8 @@ static bool wants_secure(const struct args *args)
 }
 
 /* Returns the memory of each node. The nodes share one machine or container, and leave half of it
- * to the gateway, the commands and the kernel. */
+ * to the gateway, the commands and the kernel. However, each shard gets at least
+ * MEMORY_SHARD_MB_MIN. */
 static unsigned default_memory_mb(uint64_t nodes, uint64_t shards)
 {
     uint64_t wanted_bytes = nodes * MEMORY_SHARD_MB * (1 + shards) << 20;
@@ -208,8 +209,8 @@ static int create_directory(const struct args *args, struct local *local)
     return local_save(local, &error) == 0 ? 0 : report_local(&error);
 }
 
-/* Rejects options that contradict the fixed settings of an existing cluster. Returns 0 or an exit
- * code. */
+/* Rejects options that contradict the node count, the shard count or the security of an existing
+ * cluster. Returns 0 or an exit code. */
 static int check_directory(const struct args *args, const struct local *local)
 {
     uint64_t shards = local->shards, nodes = local->count;

@@ -53,8 +53,9 @@ json_t *result_json(const struct kho_result *result, bool is_write)
     return json;
 }
 
-/* Returns the value as a JSON string, or NULL if it is not text. A value with control bytes does
- * not count as text, because JSON needs six characters for each of them. */
+/* Returns the value as a JSON string, or NULL if it is not text. A value with control bytes other
+ * than tabs and line breaks does not count as text, because JSON needs six characters for most of
+ * them. */
 static json_t *value_text(const struct kho_result *result)
 {
     const uint8_t *bytes = result->value;

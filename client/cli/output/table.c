@@ -114,7 +114,7 @@ void table_print(const struct table *table)
     bool with_name = table->titles[0][0] != '>' && table->columns > 1;
     for (size_t first = with_name, end; first < table->columns; first = end) {
         size_t used = (with_name ? width[0] + 2 : 0) + width[first];
-        /* Never split a table of two columns: each part would repeat the first column. */
+        /* A part takes as many columns as fit on a line. A table of two columns is never split. */
         for (end = first + 1; end < table->columns && (table->whole || table->columns == 2 ||
                                                        used + 2 + width[end] <= PRINT_COLUMNS);
              end++)

@@ -1,4 +1,5 @@
-/* list.c: `kho ls` prints the records of a collection, page by page as they arrive.
+/* list.c: `kho ls` prints the records of a collection, page by page as they arrive. The names of
+ * objects are collected and sorted first.
  *
  * If a record's header cannot be read, the error is printed and determines the exit code. The
  * listing continues with the next record. */
@@ -190,7 +191,8 @@ static void list_objects(struct listing *listing, struct connection *connection)
 /* --- The command ------------------------------------------------------------------------------ */
 
 /* Parses a key, if it is given. Returns 0, or an exit code after printing an error. A group is the
- * prefix of longer keys, so a UUID is not converted to its 16 bytes. */
+ * prefix of longer keys, so a UUID is converted to its 16 bytes only if the keys are given in
+ * escaped form. */
 static int parse_key(const struct args *args, const char *text, struct input *ret_key)
 {
     if (text != NULL && args_flag(args, "escaped"))

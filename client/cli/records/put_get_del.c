@@ -1,7 +1,8 @@
 /* put_get_del.c: the commands `put`, `get`, `stat`, `del` and `append`.
  *
- * Each command prints the results in the callback of its call, because they are valid only
- * there. For a write in doubt it prints the token and the command that retries the write.
+ * Each command prints the results in the callback of its call, because they are valid only there.
+ * For a write in doubt it prints the token and says how to retry, unless no retry can tell the
+ * outcome.
  *
  * In a collection of objects, `stat` and `del` work on heads, and object_transfer.c does the work
  * of `put` and `get`. */
@@ -300,8 +301,9 @@ static int confirm_empty_value(struct connection *connection, const struct reque
     return confirmed ? 0 : EXIT_USAGE;
 }
 
-/* Makes `argument` the name of an object, even if it has the form of a UUID, and refuses what only
- * records allow. Returns 0, or an exit code after printing an error. */
+/* Makes `argument` the name of an object, even if it has the form of a UUID. An escaped argument
+ * stays as it was decoded. The function also refuses what only records allow. Returns 0, or an exit
+ * code after printing an error. */
 static int resolve_name(const struct request *request, records_call call, const char *argument,
                         struct kho_item *item)
 {

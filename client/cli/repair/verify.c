@@ -85,7 +85,8 @@ static void report_corruption(struct kho *client, const struct kho_replica_check
                      address_format(node.address, node.port, &(struct address_text){0}));
 }
 
-/* Prints each problem and its remedy, and returns an exit code. */
+/* Prints each corruption with its remedy, names the nodes that were not checked completely, and
+ * returns an exit code. */
 static int deep_report(const struct verify_run *run)
 {
     const char *last_failed = ""; /* the last node reported, so that each is named only once */

@@ -82,7 +82,7 @@ static void report_issued(const struct ca_issued *issued, json_t *list)
                             fingerprint, "not_after_s", (json_int_t)party->not_after_s));
 }
 
-/* Issues the batch, and sets the command's JSON result. */
+/* Issues the batch, and prints each certificate or sets the command's JSON result. */
 static int batch_issue(const struct batch *batch, const struct ca *ca, const struct args *args,
                        struct ops_error *error)
 {

@@ -90,8 +90,8 @@ static json_t *description_json(const struct description *d)
         "fingerprint", d->fingerprint));
 }
 
-/* The show_*() functions print their results, or append them to `list` if it is not NULL. They
- * return an exit code. */
+/* show_file() and show_directory() print their results, or append them to `list` if it is not NULL.
+ * They return an exit code. */
 
 static int show_file(const char *file, json_t *list)
 {

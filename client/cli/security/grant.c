@@ -1,6 +1,6 @@
 /* grant.c: `kho grant` and `kho limit`, which say what a service may do, and how fast.
  *
- * The arguments are checked before the cluster is contacted. */
+ * The syntax of the arguments is checked before the cluster is contacted. */
 #include <string.h>
 #include <time.h>
 

@@ -1,7 +1,7 @@
 /* master_key.c: `kho key add`, `kho key ls` and `kho key rm`.
  *
- * Each command ends by reading the file, and reports the ids of its keys. None prints a key.
- * key_file.c makes the changes. */
+ * After a success, each command reads the file, and reports the ids of its keys, or that of the new
+ * one. None prints a key. key_file.c makes the changes. */
 
 #include <strings.h>
 

@@ -1,8 +1,8 @@
 /* revoke.c: `kho cert revoke`, which adds the keys of certificates to the map's revocations.
  *
- * Each certificate is revoked by a separate map change, and a failure does not stop the others. At
- * the end, the command lists other certificates with which the same principals can still
- * connect. */
+ * Each certificate is revoked by a separate map change, and a failure other than an outage does not
+ * stop the others. If none has failed, the command lists other certificates with which the same
+ * principals can still connect. */
 #include "client/cli/output/print.h"
 #include "client/cli/output/progress.h"
 #include "client/cli/security/policy_print.h"
@@ -73,7 +73,7 @@ static int revoke_all(const struct args *args, struct connection *connection,
         }
     }
 
-    /* After an error, suggest no further revocations, because they would fail in the same way. */
+    /* After an error, suggest no further revocations, because they might fail in the same way. */
     json_t *remaining = code == EXIT_OK ? report_remaining(args, &revoker) : NULL;
 
     /* A key that was already revoked counts too, because some node may still lack that map. */

@@ -6,7 +6,8 @@
  * has one line: the cursor in hex, a space, and the part, such as "1/1".
  *
  * With --follow, a temporary failure is reported once, and the page is requested again. Any other
- * failure ends the command, after it has stored the cursor of what it has printed. */
+ * failure ends the command. If the feed itself has failed, and not the output or the file, the
+ * command first stores the cursor of what it has printed. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>

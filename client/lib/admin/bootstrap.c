@@ -11,8 +11,9 @@
  *
  * The call fails if the plan is invalid, or if a node cannot be reached, speaks another protocol,
  * already has a map, is listed twice, refuses the map or does not respond before the deadline. The
- * message names the node and the cause. The cluster exists once the first node has committed the
- * map. From then on the map is returned even with an error, and a repair completes the work. */
+ * message names the cause, and the node if one is at fault. The cluster exists once the first node
+ * has committed the map. From then on the map is returned even with an error, and a repair
+ * completes the work. */
 #include "client/lib/admin/bootstrap.h"
 
 #include <internal/base/address.h>

@@ -1,8 +1,8 @@
 /* bootstrap_spec.c: parses and validates the settings that an admin gives for a new cluster.
  *
  * Addresses, names and zones are comma-separated lists of the same length. A number that is zero
- * gets its default. Everything that map_decode() would reject later is rejected here, with a
- * message that names the invalid part. */
+ * gets its default. Settings that map_decode() would reject later are rejected here, with a message
+ * that names the invalid part. */
 #include "client/lib/admin/bootstrap_spec.h"
 
 #include <errno.h>

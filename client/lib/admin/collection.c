@@ -3,8 +3,9 @@
  *
  * Each call waits for a map, then commits the edited map and pushes it to all nodes. It can fail in
  * the same ways as any map update (map_update.c). When a node installs a map that lacks a
- * collection, it deletes that collection's records. A drop only changes the collection's state,
- * so it needs no room in the map or on a disk. dataset.c has the rules of the trash.
+ * collection, it deletes that collection's records. A drop into the trash only changes the
+ * collection's state, so it needs no room in the map or on a disk. dataset.c has the rules of the
+ * trash.
  *
  * A collection is identified by an id that is never reused. If two admins drop the same collection,
  * both calls succeed. If a new collection is created under the same name in the meantime, it is not
@@ -83,7 +84,8 @@ static struct map_collection *collection_find(const struct client *client,
     return map_is_trash_name(found->name) == map_is_trash_name(wanted->name) ? found : NULL;
 }
 
-/* Returns true for a hold or a ledger in use, which must keep its name and its records. */
+/* Returns true for a hold or a ledger that is no longer filling. It must keep its name, and an
+ * ordinary drop refuses it. */
 static bool collection_is_protected(const struct map_collection *collection)
 {
     return collection->kind != KHO_COLLECTION_ORDINARY &&

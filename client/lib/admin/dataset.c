@@ -257,7 +257,7 @@ static void dataset_follow_name(struct map_update_parts *parts, struct map_colle
 
     /* A name with a history continues its data set, so that its erasures and holds still apply.
      * Under a fresh name, a collection that cannot keep its data set begins a copy of it (R14.13).
-     * / In a merge, the name's id survives unless the collection is restored. A data set that stays
+     * In a merge, the name's id survives unless the collection is restored. A data set that stays
      * in use is not merged, and the collection only leaves it. */
     if (previous != NULL && is_copy)
         collection->dataset = previous->dataset;

@@ -54,9 +54,9 @@ struct health {
     struct damage_query **damage;
     struct availability_shard *shards;
     uint32_t damage_unfinished; /* damage queries that are running or paused */
-    /* These two arrays are parallel to the nodes of the map. */
+    /* These four arrays are parallel to the nodes of the map. */
     struct availability_node *nodes;
-    struct map_node *entries; /* per node, like `domains` */
+    struct map_node *entries;
     struct domain *domains;
     struct kho_node_health *node_health;
     uint8_t unavailable[KHO_PARTITIONS_MAX / 8];
@@ -481,8 +481,8 @@ static void health_compute(struct client *client, struct health *health,
         machine_seen[domain->machine] = zone_seen[domain->zone] = true;
     }
 
-    /* On a single machine, domains_find() has counted each node as a machine, which must be
-     * corrected. Only a trial cluster, which uses loopback, keeps its tolerance of zone
+    /* On a single machine, domains_find() has counted each node or host address as a machine, which
+     * must be corrected. Only a trial cluster, which uses loopback, keeps its tolerance of zone
      * failures. */
     report->one_machine = one_machine;
     if (one_machine) {

@@ -7,8 +7,7 @@
  * nodes are probed because the authority in the client's map may have left the cluster long ago.
  * Only they can then supply a newer map.
  *
- * If the authority does not respond, the call ends with that error once all nodes have responded or
- * failed. */
+ * If the authority does not respond, the call fails once all nodes have responded or failed. */
 #include "client/lib/admin/map_refresh.h"
 
 #include "client/lib/admin/admin_call.h"

@@ -6,8 +6,8 @@
  * HELLO, so that an admin can recognise a reinitialised node. CLIENT_ROLLBACK_STATUS sends a
  * request that needs no right instead, and so collects only the errors.
  *
- * The call fails only if there is no map, if memory runs out, or if it is cancelled. At the
- * deadline it reports the responses received so far. */
+ * The call fails if there is no map, if the client's role rules it out, if memory runs out, or if
+ * it is cancelled. At the deadline it reports the responses received so far. */
 #include "client/lib/admin/status.h"
 
 #include "client/lib/admin/status_metrics.h"

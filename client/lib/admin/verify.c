@@ -6,7 +6,8 @@
  *
  * The partitions of a node that cannot be queried count as `unreached`. If a node does not have the
  * current map yet, the call queries it again for up to client->unavailable_after_ns. The call fails
- * only if there is no map, memory runs out, the collection does not exist, or the deadline passes.
+ * if it is cancelled, there is no map, memory runs out, the collection does not exist, or the
+ * deadline passes.
  */
 #include "client/lib/admin/verify.h"
 

@@ -342,7 +342,7 @@ static int reader_fetch(struct client *client, struct reader *reader, struct kho
 }
 
 /* Returns true if the reader's next record in the current partition is checked, or if it has none.
- * Otherwise it requests what is missing, unless the call is paused. */
+ * Otherwise it requests what is missing, unless a request is in flight or the call is paused. */
 static bool reader_ready(struct client *client, struct reader *reader, struct kho_now now)
 {
     struct deep *deep = reader->deep;
@@ -567,7 +567,8 @@ static void deep_stop(struct client *client, struct admin_call *base)
     KHO_ASSERT(deep->kept_bytes == 0);
 }
 
-/* Checks all records that have arrived, and skips dropped collections. Returns true at the end. */
+/* Continues the check until it must wait for records, and skips dropped collections. Returns true
+ * at the end. */
 static bool deep_check(struct client *client, struct deep *deep, struct kho_now now)
 {
     for (; deep->collection < deep->collection_count; deep->collection++) {

@@ -1,5 +1,6 @@
-/* admin.c: the asynchronous calls of admin.h and repair.h. Each checks its arguments and submits a
- * call to the core. async.c delivers the result. */
+/* admin.c: the asynchronous calls of admin.h and repair.h. Each submits a call to the core, and
+ * async.c delivers the result. A few other functions return the map or the cluster's time at
+ * once. */
 #include <errno.h>
 
 #include <internal/api/admin.h>

@@ -1,8 +1,8 @@
 /* blocking.c: implements <kho/blocking.h> on a completion queue.
  *
- * Each call performs one private request with kho_queue_call(). A struct kho_blocking is the
- * queue itself under another name, so that a program cannot mix the two interfaces. The only
- * completions that are not private are the log events. */
+ * Each call to the cluster performs one private request with kho_queue_call(). A struct
+ * kho_blocking is the queue itself under another name, so that a program cannot mix the two
+ * interfaces. The only completions that are not private are the log events. */
 #include <errno.h>
 #include <stdio.h>
 

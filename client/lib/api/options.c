@@ -1,8 +1,8 @@
 /* options.c: implements <kho/options.h>.
  *
- * Each option is a row of OPTIONS, with a parser and a member of struct client_options. A value is
- * checked when it is set, so that the error can name the option. To add an option, add its row, its
- * member and its description in the public header. */
+ * Each option is a row of OPTIONS. Except for `certs`, it has a parser and a member of struct
+ * client_options. A value is checked when it is set, so that the error can name the option. To add
+ * an option, add its row, its member and its description in the public header. */
 #include "client/lib/api/options.h"
 
 #include <errno.h>

@@ -8,8 +8,9 @@
  *
  * A program usually answers a burst of completions with a burst of requests. If the first of them
  * woke the client's thread, the burst would break into many small frames and commits. After it has
- * published a burst, the thread is therefore woken only once as many requests have arrived. A short
- * timer ends that wait if they do not come.
+ * published a burst, the thread is therefore woken only once as many requests have arrived, or for
+ * other work, such as a private request or a cancellation. A short timer ends that wait if the
+ * requests do not come.
  *
  * A ticket's cost is the number of bytes that it counts towards inflight_bytes_max. A ticket has
  * "room" once its cost is reserved. The client has the same limit and never counts more for a

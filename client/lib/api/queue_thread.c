@@ -1,9 +1,10 @@
 /* queue_thread.c: the thread of a completion queue, which runs an asynchronous client on a libuv
  * loop of its own.
  *
- * When it is woken, it collects the accepted tickets and starts a call for each. The call's
- * callback copies the results into the ticket. After each step of the client, the thread publishes
- * the tickets that have ended. It also owns the open scans and feeds, and resolves writes in doubt.
+ * When it is woken, it collects the accepted tickets and starts a call for each that needs one. The
+ * call's callback copies the results into the ticket. After each step of the client, the thread
+ * publishes the tickets that have ended. It also owns the open scans and feeds, and resolves writes
+ * in doubt.
  *
  * If a call cannot start, or there is no memory for what it has read, its ticket ends with the
  * error. */
@@ -182,7 +183,7 @@ static void resolve_resume(struct ticket *ticket, struct kho_now now)
     queue_remove(&ticket->link);
     ticket->resume_ns = 0;
 
-    /* Other tickets have run during the pause, and have changed these settings of the client. */
+    /* Other tickets may have changed these settings of the client during the pause. */
     kho_set_actor(client, request->actor);
     client_allow_objects(client->core, (request->flags & REQUEST_OBJECT_RECORDS) != 0);
 

@@ -241,7 +241,7 @@ int ticket_copy_request(struct ticket *ticket, const struct kho_heap *heap,
     if (!has_collection(request) && item_count(request) == 0)
         return 0;
 
-    /* One block holds all inputs. The byte after the name is for the separator of a new
+    /* One block holds the remaining inputs. The byte after the name is for the separator of a new
      * collection. */
     const char *name = has_collection(request) ? request->collection : "";
     size_t name_size = strlen(name) + 1;

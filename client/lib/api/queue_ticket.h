@@ -37,7 +37,7 @@ struct ticket {
     uint64_t tag;
     enum ticket_state state;
     bool private;   /* the completion goes to `waiter`, and not to kho_queue_take */
-    bool cancelled; /* kho_queue_cancel was called while the ticket was COPYING or ACCEPTED */
+    bool cancelled; /* kho_queue_cancel was called in the state COPYING or a later one */
     uint64_t cost;  /* the bytes that the ticket counts towards inflight_bytes_max */
     pthread_cond_t
         *waiter; /* the thread that is blocked until the ticket has a completion, or NULL */
@@ -81,7 +81,8 @@ const char *ticket_problem(const struct ticket *ticket, uint64_t wall_ms);
  * stored record is never reported as -ENOMEM. Returns 0 or -ENOMEM. */
 int ticket_copy_request(struct ticket *ticket, const struct kho_heap *heap,
                         const struct kho_request *request);
-/* Frees the ticket's copy of the request's data, once the client core has copied that data. */
+/* Frees the ticket's copy of the request's data, once the client core has copied it and no retry
+ * needs it. */
 void ticket_release_request(struct ticket *ticket, const struct kho_heap *heap);
 
 /* Copies results into the ticket's completion. Returns the number of records whose status is not 0,

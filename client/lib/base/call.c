@@ -1,8 +1,8 @@
 /* call.c: owns the table of calls by id, and the calls' timers.
  *
  * A call begins, sets timers as its kind requires, ends, is delivered by client_next_done(), and is
- * released. call_begin() reserves an entry in the table and in the timer heap, so that no later
- * operation can run out of memory. */
+ * released. call_begin() reserves an entry in the table and in the timer heap, so that setting a
+ * timer and ending the call need no memory. */
 #include "client/lib/base/call.h"
 
 #include "client/lib/base/context.h"

@@ -3,7 +3,8 @@
  * A batched call occupies one block of heap memory of a few hundred KiB. When several end at once,
  * the C library returns their memory to the system, and the next calls take a page fault for every
  * four records. The pool avoids this by keeping up to CALL_POOL_BLOCKS_IDLE blocks of at most
- * CALL_POOL_BYTES_MAX each until the client is closed, and one more for each that is in use.
+ * CALL_POOL_BYTES_MAX each until the client is closed, and one more for each that is in use, up to
+ * CALL_POOL_BLOCKS_MAX in all.
  *
  * Calls with one small record arrive at a rate of 100,000 or more per second. Their blocks all have
  * CALL_POOL_BYTES_SMALL bytes, and the pool keeps up to CALL_POOL_SMALL_MAX of them (1 MiB) in a

@@ -424,7 +424,7 @@ static bool boundaries_plan(const struct client *client, struct erasure_call *ca
     return needed;
 }
 
-/* Each function below ends one step of the erasure. It returns the next step, or an error. */
+/* The functions below that evaluate a step for step_next() return the next step, or an error. */
 static int survey_ended(const struct client *client, struct erasure_call *call)
 {
     if (some_shard_has(call, KHO_EDENIED))

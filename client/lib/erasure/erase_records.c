@@ -10,7 +10,8 @@
  * evict each other's promises, so each replica may refuse some. A catch-up rewrites those
  * tombstones (R8.7). That keeps their origins, and cannot replace a newer record.
  *
- * Any other call that fails ends the erasure, and leaves the receipt as it was. */
+ * A failed catch-up is ignored, and a failed renewal of the tombstones repeats the attempt. Any
+ * other call that fails ends the attempt, and leaves the receipt as it was. */
 #include "client/lib/erasure/erasure_call.h"
 
 #include "client/lib/kv/items.h"

@@ -43,7 +43,9 @@ static bool claim_fits_map(const struct receipt_claim *claim, const struct map *
     for (unsigned copy = 0; copy <= claim->copy_count; copy++) {
         struct key_scheme scheme = receipt_scheme(claim, copy);
         struct map_collection collection;
-        /* A missing collection must have been dropped. Its id is the epoch of its creation. */
+        /* A missing collection must have been dropped. An id is at least the epoch of its
+         * collection's creation, so an id below the map's epoch cannot be that of a later
+         * collection. */
         if (map_find_collection(map, scheme.collection, &collection)
                 ? collection.separator != scheme.separator && !KHO_MUTATION(receipt_scheme)
                 : scheme.collection >= map->epoch)

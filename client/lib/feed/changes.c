@@ -1,15 +1,15 @@
 /* changes.c: owns the CHANGES requests of a feed and the merge of their responses.
  *
- * Each shard of each node is a source. One request covers all partitions of the range, so a round
- * with few changes costs one exchange per shard. A source keeps its response until the merge has
- * passed it, and is then asked for the next page. The merge goes partition by partition, and takes
- * the sources of that partition's replicas that cover its position. They must be a vote quorum
- * (R3) in both placements. The merge also waits briefly for the other replicas, because more
+ * Each shard of each node is a source. One request normally covers all partitions of the range, so
+ * a round with few changes costs one exchange per shard. A source keeps its response until the
+ * merge has passed it, and is then asked for the next page. The merge goes partition by partition,
+ * and takes the sources of that partition's replicas that cover its position. They must be a vote
+ * quorum (R3) in both placements. The merge also waits briefly for the other replicas, because more
  * responses show more versions to be chosen, and allow a quorum without a node whose clock is
  * behind.
  *
- * A source that fails is asked again only if a quorum needs it. The listing fails once nothing is
- * in flight and no missing replica can be expected to return. */
+ * A source that fails is asked again only if a quorum needs it. The listing fails once a partition
+ * cannot get a quorum, even with the requests in flight and the retries that may succeed. */
 #include "client/lib/feed/changes.h"
 
 #define CHANGES_SLOW_NS  (30000 * CLIENT_MS_NS) /* timeout when retrying a timed-out request */
@@ -476,7 +476,7 @@ int changes_pull(struct client *client, struct changes *changes, struct changes_
     struct replicas replicas = {0};
     changes->due_ns = CLIENT_NEVER;
 
-    /* All shards get their first request at once, so that they list in parallel. */
+    /* The lane's shards get their first request at once, so that they list in parallel. */
     for (uint32_t i = 0; i < changes->source_count && !changes_finished(changes); i++)
         if (changes->sources[i].state == SOURCE_IDLE && changes->sources[i].in_lane)
             source_request(client, changes, &changes->sources[i], now);

@@ -2,7 +2,7 @@
  *
  * A cursor holds version counters, which compaction, repair and rebalancing preserve. Applications
  * store it, so its bytes are untrusted: they are refused unless cursor_encode() could have written
- * them.
+ * them, or they are all zero, which is the start of a feed.
  *
  *   off len field
  *     0   8 after

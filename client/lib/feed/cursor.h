@@ -59,7 +59,8 @@ void cursor_range(const struct cursor *cursor, uint32_t partitions, struct posit
  * the current listing. It is 0 unless this is the first round (R9.6). */
 uint64_t cursor_omits_to(const struct cursor *cursor, uint64_t fence);
 /* Records that the changes of all keys before `position` have been delivered, up to the version
- * counter `fence`. Returns true if `position` is past the last key, which ends the round. */
+ * counter `fence`. Returns true if `position` is past the last key of the cursor's part, which ends
+ * the round. */
 bool cursor_advance(struct cursor *cursor, const struct map *map, uint32_t collection,
                     struct position position, uint64_t fence);
 void cursor_end_round(struct cursor *cursor);

@@ -14,7 +14,8 @@
  *
  * Only a page that is returned moves the cursor. After an error, a cancellation or a new map, the
  * listing is abandoned and begins again at the cursor. A listing that only misses the deadline
- * continues in the next call. All work runs in the call's timer, which the responses merely set. */
+ * continues in the next call. Apart from a scan, the work runs in the call's timer, which the
+ * responses merely set. */
 #include "client/lib/feed/feed.h"
 
 #include <internal/base/object_access.h>

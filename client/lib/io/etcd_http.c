@@ -1,14 +1,15 @@
 /* etcd_http.c: owns the connections to etcd. Each op is one HTTP request. The loop polls libcurl's
  * sockets, and one timer serves its timeouts.
  *
- * An op's body (etcd_json.h) is posted to the member that responded last, and the response is
- * parsed into a report. The response to a WATCH is a stream with one report per line, which lasts
- * until the connection ends. If a user is configured, ops wait until a token has been obtained.
+ * An op's body (etcd_json.h) is posted to the current member, and the response is parsed into a
+ * report. The response to a WATCH is a stream with one report per line, which lasts until the
+ * connection ends. If a user is configured, ops wait until a token has been obtained.
  *
  * If a member does not respond within REQUEST_MS or reports that it is unavailable, the next member
  * becomes current. The op ends with KHO_EETCDUNREACHABLE, and the core retries it. If etcd rejects
- * a token as expired, the token is discarded and the op ends in the same way. A response may have
- * at most RESPONSE_MAX bytes. */
+ * a token as expired, the token is discarded and the op ends in the same way. A WATCH has no
+ * timeout once it has connected. A response, or a line of a stream, may have at most RESPONSE_MAX
+ * bytes. */
 #include "client/lib/io/etcd_http.h"
 
 #include <errno.h>

@@ -1,9 +1,10 @@
 /* etcd_json.c: encodes and parses the messages of etcd's JSON gateway.
  *
- * A response that is not JSON or lacks a required field gives KHO_EMALFORMED. Errors from etcd are
- * classified by their gRPC code. Rejected credentials or certificates give KHO_EDENIED. All other
- * errors, such as no leader, a timeout or an expired token, are temporary and give
- * KHO_EETCDUNREACHABLE. */
+ * A response with HTTP status 200 that is not JSON or lacks a required field gives KHO_EMALFORMED.
+ * Errors from etcd are classified by their gRPC code. Rejected credentials, certificates or
+ * arguments give KHO_EDENIED. All other errors, such as no leader, a timeout or an expired token,
+ * count as temporary and give KHO_EETCDUNREACHABLE. The exception is a watch whose revision has
+ * been compacted, which gives KHO_ESTALE. */
 #include "client/lib/io/etcd_json.h"
 
 #include <errno.h>

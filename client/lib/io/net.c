@@ -2,10 +2,10 @@
  * and the loop hooks.
  *
  * A CONNECT op resolves its host, immediately if it is numeric and otherwise in libuv's thread
- * pool. It completes when one address accepts the connection. The SEND ops of a connection are
- * combined into one sendmsg, and any remainder waits until the socket is writable. Received bytes
- * are passed to the core from one shared buffer. A CLOSE op cancels the connection's ops in flight,
- * and then completes.
+ * pool. It completes when one address accepts the connection. Up to SEND_VECTORS SEND ops of a
+ * connection are combined into one sendmsg, and what the socket does not accept waits until the
+ * socket is writable. Received bytes are passed to the core from one shared buffer. A CLOSE op
+ * cancels the connection's ops in flight, and then completes.
  *
  * If a host has several addresses, the next one is tried as soon as an attempt fails or has been
  * pending for 250 ms, while the earlier attempts continue (RFC 8305). The address that connected is
@@ -14,9 +14,9 @@
  * Sockets use uv_poll_t instead of uv_tcp_t, because libuv's writes raise SIGPIPE when a node dies,
  * and a library must not depend on the program's signal dispositions.
  *
- * A failed lookup ends its op with KHO_ERESOLVE or KHO_ERESOLVER, and a failed connect with -errno.
- * A failed send also ends the sends queued behind it with -errno. A broken connection is reported
- * once, and remains idle until the core closes it. */
+ * A lookup that leaves no address ends its op, usually with KHO_ERESOLVE or KHO_ERESOLVER. A failed
+ * connect ends it with -errno. A failed send also ends the sends queued behind it with -errno. A
+ * broken connection is reported once, and remains idle until the core closes it. */
 #include "client/lib/io/net.h"
 
 #include <errno.h>

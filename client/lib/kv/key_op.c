@@ -568,7 +568,8 @@ void key_op_abort(struct client *client, struct key_op *key_op, int status)
 
 /* The available replicas cannot complete the key op. If a replica is unavailable only because it is
  * slow, the key op waits for it. It also waits while the client checks whether its map is
- * outdated, and is then advanced or restarted. Otherwise it ends with its `error`. */
+ * outdated, and is then advanced or restarted. Otherwise it ends with its `error`, or with
+ * KHO_EUNAVAILABLE if it has none. A catch-up waits in neither case. */
 static void key_op_fail(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     int status = key_op->error != 0 ? key_op->error : KHO_EUNAVAILABLE;

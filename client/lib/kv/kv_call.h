@@ -8,7 +8,8 @@ struct call;
 struct kv_call;
 struct session;
 
-/* The callback for the end of a call from kv_call_start_internal(). The call is then freed. */
+/* The callback for the end of a call from kv_call_start_internal(). The call is then freed, once it
+ * has no retained writes. */
 typedef void (*kv_call_end_fn)(struct client *client, struct kv_call *call, struct kho_now now);
 
 int client_records(struct client *client, enum client_verb verb, const char *collection,
@@ -20,7 +21,7 @@ int client_records(struct client *client, enum client_verb verb, const char *col
  * call. */
 int kv_call_start_internal(struct client *client, struct kv_call *call, uint32_t collection_id,
                            uint64_t deadline_ns, kv_call_end_fn end, struct kho_now now);
-/* Passes the internal calls that have ended to their callbacks, and frees them. */
+/* Passes the internal calls that have ended to their callbacks, and releases them. */
 void kv_calls_report_internal(struct client *client, struct kho_now now);
 
 /* Returns the kv call that contains `call`, or NULL if the call is of another kind. */
@@ -32,7 +33,8 @@ void kv_calls_session_unavailable(struct client *client, struct session *session
                                   struct kho_now now);
 /* Starts the calls that waited for a map, and restarts all other kv calls under the new map. */
 void kv_calls_map_changed(struct client *client, struct kho_now now);
-/* Runs when a map refresh is over. Ends the calls whose collection is still unknown. */
+/* Runs when a map refresh is over. Ends the calls whose collection is still unknown, except those
+ * that need a later refresh. */
 void kv_calls_refreshed(struct client *client);
 /* Withdraws the queued and in-flight replica ops of all calls, before the map is replaced. */
 void kv_calls_detach_all(struct client *client);
@@ -40,8 +42,9 @@ void kv_calls_detach_all(struct client *client);
  * It abandons the oldest calls until the rest fit within options.retained_bytes_max, but always
  * keeps the newest call. */
 void kv_calls_limit_retained(struct client *client);
-/* For a closing client: makes the background writes to lagging replicas end within linger_ms. Those
- * that wait only for nodes that are down end at once, unless a flush is in flight. */
+/* For a closing client: makes the background writes to lagging replicas end within linger_ms, if
+ * that is set. Those that wait only for nodes that are down end at once, unless a flush is in
+ * flight. */
 void kv_calls_shorten_retained(struct client *client, struct kho_now now);
 
 #endif

@@ -1,9 +1,10 @@
-/* map_push.c: owns the MAP_PUSH requests that send a committed map to the nodes.
+/* map_push.c: owns the MAP_PUSH requests that send a map to the nodes.
  *
- * All requests are sent at once and share one body. A node that already holds the map responds at
- * once and stores nothing, so the client need not know which nodes are behind. The push to a node
- * fails if the node is unreachable, or if it holds a newer map (KHO_EEPOCHOLD), which the client
- * has then installed. The owner determines whether a failure matters. */
+ * The requests share one body. They are sent at once, except that the authority of a forced map may
+ * have to wait for the other nodes. A node that already holds the map responds at once and stores
+ * nothing, so the client need not know which nodes are behind. The push to a node fails if the node
+ * is unreachable, or if it holds a newer map (KHO_EEPOCHOLD), which the client has then installed.
+ * The owner determines whether a failure matters. */
 #include "client/lib/map/map_push.h"
 
 #include "client/lib/map/signing.h"

@@ -1,4 +1,4 @@
-/* map_push.h: sends a committed cluster map to the nodes. */
+/* map_push.h: sends a cluster map to the nodes. */
 #ifndef KHO_CLIENT_LIB_MAP_MAP_PUSH_H
 #define KHO_CLIENT_LIB_MAP_MAP_PUSH_H
 

@@ -4,10 +4,10 @@
  * The edit derives the next map, with the next epoch, from the current one. Once a majority backs
  * it (R16.7), the COMMIT phase sends that proposal to the map authority, which accepts it only if
  * it still holds the map from which the proposal was derived (compare-and-swap). If etcd is the
- * authority (map.h), each attempt to commit is one exchange with etcd (etcd_cas.h). In the
- * DISTRIBUTE phase, the map is current in this client and is pushed to all nodes. The update is
- * complete when a majority has this map or a successor of it, and the other nodes have had a grace
- * period.
+ * authority (map.h), no backing is needed, and each attempt to commit is one exchange with etcd
+ * (etcd_cas.h). In the DISTRIBUTE phase, the map is current in this client and is pushed to all
+ * nodes. The update is complete when a majority has this map or a successor of it, and the other
+ * nodes have had a grace period.
  *
  * map_update_retry() handles a failed attempt for both kinds of authority. If two admins race, the
  * loser receives the winner's map with KHO_EEPOCHOLD and edits again. If the authority is
@@ -588,8 +588,8 @@ static enum backing map_update_backing(struct client *client, const struct map_u
     return view.connecting ? PENDING : MISSING;
 }
 
-/* Returns true if a majority of the nodes is known to have no newer map than ours. *ret_pending is
- * set if more will be known soon. */
+/* Returns true if enough nodes are known to have no newer map than ours. That is normally a
+ * majority of those that are not lost. *ret_pending is set if more will be known soon. */
 static bool map_update_is_backed(struct client *client, const struct map_update *update,
                                  bool *ret_pending, struct kho_now now)
 {
@@ -671,7 +671,7 @@ static int map_update_try(struct client *client, struct map_update *update, stru
     if (rc == 0 && !same)
         rc = map_update_propose(client, update, now);
 
-    /* The proposal needs responses from nodes that are still connecting. */
+    /* The proposal must wait for connections, for responses or for a newer map. */
     if (rc == -EAGAIN) {
         if (update->phase != MAP_UPDATE_PAUSE)
             map_update_set_phase(update, MAP_UPDATE_PAUSE);

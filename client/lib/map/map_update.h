@@ -24,7 +24,7 @@ struct map_update_parts {
 
 /* Edits `parts`, a copy of the current map whose epoch is already raised. Returns 0, or why the
  * update is impossible. -EALREADY means that the map already contains the change, and the update
- * then ends with 0. */
+ * then only distributes that map. */
 typedef int (*map_update_edit_fn)(struct client *client, struct map_update *update,
                                   struct map_update_parts *parts);
 /* Runs once when the update ends, unless it was stopped. `status` is 0 if the map is committed and
@@ -120,7 +120,8 @@ int map_update_check_connected(struct client *client, uint32_t node, struct kho_
 /* An edit that changes nothing but the epoch. */
 int map_update_raise_epoch(struct client *client, struct map_update *update,
                            struct map_update_parts *parts);
-/* Runs the edit on a copy of the map, and discards it. Returns 0, -ENOMEM or the edit's error. */
+/* Runs the edit on a copy of the map, and discards it. Returns 0 or an error of
+ * map_draft_create(). */
 int map_update_preview(struct client *client, struct map_update *update, struct kho_now now);
 /* Starts the update. Returns 0, or an error if nothing was started, such as -ENOMEM, the edit's
  * error, or KHO_EDENIED if the map must be signed and the client is not an admin. */

@@ -6,8 +6,9 @@
  *
  * A forced update (map_force.c) that was interrupted leaves a map on some nodes with no evidence
  * that it is committed. That map is not relayed as long as the nodes on the older map form a quorum
- * for every partition. Otherwise the client finishes the update by the rule that its admin had to
- * follow: the new authority gets the map only when it and the holders together are a majority.
+ * for every partition, and the client has not adopted it. Otherwise the client finishes the update
+ * by the rule that its admin had to follow: the new authority gets the map only when it and the
+ * holders together are a majority.
  *
  * A node may be busy, or unable to store the map. The pause after a push therefore doubles up to
  * RELAY_PAUSE_MAX_NS, and starts from the minimum when another map or node needs the relay. */

@@ -1,9 +1,10 @@
 /* relay.h: any client relays a committed map to the nodes that are behind (R5).
  *
- * A map is relayed only with evidence that it is committed: it is marked as committed (map.h), its
- * authority holds it, or a majority of its nodes holds it. client/doc/map-changes.md has the
- * reasons. A client starts to relay with its first read, write, map refresh or audit call. A client
- * that only requests the status does not relay, so that it reports the state that it found.
+ * A map is normally relayed only with evidence that it is committed: it is marked as committed
+ * (map.h), its authority holds it, or a majority of its nodes holds it. client/doc/map-changes.md
+ * has the reasons. The exception is an interrupted forced update (relay.c). A client starts to
+ * relay with its first read, write, erasure, map refresh or audit call. A client that only requests
+ * the status does not relay, so that it reports the state that it found.
  *
  * None of these functions can fail. A relay that lacks memory is tried again later. */
 #ifndef KHO_CLIENT_LIB_MAP_RELAY_H

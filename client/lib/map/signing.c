@@ -8,7 +8,8 @@
  * so wrong clocks on the admin's machine and on a minority of the nodes must not decide it. Second,
  * a client accepts a map whose signer has expired since, so the holder of an expired key can forge
  * a map by backdating it. A new signature would make such a map valid, so the admin builds on it
- * only if a majority of the nodes holds it. */
+ * only if a majority of the nodes that are not lost holds it, or if the admin overrides this
+ * check. */
 #include "client/lib/map/signing.h"
 
 #include "client/lib/rpc/epoch.h"
@@ -87,7 +88,8 @@ bool signing_renewal_due(const struct client *client, struct kho_now now)
     if (signing_check_current(client, time_s, &signer) != 0 || client->certificate_renewed ||
         signing_date_is_wrong(client, now))
         return true;
-    /* Renew in the last third of the certificate's lifetime, before `kho status` warns. */
+    /* Renew in the last third of the certificate's lifetime, before `kho status` warns, or at once
+     * if we are the signer. In both cases, our certificate must last longer. */
     bool ends_soon = signer.not_after_s - time_s <= (signer.not_after_s - signer.not_before_s) / 3;
     return self->not_after_s > signer.not_after_s &&
            (ends_soon || strcmp(self->name, signer.name) == 0);

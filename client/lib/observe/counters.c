@@ -1,6 +1,6 @@
 /* counters.c: owns the counting of ended calls, and the names of all counters.
  *
- * Counting a call takes one increment per record and a few per call. Names and percentiles are
+ * Counting a call takes two additions per record and a few per call. Names and percentiles are
  * computed only when the counters are read. Nothing here allocates or can fail. */
 #include "client/lib/observe/counters.h"
 

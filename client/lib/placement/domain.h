@@ -18,7 +18,7 @@ struct domain {
  * - A machine lies in one zone, which is that of its first node with a zone name. A machine without
  *   such a node is a zone of its own.
  *
- * Returns true if all nodes report the same machine or have the same host address. */
+ * Returns true if all nodes report the same machine, or if the first rule puts them on one. */
 bool domains_find(const struct map_node *nodes, uint32_t count, struct domain *ret_domains);
 
 #endif

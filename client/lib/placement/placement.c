@@ -13,8 +13,8 @@
  * would always form the same two triples, and the loss of one node would load only two others.
  *
  * A direct move may be impossible, because no node below its target is allowed in any row of the
- * overloaded node. The cell then passes through other nodes (a
- * chain). If none is found, the table is valid but misses the targets by a cell or two. */
+ * overloaded node. The cell then passes through other nodes (a chain). If none is found, the table
+ * is valid but misses the targets by a cell or two. */
 #include "client/lib/placement/placement.h"
 
 #include <errno.h>

@@ -4,9 +4,8 @@
  * The table has one row per partition, stored consecutively, and `width` cells per row, one per
  * replica. A cell holds a node index or PLACEMENT_NONE. A row never contains a node twice. It
  * contains two nodes of one machine only if there are too few machines, and two of one zone only if
- * there are too few zones (domain.h). These are then used as evenly as possible.
- * A node is ineligible, and holds
- * nothing, if it is draining, is out or has weight 0.
+ * there are too few zones (domain.h). These are then used as evenly as possible. A node is
+ * ineligible, and holds nothing, if it is draining, is out or has weight 0.
  *
  * A node's load is the number of cells that it holds, and its target is the number that it should
  * hold. The target is proportional to the node's weight, as far as the rules for a row allow. If

@@ -1,10 +1,10 @@
-/* digests.c: sends DIGEST requests to every shard of every node, and indexes the responses.
+/* digests.c: sends DIGEST requests to the nodes' shards, and indexes the responses.
  *
- * All requests are sent at once. Entries are appended as they arrive, and sorted by (partition,
- * collection) at the end. A node's result is valid only if all its shards responded. Otherwise its
- * status gives the cause, and its entries are ignored. Every table (one partition of one collection
- * on one node) with records takes 64 bytes of the client's memory, which is about 800 KiB per
- * collection for 3 nodes and 4,096 partitions.
+ * Nodes that are out or skipped are not asked. All requests are sent at once. Entries are appended
+ * as they arrive, and sorted by (partition, collection) at the end. A node's result is valid only
+ * if all its shards responded. Otherwise its status gives the cause, and its entries are ignored.
+ * Every table (one partition of one collection on one node) with records takes 64 bytes of the
+ * client's memory, which is about 800 KiB per collection for 3 nodes and 4,096 partitions.
  *
  * The whole operation fails only if memory runs out, a newer map arrives (KHO_EEPOCHOLD), or access
  * is denied and no node sends digests. */

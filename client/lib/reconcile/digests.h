@@ -54,8 +54,9 @@ struct digest_set {
     uint32_t waiting;
 };
 
-/* Queries every shard of every node in the current map, except nodes in the state "out". Frees the
- * previous results. Returns 0, or -ENOMEM with no request in flight. */
+/* Queries every shard of every node in the current map, except nodes in the state "out" and those
+ * in `skip`. If that leaves none, `end` is not called. Frees the previous results. Returns 0, or
+ * -ENOMEM with no request in flight. */
 int digest_set_start(struct client *client, struct digest_set *digest_set, struct kho_now now);
 /* Cancels the requests in flight and frees all memory. A zeroed struct is allowed. */
 void digest_set_stop(struct client *client, struct digest_set *digest_set);

@@ -13,8 +13,8 @@ struct fence_shard;
 /* Returns a mask of the replicas in `nodes` that must receive the promises of the others. */
 typedef replica_mask_t (*fence_targets_fn)(const struct fence *fence, uint32_t partition,
                                            const uint16_t *nodes, struct placements placements);
-/* Called once when all requests have ended, unless the fence was stopped. `status` is 0 (each node
- * then has its own status), KHO_EEPOCHOLD or -ENOMEM. */
+/* Called once when the fence has completed or failed, unless the fence was stopped. `status` is 0
+ * (each node then has its own status), KHO_EEPOCHOLD or -ENOMEM. */
 typedef void (*fence_end_fn)(struct client *client, struct fence *fence, int status,
                              struct kho_now now);
 

@@ -4,7 +4,8 @@
  * The entries of the response may arrive in any order, over several frames. A record that is too
  * large for one frame arrives as a header in its own frame (KHO_FRAME_LARGE), followed by DATA
  * frames. These are assembled in one buffer of the exact size. Before the owner sees a record, its
- * format, collection, fingerprint, partition and content hash are verified.
+ * format, collection, fingerprint and partition are verified. So is its content hash, if the value
+ * was read.
  *
  * The whole fetch fails if the request fails or the response is malformed (KHO_EMALFORMED). A
  * damaged record fails only its own entry. */

@@ -22,15 +22,16 @@ struct fetch_key {
 };
 
 /* Delivers the result for one key. If `status` is 0, `state` is ABSENT (`record` is then NULL),
- * PRESENT or TOMBSTONE, and the record's key, fingerprint, partition and content hash have been
- * verified. The value is NULL if only the header was requested. Any other status means that the
- * replica cannot supply the record; a hash mismatch gives KHO_EDAMAGED. The record is borrowed for
- * the duration of the callback, which may call fetch_stop(). */
+ * PRESENT or TOMBSTONE, and the record has passed fetch_check(). The value is NULL if only the
+ * header was requested. Any other status means that the replica cannot supply the record; a hash
+ * mismatch gives KHO_EDAMAGED. The record is borrowed for the duration of the callback, which may
+ * call fetch_stop(). */
 typedef void (*fetch_record_fn)(struct client *client, struct fetch *fetch, uint32_t tag,
                                 int status, uint8_t state, const struct record *record,
                                 struct kho_now now);
 /* Called once when the fetch ends, unless it was stopped. `status` is 0 if every key got a result,
- * and otherwise the status of the request (rpc/types.h). The callback may start the fetch again. */
+ * and otherwise KHO_EMALFORMED, -ENOMEM or the status of the request (rpc/types.h). The callback
+ * may start the fetch again. */
 typedef void (*fetch_end_fn)(struct client *client, struct fetch *fetch, int status,
                              struct kho_now now);
 

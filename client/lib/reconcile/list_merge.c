@@ -6,11 +6,11 @@
  * that position, the responses are merged like sorted files.
  *
  * A listing needs a quorum of votes in each run, and its page ends before a run without one. It
- * queries only as many replicas as needed, reachable ones first. It queries one more whenever a
- * replica fails, has a suspect tail (R3), or has a damage marker in the range (R2). A suspect or
- * damaged replica does not vote, but its entries are merged, because they can only raise a version.
- * Responses from all R replicas count as a quorum even if some are suspect. A repair needs no
- * votes: it queries all replicas, and learns which of them responded.
+ * normally queries only as many replicas as needed, reachable ones first. It queries one more
+ * whenever a replica fails, has a suspect tail (R3), or has a damage marker in the range (R2). A
+ * suspect or damaged replica does not vote, but its entries are merged, because they can only raise
+ * a version. Responses from all R replicas count as a quorum even if some are suspect. A repair
+ * needs no votes: it queries all replicas outside `skip`, and learns which of them responded.
  *
  * If a response is out of order or makes no progress, that replica fails with KHO_EMALFORMED. */
 #include "client/lib/reconcile/list_merge.h"
@@ -380,7 +380,8 @@ static bool merge_reachable(struct client *client, const struct merge_replica *r
 }
 
 /* Queries further replicas, reachable ones first, until the requests can supply enough votes in
- * every run. A repair, a hedge and a run that is being rebalanced query all replicas. */
+ * every run. A repair, a hedge and a run that is being rebalanced query all replicas outside
+ * `skip`. */
 static void merge_query(struct client *client, struct merge *merge, struct kho_now now)
 {
     for (int pass = 0; pass < 2; pass++)

@@ -101,7 +101,7 @@ struct merge {
      * out. */
     bool by_quorum;
     /* If set, one replica per run sends its records along with its index entries. That is the first
-     * one queried, or replica `source` without `by_quorum`. */
+     * one queried that is not joining, or replica `source` without `by_quorum`. */
     bool with_records;
     uint8_t source; /* the replica index for `with_records`; unused with `by_quorum` */
     /* NULL, or a borrowed placement key. The replicas then list only that group, and each sends the

@@ -14,8 +14,8 @@
  *
  * If the purge generation of a key changes in the meantime (KHO_EPURGED), the key is probed and
  * read again. If the owner queried the purge generations first and then listed complete records,
- * PROBE and READ are skipped. Tombstones are still probed, because the watermarks decide whether
- * they are copied.
+ * PROBE and READ are normally skipped for the chosen versions. Tombstones are still probed, because
+ * the watermarks decide whether they are copied.
  *
  * For a listing (`by_quorum` is set), a key is finished when two conditions hold. Q replicas
  * that are not suspect, or else all replicas, have reported its version (R3). And Q replicas
@@ -233,8 +233,8 @@ static void reconcile_decide(struct client *client, struct reconcile *reconcile,
         return;
     }
 
-    /* Only a chosen version may be delivered or copied (R8.8). Any other takes the path in
-     * reconcile_settle.c. */
+    /* Only a chosen version may be delivered or copied (R8.8), unless a loss is accepted. Any other
+     * takes the path in reconcile_settle.c. */
     if (!reconcile->loss_accepted && !KHO_MUTATION(repair_copies_unchosen) &&
         reconcile_cas_decide(client, reconcile, slot, votes_status))
         return;
@@ -453,8 +453,8 @@ static int reconcile_probe(struct client *client, struct reconcile *reconcile, s
 /* --- Windows ---------------------------------------------------------------------------------- */
 
 /* Handles a key whose value could not be read from any replica known to have it. If some replica
- * has not responded to the probe, it may have the value, so the key is probed again on all
- * replicas. Otherwise the key fails. */
+ * has not responded to the probe, it may have the value, so the key is probed again, up to
+ * RECONCILE_PROBES_MAX times in all. Otherwise the key fails. */
 static void reconcile_sources_exhausted(struct client *client, struct reconcile *reconcile,
                                         struct reconcile_slot *slot)
 {

@@ -4,7 +4,7 @@
  * A reconciliation queries the versions and reads the newest record. A repair copies that record to
  * the replicas that lack it, to make all replicas equal. A listing only needs a majority to have
  * every record that it returns, and settles the key otherwise. Only chosen versions are delivered
- * or copied (R8). */
+ * or copied (R8), unless `loss_accepted` is set. */
 #ifndef KHO_CLIENT_LIB_RECONCILE_RECONCILE_H
 #define KHO_CLIENT_LIB_RECONCILE_RECONCILE_H
 
@@ -13,13 +13,14 @@
 #include "client/lib/reconcile/settle.h"
 #include "client/lib/reconcile/watermarks.h"
 
-/* Limit on buffered record bytes; the last record may exceed it. */
+/* Limit on buffered record bytes. The last record of each replica's read may exceed it. */
 #define RECONCILE_BYTES_MAX (1u << 20)
 /* If the copying is throttled, these are the limit on buffered record bytes and the approximate
  * frame size. They are small, so that other requests are not delayed for long. */
 #define RECONCILE_THROTTLED_BYTES (256u << 10)
 #define RECONCILE_THROTTLED_FRAME (64u << 10)
-/* The most times that a key's version is queried. A new version or a purge causes a repeat. */
+/* The most times that a key's version is queried. A purge causes a repeat. So does a value that
+ * cannot be read while some replica has not reported its version. */
 #define RECONCILE_PROBES_MAX 4u
 
 struct reconcile;
@@ -39,7 +40,8 @@ struct reconcile_entry {
     int status;
     struct version version; /* zero if there is no record */
     uint8_t state;          /* ABSENT, PRESENT or TOMBSTONE */
-    /* Replicas that durably have this version or a newer one, with its value. */
+    /* Replicas that durably have this version or a newer one, with its value. In a listing, the
+     * version alone can count. */
     replica_mask_t have;
     /* The encoded record, borrowed until the reconciliation ends, or NULL. */
     const uint8_t *record;

@@ -6,9 +6,9 @@
  * is delivered to the owner and finished at once. A record that some replica lacks is buffered
  * until it has been copied.
  *
- * When the buffered records exceed their limit, reading stops and WRITE begins. Each replica gets
- * its records in order, one frame at a time, and a large value gets its own request. reconcile.c
- * then checks what remains. */
+ * A read stops early if its record takes the buffered records over their limit. WRITE begins once
+ * all reads have ended, and any keys have been settled. Each replica gets its records in order, one
+ * frame at a time, and a large value gets its own request. reconcile.c then checks what remains. */
 #include "client/lib/reconcile/reconcile_copy.h"
 
 #include "client/lib/reconcile/reconcile_internal.h"

@@ -1,8 +1,8 @@
 /* purge.c: removes old tombstones from all replicas (R7).
  *
- * The purge is the last part of a repair. It runs only if the replicas are equal, no damage marker
- * is set, and no rebalance is in progress. For the candidate partitions (purge_find.c), it has
- * these phases:
+ * The purge is the last part of a repair. It runs only if that repair has covered all collections
+ * and succeeded, so all nodes were reached, no damage marker is left, and no rebalance is in
+ * progress. For the candidate partitions (purge_find.c), it has these phases:
  *   SURVEY     Each replica reports the version counter up to which its tombstones are old
  *              enough and shadow no older version (purge_check.h on the node). The client records
  *              the lowest of these counters, and a summary of the tombstones up to it.

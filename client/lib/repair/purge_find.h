@@ -8,8 +8,8 @@
 int purge_find(struct client *client, struct repair *repair, struct kho_now now);
 int purge_find_request_ended(struct client *client, struct request *request, int status,
                              struct kho_now now);
-/* Returns true if the partition may have purgeable tombstones, or if some replicas have purged
- * further than others. */
+/* Returns true if all replicas have responded, and either the partition may have purgeable
+ * tombstones, or some replicas have purged further than others. */
 bool purge_find_is_candidate(const struct client *client, const struct repair *repair,
                              uint32_t partition);
 void purge_find_stop(struct client *client, struct repair *repair);

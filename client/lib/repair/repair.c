@@ -22,9 +22,10 @@
  *             joining replicas intact, commit a map without the previous placement (R5).
  *
  * Each pass starts with a new comparison. The repair ends if that finds nothing to do, if the
- * previous pass changed nothing, or after three passes, not counting those with a backfill. The
- * limit of three is needed because writes in flight always cause some differences. If all replicas
- * are equal, old tombstones are purged at the end (purge.c).
+ * previous pass changed nothing, or after three passes, not counting those with a backfill. With
+ * accept_loss, it gets one more. The limit is needed because writes in flight can cause new
+ * differences in every pass. A successful repair of all collections purges old tombstones at the
+ * end (purge.c).
  *
  * A newer map from another admin restarts the pass. The phases from WORK to CLEAR can take hours,
  * so they keep their progress if the change is unrelated (repair_placement_hash()). The pass is
@@ -34,7 +35,7 @@
  * Unreachable nodes are skipped and counted. The call has no deadline, except that the
  * client's default deadline limits the wait for the first map. Cancelling it keeps the progress
  * made, and every single copy is safe (R6). internal/api/repair.h lists the results. If several
- * errors apply, lost records are reported first, then a refused request, then unreachable nodes. */
+ * errors apply, repair_conclude() chooses one. */
 #include "client/lib/repair/repair.h"
 
 #include "client/lib/repair/purge.h"
@@ -262,7 +263,7 @@ static void repair_watermark_raised(struct client *client, struct map_update *ch
     if (status == -ENOMEM || status == KHO_EEPOCHOLD)
         repair_advance(client, repair, status, now);
     else if (status != 0)
-        repair_end(client, repair, 0); /* the replicas are equal, and a later repair purges */
+        repair_end(client, repair, 0); /* the repair has succeeded, and a later one purges */
     else if (client->map.partitions_rebalancing > 0 || client->map.epoch != repair->purge_epoch + 1)
         repair_restart(client, repair, now); /* another admin has also changed the map */
     else
@@ -315,7 +316,8 @@ static void repair_conclude_rollback(struct client *client, struct repair *repai
 }
 
 /* Determines the final status when no further pass is useful. Starts the purge if that status is 0
- * and the repair covers all collections. Otherwise ends the repair. */
+ * and the repair covers all collections. Otherwise ends the repair, unless a rolled-back node is
+ * salvaged. */
 static void repair_conclude(struct client *client, struct repair *repair, struct kho_now now)
 {
     repair_update_totals(client, repair);
@@ -438,7 +440,7 @@ static void repair_epoch_raised(struct client *client, struct map_update *change
              (status != 0 && repair_placement_hash(client) != repair->placement_hash))
         repair_restart(client, repair, now); /* another admin has also changed the map */
     else if (status != 0)
-        /* Without a new epoch, no damage marker can be cleared. Records can still be copied. */
+        /* The markers of the current epoch cannot be cleared, but records can still be copied. */
         repair_begin_work(client, repair, now);
     else {
         repair->epoch_raised = true;

@@ -3,9 +3,9 @@
  *
  * A normal repair would look up these records one by one. In a backfill, a source shard sends its
  * log in disk order and still compressed, and the client forwards the blocks to the target shard
- * (WRITE_BLOCKS). A stream connects one source shard to one target shard, and a source serves one
- * stream at a time. Each partition has one source: the complete replica that can supply the most
- * partitions. Few sources are better than many, because each source reads its whole log in any
+ * (WRITE_BLOCKS). A stream connects one source shard to one target shard, and a source shard serves
+ * one stream at a time. Each partition has one source: the complete replica that can supply the
+ * most partitions. Few sources are better than many, because each source reads its whole log in any
  * case, and can send a block unchanged only if the target needs all its records.
  *
  * A backfill may miss large records, records that compaction moves meanwhile, and records that a
@@ -48,8 +48,8 @@
 /* A replica is backfilled only if its record count is at most the fullest replica's divided by
  * this, because a backfill also sends the records that the replica already has. */
 #define BACKFILL_NEARLY_EMPTY_DIVISOR 16u
-/* A partition is not backfilled if its average record size exceeds this many bytes, because copying
- * such records one by one is just as fast. */
+/* A partition is not backfilled if the average record size of its largest collection exceeds this
+ * many bytes, because copying such records one by one is just as fast. */
 #define BACKFILL_RECORD_MAX 4096u
 /* Used instead of a copy count for a partition that is not backfilled. */
 #define BACKFILL_NONE       255u
@@ -151,7 +151,7 @@ void repair_backfill_stop(struct client *client, struct repair *repair)
 struct backfill_view {
     uint16_t nodes[REPLICA_INDEXES_MAX];
     uint64_t counts[REPLICA_INDEXES_MAX];
-    /* The replica is complete and undamaged, so it can be a source. */
+    /* The replica can be a source: it has the most records, no damage, and only chosen versions. */
     bool complete[REPLICA_INDEXES_MAX];
     uint32_t replica_count, replicas, sources;
     /* Number of undamaged replicas that are nearly complete. They may lack a small share of the
@@ -677,6 +677,9 @@ static int stream_read(struct client *client, struct backfill_stream *stream, st
      * suspended, stream_rewind() returns to `page`. */
     stream->last_page.scanned = 0;
     stream->page = query.from;
+
+    /* From now until it ends, the stream occupies its source shard and counts as running, even
+     * between two pages (stream_may_begin()). */
     stream->begun = true;
 
     stream->read = (struct request){.type = WIRE_STREAM,

@@ -7,8 +7,8 @@
  * promise of their partitions (fence.h). If a replica that the pass relied on has failed since, the
  * proofs of its partitions are void, and the next pass repeats them.
  *
- * The requests that clear markers go to all nodes in parallel, and
- * cover up to 1,024 partitions each.
+ * The requests that clear markers go to the nodes in parallel, and cover up to 1,024 partitions
+ * each.
  *
  * The repair does not know exactly which partitions a marker covers, because a digest names only
  * one of a partition's markers. The repair therefore requests the clearing of each marker in all
@@ -63,9 +63,10 @@ static void clear_frame(struct client *client, struct request *request,
     }
 }
 
-/* Returns true if the pass may ask to clear the marker, which must be older than all its listings
- * (R2). In their first epoch, the node checks that. In a later one, the client does, and the
- * connection must not have broken, because a restarted shard may have reused the marker's id. */
+/* Returns true if the pass may ask to clear the marker, which must be older than all listings of
+ * the pass (R2). While the epoch is still `proof_epoch`, the node checks that. In a later epoch,
+ * the client does, and the connection must not have broken, because a restarted shard may have
+ * reused the marker's id. */
 static bool clear_is_allowed(const struct client *client, const struct repair *repair,
                              uint32_t node, const struct repair_marker *marker)
 {

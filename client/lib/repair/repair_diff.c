@@ -3,8 +3,8 @@
  * Every reachable shard is queried for its damage markers, and then for its digests. A partition
  * needs work if its replicas' digests differ in a collection under repair, if a replica may have a
  * marker in it, or if it is being rebalanced. If the caller sets settle_ms, the digests are
- * compared several times, and a partition that was equal once counts as equal. This filters out
- * writes that have not yet reached the last replica.
+ * compared several times, and a partition that once needed no work counts as equal. This filters
+ * out writes that have not yet reached the last replica.
  *
  * The list of markers gives the number of partitions that each marker covers. The digests show
  * which partitions have a marker, but name only one marker per partition. If the digests do not
@@ -336,7 +336,7 @@ static uint32_t repair_mark_work(const struct client *client, struct repair *rep
         if (repair->all_collections)
             repair_check_joining(client, repair, p);
 
-        /* A partition that was equal in an earlier comparison counts as equal. */
+        /* A partition that needed no work in an earlier comparison counts as equal. */
         bool differs = (repair->diff_count == 0 || repair_bit(repair->needs_work, p)) &&
                        repair_partition_differs(client, repair, p);
         differing += differs;

@@ -102,7 +102,7 @@ int repair_record_losses(struct client *client, struct map_update *update,
  * can be neither read nor copied. Gets of the key would fail, and the damage marker could never be
  * cleared.
  *
- * A version was never acknowledged if fewer than Q replicas have it. The repair compares the
+ * A version was never acknowledged if fewer than Q replicas ever had it. The repair compares the
  * replicas by listing their keys and versions, one batch (a page) at a time. This proves that fewer
  * than Q replicas ever had the version if all replicas responded, and at least R - Q + 1 of them
  * lack the version. None of those that lack it may be damaged or suspect, because such a replica

@@ -2,9 +2,10 @@
  * complete again.
  *
  * A work unit (struct repair_unit) repairs one partition, one collection at a time. If the
- * partition has a damage marker, it processes every collection with records. Otherwise it processes
- * those whose digests differ. It lists the reachable replicas page by page (list_merge.c), and
- * copies every missing record or value (reconcile.c).
+ * partition has a damage marker, it lists every collection that the digests do not prove to be
+ * empty. Otherwise it lists those whose digests differ, or do not prove a rebalance to be complete.
+ * It lists the reachable replicas page by page (list_merge.c), and copies every missing record or
+ * value (reconcile.c).
  *
  * The proof (R2): an acknowledged write is on Q replicas, so any R - Q + 1 replicas include one
  * that has it. A damaged replica is thus complete, and its marker may be cleared, if two conditions
@@ -169,9 +170,9 @@ static bool unit_enough_listed(const struct repair_unit *unit, replica_mask_t pl
            (replica_mask_count(others) >= needed && others == eligible);
 }
 
-/* Runs after a collection has been listed, and removes from unit->proved each damaged replica that
- * may still lack an acknowledged record (see the top of this file). Records any possible loss.
- * Returns 0 or -ENOMEM. */
+/* Runs after the listing of a collection has ended or been skipped, and removes from unit->proved
+ * each damaged replica that may still lack an acknowledged record (see the top of this file).
+ * Records any possible loss. Returns 0 or -ENOMEM. */
 static int unit_prove_complete(struct client *client, struct repair_unit *unit)
 {
     bool too_many_damaged = false;

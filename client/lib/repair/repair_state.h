@@ -166,7 +166,7 @@ struct repair {
     bool too_many_damaged;
     /* The first error with which a node refused a copy or the clearing of a marker. */
     int refusal;
-    int work_error;              /* why a node failed during the WORK phase of the latest pass */
+    int work_error;              /* the latest failure of a node or a request since WORK began */
     int update_error;            /* why the latest RAISE or FINISH phase failed, or 0 */
     bool finish_due;             /* a pass has ended, so the next comparison may lead to FINISH */
     bool rebalance_finished;     /* the previous pass finished a rebalance */
@@ -181,8 +181,8 @@ struct repair {
     uint8_t *needs_work;   /* bitmap of the partitions that need work */
     uint64_t settle_ns;    /* pause between comparisons; 0 means a single comparison */
     uint64_t next_diff_ns; /* when the next comparison is due, or CLIENT_NEVER */
-    /* The number of comparisons so far in this pass. `needs_work` keeps only the differences seen
-     * in all of them. */
+    /* The number of comparisons so far in this pass. A difference counts only if its partition has
+     * needed work in all of them. */
     uint32_t diff_count;
     uint8_t *moved; /* bitmap of the partitions whose new placement has all records (R5) */
     /* Bitmap of the partitions that have been copied to their new replicas. They are added to

@@ -90,6 +90,8 @@ int witness_edit(struct client *client, struct map_update *change, struct map_up
     const struct witness *witness = repair->witness;
     if (client->map.hash != witness->map_hash)
         return KHO_EEPOCHOLD; /* a node may have another data directory by now */
+
+    /* Routine maps such as this one keep the time of the latest other change (map.h). */
     parts->parts.configured_ms = client->map.configured_ms;
     if (witness->trial)
         return 0;
@@ -110,8 +112,8 @@ bool witness_is_complete(const struct map *map, const struct witness *witness)
 
 /* --- Stamping --------------------------------------------------------------------------------- */
 
-/* A node that could not store its stamp may still
- * serve reads, but cannot store the map either, and would drop out. */
+/* A node that could not store its stamp may still serve reads, but cannot store the map either, and
+ * would drop out. */
 bool witness_may_commit(const struct map *map, const struct repair *repair)
 {
     uint32_t stamped = 0, missing = 0, replicas = map->previous_width;

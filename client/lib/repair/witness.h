@@ -22,9 +22,9 @@ int witness_stamp_ended(struct repair *repair, const struct request *request, in
 bool witness_may_commit(const struct map *map, const struct repair *repair);
 /* The map edit of the phase WITNESS. The update's owner is the repair. */
 int witness_edit(struct client *client, struct map_update *change, struct map_update_parts *parts);
-/* Returns true if the map has a witness of every node from this round. */
+/* Returns true if the map has a witness from this round of every node that is not out. */
 bool witness_is_complete(const struct map *map, const struct witness *witness);
-/* Cancels the requests in flight, and frees their memory. */
+/* Cancels the requests in flight, and frees the round's state. */
 void witness_stop(struct client *client, struct repair *repair);
 
 #endif

@@ -1,8 +1,9 @@
 /* clock_relay.c: owns the CLOCK requests of a client (clock_relay.h).
  *
- * A relay asks each shard for a statement of its clocks, and keeps the latest statement for each
- * clock. Every shard that has responded then gets those statements, and gets them again if a later
- * one arrives. A slow shard therefore delays no other.
+ * A relay asks each available shard to which the client has a session for a statement of its
+ * clocks, and keeps the latest statement for each clock. Every shard that has responded then gets
+ * those statements, and gets them again if a later one arrives. A slow shard therefore delays no
+ * other.
  *
  * Failed requests are not repeated. A caller that still needs the relay starts another one. */
 #include "client/lib/rpc/clock_relay.h"

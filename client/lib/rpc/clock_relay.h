@@ -7,7 +7,8 @@
 /* Starts to pass the latest logical clocks on to all connected shards, unless that has just been
  * started. `wall_ms` is the time of the nodes' wall clocks. */
 void clock_relay_start(struct client *client, uint64_t wall_ms, struct kho_now now);
-/* Like clock_relay_start(), but always starts, and includes all shards. Returns 0 or -ENOMEM. */
+/* Like clock_relay_start(), but always starts, and first creates a session to every shard. Returns
+ * 0 or -ENOMEM. */
 int clock_relay_start_all(struct client *client, uint64_t wall_ms, struct kho_now now);
 
 /* Returns the time to use in new versions and fences. That is the nodes' wall time `wall_ms`, or

@@ -31,7 +31,7 @@ static uint64_t distance_ms(uint64_t a, uint64_t b)
     return kho_min(a - b, b - a);
 }
 
-/* Returns the node's session with the latest sample, or NULL. */
+/* Returns the node's session with the latest sample, or NULL if none has a usable one. */
 static const struct session *latest_sample(const struct endpoint *endpoint, struct kho_now now)
 {
     const struct session *latest = NULL;

@@ -44,7 +44,7 @@ int64_t skew_of(const struct session *session, const struct skew_reference *refe
  * or 0 if too few have reported. While a node is away, one slow clock can hold it back, so it may
  * end a period, but must not date anything by itself. */
 uint64_t skew_majority_time(const struct client *client, struct kho_now now);
-/* Returns the same, but the client's clock stands in for each node without a recent report. With
+/* Returns the same, but skew_stand_in_time() stands in for each node without a recent report. With
  * three or more nodes, of which a majority has reported, one wrong clock cannot move it (R15.7). */
 uint64_t skew_median_time(const struct client *client, struct kho_now now);
 /* Returns an estimate of the current time that a minority of wrong clocks cannot move ahead, or 0
@@ -56,7 +56,8 @@ uint64_t skew_cautious_time(const struct client *client, uint32_t nodes_min, str
  * the result is at most skew_cautious_time(), and is 0 until two nodes have responded. */
 uint64_t skew_confirmed_time(const struct client *client, uint64_t wall_ms, struct kho_now now);
 /* Sends a health report to one shard without waiting for the response. It does nothing if the
- * session is NULL or not up, or if a report is already in flight. */
+ * session is NULL or not up, if its peer is not the map's node, or if a report is already in
+ * flight. Services and auditors send no reports. */
 void skew_report(struct client *client, struct session *session,
                  const struct wire_health_report *report, struct kho_now now);
 /* Runs when a session comes up. If most nodes agree on the time, it tells each node that disagrees

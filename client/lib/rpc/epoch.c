@@ -94,7 +94,7 @@ static uint32_t epoch_holders(const struct client *client, uint64_t epoch, uint6
 }
 
 /* Returns true if the client is refreshing its map to find an unknown collection, and most of the
- * queried nodes hold client->newer_map. */
+ * queried nodes that are connected or connecting hold client->newer_map. */
 static bool epoch_refresh_found_newer(const struct client *client, struct kho_now now)
 {
     const struct newer_map *newer = &client->newer_map;

@@ -6,7 +6,8 @@
  * most reachable nodes serve. A client saves a newer map without using it until enough nodes have
  * it, and returns to the older map if it has adopted one too early. Nodes of another epoch count as
  * unreachable meanwhile. Admin calls always use the newest map. A client also adopts a map at once
- * if it comes from a seed, or is committed and removes a node.
+ * in a few other cases (epoch_on_map()), such as if it comes from a seed, or is committed and
+ * removes a node.
  *
  * Returning to the older map is safe, because the client is then like any client that has not seen
  * the change. Each response counts only in its own epoch, and no partition has a quorum in both
@@ -21,7 +22,7 @@ struct epoch_view {
     struct session *session; /* a session that is up, or NULL */
     /* The newest map that the node has reported, even if it is now disconnected; 0 if none. */
     uint64_t epoch, hash;
-    bool connecting; /* a connection attempt is pending, and no shard is known to be down */
+    bool connecting; /* a session is trying to connect, and no shard is known to be down */
     bool behind;     /* the node serves an older epoch than the client's current one */
 };
 

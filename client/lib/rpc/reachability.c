@@ -3,7 +3,8 @@
  *
  * `down_since_ns` starts when the node stops responding, and is moved forward by the time that does
  * not count. A timeout or a break of an established connection only leads to a new attempt. The
- * verdict needs an attempt that fails after `down_since_ns + unavailable_after`. */
+ * verdict comes no earlier than `down_since_ns + unavailable_after`, and needs an attempt that
+ * fails or stays unanswered. */
 #include "client/lib/rpc/reachability.h"
 
 #include "client/lib/rpc/activity.h"
@@ -214,7 +215,7 @@ void reachability_broke(const struct client *client, struct session *session, st
     session->awaited &= session->slow;
 
     /* An overloaded node has responded, so it is not down. A broken connection only starts the
-     * downtime, which includes any silence before it. The verdict needs a failed attempt. */
+     * downtime, which includes any silence before it. The verdict needs a further attempt. */
     if (session->error == KHO_ECONNLIMIT || session->error == KHO_ENODEBUSY) {
         reachability_reset(session, now);
     } else if (session_serving(session)) {

@@ -101,7 +101,8 @@ static bool refusal_unproven(const struct client *client, const struct request *
     if (client->map.security.level == KHO_SECURITY_OFF || request == NULL ||
         request->carries_key_ops || KHO_MUTATION(epoch_claim_believed))
         return false;
-    /* A newer map from the node would already have ended every request except a MAP_PUSH. */
+    /* A newer map from the node would already have ended the requests that depend on the epoch. A
+     * MAP_PUSH survives that, so the epochs decide in its case. */
     return request->type != WIRE_MAP_PUSH || header->epoch > client->map.epoch;
 }
 

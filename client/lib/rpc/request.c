@@ -259,8 +259,8 @@ static struct request *request_next_expired(const struct client *client, struct 
 {
     struct queue *lists[2] = {&session->pending, &session->large_writes};
 
-    /* A node that has recently been slow gets more time, so that load is not mistaken for a
-     * stall. */
+    /* A node that has recently been slow gets more time for requests that have a stall timeout and
+     * are not strict, so that load is not mistaken for a stall. */
     uint64_t longest_ns = latency_window_percentile(&session->response_times, 100, now.mono_ns);
     uint64_t slack_ns = kho_min(2 * longest_ns, REQUEST_SLACK_MAX_NS);
     *ret_earliest = CLIENT_NEVER;

@@ -33,7 +33,8 @@ void request_end_answered(struct client *client, struct session *session, struct
 /* Ends the requests in flight after the connection broke, except those that can be sent again. */
 void request_end_sent(struct client *client, struct session *session, int status,
                       struct kho_now now);
-/* Ends the requests that wait to be sent. */
+/* Ends the requests that wait to be sent. Large puts of key ops stay, unless the session is
+ * retired. */
 void request_end_pending(struct client *client, struct session *session, int status,
                          struct kho_now now);
 /* Ends the requests whose deadline has passed. */

@@ -3,12 +3,12 @@
  * All seeds are queried at once. The first map that arrives is installed. It may be that of a
  * removed node, so a newer map from a slower seed replaces it. Sessions to the map's nodes are
  * created on demand. A HELLO or a response with a higher epoch makes the client fetch the next map,
- * and a KHO_EEPOCHOLD refusal usually carries it. While most nodes of the map do not respond, the
- * seeds are queried again, because the nodes may have been replaced or moved.
+ * and a KHO_EEPOCHOLD refusal usually carries it. While more nodes of the map fail than respond,
+ * the seeds are queried again, because the nodes may have been replaced or moved.
  *
  * A map is refused if it cannot be decoded, belongs to another cluster, has our epoch with another
- * hash, or is not properly signed (R10). The session that delivered it records the reason. All
- * memory is allocated before any state changes. */
+ * hash, or is not properly signed (R10). The session that delivered it records the reason. The copy
+ * of the map and its endpoints are allocated before any state changes. */
 #include "client/lib/rpc/routing.h"
 
 #include <internal/base/address.h>

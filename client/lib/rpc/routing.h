@@ -42,8 +42,8 @@ int routing_open(struct client *client, const char *seeds, struct kho_now now);
 bool routing_seeds_unusable(const struct client *client);
 /* If no seed is usable, returns the certificate or signature error of one seed. Else returns 0. */
 int seeds_refusal(const struct client *client);
-/* Queries the seeds again while most nodes of the map are failing. Otherwise it disconnects the
- * seeds once each has responded, failed or been silent for too long. */
+/* Queries the seeds again while more nodes of the map fail than respond. Otherwise it disconnects
+ * the seeds once each has responded, failed or been silent for too long. */
 void routing_tick(struct client *client, struct kho_now now);
 /* routing_refresh() requests a newer map from the authority, and from two other nodes in case the
  * authority is unreachable. It starts at most one refresh per ROUTING_PAUSE_NS, and returns true

@@ -5,12 +5,12 @@
  * UP. receive.c then handles the responses, and send.c fills the sends. Only this file changes
  * `state` and `renewal`. trust.c and reachability.c return the verdicts on which it acts.
  *
- * Every failure goes through session_break(): a close by the peer, a timeout, malformed bytes or
- * lack of memory. The owners of requests in flight are notified, queued work stays queued, and the
- * session reconnects after the backoff. The session also breaks if the peer is not the map's node,
- * because it has another incarnation or cluster, or its durable sequence has decreased (R2). It is
- * retried too, because an operator may fix the problem. If either side refuses the other's
- * certificate (trust.h), the session retries only at the longest backoff. */
+ * A failure of a connection goes through session_break(): a close by the peer, a timeout, malformed
+ * bytes or lack of memory. Requests in flight end or are queued again, queued work stays queued,
+ * and the session reconnects after the backoff. The session also breaks if the peer is not the
+ * map's node, because it has another incarnation or cluster, or its durable sequence has decreased
+ * (R2). It is retried too, because an operator may fix the problem. If either side refuses the
+ * other's certificate (trust.h), the session retries only at the longest backoff. */
 #include "client/lib/rpc/session.h"
 
 #include "client/lib/base/send_buffer.h"
@@ -792,8 +792,9 @@ void sessions_deactivate(struct client *client)
     if (queue_empty(&activity->disconnected))
         activity->disconnected_due_ns = CLIENT_NEVER;
 
-    /* Each step visits only the active sessions. An idle one needs no visit, and a disconnected one
-     * only at its deadline. A retired one stays active, where session_free_retired() finds it. */
+    /* An idle session needs no visit in the next steps, and a disconnected one none until
+     * sessions_tick() activates it again. A retired one stays active, where session_free_retired()
+     * finds it. */
     QUEUE_FOREACH_SAFE (link, &activity->active) {
         struct session *session = activity_session(link);
         bool idle = session_is_idle(session);

@@ -5,13 +5,13 @@
  *
  * The connection is closed if it breaks, delivers malformed bytes, or is silent for
  * 2 s to 5 s (reachability.c) while a request is in flight. A busy node
- * sends heartbeats, so it is never silent. The owners of the requests in flight are notified, and
- * the session reconnects after a backoff of 50 ms to 2 s, with jitter. reachability.h defines when
- * a node counts as unreachable.
+ * sends heartbeats, so it is never silent. The requests in flight end or are queued again, and the
+ * session reconnects after a backoff of 50 ms to 2 s, with jitter. reachability.h defines when a
+ * node counts as unreachable.
  *
  * An overloaded node may close (evict) or refuse a connection. The session is then parked: it
- * reconnects only when it has something to send. A session is retired, and closes permanently, when
- * its endpoint is removed (routing.h).
+ * reconnects only when the client needs it. A session is retired, and closes permanently, when its
+ * endpoint is removed (routing.h).
  *
  * Two kinds of traffic share a session, and are packed into sends at the end of a step:
  *

@@ -28,7 +28,7 @@
  * disconnects or reconnects, until the deadline passes or too few replicas are reachable. The
  * results completed by then form a short page, and an error is reported only if there are none. A
  * record whose newest value is lost is never skipped silently: it becomes a result with no key and
- * the status KHO_EDAMAGED. */
+ * the status KHO_EDAMAGED, or ends a page in key order. */
 #include "client/lib/scan/list.h"
 
 #include "client/lib/rpc/epoch.h"
@@ -326,12 +326,12 @@ static bool list_quorum_reachable(struct client *client, const struct list *list
 /* Handles a failed range. Schedules a retry if that can help, and otherwise ends the page. */
 static void list_retry(struct client *client, struct list *list, int status, struct kho_now now)
 {
-    /* Each timeout doubles the time that the next attempt's requests get. */
+    /* A timeout doubles the time that the next attempt's requests get, up to a limit. */
     bool late = merge_failed_temporarily(&list->merge);
     if ((late || status == KHO_EDEADLINE) && list->timeouts < LIST_TIMEOUT_DOUBLINGS_MAX)
         list->timeouts++;
 
-    /* Too few replicas can list the group's keys, so the first stage falls back to reading each
+    /* If too few replicas can list the group's keys, the first stage falls back to reading each
      * key. */
     list->keys_by_read |= status == KHO_EDAMAGED;
 
@@ -428,8 +428,8 @@ static void list_reconciled(struct client *client, struct reconcile *reconcile, 
     if (list->out_of_memory)
         status = -ENOMEM;
 
-    /* In hash order, a lost value becomes a result without a key. A page in key order fails
-     * instead, and its first stage has no results to update. */
+    /* In hash order, a lost value becomes a result without a key. A page in key order ends instead,
+     * and its first stage has no results to update. */
     for (uint32_t i = 0; i < list->batch_count && status == 0; i++) {
         const struct reconcile_entry *entry = &list->batch[i];
         if (list->order != NULL && (list->selecting || entry->status != 0)) {
@@ -576,8 +576,8 @@ static void list_process_entries(struct client *client, struct list *list, struc
         if (list_full(list))
             break;
 
-        /* A large value is reconciled on its own, to limit memory use. The keys of a batch must
-         * have the same replicas. */
+        /* A large value that must be read is reconciled on its own, to limit memory use. The keys
+         * of a batch must have the same replicas. */
         if (list->batch_count > 0 && (entry->large || entry->run != entry[-1].run))
             break;
 
@@ -688,7 +688,7 @@ static void list_merged(struct client *client, struct merge *merge, int status, 
 
     if (list->group.key_len > 0) {
         /* A node cannot stop at the end of the group, and reads every record that it lists. The
-         * first request is therefore small, and each further one is twice as large. */
+         * first request is therefore small, and each further one is at most twice as large. */
         list->range_entries = (uint32_t)kho_min(list->range_entries, UINT64_C(2) * merge->limit);
         list_group_trim(&list->group, merge);
     }

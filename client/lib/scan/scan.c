@@ -16,8 +16,9 @@
  * it only cost time.
  *
  * Each call of client_scan_next() returns one batch of records, called a page. Pages of INDEX and
- * REMAINDER can fail like those of a listing. Other pages fail only if memory runs out or there is
- * no map. A failed page returns no records, and does not advance the scan. */
+ * REMAINDER can fail like those of a listing. Other pages fail if they are cancelled, memory runs
+ * out, there is no map, or the collection is missing or cannot be used. A failed page returns no
+ * records, and does not advance the scan. */
 #include "client/lib/scan/scan.h"
 
 #include "client/lib/rpc/routing.h"
@@ -103,8 +104,8 @@ static void scan_list_end(struct client *client, struct kho_scan *scan)
 
 /* --- The collection --------------------------------------------------------------------------- */
 
-/* Checks that the collection exists, and allocates the per-partition state. It runs once, in the
- * first client_scan_next() call in which the client has a map. */
+/* Checks that the collection exists, and allocates the per-partition state. The client must have a
+ * map. Returns 0, KHO_ENOCOLLECTION or -ENOMEM. */
 static int scan_init_partitions(struct client *client, struct kho_scan *scan)
 {
     uint32_t count = client->map.partitions;

@@ -4,9 +4,10 @@
  * the collection it holds (DIGEST). The pass covers the remaining partitions of that shard, as long
  * as their pending sets fit in the scan's memory limit.
  *
- * The pass falls back to a plain listing without pending sets in two cases: reading the log is
- * not worthwhile (the records are large, or are a small part of the shard), or no replica responds.
- * In the second case, the listing also determines the error. */
+ * The pass falls back to a plain listing without pending sets if reading the log is not worthwhile,
+ * because the records are large or are a small part of the shard. It also does so if one pending
+ * set exceeds the memory limit, the client has a low rate limit, or no replica responds. In the
+ * last case, the listing also determines the error. */
 #include "client/lib/scan/scan_plan.h"
 
 #include "client/lib/rpc/cause.h"
@@ -58,7 +59,7 @@ static bool plan_node_holds(const struct client *client, const struct kho_scan *
 }
 
 /* Adds the source's remaining partitions to the pass, as many as fit in the memory limit, but at
- * least one. Returns true if reading the log is worthwhile for them. */
+ * least one. Returns true if they fit, and reading the log is worthwhile for them. */
 static bool plan_add_partitions(const struct client *client, struct kho_scan *scan, uint32_t node)
 {
     const struct scan_source *source = &scan->source;
@@ -76,8 +77,8 @@ static bool plan_add_partitions(const struct client *client, struct kho_scan *sc
         plan_add(scan, p);
     }
 
-    /* The log is read whole, so that pays only if enough of its records are wanted, and if they are
-     * small. */
+    /* The stream also reads the shard's other partitions, so it pays only if enough of the
+     * collection's records there are wanted, and if they are small. */
     return records > 0 && memory <= scan->memory_max &&
            records >= source->records / SCAN_WANTED_DIVISOR &&
            source->bytes / SCAN_RECORD_MAX < source->records;

@@ -8,10 +8,10 @@
  * mount point, the real archive would have a gap. It is therefore withheld for as long as the node
  * can afford to keep its blocks.
  *
- * A shard that fails is retried. A flawed block is reported and archived, and collection goes on,
- * because a shard whose log is not collected eventually refuses all audited requests. For the same
- * reason, a block that the shard cannot read is skipped, but only after many attempts, because the
- * shard then frees it. */
+ * A shard that fails is retried, unless `once` is set. A flawed block is reported and archived, and
+ * collection goes on, because a shard whose log is not collected eventually refuses all audited
+ * requests. For the same reason, a block that the shard cannot read is skipped, but only after many
+ * attempts, because the shard then frees it. */
 #include "client/ops/audit/collector.h"
 
 #include <errno.h>
@@ -71,8 +71,8 @@ const char *collector_strerror(int status)
     return kho_strerror(status);
 }
 
-/* A response costs the check of one signature, however many blocks it has. The more shards there
- * are, the less often each is therefore polled. */
+/* In a compact archive, a response normally costs the check of one signature, however many blocks
+ * it has. The more shards there are, the less often each is therefore polled. */
 static double poll_s(const struct collector *collector)
 {
     return fmin(fmax(collector->source_count * POLL_PER_SHARD_S, POLL_MIN_S), POLL_MAX_S);
@@ -259,7 +259,8 @@ static void source_advanced(struct source *source, const struct kho_audit_result
         source->goal = 0;
         source->done = source->collector->once;
     } else if (!progressed && source->collector->once) {
-        /* A single run retries nothing, so a shard that stops short of its goal has failed. */
+        /* A single run does not wait for a shard to recover, so one that stops short of its goal
+         * has failed. */
         source_failed(source, source->rewound ? KHO_EROLLEDBACK : KHO_EDAMAGED);
     }
 }
@@ -437,7 +438,8 @@ static void collector_step(struct collector *collector)
     connection_sleep(collector->connection, collector->in_flight > 0 ? STEP_MS : idle_ms);
 }
 
-/* Returns true if `once` is set, and each shard has been collected or has failed. */
+/* Returns true if `once` is set, and each shard has been collected, has failed or has left the
+ * cluster. */
 static bool collector_done(const struct collector *collector)
 {
     for (uint32_t i = 0; i < collector->source_count; i++)

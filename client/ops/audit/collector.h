@@ -69,7 +69,8 @@ int collector_init(struct collector *collector, struct ops_error *error);
 void collector_fini(struct collector *collector);
 /* Opens the archive at its last commit, and collects until may_continue() returns false or, with
  * `once`, until each shard has been collected or has failed. Returns 0, or a negative status if the
- * archive cannot be written. It may be called again if `retryable` is set. */
+ * archive cannot be written, the cluster is not secured, or the certificate is now another
+ * auditor's. It may be called again if `retryable` is set. */
 int collector_run(struct collector *collector, struct connection *connection,
                   struct ops_error *error);
 /* Returns true if the current collector_run() call has collected blocks, and all are durable. */

@@ -37,7 +37,8 @@ static int lock_and_truncate_part(int fd, const char *part)
 }
 
 /* Opens the temporary file, and copies the owner, group and permissions of the existing target as
- * far as that is allowed. A new file holds records or the map, so only its owner may read it. */
+ * far as that is allowed. A new file may hold records or other secrets, so only its owner may read
+ * it. */
 static FILE *open_part(const char *part, const struct stat *existing, bool for_job)
 {
     /* O_TRUNC would destroy the work of another writer, so the file is truncated only under the

@@ -22,7 +22,7 @@ enum { OPS_MESSAGE_MAX = 4096 };
 /* The caller provides this struct, and need not initialise it. It is valid only after a failure. */
 struct ops_error {
     int status;                    /* a code of kho/error.h, an enum ops_status or -errno */
-    char message[OPS_MESSAGE_MAX]; /* names the thing, the cause and the remedy */
+    char message[OPS_MESSAGE_MAX]; /* names the thing, the cause and any remedy */
     char details[OPS_MESSAGE_MAX]; /* further lines, each ended by a newline; often empty */
 };
 

@@ -1,6 +1,6 @@
 /* tally.c: see tally.h. The file is locked, so that nobody counts during a removal. It is updated
- * in place, which needs no free space, and before the removal, so that a crash can only raise the
- * count. */
+ * in place, which normally needs no free space, and before the removal, so that a crash can only
+ * raise the count. If a full disk still refuses the update, that follows the removal. */
 #include "client/ops/base/tally.h"
 
 #include <errno.h>

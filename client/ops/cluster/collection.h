@@ -1,7 +1,7 @@
 /* collection.h: creates, changes, measures and drops collections.
  *
- * The caller has called connection_refresh(). Each function returns 0, or the error of libkho after
- * it has passed through connection_final_status(). */
+ * The caller has called connection_refresh(). A function that takes an `error` returns 0 or a
+ * negative status. If the map is unconfirmed, connection_final_status() may replace that status. */
 #ifndef KHO_CLIENT_OPS_CLUSTER_COLLECTION_H
 #define KHO_CLIENT_OPS_CLUSTER_COLLECTION_H
 

@@ -2,7 +2,7 @@
  *
  * A client may fail to close within the grace period, because it retains writes for an unreachable
  * replica or is still resolving a host name. The client and its loop then stay allocated. The next
- * connection_create() frees them if they have finished closing by then. */
+ * connection_create() outside a lane frees them if they have finished closing by then. */
 #include "client/ops/cluster/connection.h"
 
 #include <errno.h>
@@ -25,7 +25,7 @@ static struct connection *closing_connections; /* connections that did not close
 static pthread_mutex_t closing_mutex = PTHREAD_MUTEX_INITIALIZER; /* guards that list */
 static struct connection_hooks program_hooks;
 
-/* A lane runs on a thread of its own, which must not call back into the program. */
+/* A lane may run on a thread of its own, which must not call back into the program. */
 static bool is_lane(const struct target *target)
 {
     return target->lane.count != 0;
@@ -142,8 +142,8 @@ static void closed_cb(struct kho *client, int status, void *arg)
     connection->client = NULL;
 }
 
-/* Returns true if the closing client retains a write, and can reach every node. A replica then only
- * has a busy disk, and a little more time saves a repair. */
+/* Returns true if the closing client retains a write, and can reach every node. A replica then
+ * probably just has a busy disk, and a little more time saves a repair. */
 static bool awaits_busy_replica(const struct connection *connection)
 {
     if (connection->closed || connection->node_silent ||
@@ -174,8 +174,8 @@ void connection_close(struct connection *connection)
         connection->closed = true;
 
     /* Give lagging replicas time to store the writes that the client retains. The short wait is
-     * repeated while a replica is merely busy. With `lingers`, it lasts until the client has
-     * closed. */
+     * repeated while a replica is merely busy, until CLOSE_LAGGING_MS have passed. With `lingers`,
+     * it lasts until the client has closed. */
     uv_update_time(&connection->loop);
     uint64_t until_ms = uv_now(&connection->loop) + CLOSE_LAGGING_MS;
     do {

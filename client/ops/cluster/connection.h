@@ -49,7 +49,7 @@ void connection_close(struct connection *connection);
  * error of target_options() or kho_queue_open(). */
 int connection_open_queue(const struct connection *connection, struct kho_queue **ret_queue);
 
-/* Callbacks that a program can set for all of its connections. */
+/* Callbacks that a program can set for its connections. Those of lanes do not call them. */
 struct connection_hooks {
     void (*slow)(const struct connection *connection); /* no seed has responded for two seconds */
     void (*closing)(const struct connection *connection); /* its client is about to close */

@@ -53,7 +53,8 @@ unsigned lanes_choose(const struct connection *connection, uint64_t lane_bytes)
     if (target->bulk_rate != NULL && units_parse_size(target->bulk_rate, &rate))
         count = kho_min(count, rate / LANE_RATE + 1);
 
-    /* If the count divides the number of shards, no two lanes read from the same shard. */
+    /* If the count divides a node's number of shards, no two lanes read from the same shard of
+     * it. */
     while (count > 1 && topology_fewest_shards(connection->client) % count != 0)
         count--;
     return (unsigned)count;

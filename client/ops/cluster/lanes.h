@@ -55,9 +55,9 @@ struct lanes {
 /* Returns how many lanes of `lane_bytes` each fit this machine's cores and half of its memory. */
 unsigned lanes_of_machine(uint64_t lane_bytes);
 /* Returns the number of lanes for a job on this cluster, which is at most that of its partitions.
- * Unless the target has a number, it is the largest divisor of the nodes' shard count that fits the
- * machine, and that the target's rate limit can keep busy. It raises the process's limit on open
- * files, and never returns more lanes than fit that. */
+ * Unless the target has a number, it is the largest divisor of the nodes' lowest shard count that
+ * fits the machine, and that the target's rate limit can keep busy. It raises the process's limit
+ * on open files, and returns no more lanes than fit that, but at least one. */
 unsigned lanes_choose(const struct connection *connection, uint64_t lane_bytes);
 
 /* Runs the lanes, and waits for all of them. After a failure or a cancellation, lane_proceeds()

@@ -314,7 +314,8 @@ static bool directory_is_empty(const char *dir)
 
 /* Returns the port at which the search for free ports starts. The port of a stopped node looks
  * free, so a second local cluster could take it. A directory with a non-default name therefore gets
- * its own range, derived from its path. All ranges are below the kernel's ephemeral ports. */
+ * one of 2,000 other ranges, derived from its path. All ranges are below the kernel's default
+ * ephemeral ports. */
 static unsigned first_port(const char *dir)
 {
     const char *slash = strrchr(dir, '/');

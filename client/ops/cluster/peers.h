@@ -20,7 +20,8 @@ struct peers {
 struct peers peers_get(struct kho *client);
 /* Returns the entry of the node with this name, or NULL. */
 const struct kho_peer_error *peers_find(const struct peers *peers, const char *name);
-/* Returns a static sentence with the meaning and the remedy of a connection error. */
+/* Returns a static sentence with the meaning of a connection error, and its remedy if one is
+ * known. */
 const char *peers_describe_error(int cause);
 struct remedy_text {
     char text[256];
@@ -28,11 +29,12 @@ struct remedy_text {
 /* If a node is refused because it has a new data directory, writes the advice to readmit it to
  * `text`, and returns that. If there is no such node, returns `otherwise`. */
 const char *peers_remedy(struct kho *client, const char *otherwise, struct remedy_text *text);
-/* Adds the error of each peer in `failed` to the details of `error`. If `located` lists a node at a
- * new address, it adds that address instead of the node's error. */
+/* Adds the errors of up to 16 peers in `failed` to the details of `error`. If `located` lists a
+ * node at a new address, it adds that address instead of the node's error. */
 void peers_explain(const struct peers *failed, const struct peers *located,
                    struct ops_error *error);
-/* Adds one line per node that was found at another address, and how to record the addresses. */
+/* Adds a line for each of up to 16 nodes that were found at another address, and how to record the
+ * addresses. */
 void peers_explain_moved(const struct peers *peers, struct ops_error *error);
 
 /* Probes the connection's seeds and `address`, which may be NULL, for nodes that the map lists at a

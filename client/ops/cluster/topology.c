@@ -1,6 +1,6 @@
-/* topology.c: see topology.h. Each function decodes the map again, because the bytes that
- * kho_map_export() returns are valid only until the next call of the library. A client without a
- * map counts as having no nodes. */
+/* topology.c: see topology.h. A function that takes a client decodes the map again, because the
+ * bytes that kho_map_export() returns are valid only until the next call of the library. A client
+ * without a map counts as having no nodes. */
 #include "client/ops/cluster/topology.h"
 
 #include <netdb.h>

@@ -1,11 +1,12 @@
 /* follower.c: see follower.h. One request is in flight at a time.
  *
- * A batch has many small objects or one large one. If a chunk is gone, its head has normally been
- * replaced, so the follower reads the head again and continues with the new one.
+ * A batch ends after BATCH_OBJECTS objects, or with the object that reaches BATCH_BYTES. If a chunk
+ * is gone, its head has normally been replaced, so the follower reads the head again and continues
+ * with the new one.
  *
  * Failure: a request that fails changes nothing, and the next call repeats it. Until the batch
- * ends, each request then has a single chunk, in case that the link is too slow for more. Any
- * writer can store an object that is not whole, so that must not stop the copy of the others. */
+ * ends, chunks are then requested one at a time, in case the link is too slow for more. Any writer
+ * can store an object that is not whole, so that must not stop the copy of the others. */
 #include "client/ops/copy/follower.h"
 
 #include <errno.h>

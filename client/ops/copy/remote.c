@@ -1,7 +1,7 @@
 /* remote.c: see remote.h.
  *
  * Every request is private to the caller that waits for it. Only reports that nobody waits for, and
- * the client's log events, reach kho_queue_take(). The next report discards them. */
+ * the client's log events, reach kho_queue_take(). The next such report discards them. */
 #include "client/ops/copy/remote.h"
 
 #include <uv.h>

@@ -1,10 +1,11 @@
 /* encrypted_file.c: see encrypted_file.h.
  *
- * Both directions buffer one chunk. The writer encrypts it as soon as it is full, so the last chunk
- * is always shorter. The reader thus recognises the last chunk without looking ahead, which lets it
- * read from a pipe.
+ * Both directions work on one chunk at a time. The writer ends a chunk as soon as it is full, so
+ * the last chunk is always shorter. The reader thus recognises the last chunk without looking
+ * ahead, which lets it read from a pipe.
  *
- * Failure: a writer that fails never writes the last chunk, so its file reads as truncated. */
+ * Failure: a writer that has failed writes no further chunk, so a reader finds its file truncated
+ * or damaged. */
 #include "client/ops/encryption/encrypted_file.h"
 
 #include <errno.h>

@@ -168,7 +168,7 @@ int forgery_check(struct forgery_search *search, const struct kho_collection_inf
     struct ledger ledger = {.proceed = search->proceed, .arg = search->arg};
     struct ledger_mark mark = {.identity = ledger_identity(connection, collection->dataset)};
 
-    /* The data set has no ledger, so nothing can be suppressed. */
+    /* If the data set has no ledger, nothing can be suppressed. */
     if (mark.identity == 0)
         return 0;
 
@@ -200,8 +200,8 @@ int forgery_check(struct forgery_search *search, const struct kho_collection_inf
     if (rc == 0 && ledger.newest > version_counter_at(connection_date_ms(connection)))
         mark.until_ms = kho_max(from_ms, mark.until_ms - 2ull * LEDGER_AHEAD_MS);
 
-    /* A check from the start lists all keys. A later one first looks for them among recent
-     * deletions. */
+    /* Unless the check begins at the start, it first looks for the entries' keys among recent
+     * deletions, which may spare it a listing. */
     bool examined = rc == 0 && (from_ms == 0 || narrow(search, rotated, &ledger, collection->name));
     if (rc == 0)
         rc = ledger_count_suppressed(&ledger, connection, collection->name, &count, error);

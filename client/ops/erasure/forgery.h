@@ -28,10 +28,10 @@ struct forgery_search {
     bool unmarked;       /* the next check must repeat some work, because no mark could be stored */
 };
 
-/* Checks a collection, whose description must outlast a change of the map. It lists all keys only
- * if no recent deletion explains some entry. But that is normal after the erasure of an empty
- * group. In a collection of millions, it therefore leaves such groups to the rotation, with a
- * warning. */
+/* Checks a collection, whose description must outlast a change of the map. It lists all keys if it
+ * has no usable mark, or if no recent deletion explains some entry. The latter is normal after the
+ * erasure of an empty group. In a collection of millions, it therefore leaves such groups to the
+ * rotation, with a warning. */
 int forgery_check(struct forgery_search *search, const struct kho_collection_info *collection,
                   struct ops_error *error);
 

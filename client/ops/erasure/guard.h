@@ -53,7 +53,7 @@ void guard_condition(const struct guard_key *key, struct kho_item *item);
 /* Reads the ledger, and marks the keys that are erased. It admits none. `count` may be 0. */
 int guard_check(struct guard *guard, struct guard_key *const *keys, size_t count,
                 struct ops_error *error);
-/* Returns true if the value is known to be erased. It does not block, and allows no write. */
+/* Returns true if the value is known to be erased. It contacts no node, and allows no write. */
 bool guard_knows_erased(struct guard *guard, const void *key, size_t key_len,
                         struct kho_version saved);
 /* Deletes the version `stored` of an erased key. Returns 0, KHO_ECHANGED if it is already gone, or

@@ -4,8 +4,8 @@
  * entry has only a hash of its key, so applying a ledger tests each key of the collection, unless
  * recent deletions reveal the keys.
  *
- * The first error ends an operation. A record that cannot be read is an error too, because it may
- * be an entry, or a record that is erased. */
+ * The first error ends an operation, except in ledger_locate(). A record that cannot be read is an
+ * error too, because it may be an entry, or a record that is erased. */
 #include "client/ops/erasure/ledger.h"
 
 #include <errno.h>
@@ -437,7 +437,7 @@ static int find_missing(const struct ledger *ledger, struct connection *connecti
     struct ledger stored = {0};
     int status = 0;
 
-    /* The first batch fetches the newest map, which may have further ledgers. */
+    /* The first batch refreshes the map, which may have further ledgers. */
     if (*at == 0)
         connection_refresh(connection);
 

@@ -64,7 +64,7 @@ struct ledger {
 void ledger_fini(struct ledger *ledger);
 
 /* Adds the entry in the key of a ledger collection's record, which may come from a backup. Returns
- * true if the union has changed. A key that is no entry, or whose version is ahead of both this
+ * true if the union has changed. A key that is no entry, or whose version is far ahead of both this
  * machine's clock and `date_ms`, is only counted in `refused`. Such an entry could suppress a
  * record that is yet to be written. */
 bool ledger_add(struct ledger *ledger, const void *key, size_t key_len);

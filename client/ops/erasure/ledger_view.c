@@ -7,7 +7,8 @@ enum { LOOKUPS_MIN = 10000, LOADED_MAX = 1000000 };
 int ledger_view_update(struct ledger_view *view, struct connection *connection, uint64_t dataset,
                        struct ops_error *error)
 {
-    /* Once there have been more lookups than entries, loading all entries is cheaper. */
+    /* Once there have been more lookups than entries, loading all entries is cheaper, unless they
+     * would need too much memory. */
     uint64_t count = view->index.summary.count;
     bool worth_loading =
         !view->lasting && view->lookups > kho_max(count, LOOKUPS_MIN) && count <= LOADED_MAX;

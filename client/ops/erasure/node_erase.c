@@ -46,7 +46,8 @@ static int backlog_read(struct backlog *backlog, struct connection *connection,
 }
 
 /* Returns the bytes of the node's audit log that are not collected, or an error if the node does
- * not respond. If an auditor is listed, it waits up to five seconds for that auditor. */
+ * not respond. If an auditor is listed, it repeats the query up to COLLECT_POLLS times, so that the
+ * auditor can catch up. */
 static int64_t uncollected_bytes(struct connection *connection, const char *node, bool has_auditor)
 {
     struct backlog backlog = {.node = node,

@@ -2,9 +2,9 @@
  * overlong records, and error messages.
  *
  * splitter_reserve() provides space after the buffered bytes. splitter_next() calls the format to
- * find the end of the current record and its key. The buffer holds at most one record and one chunk
- * of read-ahead. A record that exceeds the limit is discarded chunk by chunk until its end is
- * found. It is then reported once, with the line on which it began. */
+ * find the end of the current record and its key. The buffer grows to about the record size limit
+ * plus one chunk of read-ahead. A record that exceeds the limit is discarded chunk by chunk until
+ * its end is found. It is then reported once, with the line on which it began. */
 #include "client/ops/format/format.h"
 
 #include <ctype.h>

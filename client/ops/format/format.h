@@ -220,8 +220,8 @@ void splitter_filled(struct splitter *s, size_t len);
 /* Marks the end of the file. */
 void splitter_end(struct splitter *s);
 
-/* Parses the next record. After an error, s->message gives the file, line, cause and remedy.
- * Returns:
+/* Parses the next record. After an error, s->message gives the file, line, cause and any known
+ * remedy. Returns:
  * - 1 for a record.
  * - 0 if more bytes are needed or, after splitter_end(), if no record is left.
  * - KHO_EMALFORMED, KHO_EKEYSIZE or KHO_EVALUESIZE if a bad record was skipped. The next call

@@ -5,10 +5,10 @@
  *
  * The delimiter comes from the options, from Excel's "sep=" line, or from a sample of the file. The
  * sample is parsed with each candidate delimiter. The winner is the one with which the most rows
- * have as many columns as the first row.
+ * have as many columns as the first row, but a tab that divides the first row wins at once.
  *
- * A row is reported and skipped if its quotes are malformed or it has more columns than the first
- * row. The file is refused if its delimiter, its header or its key column is unclear. */
+ * By default, a row is reported and skipped if its quotes are malformed or it has more columns than
+ * the first row. The file is refused if its delimiter, its header or its key column is unclear. */
 #include "client/ops/format/format.h"
 
 #include <ctype.h>

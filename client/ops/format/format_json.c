@@ -178,8 +178,8 @@ static bool json_scan(struct splitter *s)
             s->mode = s->json.multiline || in_array(s) ? JSON_INSIDE : JSON_TO_LINE_END;
         }
 
-        /* Outside its brackets, a record ends with its line or at the next object. Any other text
-         * becomes part of it, and json_key() checks the whole. */
+        /* Outside its brackets, a record ends with its line or at the next object. After any other
+         * text, the rest of the line becomes part of it, and json_key() checks the whole. */
         if (s->mode == JSON_INSIDE) {
             if (scan_structure(s, at))
                 return true;

@@ -1,5 +1,5 @@
-/* format_json_text.c: see format_json_text.h. The skip_ functions advance text->begin over one
- * token. If they return false, text->begin is at the error. */
+/* format_json_text.c: see format_json_text.h. The skip_ functions advance text->begin over what
+ * they are named after. If they return false, text->begin is at the error. */
 #include "client/ops/format/format_json_text.h"
 
 #include <ctype.h>

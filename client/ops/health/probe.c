@@ -22,9 +22,9 @@ struct probe {
     struct waited_status waited;
 };
 
-/* Returns how many keys are needed so that every node holds one. A node notices that its disk hangs
- * only if it uses the disk. Keys are placed by their hashes, so the node with the fewest partitions
- * determines the number. */
+/* Returns how many keys are needed so that every node with partitions very likely holds one, but at
+ * most PROBE_KEYS_MAX. A node notices that its disk hangs only if it uses the disk. Keys are placed
+ * by their hashes, so the node with the fewest partitions determines the number. */
 static unsigned key_count(const struct snapshot *snapshot)
 {
     double partitions = snapshot->partitions, fewest = partitions, miss = 1;

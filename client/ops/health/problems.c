@@ -372,7 +372,8 @@ static int urgency(const struct snapshot *snapshot, const struct finding *proble
         return 1;
     if (problem->lapse)
         return problem->blocks_audit ? 2 : -1;
-    /* A problem without a node is a total outage, or a failed probe (usually just a symptom). */
+    /* A problem without a node ranks highest if no node responds. Otherwise it ranks low, because
+     * it may be just a symptom, as a failed probe usually is. */
     if (problem->node == NULL)
         return snapshot_nodes_responding(snapshot) == 0 ? 5 : 0;
     if (failure == MOVED || failure == SWAPPED)

@@ -210,8 +210,8 @@ static enum concern concern_of_missing(const struct snapshot *snapshot,
     bool empty = collection != NULL && snapshot->has_contents && collection->contents.records == 0;
     switch (protection->kind) {
     case PROTECTION_BACKUP:
-        /* An empty collection has nothing to lose. Any other that lacks a backup is a lapse if the
-         * cluster relies on backups. */
+        /* An empty collection has nothing to lose. Otherwise a missing backup is a lapse if the
+         * cluster relies on backups, though judge() excuses unused copies. */
         if (empty)
             return SILENT;
         return reliance->backups ? LAPSE : reliance->production ? WARNING : SILENT;
@@ -496,8 +496,9 @@ void protections_judge(struct snapshot *snapshot, bool audit_blocked)
     LIST_EACH (one, snapshot->protections) {
         /* The ledgers, the holds and the check matter only while the cluster relies on backups. */
         bool part_of_backup = one->kind >= PROTECTION_LEDGERS && one->kind <= PROTECTION_CHECK;
-        /* The kinds after PROTECTION_SCRUB have one report per target. They count only if there are
-         * several, because the general report covers a single target. */
+        /* The kinds after PROTECTION_SCRUB have one report per target. Backups, checks and mirrors
+         * among them count only if there are several, because the general report covers a single
+         * target. */
         bool counts = one->kind < PROTECTION_SCRUB || in_use[one->kind] > 1;
 
         /* judge_failover() has already reported these. */

@@ -42,12 +42,12 @@ enum protection_kind {
 
 struct protection {
     enum protection_kind kind;
-    const char *subject; /* the collection or the auditor, or ""; points into the snapshot */
+    const char *subject; /* borrowed: the collection, auditor or slot of a report, or "" */
     char key[HEALTH_KEY_SIZE];
     bool granted; /* a service may list the collection for this purpose */
     bool mute;    /* that service may not write its reports */
     bool waived;
-    bool optional;              /* it is of an unused copy, so its lapse is only a warning */
+    bool optional;              /* it is of an unused copy, which need never be protected */
     bool promoted;              /* the mirror has found that its copy was promoted */
     bool filling;               /* the mirror is copying all records, so its lag is expected */
     struct run_record report;   /* zero if there is none */

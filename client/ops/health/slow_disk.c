@@ -29,8 +29,8 @@ static uint64_t latency_us(const struct snapshot_node *node, const struct snapsh
            (node->stats[STAT_commits] - before->stats[STAT_commits]);
 }
 
-/* Returns true if `own_us` is long, and `factor` times the latency of at least half of the peers.
- */
+/* Returns true if `own_us` is long, and at least `factor` times the latency of half or more of the
+ * peers whose latency is known. */
 static bool stands_out(const struct snapshot *now, const struct snapshot *since,
                        const struct snapshot_node *node, uint64_t own_us, uint64_t factor)
 {

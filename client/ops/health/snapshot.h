@@ -120,7 +120,7 @@ struct snapshot_copy {
 struct snapshot {
     enum kho_verdict verdict;
     uint64_t taken_at_ms, map_changed_at_ms, witnessed_at_ms;
-    LIST_OF(struct finding) problems; /* the findings that affect the verdict, most serious first */
+    LIST_OF(struct finding) problems; /* the findings that affect the verdict; lapses come last */
     LIST_OF(struct finding) warnings;
     const struct finding *next; /* the finding whose advice to follow first, or NULL */
     struct finding rebalancing; /* `next` points here if a rebalance is the next thing to finish */

@@ -13,8 +13,8 @@
  *
  * The calls of steps 2, 3 and 4 query every node, so they would wait again for one that step 1 has
  * given up on. In that case they get a short deadline. A timeout of these calls does not change
- * the verdict. A timeout of the probe does, so the probe keeps the full deadline. It needs only
- * quorums, so it does not wait for the silent node.
+ * the verdict. A timeout of the probe does, so the probe keeps the full deadline unless the cluster
+ * is already unavailable. It needs only quorums, so it does not wait for the silent node.
  *
  * All writes come after those calls. A node whose disk hangs responds to queries, but a write that
  * waits for its audit log also delays every later request on the same connection. */

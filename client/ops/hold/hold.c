@@ -1,7 +1,8 @@
 /* hold.c: see hold.h.
  *
  * Adding a hold finds the named records, creates a FILLING collection, copies the records and
- * seals the collection. A sealed copy never changes, so more keys for a case get another one.
+ * seals the collection. A sealed copy never changes, so keys that are added to a case later get
+ * another copy.
  *
  * Until the copy is sealed, its records can be deleted or erased in the source, or expire there. A
  * record that was copied first stays in the hold. If a named record is gone before it is copied,

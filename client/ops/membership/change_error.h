@@ -5,8 +5,9 @@
 #include "client/ops/repair/rebalance.h"
 
 /* Describes `status`, the result of rebalance_run() or rebalance_commit() for `wanted`, in `error`.
- * Returns 0 if `status` is 0, and otherwise error->status, which may be a more specific code than
- * `status`. It may set rebalance->address_failed. */
+ * Returns 0 if `status` is 0, unless another admin has cancelled a change of the replica count.
+ * Otherwise it returns error->status, which may be a more specific code than `status`. It may set
+ * rebalance->address_failed. */
 int change_error_describe(struct rebalance *rebalance, const struct kho_node_change *wanted,
                           int status, struct ops_error *error);
 

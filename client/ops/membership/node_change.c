@@ -38,8 +38,8 @@ void node_address_warn(struct kho *client, const char *address, const struct ops
 
 /* If the new node of an add or replace is already in the map, the library assumes that the same
  * command is being run again, and leaves the node's entry unchanged. This function checks that the
- * entry matches the command. Returns 0 if it does, or if the node is not in the map yet.
- * Otherwise the error names each difference. */
+ * entry matches the command. Returns 0 if it does, if the node is not in the map yet, or if the
+ * change makes a draining node join again. Otherwise the error names each difference. */
 static int check_repeated_add(const struct connection *connection,
                               const struct kho_node_change *wanted, struct ops_error *error)
 {

@@ -292,7 +292,7 @@ static int collect(struct first_copy *job)
     lanes_unlock(&job->lanes);
     ops_progress(mirror->options->observer, &mirror->progress);
 
-    /* The state's own cursor stays behind all lanes, so a stream that starts there skips
+    /* The state's own cursor is not ahead of any lane, so a stream that starts there skips
      * nothing. */
     struct kho_feed_cursor merged = state->lane_cursors[0];
     for (unsigned i = 1; i < state->lane_count; i++)

@@ -33,7 +33,7 @@ struct mirror_options {
     void (*event)(void *arg, const struct mirror_event *event);
     bool (*proceed)(void *arg); /* is called between steps, and returns false to stop the mirror */
     void *arg;
-    const struct ops_observer *observer; /* receives only progress */
+    const struct ops_observer *observer; /* receives progress and warnings */
 };
 
 /* Runs the mirror until it is stopped, or with `once` until it has caught up. It then returns 0 and

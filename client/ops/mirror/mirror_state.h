@@ -28,8 +28,8 @@ struct mirror_state {
     uint64_t copied_until_ms;        /* that copy has every write from before this time */
     uint32_t staging_id;             /* the id of a new copy that is being filled, or 0 */
     struct kho_feed_cursor cursor;   /* how far the new copy, or else the complete one, has come */
-    /* If lanes fill the new copy, how far each has come. `cursor` is then behind all of them, so a
-     * release that ignores these members skips nothing. */
+    /* If lanes fill the new copy, how far each has come. `cursor` is then ahead of none of them, so
+     * a release that ignores these members skips nothing. */
     unsigned lane_count;
     struct kho_feed_cursor lane_cursors[LANES_MAX];
     uint32_t hold_id; /* the id of the hold's copy that was last being filled, or 0 */

@@ -138,7 +138,8 @@ static void warn_of(const struct promotion *promotion, enum difference differenc
              noun, difference == KEPT ? "rm" : "add", words, promotion->options->cluster_options);
 }
 
-/* Warns of a grant on the collection `name`, unless it has expired. Returns true if it did. */
+/* Warns of a grant on the collection `name`, unless it has expired. Returns true if it has
+ * warned. */
 static bool warn_of_grant(const struct promotion *promotion, enum difference difference,
                           const char *name, const struct kho_grant *grant)
 {
@@ -265,7 +266,8 @@ static void want_cluster_wide(struct promotion *promotion, const struct kho_poli
 {
     struct kho_policy *wanted = &promotion->wanted;
 
-    /* Keep the target's limit unless the service uses only promoted collections. */
+    /* A limit of the target is dropped only if the source's rules are adopted, and the service uses
+     * promoted collections but none that is LIVE already. */
     for (size_t i = 0; i < target->limit_count; i++) {
         const char *service = target->limits[i].service;
         if (promotion->options->without_rules || service_uses(promotion, target, service, false) ||

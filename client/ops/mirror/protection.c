@@ -287,7 +287,8 @@ int protection_copy_hold(struct track *track)
 
 /* --- Erasures --------------------------------------------------------------------------------- */
 
-/* Changes the data set of the target's collection `own` to match the source's `model`. */
+/* Gives the target's collection `own` the data set or the quarantine of the source's `model`, as
+ * `which` selects. */
 static int set_like(struct mirror *mirror, const struct kho_collection_info *own,
                     const struct kho_collection_info *model, unsigned which)
 {
@@ -311,8 +312,9 @@ static int supersede(struct mirror *mirror, const struct kho_collection_info *ow
     return rc == 0 ? set_like(mirror, own, model, KHO_SET_SUCCESSOR) : rc;
 }
 
-/* Begins with the data set's mirrored copies. Their ledgers in the target may have got the
- * original's forged entries, and would outlast its distrust. */
+/* Repeats a distrust, first for the mirrored copies of the data set and then for itself. The
+ * copies' ledgers in the target may have got the original's forged entries, and would outlast its
+ * distrust. */
 static int supersede_family(struct track *track, const struct kho_collection_info *own,
                             const struct kho_collection_info *model)
 {
@@ -380,7 +382,7 @@ static bool heartbeat_cb(void *arg)
     return mirror->stopped == 0;
 }
 
-/* Keeps the heartbeat going during long work on a ledger, and returns that. */
+/* Keeps the heartbeat going during long work on a ledger. Returns `ledger`. */
 static struct ledger *with_heartbeat(struct ledger *ledger, struct mirror *mirror)
 {
     ledger->proceed = heartbeat_cb;

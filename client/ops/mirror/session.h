@@ -88,7 +88,7 @@ struct mirror {
     double saved_s, reported_s;    /* when the heartbeat last stored the states, and the lag */
     double target_due_s;           /* when to report about the target as a whole */
     double revoked_due_s;          /* when revoked_report_promotions() may try again */
-    int stopped;                   /* KHO_ECANCELED or -EBUSY once the mirror must end */
+    int stopped;                   /* 0, or the error with which the mirror must end */
     struct ops_progress progress;
 };
 
@@ -109,7 +109,7 @@ int session_fail(struct mirror *mirror, const struct side *side, int status);
 /* Connects to both clusters, and fetches their maps if those may have changed. */
 int session_refresh(struct mirror *mirror);
 void session_close(struct mirror *mirror);
-/* Fetches the target's newest map for its connection, and returns that. */
+/* Fetches the target's newest map for its connection, and returns the connection. */
 struct connection *session_target(struct mirror *mirror);
 /* Takes the result of a change of the target's map. Returns the error, or SESSION_AGAIN after a
  * success, because the caller's view of the maps is then outdated. */

@@ -77,7 +77,7 @@ static bool source_is_superseded(const struct track *track)
 }
 
 /* Fails unless the mirror may write to or replace the target's collections in `view`. If the
- * copy was promoted, it tells the source, which cannot learn that in any other way. */
+ * copy was promoted, it tells the source, which cannot find that out by itself. */
 static int check_rights(struct track *track, const struct view *view)
 {
     const struct mirror_state *state = &track->claim.state;
@@ -202,8 +202,8 @@ static int match_drop(struct track *track, const struct view *view)
     /* Without this id, session_report() stops reporting a lag under the dropped name. */
     track->records.to_id = 0;
 
-    /* Each call makes one change of the map. An unfinished copy is deleted first, and the complete
-     * one then goes to the trash. */
+    /* Each call makes at most one change of the map. An unfinished copy is deleted first, and the
+     * complete one then goes to the trash. */
     if (view->staging != NULL)
         return session_delete(mirror, view->staging_name);
     if (view->current == NULL)
@@ -349,8 +349,8 @@ static int match_copy(struct track *track, const struct view *view)
     return 0;
 }
 
-/* Makes at most one change of the target's map. Returns 0 if the maps match, SESSION_AGAIN if they
- * must be compared again, or an error. */
+/* Brings the target's map one step closer to the source's. Returns 0 if the maps match,
+ * SESSION_AGAIN if they must be compared again, or an error. */
 static int match_once(struct track *track)
 {
     struct mirror *mirror = track->mirror;

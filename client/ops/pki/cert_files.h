@@ -43,8 +43,9 @@ struct cert_file {
 enum { CERT_FILES_MAX = 3 };
 /* Creates or replaces files in a directory. All are made durable under temporary names before the
  * first is renamed, so a full disk changes none of them. They are renamed in the given order. A new
- * file has mode 0600, and a replaced one keeps its owner and its mode. A key gets the directory's
- * passphrase, if one is known (passphrase.h). */
+ * file has mode 0600, and a replaced one keeps its owner and its mode, except that a key loses the
+ * permissions of other users. A key gets the directory's passphrase, if one is known
+ * (passphrase.h). */
 int cert_files_write(const char *directory, const struct cert_file *files, size_t count,
                      struct ops_error *error);
 

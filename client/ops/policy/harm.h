@@ -9,8 +9,8 @@ enum { HARM_TEXT_SIZE = 400 };
 
 /* Considers giving the collection `name` the members of `settings` that `which` selects, as in
  * kho_collection_set(). Returns false if that is harmless, or if there is no such collection.
- * Otherwise it writes the effect to `ret_text`, as a sentence without a full stop. An effect that
- * cannot be measured counts as harm.
+ * Otherwise it writes the effect to `ret_text`, as a sentence without a full stop. If the records
+ * that would expire cannot be counted, it assumes harm.
  *
  * If the settings let records expire sooner, the function reads the whole collection, and reports
  * its progress to `observer`. It changes nothing. */

@@ -1,9 +1,10 @@
 /* expiry.c: runs a pass that deletes expired records (expiry.h).
  *
  * The pass reads one collection at a time. It deletes the expired records of a page in one call,
- * pauses, and fetches the next page. The pause is proportional to the time that the page took, so
- * the pass slows down when the nodes are busy. The collection's settings are read again for each
- * page, so that an admin can stop a mistaken retention. Legal holds are skipped.
+ * pauses, and fetches the next page. Unless the rate is unlimited, the pause grows with the page's
+ * size and duration, so the pass slows down when the nodes are busy. The collection's settings are
+ * read again for each page, so that an admin can stop a mistaken retention. Legal holds are
+ * skipped.
  *
  * The stages of a collection depend on its schedule (expiry_schedule.h):
  *   LOAD     Read the stored schedule, unless the one in memory covers the present.
@@ -28,8 +29,8 @@
  * reads that collection in parts, each through a feed, and remembers which parts are done.
  *
  * Failure: a record that cannot be read or deleted is counted, and is left for the next pass. If a
- * page fails despite its retries, the pass continues with the next part or collection. Only DUE
- * and ALL report a failed page, because ALL makes up for the other stages. */
+ * page fails despite its retries, the pass continues with the next stage, part or collection. Only
+ * DUE and ALL report a failed page, because ALL makes up for the other stages. */
 #include "client/ops/repair/expiry.h"
 
 #include <stdlib.h>
@@ -121,7 +122,8 @@ static struct expiry_schedule *schedule_find(struct expiry *expiry, uint32_t col
     return found != NULL ? found : ARRAY_PUSH(all->items, all->count);
 }
 
-/* Limits the current schedule to half of the memory that the others leave. */
+/* Limits the current schedule to half of the memory that the others leave. If no further pass will
+ * run in this process, it keeps no entries. */
 static void schedule_trim(struct expiry *expiry)
 {
     size_t left = expiry->repeats ? resources_memory_share(SCHEDULES_BYTES, SCHEDULES_PERCENT) : 0;
@@ -211,8 +213,8 @@ static void on_deleted(struct kho *client, const struct kho_result *results, siz
     page_end(expiry, 0);
 }
 
-/* Deletes the expired records among `results`, schedules the others, and then ends the page. A dry
- * run only counts the expired ones. */
+/* Deletes the expired records among `results`, schedules those that expire before the schedule's
+ * horizon, and then ends the page. A dry run only counts the expired ones. */
 static void delete_expired(struct expiry *expiry, const struct kho_collection_info *settings,
                            const struct kho_result *results, size_t count)
 {

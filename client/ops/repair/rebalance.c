@@ -28,7 +28,8 @@ int rebalance_commit(struct rebalance *rebalance, const struct kho_node_change *
     return connection_await(rebalance->connection, rc, &rebalance->waited);
 }
 
-/* Commits or plans a change, unless it would move records to a node that has no room for them. */
+/* Commits or plans a change. Without `accept_full`, it refuses one that would move records to a
+ * node that has no room for them. */
 static int commit_if_room(struct rebalance *rebalance, const struct kho_node_change *wanted)
 {
     bool moves = wanted->verb != KHO_NODE_REMOVE && wanted->verb != KHO_NODE_SET_AUTHORITY &&

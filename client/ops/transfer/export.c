@@ -1,5 +1,6 @@
-/* export.c: see export.h. Each value is parsed as an import would parse it, and then written.
- * Each lane formats a page in memory, and appends it to the output under the lock.
+/* export.c: see export.h. Unless the format can hold any bytes, each value is parsed as an import
+ * would parse it before it is written. Each lane formats a page in memory, and appends it to the
+ * output under the lock.
  *
  * Failure: a record that is unreadable or not valid in the format is reported and omitted, and the
  * export continues. */

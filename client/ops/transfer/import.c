@@ -728,8 +728,8 @@ static bool look_ahead(struct import *im)
     while ((rc = format_reader_next(&im->reader, &im->record)) != 0) {
         has_errors |= rc < 0;
 
-        /* An error that concerns the whole file ends the import here. The second reading reports
-         * all others. */
+        /* The import ends here if the file cannot be read or decoded, or is refused before its
+         * first valid record. The second reading reports the other errors. */
         if (rc == 1) {
             key_set_insert(&im->key_set, im->record.key, im->record.key_len)->number =
                 im->expected++;
@@ -866,7 +866,8 @@ int import_run(struct connection *connection, const struct import_options *optio
             ops_fail(error, rc, "collection %s: %s", options->collection, kho_strerror(rc));
     }
 
-    /* A file without a valid record gets no collection, but is still read to report its errors. */
+    /* A file with errors and no valid record gets no collection, but is read again to report
+     * them. */
     if (error->status == 0)
         store_records(im);
     int rc = report_and_destroy(im, ret_result);

@@ -131,7 +131,8 @@ void batch_apply_read_results(struct batch *batch, const struct kho_result *resu
             continue;
         }
 
-        /* A record that is absent, different or damaged keeps waiting for the put. */
+        /* The record waits for the put, unless the checks below skip it, refuse it or need a
+         * get. */
         slot->state = SLOT_WAITING;
         batch->found_keys |= status == 0;
         guard_observe(&slot->guarded, &results[i]);

@@ -92,7 +92,8 @@ size_t batch_collect_waiting(struct batch *batch);
 void batch_apply_read_results(struct batch *batch, const struct kho_result *results, size_t count);
 /* Applies the results of a put, and selects the next step. A write that is in doubt waits for a
  * retry with its token, and is repeated only if that finds that it was not applied. There are up to
- * BATCH_TRIES_MAX attempts in total. A guarded put whose key keeps changing fails with -EBUSY. */
+ * BATCH_TRIES_MAX attempts in total. A guarded put whose key keeps changing gets
+ * BATCH_CONFLICTS_MAX attempts instead, and then fails with -EBUSY. */
 void batch_apply_put_results(struct batch *batch, const struct kho_result *results, size_t count);
 /* Returns true if the error would affect other records too, so that the import should stop. */
 bool batch_error_stops_import(int status);

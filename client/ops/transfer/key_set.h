@@ -1,6 +1,6 @@
 /* key_set.h: detects duplicate keys in an import. It maps half of each key's SHA-256 to the
- * number of its last record. With 128 bits, a false match is negligible for any set that fits in
- * memory. The set needs about 48 bytes per key at the worst load factor. */
+ * number of its last record. With 127 of those bits in use, a false match is negligible for any set
+ * that fits in memory. A large set needs 36 to 72 bytes per key, and more while it doubles. */
 #ifndef KHO_CLIENT_OPS_TRANSFER_KEY_SET_H
 #define KHO_CLIENT_OPS_TRANSFER_KEY_SET_H
 

@@ -1,7 +1,7 @@
 /* audit_job.c: runs ops/audit/collector.h until it is stopped, and logs its events.
  *
  * As a daemon, it waits for a cluster that is down. After an error of the archive, such as a
- * full disk, it opens the archive again and so resumes from the last commit. It ends only if the
+ * full disk, it opens the archive again and so resumes from the last commit. It gives up if the
  * options are wrong, if the archive cannot be continued, or if the certificate is replaced by that
  * of another auditor.
  *
@@ -261,6 +261,8 @@ static int collect_once(struct job *job, struct connection **ret_connection,
     if (status != 0)
         return status;
 
+    /* A single run sends no periodic reports. Record the volumes that it has added, so that the
+     * next run notices if they are lost. */
     watch_archive(state, *ret_connection);
     state->has_result = true;
 

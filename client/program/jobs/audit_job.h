@@ -8,7 +8,7 @@
 #include "client/program/job.h"
 
 /* The verification of the archive, which has its own thread so that it does not delay collecting.
- * While `running` is set, the job's thread uses only the atomic members. */
+ * While `running` is set, the members from `status` on belong to that thread. */
 struct archive_check {
     const char *dir, *ca;
     uint64_t every_ms, due_ms;

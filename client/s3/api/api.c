@@ -1,8 +1,9 @@
 /* api.c: routes a request to its operation.
  *
- * A request is refused with 501 unless a route knows all of its parameters. Otherwise an unknown
- * operation, such as PUT /BUCKET/KEY?retention, would be taken for PutObject. Likewise, a
- * header that asks for a condition or a protection is either honoured or refused. */
+ * A request is refused with 501 unless a route knows all of its parameters, except those that begin
+ * with "x-". Otherwise an unknown operation, such as PUT /BUCKET/KEY?retention, would be taken for
+ * PutObject. Likewise, a header that asks for a condition or a protection is either honoured or
+ * refused. */
 #include "client/s3/api/api.h"
 
 #include <errno.h>

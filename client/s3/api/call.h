@@ -74,7 +74,7 @@ bool bucket_is_visible(const struct kho_collection_info *info);
 
 enum map_choice { CACHED_MAP, NEWEST_MAP };
 /* Looks up a visible collection, and returns a status. With CACHED_MAP, it does no I/O if the
- * client's map has the collection and a grant for it. */
+ * client's map has the collection and a grant for it, and the collection is not fenced. */
 int bucket_find(struct call *call, const char *name, enum map_choice map,
                 struct bucket *ret_bucket);
 /* Returns 0 if the bucket can have this key, and otherwise a status. */

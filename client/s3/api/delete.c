@@ -1,5 +1,5 @@
 /* delete.c: the operations that delete objects or records. Deleting an absent key succeeds, unless
- * the request has a condition. */
+ * the request has a condition that needs a match. */
 #include "client/s3/api/operations.h"
 
 #include "client/s3/api/record.h"

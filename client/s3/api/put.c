@@ -176,7 +176,8 @@ static bool copy_prepare(struct call *call, bool onto_itself, enum s3_algorithm 
     if (onto_itself)
         call->condition.source = &call->source; /* the ETag covers only the data */
 
-    /* A copy onto itself keeps its expiry time, unless the request sets another. */
+    /* If the bucket allows expiry times, a copy onto itself keeps its own, unless the request sets
+     * another. */
     if (onto_itself && !sets_expiry && call->bucket.info.expiry)
         call->expires_s = call->source.expires_s;
 

@@ -71,7 +71,7 @@ static bool exists(const struct call *call, const struct setting *setting)
     }
 }
 
-/* Checks that the request's bucket is granted, and that its key exists. */
+/* Checks that the request's key exists or, if it names none, that its bucket is granted. */
 static bool target_check(struct call *call)
 {
     return call->request->key != NULL ? record_open(call, &call->bucket, call->name, false)

@@ -31,7 +31,8 @@ void transfer_choose_client(struct call *call, struct bucket *bucket, uint64_t l
     struct api *api = call->api;
     if (len < LARGE_BYTES_MIN || !bucket->granted)
         return;
-    /* The writers of one key share a client, which orders them, so their ballots do not compete. */
+    /* Large writes of one key normally share a client, which orders them, so their ballots do not
+     * compete. */
     bool writes_key = call->request->method == S3_PUT && call_parameter(call, "uploadId") == NULL;
     uint64_t number = writes_key ? XXH3_64bits(call->name.bytes, call->name.len) : api->rotation++;
     struct kho_blocking *client = api->clients[number % api->client_count];

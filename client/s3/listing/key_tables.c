@@ -51,7 +51,7 @@ struct key_slot {
     char name[COLLECTION_NAME_SIZE]; /* empty if the slot is free */
     bool objects;
 
-    /* The lock of `tables` protects these members. */
+    /* The lock of `tables` protects these members, except for the atomic ones. */
     pthread_cond_t wake; /* for the thread */
     unsigned readers;
     uint64_t read_ms;      /* when the latest reader arrived */
@@ -61,7 +61,8 @@ struct key_slot {
     atomic_bool discard;   /* the thread shall delete the table */
     atomic_uint_fast64_t bytes;
 
-    /* Only the thread changes these members. It holds `table_lock` to write `table`. */
+    /* Only the thread changes these members. While the slot can have readers, it holds `table_lock`
+     * to write `table`. */
     pthread_mutex_t table_lock;
     struct key_table *table; /* NULL if there is none */
     struct kho_feed_cursor cursor;
@@ -89,7 +90,7 @@ static bool wait_until(struct key_tables *tables, pthread_cond_t *cond, uint64_t
 
 /* --- Catching up ------------------------------------------------------------------------------ */
 
-/* The caller holds `table_lock`. */
+/* The caller holds `table_lock`, unless the slot's thread is ending. */
 static void table_close(struct key_slot *slot, bool remove)
 {
     key_table_close(slot->table, remove);

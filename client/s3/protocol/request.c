@@ -1,8 +1,8 @@
 /* request.c: see request.h. It parses the target of a request, and owns the request's memory.
  *
- * The path and the query are decoded once. Handlers and the signature both use the decoded form, so
- * two targets with the same signature mean the same. Paths are never normalised: "a//b" and
- * "a/../b" are ordinary keys. Nothing here is authenticated yet, so the memory is bounded by a
+ * The path and the query are decoded once. Handlers and a Version 4 signature both use the decoded
+ * form, so two targets with the same signature mean the same. Paths are never normalised: "a//b"
+ * and "a/../b" are ordinary keys. Nothing here is authenticated yet, so the memory is bounded by a
  * small multiple of the request's size. */
 #include "client/s3/protocol/request.h"
 

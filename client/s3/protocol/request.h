@@ -42,7 +42,8 @@ struct s3_request {
     struct s3_body body;
     struct s3_response response;
     /* The handler's own state. If `release` is set, it runs exactly once when the request ends:
-     * after the response has been sent, or when the connection breaks at any earlier point. */
+     * after the response has been sent, or earlier if the request fails or the connection
+     * breaks. */
     void *state;
     void (*release)(struct s3_request *request);
     /* The rest is private. */

@@ -1,10 +1,10 @@
 /* signature.c: see signature.h. The rules are those of "Authenticating Requests" in the Amazon S3
  * API Reference.
  *
- * A signature covers the method, the path, all parameters, the host and every x-amz-* header. So
- * the holder of a presigned URL cannot turn it into another operation, such as a copy. Signatures
- * are compared in constant time. As in S3, a request can be replayed until it expires, so only
- * HTTPS protects against an eavesdropper. */
+ * A signature covers the method, the path, all parameters, every x-amz-* header and, in Version 4,
+ * the host. So the holder of a presigned URL cannot turn it into another operation, such as a copy.
+ * Signatures are compared in constant time. As in S3, a request can be replayed until it expires,
+ * so only HTTPS protects against an eavesdropper. */
 #include "client/s3/protocol/signature.h"
 
 #include <ctype.h>

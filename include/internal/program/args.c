@@ -1,5 +1,6 @@
 /* args.c: parses a command line according to the tables of options, and converts the options'
- * values. An error names the option or the line that set it, the value and the allowed values. */
+ * values. The error for an invalid value names the option or the line that set it, the value and
+ * what is allowed. */
 #include <internal/program/args.h>
 
 #include <stdarg.h>

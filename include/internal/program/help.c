@@ -1,5 +1,5 @@
 /* help.c: see help.h. Help texts contain no line breaks within a paragraph. They are wrapped here,
- * so that every line fits in PRINT_COLUMNS. */
+ * at PRINT_COLUMNS. Examples and single words are not broken. */
 #include <internal/program/help.h>
 
 #include <stdarg.h>
@@ -21,7 +21,7 @@ void print_wrapped(FILE *file, size_t column, size_t indent, const char *format,
         abort();
 
     for (char *rest = text; rest != NULL;) {
-        /* A quoted command stays on one line, so that it can be copied. */
+        /* A quoted kho command stays on one line, so that it can be copied. */
         const char *word = rest;
         if (strncmp(word, "'kho ", strlen("'kho ")) == 0)
             rest = strchrnul(rest + 1, '\'');

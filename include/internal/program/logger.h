@@ -1,5 +1,6 @@
 /* logger.h: the log of all long-running programs. Each event is one line, with the time, the level
- * and a message. Any thread may log, and logging never blocks. The cores must not use it. */
+ * and a message. Any thread may log, and logging does not wait for a full pipe or a paused
+ * terminal. The cores must not use it. */
 #ifndef KHO_INTERNAL_PROGRAM_LOGGER_H
 #define KHO_INTERNAL_PROGRAM_LOGGER_H
 

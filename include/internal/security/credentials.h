@@ -26,7 +26,7 @@ struct credentials;
 /* Loads a directory, and checks that the key belongs to the certificate and that the certificate is
  * valid at `time_s`. `node_secret` is the node key, or NULL for a client. Returns 0, -ENOMEM,
  * KHO_ECERTFILES, KHO_ECERTEXPIRED, KHO_ECERTISSUER or KHO_ECERTNAME. After an error, `ret_error`
- * has a sentence that names the file, the cause and the remedy. */
+ * has a sentence that names the file, the cause and any known remedy. */
 int credentials_load(const char *directory, const uint8_t *node_secret, uint64_t time_s,
                      struct credentials **ret_credentials, char ret_error[CREDENTIALS_ERROR_SIZE]);
 /* Loads only trusted CAs, from a PEM file or from the ca.pem of a directory. Such credentials can

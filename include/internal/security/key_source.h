@@ -19,7 +19,7 @@ struct key_source {
 
 /* Reads the keyring, which is empty if no member of `source` is set. It may block. Returns 0,
  * -ENOMEM or KHO_EKEYSOURCE. After an error, `ret_error` has a sentence that names the source, the
- * cause and the remedy. That sentence never contains any of the source's text. */
+ * cause and any known remedy. That sentence never contains any of the source's text. */
 int key_source_load(const struct key_source *source, struct keyring *ret_keyring,
                     char ret_error[KEY_SOURCE_ERROR_SIZE]);
 /* Parses one line. Returns 1 for a key, 0 for an empty line or a comment, or KHO_EKEYSOURCE. */

@@ -1,7 +1,8 @@
 /* pem_file.h: reads certificates, private keys and certificate requests from PEM files.
  *
  * Each function returns 0, -ENOMEM or KHO_ECERTFILES. After an error, `ret_error` has a sentence
- * that names the file, the cause and the remedy, and OpenSSL's error queue may have entries. */
+ * that names the file, the cause and any known remedy, and OpenSSL's error queue may have
+ * entries. */
 #ifndef KHO_INTERNAL_SECURITY_PEM_FILE_H
 #define KHO_INTERNAL_SECURITY_PEM_FILE_H
 

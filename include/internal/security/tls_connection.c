@@ -8,8 +8,8 @@
  * The peer's principal is derived while its certificate is verified. A wrong name therefore fails
  * the handshake, with an alert from which the peer learns the cause.
  *
- * The first error ends the connection, and all later calls return it. Limits keep a peer from
- * making the unsent output grow, and from keeping a thread busy with key updates.
+ * The first error ends the connection, and later attempts to send or receive fail. Limits keep a
+ * peer from making the unsent output grow, and from keeping a thread busy with key updates.
  *
  * The TLS version and the cipher suites are set in credentials.c, which owns the SSL_CTX. */
 #include <internal/security/tls_connection.h>

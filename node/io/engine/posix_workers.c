@@ -5,8 +5,9 @@
  * storage (R1). Workers never retry a call, because disk.c decides which errors allow that (R4).
  *
  * The pool grows if a task finds no idle worker, so that a slow call does not delay the others. If
- * no further thread can be created, the task waits for one of the existing workers. Idle workers
- * exit, except for the last one, so that the process stays below its limit on threads. */
+ * the pool has THREADS_MAX threads, or no further one can be created, the task waits for one of the
+ * existing workers. Idle workers exit, except for the last one, so that the process stays below its
+ * limit on threads. */
 #include "node/io/engine/posix_workers.h"
 
 #include <errno.h>

@@ -4,7 +4,7 @@
  * step: SINGLE_ISSUER and DEFER_TASKRUN (Linux 6.1), COOP_TASKRUN and TASKRUN_FLAG (5.19). It
  * retries with fewer flags while the kernel returns EINVAL. The ring is restricted to a short list
  * of operations. A full submission queue is submitted early. The completion queue is sized for all
- * requests in flight, so that it does not overflow.
+ * requests in flight, up to COMPLETIONS_MAX.
  *
  * Linux counts a thread that sleeps in io_uring as waiting for a disk (iowait), even if it waits
  * only for sockets. Since Linux 6.15, a sleep can opt out of that, which it does here unless a
@@ -428,8 +428,8 @@ static bool is_for_file(const struct io_request *request)
 void uring_reap(struct uring *uring)
 {
     struct io_uring_cqe *cqe;
-    /* Reap only what is ready now. Tasks that the callbacks start are not submitted before the next
-     * wait, and peeking into an empty queue may cost a system call. */
+    /* Reap only what is ready now. Tasks that the callbacks start are normally not submitted before
+     * the next wait, and peeking into an empty queue may cost a system call. */
     while (io_uring_cq_ready(&uring->ring) > 0 && io_uring_peek_cqe(&uring->ring, &cqe) == 0) {
         struct task *task = io_uring_cqe_get_data(cqe);
         int result = cqe->res;

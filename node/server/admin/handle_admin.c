@@ -3,11 +3,12 @@
  *
  * Statistics and the map are returned immediately. Clearing a marker is acknowledged once the store
  * has persisted it. A pushed map is acknowledged once the node's other shards have persisted it
- * too.
+ * too, or the driver has stopped waiting for them.
  *
  * Only the map authority commits a map change, by compare-and-swap (R5). A map is refused if it is
- * not newer, is invalid, is not properly signed (R10), or does not list this node's incarnation. A
- * damage marker can be cleared only in a later epoch than the one in which it was created (R2). */
+ * older, conflicts with the current one, is invalid, is not properly signed (R10), or does not list
+ * this node's incarnation. A damage marker can be cleared only in a later epoch than the one in
+ * which it was created (R2). */
 #include "node/server/admin/handle_admin.h"
 
 #include "node/audit/audit_log.h"
@@ -282,8 +283,8 @@ static int map_push(struct conn *conn, const uint8_t *body, uint32_t len, struct
     return store_map_set(server->store, bytes, length, request, 0, server->shared.now, ret_done);
 }
 
-/* Responds to a MAP_PUSH. Success means that the whole node has the map, so the response waits for
- * the other shards (shard_map_propagated()). */
+/* Responds to a MAP_PUSH. After a success, the whole node should have the map, so the response
+ * waits for the other shards for a limited time (shard_map_propagated()). */
 static void map_push_end(struct request *request, int status)
 {
     struct server *server = server_of(request->conn);

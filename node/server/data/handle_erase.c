@@ -5,9 +5,9 @@
  * the statement has the erasure generation of that moment. The request then waits in
  * server->awaiting_boundary until the store has made the boundary durable.
  *
- * Nothing is signed if this shard may lack a key's tombstone, if the collection is a sealed legal
- * hold, if the request cannot be audited, or if the boundary cannot be stored. If a newer map is
- * installed during the wait, the response is KHO_EEPOCHOLD (R5). */
+ * No boundary is signed if this shard may lack a key's tombstone, if the collection is a sealed
+ * legal hold, if the request cannot be audited, or if the boundary cannot be stored. If a newer map
+ * is installed during the wait, the response is KHO_EEPOCHOLD (R5). */
 #include "node/server/data/handle_erase.h"
 
 #include "node/rpc/auditing.h"
@@ -41,8 +41,8 @@ static int check_collection(struct conn *conn, struct access_policy *policy, uin
     return status == 0 && policy->sealed && !KHO_MUTATION(held_erased) ? KHO_EHELD : status;
 }
 
-/* Returns 0 if this shard can never again store a version older than the key's tombstone. It logs
- * the key in the audit log. */
+/* Returns 0 if this shard can never again store a version older than the key's tombstone, or is not
+ * a replica of the key. A replica logs the key if its collection is audited. */
 static int check_key(struct conn *conn, const struct access_policy *policy, uint32_t index,
                      const struct erasure_key *key)
 {

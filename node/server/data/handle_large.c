@@ -143,8 +143,8 @@ enum frame_result handle_large(struct conn *conn, const struct wire_header *head
         large_find(conn, header->request) != NULL)
         return FRAME_MALFORMED;
 
-    /* A refusal at this point saves the memory for the value. It is logged here, because the record
-     * never reaches large_write(). */
+    /* A refusal at this point saves the memory for the value. It is audited here, because the
+     * record never reaches large_write(). */
     int32_t status = large_check(conn, &record, header->flags, preamble_len);
     if (status == 0 && large_in_flight(conn) >= LARGE_PER_CONN_MAX)
         status = KHO_EBUSY;

@@ -7,8 +7,9 @@
  * wait in the same way.
  *
  * If the mark cannot be stored, or there is no memory to wait for it, a PREPARE reports its
- * promises as refused and a FENCE gets the error. They still apply in memory, which is safe. If
- * a newer map is installed during the wait, the response is KHO_EEPOCHOLD (R5). */
+ * promises as refused and a FENCE gets the error. If the disk is full, a PREPARE gets the error
+ * too. The promises still apply in memory, which is safe. If a newer map is installed during the
+ * wait, the response is KHO_EEPOCHOLD (R5). */
 #include "node/server/data/handle_promise.h"
 
 #include "node/rpc/auditing.h"

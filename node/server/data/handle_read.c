@@ -1,6 +1,6 @@
 /* handle_read.c: READ, which returns records by key or by fingerprint, in order of completion.
  *
- * Cached and absent records are served immediately. They are looked up in groups of up to
+ * Cached and absent records are normally served at once. They are looked up in groups of up to
  * STORE_LOOKUP_BATCH, so that their CPU cache misses overlap. Each record is copied once, from its
  * block into the open frame. The other entries are deferred: they are copied out of the borrowed
  * frame, and a coroutine issues their reads in order, several at a time. Each result is written
@@ -596,9 +596,9 @@ static bool read_defer(struct request *request, const struct read_group *group,
     return true;
 }
 
-/* Serves the entries that need no disk read, and defers the others. Returns false if the heap is
- * exhausted. The connection may then be closing, in which case `body` may have been freed with its
- * input buffer. */
+/* Serves the entries that need no disk read, as far as the limits on work and memory allow, and
+ * defers the others. Returns false if the heap is exhausted. The connection may then be closing, in
+ * which case `body` may have been freed with its input buffer. */
 static bool read_serve_cached(struct request *request, const uint8_t *body, uint32_t len)
 {
     struct conn *conn = request->conn;
@@ -606,7 +606,7 @@ static bool read_serve_cached(struct request *request, const uint8_t *body, uint
     struct access_policy policy = {0};
     struct read_group group;
     uint32_t at = 0, index = 0;
-    /* Set once a whole batch misses the cache. Later entries are then deferred without a lookup. */
+    /* Set once a whole batch was deferred. Later entries are then deferred without a lookup. */
     bool cache_is_cold = false;
 
     while (at < len) {

@@ -6,8 +6,10 @@
  * ends once the requested amount of the log has been examined, and its last frame has the next
  * position. Pages of different requests are served one at a time, in order of arrival.
  *
- * The status is KHO_EBUSY if too many requests are waiting or there is no memory. That may happen
- * in the middle of a page. The records sent so far stay valid, and the client restarts the page. */
+ * The status is KHO_EBUSY if too many requests are waiting, if memory is short or a read fails
+ * transiently, or if a non-admin's page keeps other principals waiting for too long. That may
+ * happen in the middle of a page. The records sent so far stay valid, and the client restarts the
+ * page. */
 #include "node/server/data/handle_stream.h"
 
 #include "node/rpc/access.h"

@@ -7,12 +7,13 @@
  * An object lies on one shard, so in a collection of objects, each shard allows the whole quota.
  * The writers check the sum of all shards (client/object/quota.h).
  *
- * Only new values are refused. Deletes must continue, because they free the space, and so must the
- * writes with which reads and repairs replicate an existing value.
+ * The quota stops new values. Deletes must continue, because they free the space. So must the
+ * writes that replicate an existing value: copies and attested rewrites are exempt, and other
+ * rewrites have a higher limit.
  *
  * Tombstones take index memory too, and a client can delete any number of keys that it invents.
- * They therefore have a separate allowance of the same size. While that is used up, no write may
- * add a key to the index.
+ * They therefore have a separate allowance of the same size. While that is used up, no ordinary put
+ * or delete may add a key to the index.
  *
  * No quota must prevent an erasure, but an eraser must not fill the index either. Its deletes add
  * keys only until tombstones take half of the index's capacity. The entries of ledgers are

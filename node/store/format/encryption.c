@@ -1,5 +1,5 @@
 /* encryption.c: builds the nonce of a unit and calls the cipher. encryption.h describes the format.
- * Every byte of a segment is encrypted and decrypted here. */
+ * The bodies of blocks and footers are encrypted here, and headers are only authenticated. */
 #include "node/store/format/encryption.h"
 
 #include <internal/base/mutation.h>

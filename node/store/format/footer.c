@@ -1,10 +1,10 @@
 /* footer.c: collects, sorts and encodes the entries of a footer, and reads them back. footer.h
  * describes the format.
  *
- * Entries are added in log order. A stable radix sort orders them by fingerprint, then collection,
- * then partition. The radix sort uses only some of the bits, and a Shell sort resolves the ties.
- * Each column is then written relative to its smallest value, in as few bytes as its largest value
- * needs.
+ * Entries are added in log order. A stable radix sort orders them by partition, then collection,
+ * then fingerprint. The radix sort uses only some of the bits, and a Shell sort resolves the ties.
+ * Each column, apart from the fingerprint, is then written relative to its smallest value, in as
+ * few bytes as its largest value needs.
  *
  * When a footer is read, the header is verified before any of its lengths is used, and the body's
  * hash before the body. All entries are validated before the first is returned, so iteration cannot
@@ -286,8 +286,8 @@ static uint8_t width_for(uint64_t range)
     return range == 0 ? 0 : (uint8_t)((71 - __builtin_clzll(range)) / 8);
 }
 
-/* Gives each column its lowest value as the base, and the fewest bytes that hold all differences
- * from it. */
+/* Gives each column of variable width its lowest value as the base, and the fewest bytes that hold
+ * all differences from it. */
 static void widths_choose(const struct footer_builder *builder, struct footer_header *header)
 {
     uint64_t low[4] = {UINT64_MAX, UINT64_MAX, UINT64_MAX, UINT64_MAX}, high[4] = {0};
@@ -355,7 +355,7 @@ static void columns_find(const uint8_t *start, const struct footer_header *heade
     ret_columns[FOOTER_COLUMNS] = start;
 }
 
-/* Writes the columns. Every value is stored as 8 bytes, whatever its width. The excess bytes are
+/* Writes the columns. A value of variable width is first stored as 8 bytes. The excess bytes are
  * overwritten by the next value, or fall into the column's padding, which is zeroed last. */
 static void columns_encode(const struct footer_builder *builder, const struct footer_header *header,
                            uint8_t *start)

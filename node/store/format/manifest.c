@@ -774,8 +774,8 @@ static int decode_markers(struct manifest *manifest, const uint8_t **p, uint32_t
             e->kind < WIRE_MARKER_SUSPECT || e->kind > WIRE_MARKER_WIPED)
             return KHO_EMALFORMED;
 
-        /* `versions_known` is not stored, so after a restart every marker counts, except for that
-         * of a suspect shard. */
+        /* `versions_known` is not stored, so after a restart the partitions of each marker report
+         * unknown, unless it only marks the shard as suspect. */
         manifest->unknown_markers += marker_hides_versions(e);
         *p += MANIFEST_MARKER + bytes;
     }

@@ -137,9 +137,9 @@ static inline uint64_t match_16_hash_bytes(const uint8_t *hash_bytes, uint8_t ha
 }
 #endif
 
-/* Returns a mask in which bit i is set if entry i has this hash byte. If the object is long enough,
- * the function always compares 64 bytes, because the CPU would mispredict the end of a loop over
- * the count. */
+/* Returns a mask in which bit i is set if entry i has this hash byte. With more than 8 entries, the
+ * function always compares 64 bytes, because the CPU would mispredict the end of a loop over the
+ * count. */
 static inline uint64_t match_hash_bytes(const uint8_t *bucket, uint8_t hash_byte)
 {
     static_assert(8 * (1 + INDEX_ENTRY_BYTES) >= BUCKET_ENTRIES_MAX, "64 bytes stay in the object");

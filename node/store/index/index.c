@@ -484,7 +484,8 @@ static int table_create_root(struct index *index, struct collection *c, struct t
     return rc;
 }
 
-/* Called after each change: frees the table's tree if it is empty, and defragments the slabs. */
+/* Called after insertions and removals: frees the table's tree if it is empty, and defragments the
+ * slabs. */
 static void table_finish_change(struct index *index, struct collection *c, struct table *table)
 {
     if (table->digest.count == 0 && table->tree.root != 0)

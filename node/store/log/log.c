@@ -6,9 +6,9 @@
  * the write, followed by a footer if one is due. log_apply.c handles completions, log_inflight.c
  * tracks the keys in flight, and log_space.c checks capacity.
  *
- * There are three kinds of failure. If no commit is free, the result is -EAGAIN (backpressure). If
- * the disk is full, the record is refused before anything is appended. If a write fails, no further
- * commit is applied (R4). */
+ * If no commit is free, the result is -EAGAIN (backpressure). If the disk is full, the record is
+ * refused before anything is appended. If a write fails, neither its commit nor a later one is
+ * applied (R4). */
 #include "node/store/log/log.h"
 
 #include "node/store/log/log_inflight.h"

@@ -1,9 +1,11 @@
 /* prealloc.c: the state machine that creates the next segment (prealloc.h).
  *
- * ENOSPC at any step removes the temporary file and sets store_state.no_space. The log then refuses
- * records that do not fit, and store.c tries again when the disk has space. A lack of file
- * descriptors or memory when opening the file is also transient: nothing was written, and writes
- * wait for the next attempt. Any other failure makes the shard read-only (R4). */
+ * ENOSPC abandons the attempt and sets store_state.no_space. The log then refuses records that do
+ * not fit, and store.c tries again when the disk has space. A lack of file descriptors or memory
+ * when opening the file is also transient: nothing was written, and writes wait for the next
+ * attempt. If an old file cannot be reused, or another program has removed the temporary file, the
+ * next attempt creates a new one. Other failures while preparing the file make the shard read-only
+ * (R4). */
 #include "node/store/log/prealloc.h"
 
 #include "node/store/format/manifest_keys.h"
@@ -85,7 +87,8 @@ static void start_step(struct prealloc *prealloc, uint8_t step, enum op_kind kin
     state_push_op(prealloc->shared, op, kind, PURPOSE_PREALLOC, prealloc);
 }
 
-/* Returns the size of a new file. The first segment is shorter by up to a half. */
+/* Returns the size of a new file. The first segment is randomly shorter by up to a half, if that
+ * half is at least FIRST_BYTES_MIN. */
 static uint64_t choose_size(struct store_state *shared)
 {
     uint64_t size = shared->options.segment_bytes;

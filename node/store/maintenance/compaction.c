@@ -28,9 +28,9 @@ static const uint64_t BULK_WAIT_NS = 3600000000000ull;
 static const uint64_t STARVED_NS = 100000000ull;
 enum {
     LOAD_WAIT_S = 3600,        /* reclustering waits this long for a load to end (`loaded_s`) */
-    BUSY_RECORDS_PER_S = 5000, /* above this client load, reclustering pauses */
+    BUSY_RECORDS_PER_S = 5000, /* above this load, reclustering pauses unless it is overdue */
     IDLE_RECORDS_PER_S = 100,  /* below this client load, compaction runs at the full rate */
-    QUIET_BYTES_PER_S = 65536, /* above this rate of client writes, no separation starts */
+    QUIET_BYTES_PER_S = 65536, /* above this write rate, only an overdue separation starts */
     BULK_BYTES_PER_S =
         2 << 20,            /* above this rate, clients fill segments faster than reclustering */
     RECLUSTER_SLOWDOWN = 4, /* divides the recluster rate while clients are active */

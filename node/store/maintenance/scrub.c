@@ -137,7 +137,7 @@ static bool verify_commit(struct scrub *scrub, uint8_t *bytes, const struct comm
         if (manifest_damage_known(&shared->manifest, scrub->segment, block.offset, BLOCK_HEADER))
             continue;
 
-        /* The cache may have this corrupt block, and it can drop only a whole segment's blocks. */
+        /* The cache may still have a copy of this block, so the segment's blocks are dropped. */
         for (uint32_t cursor = 0; !cache_invalidate_segment(*scrub->cache, scrub->slot, &cursor);)
             ;
         damage_add(shared, &damaged, scrub->slot, block.offset, KHO_ECHECKSUM, now);

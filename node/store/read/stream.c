@@ -1,9 +1,9 @@
 /* stream.c: one pass over the log, for a backfill or a scan (see stream.h).
  *
  * The iterator returns one block at a time, and its records are looked up in the index together. If
- * all are wanted, the block is forwarded straight from the read buffer. Otherwise the wanted
- * records are staged: copied to a buffer for repacking. Staged records are compressed when they
- * fill a block, and at the end of a page (one response of the stream).
+ * all are wanted, an LZ4 block of sufficient size is forwarded straight from the read buffer.
+ * Otherwise the wanted records are staged: copied to a buffer for repacking. Staged records are
+ * compressed when they fill a block, and at the end of a page (one response of the stream).
  *
  * Failure: if compaction reclaims the current segment, the stream moves on to the next one. A
  * transient read error, such as lack of memory, ends the page, and the client requests it again. */
@@ -202,8 +202,8 @@ static uint32_t replicas_of(const struct map *map, uint32_t collection)
     return c.replicas;
 }
 
-/* Keeps in `found` only the records that the requester selected, without consulting the index.
- * Returns their number. */
+/* Keeps in `found` only the records that the requester selected and whose values their writer has
+ * not compressed, without consulting the index. Returns their number. */
 static uint32_t keep_wanted(const struct stream *stream, struct record_liveness *found,
                             uint32_t count)
 {

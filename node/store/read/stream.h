@@ -4,9 +4,8 @@
  * Reading records one by one costs a block read per record, or a traversal of the index. A stream
  * reads each block once, with large reads, and skips the segments and regions that hold nothing of
  * its collection (summary.h). A record is wanted if the index points to it and the requester
- * selected its partition and collection. A block whose records are all wanted is
- * forwarded as stored, still compressed. The wanted records of other blocks are packed into new
- * blocks.
+ * selected its partition and collection. A block whose records are all wanted is normally forwarded
+ * as stored, still compressed. The wanted records of other blocks are packed into new blocks.
  *
  * A stream omits the following records without an error, and the client must list and read them
  * individually:

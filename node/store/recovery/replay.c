@@ -1,11 +1,12 @@
 /* replay.c: the prescan and the replay of the log at startup (see replay.h).
  *
- * Both passes read a segment commit by commit. If no commit starts at the current offset, they
- * advance one alignment unit at a time until the next valid header of this segment. The replay
- * remembers that gap, and whether it held only zeros. All blocks of an accepted commit are
- * verified. The intact blocks of a damaged commit are still used: after a corrupt block header, the
- * next one is searched for in steps of 64 bytes. Both searches pass over values, in which clients
- * cannot imitate the headers of an encrypted segment.
+ * The prescan reads the unsealed segments, and the replay reads the ranges that no loaded footer
+ * covers. Both go commit by commit. If no commit starts at the current offset, they advance one
+ * alignment unit at a time until the next valid header of this segment. The replay remembers that
+ * gap, and whether it held only zeros. All blocks of an accepted commit are verified. The intact
+ * blocks of a damaged commit are still used: after a corrupt block header, the next one is searched
+ * for in steps of 64 bytes. Both searches pass over values, in which clients cannot imitate the
+ * headers of an encrypted segment.
  *
  * Failure: recovery stops instead of guessing if there is no memory for the index or for a damage
  * marker. */
@@ -287,7 +288,7 @@ static bool each_gap_is_one_block(const struct replay *replay, const uint8_t *by
     return good + gaps == commit->blocks || (gaps == 0 && good + 1 == commit->blocks);
 }
 
-/* Inserts the records of a commit's intact blocks into the index, and reports corrupt blocks as
+/* Queues the records of a commit's intact blocks for the index, and reports corrupt blocks as
  * damage. `intact` is the result of commit_check(), which does not check authentication tags. A
  * wrong tag under a matching hash is never a torn write, so it is damage even in the last
  * commit. */
@@ -637,9 +638,9 @@ static int footers_begin(struct replay *replay)
     return error;
 }
 
-/* Checks the segment's header, and then starts loading its footers. A damaged header makes the
- * shard suspect. If the header has another identity or segment id, the file is marked as foreign,
- * and the next step treats it as missing. */
+/* Checks the segment's header, and then starts loading its footers. New damage in the header makes
+ * the shard suspect. If the header has another identity or segment id, the file is marked as
+ * foreign, and the next step treats it as missing. */
 static int segment_begin(struct replay *replay)
 {
     struct segment_header header;

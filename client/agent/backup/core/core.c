@@ -663,7 +663,8 @@ static bool choose_wait(struct backup_core *core)
     return choose(core, (struct backup_action){.kind = ACTION_WAIT, .until_ms = until_ms});
 }
 
-/* Enters the next stage of the round. Returns false if that stage has nothing to do. */
+/* Enters the next stage of the round, unless the pause between two rounds continues. Returns false
+ * if the new stage has nothing to do. */
 static bool choose_next_stage(struct backup_core *core)
 {
     KHO_ASSERT(core->task_count == 0);
@@ -672,7 +673,7 @@ static bool choose_next_stage(struct backup_core *core)
 
     switch (++core->round.stage) {
     case STAGE_LOAD:
-        /* A new round retries everything that has failed. */
+        /* A new round starts without failures, and retries the writes that have failed. */
         core->round.failed = false;
         core->writes.failed = 0;
         return choose_task(core, (struct backup_action){.kind = TASK_LOAD});

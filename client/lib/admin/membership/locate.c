@@ -29,8 +29,8 @@ struct locate {
 
 /* --- Causes ----------------------------------------------------------------------------------- */
 
-/* Returns the reason why a session of the endpoint has failed or is overdue, or 0 if all its
- * sessions are healthy. */
+/* Returns the reason why a session of the endpoint has failed or is overdue, or 0 if there is no
+ * such session. */
 static int endpoint_error(const struct endpoint *endpoint, struct kho_now now)
 {
     for (uint32_t shard = 0; shard < endpoint->shards; shard++) {

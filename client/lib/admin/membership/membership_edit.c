@@ -13,15 +13,15 @@
  * - The rebalance is rolled back, by cancelling a drain or by removing the joining node. Every
  *   write acknowledged during the rebalance also has a majority among the old replicas, so these
  *   can serve alone again at once (tests/model/mapchange.c).
- * - An unreachable node is replaced. The old replicas always have all data, so the set of new
- *   replicas may change (same model).
+ * - An unreachable node is replaced or drained. The old replicas always have all data, so the set
+ *   of new replicas may change (same model).
  *
  * A rise of the replica count is a round too. It appends nodes to all rows at once, and needs no
  * previous rows (map.h). Only a request for the old count rolls it back.
  *
  * A node that is drained or replaced stays in the map until it holds nothing, because it is a
  * source of the copying. A separate change then removes it. If it is the map authority, the change
- * that drains or replaces it also selects a new authority. */
+ * that drains or replaces it also selects a new authority, provided that another node is up. */
 #include "client/lib/admin/membership/membership_edit.h"
 
 #include <stdio.h>
@@ -220,7 +220,8 @@ static bool member_replaces_drained(const struct map *map, const struct member *
 }
 
 /* Computes the table that the edited list of nodes should have once all rounds are done. For a
- * replacement, the new node gets exactly the entries of the old one. */
+ * replacement, the new node gets exactly the entries of the old one, unless that has already been
+ * drained (member_replaces_drained()). */
 static int member_target_table(const struct client *client, const struct member *member,
                                const struct map_update_parts *parts, uint16_t *ret_table)
 {
@@ -341,8 +342,8 @@ static int member_start_round(struct client *client, struct member *member,
     size_t size = map_size(p), row = map_row_size(p->width);
     uint64_t capacity = size < signing_size_max(p) ? (signing_size_max(p) - size) / row : 0;
 
-    /* Even a nearly full map moves one partition per round, so that the rebalance makes
-     * progress. */
+    /* If the map has room for a row only in the reserve, one partition still moves per round, so
+     * that the rebalance makes progress. */
     uint64_t reserve = MEMBER_RESERVE_BYTES / row;
     capacity = capacity > reserve ? capacity - reserve : kho_min(capacity, 1u);
     uint64_t rows = member->partitions_max != 0 ? member->partitions_max : UINT64_MAX;
@@ -626,7 +627,8 @@ static int member_check_unreachable(struct client *client, uint32_t index, int e
 
 /* Decides whether a node may be replaced or drained during a rebalance. Returns 0 if the node is
  * unreachable and the new placement uses it, so that the rebalance would wait for it. Returns
- * KHO_EUNAVAILABLE if its reachability is not known yet, and otherwise KHO_EREBALANCING. */
+ * KHO_EUNAVAILABLE if its reachability is not known yet, -ENOMEM if memory runs out, and otherwise
+ * KHO_EREBALANCING. */
 static int member_check_allowed_in_rebalance(struct client *client, const struct member *member,
                                              const struct map_update_parts *parts,
                                              struct kho_now now)

@@ -123,7 +123,7 @@ static void admin_push(struct client *client, struct admin *admin, struct kho_no
 /* --- Updating the map ------------------------------------------------------------------------- */
 
 /* Selects a successor for a readmitted map authority: the first other node that is up and
- * connected. Returns -1 if there is none yet. */
+ * connected. Returns -1 if there is none yet. The only node of a cluster succeeds itself. */
 static int readmit_new_authority(struct client *client, uint32_t authority, struct kho_now now)
 {
     for (uint32_t i = 0; i < client->map.node_count; i++) {

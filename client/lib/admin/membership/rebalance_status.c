@@ -7,11 +7,11 @@
  * contact with the client that does the copying. While applications write, the counts also differ
  * by the writes in flight.
  *
- * A partition is blocked if too few old replicas can be listed, or if a joining replica is
- * unreachable, because the rebalance then cannot finish (R5; see unit_prove_moved() in
- * repair_partition.c). It is also blocked if it contains a record whose value no reachable replica
- * has. Only damage causes that, and damage sets a marker. The call therefore lists only partitions
- * with a damage marker, one at a time, and stops at the first such record. */
+ * A partition is blocked if too few old replicas can be listed, or if a joining replica or a quorum
+ * of the new placement cannot be reached, because the rebalance then cannot finish (R5; see
+ * unit_prove_moved() in repair_partition.c). It is also blocked if it contains a record whose value
+ * no reachable replica has. Only damage causes that, and damage sets a marker. The call therefore
+ * lists only partitions with a damage marker, one at a time, and stops at the first such record. */
 #include "client/lib/admin/membership/rebalance_status.h"
 
 #include "client/lib/admin/admin_call.h"

@@ -58,7 +58,8 @@ static int entries_delete(uint8_t *entries, uint16_t *count, const uint8_t *key,
     return -EALREADY;
 }
 
-/* Writes the id of each connected node's key into the new map. Returns 0 or -ENOMEM. */
+/* Writes the key id of each serving node into the new map, provided that the node can store a
+ * signed map and has a certificate for its name. Returns 0 or -ENOMEM. */
 static int security_record_keys(struct client *client, struct map_update_parts *parts,
                                 struct kho_now now)
 {

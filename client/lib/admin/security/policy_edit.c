@@ -36,7 +36,8 @@ int policy_edit(const struct map *map, const struct kho_policy *policy,
             return rc;
     }
 
-    /* The policy's entries overwrite those of the map, so whatever it lacks is removed. */
+    /* The policy's limits, auditors, revocations and grants overwrite those of the map, so any that
+     * it lacks are removed. */
     for (size_t i = 0; i < policy->limit_count; i++)
         map_limit_encode(&policy->limits[i], draft->entries.limits + i * MAP_LIMIT);
     for (size_t i = 0; i < policy->auditor_count; i++) {

@@ -18,7 +18,8 @@
  * Replicas remember the order in which they have refused the writers of a key, and tell each its
  * position. The pause then follows from that, so that the writers take turns.
  *
- * The first ballot for a generated key is unprepared: its record is proposed at once (R8.10).
+ * The first ballot for a generated key is usually unprepared: its record is proposed at once
+ * (R8.10).
  *
  * In an attested rewrite, the replicas sign their promises, and the proposal carries them
  * (proof.h). Such a promise does not block other writers, so it is never released.
@@ -385,7 +386,8 @@ enum ballot_outcome ballot_check_promises(struct client *client, struct key_op *
     if (ballot_is_unprepared(ballot))
         return BALLOT_SUCCEEDED;
 
-    /* A catch-up fails without all promises, whereas an erasure then goes on with a quorum. */
+    /* If a replica cannot promise any ballot, a catch-up fails, whereas an erasure goes on without
+     * it. If a promise is only late or refused, both wait or try another ballot. */
     if (ballot_wants_all(key_op) && ballot->promised != placements_all(key_op->placements) &&
         (!key_op->call->is_erasure || ballot_has_promises(key_op))) {
         enum ballot_outcome outcome = ballot_await_all(client, key_op, now);

@@ -19,8 +19,8 @@ void ballot_ask_clocks(struct client *client, struct key_op *key_op, struct kho_
 enum ballot_outcome ballot_check_clocks(struct client *client, struct key_op *key_op,
                                         struct kho_now now);
 
-/* Draws a ballot at the nodes' time `wall_ms`, and asks all replicas to promise it. Its `kind` and
- * its `bound` must be set. */
+/* Draws a ballot at the nodes' time `wall_ms`, and asks all replicas to promise it, unless it is
+ * unprepared (R8.10). Its `kind` and its `bound` must be set. */
 void ballot_prepare(struct client *client, struct key_op *key_op, uint64_t wall_ms,
                     struct kho_now now);
 /* Encodes the entry of a PREPARE request for one of the key op's replicas. */

@@ -13,7 +13,8 @@ enum catch_up_outcome {
 
 /* Returns true if a replica lacks the applied write, and none is known to refuse a rewrite. */
 bool catch_up_can_help(const struct key_op *key_op);
-/* Probes all replicas for the read of a catch-up, and sets `acks` to those that have the write. */
+/* Probes all replicas for the read of a catch-up, and sets `acks` to those that have the write. For
+ * an erasure, the outcome ignores the replicas that cannot respond. */
 enum catch_up_outcome catch_up_check(struct client *client, struct key_op *key_op,
                                      struct kho_now now);
 

@@ -12,7 +12,8 @@ void doubt_note_unanswered(struct replica_op *replica_op, int status);
 /* Notes that a running key op gives up its ballot, if it has one. That puts a write in doubt,
  * unless every request that has carried its proposal was definitely refused. */
 void doubt_note_ballot_end(struct key_op *key_op);
-/* Makes the read of a write in doubt find a version that is at least the ballot of its proposal. */
+/* Makes the read of a write that needs a verdict find a version that is at least the ballot of its
+ * proposal. */
 void doubt_begin_read(struct key_op *key_op);
 /* Decides from the record that was read whether the write in doubt was applied. */
 enum kho_outcome doubt_verdict(const struct client *client, const struct key_op *key_op);

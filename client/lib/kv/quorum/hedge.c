@@ -9,11 +9,11 @@
  * hedge_ms. Until latencies are known, it is hedge_ms. The reads of a late frame are sent to other
  * replicas.
  *
- * Hedges are paid from a budget: each new read adds 1, and each hedge costs HEDGE_COST. Hedges are
- * therefore at most 5 % of the reads, and an overload that makes every read late does not double
- * the load. A node that is completely silent for hedge_ms has probably failed, so its reads are
- * hedged regardless of the budget. A node that is much slower than the others is chosen last for a
- * while.
+ * Hedges are paid from a budget: each new read adds 1, and each hedge costs HEDGE_COST. Apart from
+ * a burst of HEDGE_BURST_MAX, such hedges are therefore at most 5 % of the reads, and an overload
+ * that makes every read late does not double the load. A node that is completely silent for
+ * hedge_ms has probably failed, so its reads are hedged regardless of the budget. A node that is
+ * much slower than the others is chosen last for a while.
  *
  * A large value always takes longer than that threshold, and reading it twice is expensive. A read
  * that may return one is therefore hedged only if the node is silent, or if nothing of it has
@@ -64,7 +64,8 @@ void hedge_note_large(struct client *client, const struct key_op *key_op, struct
     *hedge_large_until_ns(client, key_op) = now.mono_ns + HEDGE_LARGE_NS;
 }
 
-/* Returns true for the READ of an object's chunk, or in a collection that has had large values. */
+/* Returns true for the READ of an object's chunk, or of a value in a collection that has recently
+ * had large ones. */
 static bool hedge_may_be_large(struct client *client, const struct replica_op *replica_op,
                                struct kho_now now)
 {

@@ -6,7 +6,7 @@
 
 /* Fills a new client's hedge budget, which is a token bucket that limits the number of hedges. */
 void hedge_init(struct client *client);
-/* Adds a fraction of one hedge to the budget. Each read calls it once. */
+/* Adds a fraction of one hedge to the budget. A read calls it whenever it asks a quorum. */
 void hedge_budget_add(struct client *client);
 /* Notes that the key op receives a value that needs frames of its own. */
 void hedge_note_large(struct client *client, const struct key_op *key_op, struct kho_now now);

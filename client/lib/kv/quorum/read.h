@@ -40,14 +40,14 @@ static inline bool reader_has_record(const struct key_op *key_op, struct version
 
 /* Prepares the key op for a new read. */
 void reader_forget_record(struct key_op *key_op);
-/* Forgets the responses and asks a quorum. The read keeps the record that it holds. Returns true if
- * the votes of a quorum can be expected, so that there is nothing to check before the first
+/* Forgets the responses and asks a quorum. The read keeps the record that it holds. If it returns
+ * true, the votes of a quorum can be expected, so that there is nothing to check before the first
  * response. */
 bool reader_ask(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Probes every replica that has not been queried yet, if the key op is reading. */
 void reader_probe_all(struct client *client, struct key_op *key_op, struct kho_now now);
-/* Requests the record from one more replica, unless the read already has the highest reported
- * version. It also probes every replica that has not been queried yet. */
+/* Requests the record from one more healthy replica, if there is one, unless the read already has
+ * the highest reported version. It also probes every replica that has not been queried yet. */
 void reader_hedge(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Turns to another source, because this one cannot supply the record. It is still asked to vote. */
 void reader_replace_source(struct client *client, struct replica_op *replica_op,

@@ -23,7 +23,8 @@ static inline uint8_t replica_op_frame_flags(const struct replica_op *replica_op
     return replica_op->attested ? KHO_FRAME_ATTESTED : 0;
 }
 /* Records why the replica could not serve the request, for the result's detail and for the node's
- * counters and events. It has no effect on how the key op continues. */
+ * counters and events. It does not advance the key op, but a ballot or a catch-up may later consult
+ * the error. */
 void replica_op_note_error(struct client *client, struct replica_op *replica_op, int status);
 
 /* Returns true if the session is healthy: it is up and available, its key ops are not paused, and

@@ -97,7 +97,8 @@ static inline bool access_lasted(const struct access *access)
 size_t accesses_fold(struct access *accesses, size_t count);
 
 /* Calls that recur for as long as a cluster runs, and reveal no value: the feeds that have only
- * checked for changes, and the listings of maintenance. Each sender has one merged access. */
+ * checked for changes, and the listings of maintenance. A sender's calls of one kind on one
+ * collection share a merged access. */
 struct routines {
     struct access *accesses; /* owned */
     size_t count;

@@ -1,6 +1,6 @@
 /* files.c: maps the files of an archive into memory (files.h).
  *
- * The collector may commit while a reader works. Before a reader concludes that a file is missing
+ * The collector may commit while a reader works. Before a reader concludes that a volume is missing
  * or unexpected, it therefore reads the head again. */
 #include "client/ops/audit/archive/files.h"
 
@@ -150,7 +150,8 @@ int archive_read_maps(const char *dir, const struct checkpoint *head, const stru
 }
 
 /* Returns a checkpoint with only `first_volume` and `volume` set. They come from the file `head` as
- * it is now, or from the argument `head` if that file is unreadable or from another archive. */
+ * it is now, or from the argument `head` if that file is unreadable, is from another cluster, or is
+ * not signed by `owner`, which may be NULL. */
 static struct checkpoint current_volumes(const char *dir, const struct checkpoint *head,
                                          const struct archive_owner *owner)
 {

@@ -1,7 +1,8 @@
 /* index.c: builds and reads the index of a volume (index.h). It does no I/O.
  *
  * An index is built with a counting sort, which scans the volume twice. A node may have put any
- * bytes into a block, so a scan skips the entries that it cannot decode. */
+ * bytes into a block, so a scan skips the rest of a block from the first entry that it cannot
+ * decode. */
 #include "client/ops/audit/archive/index.h"
 #include "client/ops/base/memory.h"
 

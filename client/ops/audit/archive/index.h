@@ -90,7 +90,8 @@ bool items_scan(struct crypto_bytes items, size_t offset, index_row_fn fn, void 
 /* Returns the index of a volume, which the caller frees. */
 uint8_t *index_build(struct crypto_bytes volume, uint32_t number, size_t *ret_len);
 
-/* Returns false unless the header of an index is intact and belongs to this volume. */
+/* Returns false unless the index belongs to this volume, and its header and its bucket of events
+ * are intact. */
 bool index_open(struct crypto_bytes index, uint32_t number, size_t *ret_volume_len,
                 struct summary *ret_summary);
 /* Passes the rows of a bucket to `fn`. Returns false, without any row, if the bucket is damaged.

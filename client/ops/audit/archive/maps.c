@@ -35,7 +35,8 @@ static bool maps_have_id(const struct maps *maps, uint32_t id)
     return false;
 }
 
-/* Records when the collection's auditing was turned off or on. Returns true if it has changed. */
+/* Records when the collection's auditing was turned off or on. Returns true if that has added or
+ * changed a period. */
 static bool setting_add(struct maps *maps, const struct map_collection *collection,
                         uint64_t time_ms)
 {

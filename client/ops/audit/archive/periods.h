@@ -2,8 +2,8 @@
  *
  * Volumes are not ordered by time, because a node may deliver its log late. The file is therefore a
  * Fenwick tree: record n summarises the last k volumes up to n, where k is the largest power of two
- * that divides n. It only grows, and a search reads a few records for each volume that it needs.
- * A missing or damaged record rules nothing out, so the file may be deleted.
+ * that divides n. New records are appended, and a search reads a few records for each volume that
+ * it needs. A missing or damaged record rules nothing out, so the file may be deleted.
  *
  * Record n (32 bytes, at the offset 32 * (n - 1))
  *   off len field

@@ -1,5 +1,6 @@
 /* seal.h: seals the volumes that have ended. Sealing compresses a volume if FEATURE_ARCHIVE is on,
- * writes its index, and adds it to the file `periods`. A volume with an index never changes again.
+ * writes its index, and adds it to the file `periods`. Sealing does not change a volume that has an
+ * index.
  *
  * Readers accept a volume at each of these stages, so another thread can seal while the writer
  * appends. The writer must not remove volumes meanwhile. */
@@ -19,7 +20,8 @@ struct sealing {
 /* Takes what sealing_run() needs from an open writer. */
 void sealing_init(struct sealing *sealing, const struct writer *writer);
 /* Seals the volumes that the file `periods` lacks, and rebuilds the missing indexes of recent ones.
- * Returns 0, or the -errno of a write. The next run continues after an error or a crash. */
+ * Returns 0, -ESTALE if the directory has been replaced, or another -errno. The next run continues
+ * after an error or a crash. */
 int sealing_run(const struct sealing *sealing);
 
 #endif

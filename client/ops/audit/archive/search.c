@@ -1,9 +1,9 @@
 /* search.c: finds accesses and events in an archive (search.h).
  *
  * A search has three steps. It selects candidates from the rows of each volume, reads their entries
- * from the blocks, and merges those into accesses. It reads only the volumes of its period
- * (periods.h). Their indexes supply the rows, or the parts to scan for them. All parts of a volume
- * are scanned if it is the last one, or if its index is missing or damaged.
+ * from the blocks, and merges those into accesses. It skips the volumes that the file `periods`
+ * rules out (periods.h). The indexes of the others supply the rows, or the parts to scan for them.
+ * All parts of a volume are scanned if it is the last one, or if its index is missing or damaged.
  *
  * The search holds one part at a time, and folds the pages of listings and the routine calls
  * (access.h) as it goes. Its memory thus depends on the other calls that it finds, and not on the
@@ -394,8 +394,9 @@ static int position_compare(struct audit_key key, uint16_t partition,
                                       : key_fingerprint_compare(key.fingerprint, fingerprint);
 }
 
-/* Adds an access for a range, with the witnesses that it covers. It is `elsewhere` if it misses the
- * target, and `uncertain` if it covers only some of the target's fingerprints. */
+/* Adds an access for a range that matters to the search, with the witnesses that it covers. It is
+ * `elsewhere` if it misses the target, and `uncertain` if it covers only some of the target's
+ * fingerprints. */
 static void range_read(struct search *search, const struct search_target *target,
                        const struct audit_entry *entry, struct access access)
 {
@@ -668,7 +669,8 @@ static bool parts_read(struct search *search, struct crypto_bytes file, size_t l
         file_release_pages(file);
     }
 
-    /* If parts were skipped, they must end exactly where the volume does. */
+    /* The parts must cover `len`. If an index has selected among them, the last one must end
+     * exactly there. */
     return intact && end >= len && (parts == NULL || end == len);
 }
 
@@ -763,7 +765,8 @@ static void keys_attribute(struct search *search)
     }
 }
 
-/* Drops the keys of other groups, the entries outside the searched period, and duplicates. */
+/* Drops the keys of other groups, the entries outside their period (period_of()), and duplicates.
+ * Ranges that miss the target stay, because they show how much their calls have covered. */
 static void entries_filter(struct search *search)
 {
     struct access *all = search->accesses;

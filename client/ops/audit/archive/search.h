@@ -44,12 +44,12 @@ struct search {
     void *texts;         /* a tsearch() tree of the bodies that body_intern() has copied */
 };
 
-/* Reads the head and the maps. `dir` is borrowed. Returns 0, -errno, KHO_ECHECKSUM or KHO_EVERSION.
- * Call search_fini() in any case. */
+/* Reads the head and the maps. `dir` is borrowed. Returns 0, -errno, KHO_ECHECKSUM, KHO_EVERSION,
+ * KHO_EFEATURE or KHO_EUNSIGNED. Call search_fini() in any case. */
 int search_open(struct search *search, const char *dir);
 /* Adds a key, or the group of a key, in every collection that has ever had this name, and in all
  * others of their data sets: predecessors, successors and holds. Returns 0,
- * KHO_ENOCOLLECTION, or -EINVAL for a group if none of those collections has a separator. */
+ * KHO_ENOCOLLECTION, or -EINVAL for a group if none of those collections has groups. */
 int search_add(struct search *search, const char *collection, struct crypto_bytes key, bool group);
 /* Fills in the results. Call it once. */
 void search_run(struct search *search);

@@ -182,7 +182,7 @@ static int item_replay(struct replay *replay, struct crypto_bytes volume, const 
         return status;
 
     /* Flaws that the collector has recorded are gaps in the node's log. If the replay finds others,
-     * somebody has changed the archive since. */
+     * that is reported as a change to the archive. */
     chain_extend(chain, &judged);
     if (judged.flaws != stored->flaws) {
         struct gap_text message;
@@ -392,7 +392,8 @@ static void old_volumes_inspect(struct replay *replay, uint64_t now_ms)
     rotation->inspected_ms = now_ms;
 }
 
-/* Verifies the pending volumes, and keeps those that are not known to be intact. */
+/* Verifies the pending volumes, and keeps those that are still in the archive and not known to be
+ * intact. */
 static int pending_verify(struct replay *replay)
 {
     const struct checkpoint *head = &replay->result->head;

@@ -5,11 +5,11 @@
  * volume with the checkpoint, and commits again. The ended volume is sealed later (seal.h). A
  * volume is removed only after a head has recorded that.
  *
- * A crash or an error at any point leaves the previous head, and at most some bytes that it does
- * not cover. writer_open() discards those. The hashes always continue from the head and are never
- * recomputed from the files, so the writer never signs a change that somebody else has made to a
- * volume or to the maps. For the same reason it accepts only checkpoints with its own auditor's
- * name. */
+ * A crash or an error at any point leaves the previous head or the new one, and at most some bytes
+ * that it does not cover. writer_open() discards those. The hashes always continue from the head
+ * and are never recomputed from the files, so the writer never signs a change that somebody else
+ * has made to a volume or to the maps. For the same reason it accepts only checkpoints with its own
+ * auditor's name. */
 #include "client/ops/audit/archive/writer.h"
 
 #include <errno.h>
@@ -471,8 +471,8 @@ int writer_add_map(struct writer *writer, const struct map *map)
 }
 
 /* Adds a chain, marked as departed, for a data directory that no archived map lists. If a later map
- * lists it, writer_add_map() clears the mark. If UNCOLLECTED_MAX such chains exist already, it only
- * updates the time of the last one. */
+ * lists it, writer_add_map() clears the mark. If UNCOLLECTED_MAX such chains exist already, or the
+ * head is full, it only updates the time of the last one. */
 static void directory_add(struct writer *writer, const struct audit_directory *directory)
 {
     struct checkpoint *head = &writer->head;

@@ -49,9 +49,9 @@ int writer_add_map(struct writer *writer, const struct map *map);
 int writer_add_blocks(struct writer *writer, uint32_t chain, struct item *items, size_t count);
 /* Makes all appended data durable, and updates the `committed` sequence number of each chain. */
 int writer_commit(struct writer *writer);
-/* Ends the last volume if it began on an earlier day, and removes the volumes that ended more than
- * `retention_s` before `cluster_ms`, which comes from kho_cluster_time(). If either argument is 0,
- * no volume is removed. */
+/* Ends the last volume if it has blocks and began on an earlier day (UTC), and removes the volumes
+ * that ended more than `retention_s` before `cluster_ms`, which comes from kho_cluster_time(). If
+ * either argument is 0, no volume is removed. */
 int writer_expire(struct writer *writer, uint32_t retention_s, uint64_t cluster_ms);
 
 #endif

@@ -2,7 +2,8 @@
  *
  * The volumes are read from the last one backwards, up to one that began before the period. A
  * shard's log has a gap before a block with flaws, and after the time up to which it is collected.
- * A note that the collection's auditing was turned off or on makes the time before it a gap. */
+ * A note that the collection's auditing was turned off or on makes the time before it a gap, unless
+ * the note is later than the period. */
 #include "client/ops/audit/archive/writes.h"
 
 #include <unistd.h>
@@ -166,7 +167,7 @@ static bool actor_is(const struct audit_entry *entry, const char *text)
     return kho_bytes_equal(entry->actor, entry->actor_len, text, strlen(text));
 }
 
-/* `write` has the entry's time and client. */
+/* Passes the entry's successful writes to `visit`. `write` has the entry's time and client. */
 static void entry_read(const struct audit_entry *entry, struct logged_write write,
                        logged_write_fn visit, void *arg)
 {

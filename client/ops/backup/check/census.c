@@ -1,17 +1,18 @@
 /* census.c: see census.h. A point's sample is sorted, and merged with that of the census.
  *
  * A record may go once its expiry time has passed. That time never falls, so a shorter retention
- * excuses nothing. Other deletions add to the deficit, and new records reduce it. The deficit does
- * not fade, so it also reveals slow deletion. A gap excuses only as many missing records as the
- * collection's usual deletions could explain.
+ * excuses nothing. Other deletions add to the deficit, and new records reduce it. The deficit fades
+ * only as fast as the remaining records expire, so it also reveals slow deletion. A gap excuses
+ * only as many missing records as the collection's usual deletions could explain.
  *
  * A chain has no deletions of chunks, so they get no entries of their own. Instead, a point has
  * each head with its chunks, under one version (follower.h). An object that was whole must stay so.
  *
- * The turnover reveals junk that takes the place of records. Each value that is replaced or deleted
- * adds its age. N records together grow older by N seconds per second, so no steady load can add
- * more than that, however heavy it is. The turnover drains at that rate. That balance needs a value
- * to age only while the census counts it, so a new value's age begins at its point. */
+ * The turnover reveals junk that takes the place of records. A value that is replaced or deleted
+ * before its expiry time adds its age, up to AGE_MAX_S. N records together grow older by N seconds
+ * per second, so no steady load can add more than that, however heavy it is. The turnover drains at
+ * that rate. That balance needs a value to age only while the census counts it, so a new value's
+ * age begins at its point. */
 #include "client/ops/backup/check/census.h"
 
 #include <stdlib.h>

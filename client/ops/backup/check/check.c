@@ -95,8 +95,8 @@ static bool rules_are_kept(struct check *check, const struct point_reader *reade
     return kept;
 }
 
-/* Returns 1 if a point has something that exists nowhere else, 0 if it has not, or an error.
- * `newer_cluster` is the cluster of the next point, and receives that of this one. */
+/* Returns 1 if a point may have something that the points that stay lack, 0 if it has not, or an
+ * error. `newer_cluster` is the cluster of the next point, and receives that of this one. */
 static int is_necessary(struct check *check, const struct catalog_entry *entry,
                         uint8_t newer_cluster[16], struct ops_error *error)
 {
@@ -463,8 +463,8 @@ static void check_collection(struct check *check, const struct catalog_entry *fi
         if (link_is_suspect)
             rc = catalog_previous(&check->catalog, entry, &point, &previous, &failure);
 
-        /* Only the job sets `damaged`, so any other caller must tell it. One finding covers the
-         * rest of its chain. */
+        /* Only the job sets `damaged`, so for any other caller the damage is saved as a finding,
+         * which the job reads. One finding covers the rest of its chain. */
         if (backup->damaged == NULL && (restorable || entry->full || entry == first))
             check_notify_job(backup->dir, entry, rc, backup->observer);
 
@@ -489,9 +489,10 @@ static void check_collection(struct check *check, const struct catalog_entry *fi
         }
     }
 
-    /* A collection that was dropped or renamed long ago loses all points of this name. That never
-     * applies to the policy (id 0) or to a ledger, which must outlive dropped collections.
-     * Otherwise, the newest full point that is old enough stays, with all later points. */
+    /* If a collection was dropped or renamed long ago, prune() may remove all points of this name.
+     * That never applies to the policy (id 0) or to a ledger, which must outlive dropped
+     * collections. Otherwise, the newest full point that is old enough stays, with all later
+     * points. */
     bool is_of_rules = point.collection_id == 0 || point.kind == KHO_COLLECTION_LEDGER;
     if (restorable && prunes && !is_of_rules &&
         (is_long_gone(check, &point) || is_long_renamed(check, &point)))
@@ -553,8 +554,8 @@ int check_backups(const struct check_options *options, struct ops_error *error)
         rc = check.canceled ? ops_fail(error, KHO_ECANCELED, "the check was cancelled") : 0;
     }
 
-    /* Report a read that failed during the pruning only if all points have passed the verification,
-     * which would otherwise have reported the damage already. */
+    /* Report a read that failed during the pruning only if all points have passed the verification.
+     * Otherwise, the same damage could be reported twice. */
     if (rc == 0 && !check.any_failed)
         note_obstacle(&check, check.unread.status, &check.unread);
     if (rc == 0 && check.postponed)

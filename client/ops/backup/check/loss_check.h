@@ -1,5 +1,6 @@
 /* loss_check.h: compares the new points of a backup directory with the earlier ones, and raises an
- * alarm (alarm.h) if the cluster has lost data. It reads each point once, and asks no cluster. */
+ * alarm (alarm.h) if the cluster has lost data. It normally reads each point once, and asks no
+ * cluster. */
 #ifndef KHO_CLIENT_OPS_BACKUP_CHECK_LOSS_CHECK_H
 #define KHO_CLIENT_OPS_BACKUP_CHECK_LOSS_CHECK_H
 
@@ -8,10 +9,10 @@
 /* Checks all collections and holds. It reads `lanes` files at a time, or the default if that is 0.
  * Of the options, it uses `dir`, `keyring`, `damaged`, `is_damaged`, `proceed` and `observer`. With
  * `interim`, it stops before any full point. With `damaged`, it also reads the ledgers' new points.
- * Returns 0, -EBUSY if another check is running, KHO_ECANCELED or -errno. After an error, an alarm
- * may be missing, so prune nothing. */
+ * Returns 0, -EBUSY if another check is running, KHO_ECANCELED, KHO_EDAMAGED if the saved
+ * thresholds are damaged, or -errno. After an error, an alarm may be missing, so prune nothing. */
 int loss_check_run(const struct backup_options *options, unsigned lanes, struct ops_error *error);
-/* Returns true if the directory has ever had such a check. */
+/* Returns true if the directory has ever had such a check, or if that is unknown. */
 bool loss_check_is_used(const char *dir);
 
 #endif

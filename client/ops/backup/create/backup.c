@@ -4,16 +4,16 @@
  * It first copies the rules, which are the policy and the ledgers, and then the other collections.
  * The policy of each point is therefore also in a point of POLICY_POINTS.
  *
- * A backup point holds one round of the collection's feed. An incremental point starts at the
- * previous point's cursor, and a full one at the beginning. dump.c writes its files. Then a
+ * A backup point holds one or more rounds of the collection's feed. An incremental point starts at
+ * the previous point's cursor, and a full one at the beginning. dump.c writes its files. Then a
  * report in kho.health tells `kho status` about it.
  *
- * A full point can take days, so it unlocks the directory, and other backups extend the old chain
- * meanwhile. At its end, it takes the lock and the next number. If it has been overtaken, it reads
- * another round, so that it is never older than its predecessor.
+ * A full point of an ordinary collection can take days, so it unlocks the directory, and other
+ * backups extend the old chain meanwhile. At its end, it takes the lock and the next number. If it
+ * has been overtaken, it reads another round, so that it is never older than its predecessor.
  *
  * Failure: a point that is not complete never gets its name, so no failure can damage a chain. If
- * one collection fails, its report says so, and the others are still backed up. */
+ * one collection fails, that is reported, and the others are still backed up. */
 #include "client/ops/backup/create/backup.h"
 
 #include <errno.h>
@@ -37,8 +37,8 @@
 #include "client/ops/policy/entries.h"
 #include "client/ops/repair/purge_delay.h"
 
-/* A ledger can get a point per minute, so chains are limited in length too. A job reads all headers
- * of a chain only once per CHAIN_CHECK_POINTS. */
+/* A ledger can get a point per minute, so chains are limited in length too. A job normally reads
+ * all headers of a chain only once per CHAIN_CHECK_POINTS. */
 enum { POLL_MS = 250, CHAIN_POINTS_MAX = 4096, CHAIN_CHECK_POINTS = 72 };
 enum { SHORT_ROUND_MS = 60000, RULES_WAIT_MS = 15000 };
 /* A cursor is valid only for the collection's --keep-deletes, which is one day by default. So a
@@ -697,7 +697,8 @@ static int back_up_kind(struct backup *backup, enum kho_collection_kind kind,
 
 /* --- Backing up the cluster ------------------------------------------------------------------- */
 
-/* Writes a point of the policy, unless the latest one has the same policy and master key. */
+/* Writes a point of the policy, unless the latest one is intact, and has the same cluster, policy,
+ * additions and master key. */
 static int back_up_policy(struct backup *backup, struct ops_error *error)
 {
     const struct catalog_entry *last = catalog_find(backup->catalog, POLICY_POINTS, 0);
@@ -839,7 +840,7 @@ int backup_run(const struct target *target, const struct backup_options *options
     if (rc == 0 && !rules_only)
         report_part(&backup, HEALTH_KEY_HOLDS, backup.failures[KHO_COLLECTION_HOLD], 0);
 
-    /* A failure of the whole backup is one of each collection. */
+    /* A failure of the whole backup goes into the report of each selected ordinary collection. */
     bool failed = rc != 0 && rc != -EBUSY && rc != KHO_ECANCELED;
     for (size_t i = 0; failed && i < backup.policy.collection_count; i++) {
         const struct kho_collection_info *collection = &backup.policy.collections[i];

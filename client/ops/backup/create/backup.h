@@ -20,7 +20,7 @@ struct backup_options {
     bool full;              /* start new chains */
     uint64_t full_every_ms; /* start a new chain once its full point is this old; 0 for never */
     /* A job looks for a collection's changes whenever another `every_ms` has passed since its
-     * latest point, and writes no point if there are none. It has already done so up to
+     * latest point, and normally writes no point if there are none. It has already done so up to
      * `checked_ms`, which may be 0. A ledger or a policy that has changed is always copied. */
     uint64_t every_ms, checked_ms;
     /* This backup interrupts other work of a job. It takes no full point of an ordinary collection,

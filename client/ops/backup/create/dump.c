@@ -6,8 +6,9 @@
  * ends with a whole new round, so the point has all writes from before that attempt too.
  *
  * A point begins with a single stream, so a small one needs no threads, and is a single file. If a
- * round turns out to be large, that stream ends its piece, and each lane continues its cursor. When
- * all lanes have caught up, the single stream goes on with the oldest of their cursors.
+ * round turns out to be large and several threads are allowed, that stream ends its piece, and each
+ * lane continues its cursor. When all lanes have caught up, the single stream goes on with the
+ * oldest of their cursors.
  *
  * Failure: the point exists only once its last file has its name. */
 #include "client/ops/backup/create/dump.h"
@@ -106,8 +107,9 @@ static int end_round(struct stream *stream)
     return rc < 0 ? rc : 0;
 }
 
-/* Is called for the single stream within a round. The pages of a survey (R9.7) are empty, so a
- * large collection is divided before its scan has begun. */
+/* Divides the single stream into lanes and delays the purge, once it has read enough for that. The
+ * pages of a survey (R9.7) are empty, so a large collection is divided before its scan has
+ * begun. */
 static void consider_size(struct stream *stream)
 {
     struct writing *writing = stream->writing;
@@ -173,8 +175,8 @@ static int write_records(struct stream *stream, struct point_indexer *indexer)
     }
     ops_progress(stream->observer, NULL);
 
-    /* After a stop or a transient error, the file becomes a piece, so that the next attempt can
-     * continue from it. */
+    /* After a stop or a transient error, a file that has advanced the cursor becomes a piece, so
+     * that the next attempt can continue from it. */
     if (!may_end || stream->unwritable || (rc != KHO_ECANCELED && !copy_is_transient(rc)))
         return rc;
     stream->interruption = rc;
@@ -519,9 +521,9 @@ int dump_run(const struct dump *dump, struct ops_error *error)
     if (point->pieces > 0)
         delay_purge(&writing);
 
-    /* The single stream ends early if a round is large, and sets point->lanes. The lanes then read
-     * that round, and the single stream takes over again. A point of the policy has no records, so
-     * its stream is complete from the start. */
+    /* The single stream may end early if a round is large, and then sets point->lanes. The lanes
+     * then read that round, and the single stream takes over again. A point of the policy has no
+     * records, so its stream is complete from the start. */
     do {
         struct stream single = {.writing = &writing,
                                 .remote = dump->remote,

@@ -1,8 +1,8 @@
 /* catalog.c: see catalog.h.
  *
- * The directory has no index that could disagree with it. File names say which points exist, and
- * each header names the point that it follows. A point gets its name only after it has been synced,
- * so readers need no lock against a backup.
+ * The directory has no list of its points that could disagree with it. File names say which points
+ * exist, and the header of an incremental point names the point that it follows. A point gets its
+ * name only after it has been synced, so readers need no lock against a backup.
  *
  * Failure: the kernel releases the lock of a backup that is killed, and the next backup removes its
  * partial file. */
@@ -267,8 +267,8 @@ int catalog_number_pieces(const struct catalog *catalog, const struct point *poi
         if (rc != 0)
             break;
 
-        /* A small piece has no index. Each piece is synced by itself, so that a power cut keeps the
-         * order of the renames. */
+        /* A small piece has no index. The directory is synced after each piece, so that a power cut
+         * keeps the order of the renames. */
         rc = rename_file(catalog_index_path(unfinished, i), catalog_index_path(path, i));
         if (rc == 0 || rc == -ENOENT)
             rc = directory_sync(catalog->dir);
@@ -622,8 +622,8 @@ static int visit_blocks(struct catalog_file *file, const struct visitor *visitor
         features_lacking(&saved.additions, FEATURE_USERS, reader->point.collection_id))
         return ops_fail(error, KHO_EFEATURE, "%s: %s", file->path, kho_strerror(KHO_EFEATURE));
 
-    /* With an index, only the blocks that it lists are read. Otherwise, all are read until the
-     * reader returns 0. */
+    /* If only some records are wanted and the index is usable, only the blocks that it lists are
+     * read. Otherwise, all are read until the reader returns 0. */
     const bool indexed = search_index(file, visitor, &offsets);
     struct point_block *block = abort_if_null(malloc(sizeof *block));
     block->raw = (struct point_buffer){0};

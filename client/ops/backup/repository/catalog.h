@@ -54,7 +54,8 @@ enum catalog_lock catalog_lock_of(const char *collection);
 /* Takes a lock. Returns a file descriptor that holds it until it is closed, -EBUSY or -errno. */
 int catalog_lock(const char *dir, enum catalog_lock lock, struct ops_error *error);
 /* Like catalog_init(), for a backup. It creates the directory if necessary, locks it against other
- * backups (-EBUSY), and removes the files that an interrupted backup has left. */
+ * backups (-EBUSY), and removes the temporary files of points that were interrupted under this
+ * lock. */
 int catalog_init_locked(struct catalog *catalog, const char *dir, const struct keyring *keyring,
                         enum catalog_lock lock, struct ops_error *error);
 /* Like catalog_init(), but no point is pruned until catalog_fini(). It waits for a removal that is
@@ -129,7 +130,8 @@ int catalog_read_piece(const struct catalog_entry *entry, const struct point *po
                        catalog_visit_fn visit, void *arg, const struct ops_observer *observer,
                        struct ops_error *error);
 struct ledger;
-/* Adds the entries in a point of a ledger to `ledger`. Returns 1 if that has changed it, else 0. */
+/* Adds the entries in a point of a ledger to `ledger`. Returns 1 if that has changed it, 0 if it
+ * has not, or an error. */
 int catalog_add_to_ledger(const struct catalog_entry *entry, struct ledger *ledger,
                           struct ops_error *error);
 /* Checks that `point`, the header of the incremental backup `entry`, continues the previous catalog

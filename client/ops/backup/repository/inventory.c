@@ -1,6 +1,7 @@
 /* inventory.c: see inventory.h.
  *
- * A service has written the directory, so a policy counts only once trust.h has accepted it.
+ * A service has written the directory, so a policy's rules of access count only once trust.h has
+ * accepted it.
  *
  * Failure: an old point that is damaged must not block a recovery. But to go on without the latest
  * policy or without a part of a ledger would bring back withdrawn grants and erased records. The

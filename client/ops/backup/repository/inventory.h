@@ -51,7 +51,8 @@ int inventory_init_until(struct inventory *inventory, const char *dir,
 void inventory_fini(struct inventory *inventory);
 
 /* Verifies the policies against the target's CAs, and finds the heads. Fails with KHO_EUNSIGNED if
- * the rules cannot be verified or enforced in the target, unless `without_rules` is set. */
+ * the rules cannot be verified or enforced in the target, unless `without_rules` is set or the
+ * target itself has written to the directory. */
 int inventory_judge(struct inventory *inventory, struct connection *connection, bool without_rules,
                     struct ops_error *error);
 /* Returns the head that says what has become of a data set, or NULL. That is the newest one whose
@@ -69,8 +70,9 @@ const struct catalog_entry *inventory_latest(const struct inventory *inventory, 
 /* Does the same among the points that ended before a time. The time 0 allows all. */
 const struct catalog_entry *inventory_latest_before(const struct inventory *inventory,
                                                     uint64_t dataset, uint64_t before_ms);
-/* Adds the entries of all points of the data set's ledgers. The cluster's own ledger is no
- * substitute, because an admin can remove entries from it. Returns 0 or an error of the catalog. */
+/* Adds the entries of all points of the data set's ledgers, unless an admin has distrusted those.
+ * The cluster's own ledger is no substitute, because an admin can remove entries from it. Returns 0
+ * or an error of the catalog. */
 int inventory_load_ledger(const struct inventory *inventory, uint64_t dataset,
                           struct ledger *ledger, struct ops_error *error);
 /* A moment in the backups of a cluster, by the clock of their machine and by that of the nodes. */

@@ -38,7 +38,8 @@ static bool block_cb(void *arg, const struct point_block *block)
 }
 
 /* Verifies the next file that no lane has taken, until none is left. The point's last file follows
- * its pieces. The lock keeps the callbacks from running concurrently. */
+ * its pieces. The callbacks `skips` and `verified` run under the lanes' lock, but `visit` runs
+ * without it, in several lanes at once. */
 static int lane_work(struct lane *lane, void *arg, struct ops_error *error)
 {
     struct checking *checking = arg;

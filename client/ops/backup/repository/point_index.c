@@ -3,7 +3,8 @@
  * A run is as large as the file is so far, within bounds, so that a small point needs little
  * memory. The filters are written as the blocks end, and only the table stays in memory.
  *
- * Failure: a search authenticates all that it relies on before it returns any block. */
+ * Failure: a search verifies the table and the filters that it uses before it returns any block.
+ * They are authenticated if the point is encrypted, and otherwise have checksums. */
 #include "client/ops/backup/repository/point_index.h"
 
 #include <errno.h>

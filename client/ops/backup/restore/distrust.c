@@ -9,7 +9,8 @@
 
 #include "client/ops/cluster/collection.h"
 
-/* Returns the policy in a point. If that cannot be read, it warns and returns an empty one. */
+/* Returns the policy in a point. It is empty if `entry` is NULL or cannot be read. A point that
+ * cannot be opened causes a warning. */
 static struct kho_policy policy_in(const struct restore_plan *plan,
                                    const struct catalog_entry *entry)
 {

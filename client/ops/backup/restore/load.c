@@ -1,6 +1,7 @@
 /* load.c: see load.h. The points are read from the oldest to the newest. Each lane takes the next
- * block, and has several in flight. A block whose write fails is repeated a few times. The journal
- * has the position before the oldest block in flight, so it does not depend on the lanes.
+ * block, and has several in flight. A write that fails with a transient error is repeated a few
+ * times. The journal has the position before the oldest block in flight, so it does not depend on
+ * the lanes.
  *
  * In another order, a restore that takes over a day could purge a tombstone before the key's older
  * record arrives, and the deleted record would reappear. A stalled lane cannot cause that, because

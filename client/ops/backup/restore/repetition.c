@@ -74,7 +74,7 @@ static int read_options(struct restore_plan *plan, struct restore_options *ret_o
     return 0;
 }
 
-/* Returns true if --no-rules leaves out rules that the cluster could have adopted. */
+/* Returns true if `without_rules` leaves out rules that the cluster could have adopted. */
 static bool declines_rules(const struct restore_plan *plan)
 {
     return plan->options->without_rules && plan->inventory.signed_by != NULL;

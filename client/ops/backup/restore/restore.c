@@ -230,7 +230,7 @@ static int after_switch(struct restore_plan *plan, struct restore_item *item,
 
 /* --- The switch ------------------------------------------------------------------------------- */
 
-/* Makes all collections that have their final names LIVE, in one change of the map. */
+/* Makes the restored collections that have their final names LIVE, in one change of the map. */
 static int make_live(struct restore_plan *plan, struct ops_error *error)
 {
     struct connection *connection = plan->remote.connection;
@@ -261,7 +261,8 @@ static int make_live(struct restore_plan *plan, struct ops_error *error)
 }
 
 /* Backs up the collection that a restore by time is about to replace. Services may have written to
- * it during the confirmation and the copy, and the trash keeps those writes only for a week. */
+ * it during the confirmation and the copy, and the trash keeps those writes only for a limited
+ * time. */
 static void save_replaced(struct restore_plan *plan, const struct restore_item *item, uint32_t id)
 {
     const struct restore_options *options = plan->options;
@@ -357,7 +358,8 @@ int restore_run(struct restore_plan *plan, struct ops_error *error)
         ops_fail(error, rc, "the collections are restored, but %s could not be removed: %s",
                  RESTORE_JOURNAL, ops_strerror(rc));
 
-    /* After a failure, a single collection's copy stays only if the next run can continue it. */
+    /* After a failure, a single collection's copy is dropped, unless the restore was merely
+     * interrupted and the next run can continue it. */
     if (rc != 0 && is_whole(plan))
         ops_detail(error, "run the command again to continue the restore");
     else if (staged && plan->items[0].copied.point != NULL &&

@@ -469,7 +469,8 @@ static int write_object(struct restore_keys *keys, struct restored_key *key,
     rc = rc != 0 ? rc : head_commit(&keys->store, name_of(key), head, &options);
     key->committed = rc == 0;
 
-    /* Somebody has written or erased the object since the plan. That affects only this key. */
+    /* These errors mean that the object has changed since the plan, or that its upload was ended.
+     * That affects only this key. */
     if (rc == -ESTALE || rc == KHO_ECHANGED || rc == KHO_ENOUPLOAD)
         key->action = KEY_CHANGED;
     return key->action == KEY_CHANGED ? 0 : fail(key, rc, error);

@@ -4,8 +4,8 @@
  * FILLING. The whole cluster is restored under the final names. A single collection is filled under
  * a temporary name, so that it never writes to an existing collection.
  *
- * Failure: all that can be refused is refused here, before the first change. That includes a
- * damaged ledger. Only the blocks of the other points are verified later. */
+ * Failure: the plan refuses what it can foresee, before anything is restored. That includes a
+ * damaged ledger. The blocks of the other points are verified later. */
 #include "client/ops/backup/restore/restore_plan.h"
 
 #include <errno.h>
@@ -284,7 +284,8 @@ static int plan_listed(struct restore_plan *plan, const struct inventory_head *h
     if (rc == 0 && item->action == RESTORE_COPY && existing != NULL && resumes)
         rc = restore_journal_read(plan, item, existing->id, error);
 
-    /* The journal shows that an earlier run has copied all blocks of the chain's last point. */
+    /* The copy is finished if the journal shows that an earlier run has copied all blocks of the
+     * chain's last point. */
     if (last != NULL && item->copied.point == item->chain.last && item->copied.blocks == UINT64_MAX)
         item->action = RESTORE_FINISHED;
 
@@ -733,8 +734,8 @@ static int load_ledgers(struct restore_plan *plan, struct restore_item *item, st
     size_t count = 0;
     uint64_t named = ledger_dataset_of(connection, item->name);
 
-    /* Ledgers grow for ever, so those in the target are left out if no collection will be
-     * filled. */
+    /* Ledgers grow for ever, so those in the target are left out if no collection will be filled,
+     * unless erasures are distrusted or the name has another data set. */
     item->ledger_partial = (plan->options->plan_only || plan->options->keys_only) &&
                            item->trusted == NULL && (named == 0 || named == item->settings.dataset);
 
@@ -746,8 +747,8 @@ static int load_ledgers(struct restore_plan *plan, struct restore_item *item, st
 
     int rc = 0;
     for (size_t i = 0; rc == 0 && i < count; i++) {
-        /* If erasures are distrusted, the target's ledgers may have the thief's entries. Only the
-         * saved ones count then. */
+        /* If erasures are distrusted, the target's ledgers may have the thief's entries. For the
+         * item's family of data sets, only the saved ones count then. */
         bool distrusted =
             item->trusted != NULL && lineage_same_family(datasets[i], item->settings.dataset);
         if (!distrusted && !omits(item, datasets[i]))
@@ -755,8 +756,8 @@ static int load_ledgers(struct restore_plan *plan, struct restore_item *item, st
         if (rc == 0)
             rc = load_saved(plan, item, datasets[i], ledger, error);
 
-        /* Entries that are ahead of this machine's clock were refused. That clock may be slow, so
-         * they are loaded once more with the cluster's time as the limit. */
+        /* Entries may have been refused because they are ahead of this machine's clock. That clock
+         * may be slow, so they are loaded once more with the cluster's time as the limit. */
         if (rc == 0 && ledger->refused > 0 && ledger->date_ms == 0) {
             ledger->date_ms = kho_max(connection_date_ms(connection), wall_clock_ms());
             ledger->refused = 0;

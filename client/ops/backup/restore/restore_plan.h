@@ -85,7 +85,7 @@ struct restore_plan {
     size_t item_count;
     struct kho_policy wanted;  /* what the restore adds to the target's policy */
     struct policy_plan policy; /* the resulting changes */
-    /* These two are set if restore_distrusts(). */
+    /* The first three are set if restore_distrusts(). */
     uint64_t trusted_ms;     /* all erasures before this time are kept */
     struct kho_policy later; /* has only the revocations that are ignored */
     bool has_new_revocation; /* the target has one that the trusted points lack */
