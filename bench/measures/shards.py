@@ -24,11 +24,11 @@ def sharded_cluster(bench, count, shards):
     return bench.cluster("--nodes", count, "--shards", shards, "--memory", "2G")
 
 
-def audited_load(nodes, *arguments, seconds=4):
-    """Runs kho-bench, and returns its rows by name. The warm-up is as long as the measurement, so that it covers
-    the handshakes with all shards. There is only one interval, because each asks every shard for its statistics."""
+def audited_load(nodes, *arguments, seconds=4, warmup=4):
+    """Runs kho-bench, and returns its rows by name. The warm-up must cover the handshakes with all shards, and fill the
+    pool of keys for appends. There is only one interval, because each asks every shard for its statistics."""
     return run_load(f"{nodes.programs}/kho-bench", *arguments, "--cluster", nodes.cluster, "--audit",
-                    "--certs", admin_certs(nodes), "--warmup", seconds, "--seconds", seconds, "--interval", seconds)
+                    "--certs", admin_certs(nodes), "--warmup", warmup, "--seconds", seconds, "--interval", seconds)
 
 
 def cpu_us(nodes, *command):
@@ -89,7 +89,7 @@ def small_call_costs(bench, count, shards):
     after bulk work would count as their CPU time."""
     with sharded_cluster(bench, count, shards) as nodes:
         await_segments(nodes)
-        return {call: audited_load(nodes, *arguments.split(), seconds=4 * bench.size)
+        return {call: audited_load(nodes, *arguments.split(), seconds=4 * bench.size, warmup=12 * bench.size)
                 for call, arguments in SMALL_CALLS.items()}
 
 
