@@ -112,6 +112,15 @@ static const char *part_end(const char *at)
     return at;
 }
 
+/* Returns true if one of the parameters in `value` begins with `start`, in any case. */
+static bool has_parameter(const char *value, const char *start)
+{
+    for (const char *at = value; *at != '\0'; at = part_end(at))
+        if (strncasecmp(at + strspn(at, ";" BLANKS), start, strlen(start)) == 0)
+            return true;
+    return false;
+}
+
 const char *header_parameters_encode(struct s3_request *request, const char *value)
 {
     if (is_ascii(value, strlen(value)))
@@ -131,7 +140,7 @@ const char *header_parameters_encode(struct s3_request *request, const char *val
             char *name = to;
             to = stpcpy(mempcpy(to, at, name_len), "*=");
             /* If the header has that form already, it must not get it twice. */
-            extended = strcasestr(value, name + strspn(name, ";" BLANKS)) == NULL;
+            extended = !has_parameter(value, name + strspn(name, ";" BLANKS));
             to = extended ? stpcpy(to, xml_is_utf8(at, len) ? "UTF-8''" : "ISO-8859-1''") : name;
             at += extended ? name_len + 1 : 0;
         }

@@ -84,6 +84,7 @@ def test_only_valid_words_with_more_than_ascii_are_decoded(site):
 def test_standard_headers_are_ascii_too(site):
     for stored, sent in [('inline; filename="Huế; \\"1.pdf"; a=b',
                           "inline; filename*=UTF-8''Hu%E1%BA%BF%3B%20%221.pdf; a=b"),
+                         ("inline; name=é; filename*=UTF-8''e", "inline; name*=UTF-8''%C3%A9; filename*=UTF-8''e"),
                          ("inline; filename=é; filename*=UTF-8''e", "inline; filename=%C3%A9; filename*=UTF-8''e"),
                          ("é", "%C3%A9")]:
         store(site, "d", {"content-disposition": stored})
