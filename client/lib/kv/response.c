@@ -465,6 +465,7 @@ static bool request_frame_read_response(struct client *client, struct request_fr
         int used = request_frame_read_entry(client, frame, suspect, body, len, now);
         if (used < 0)
             return false;
+        frame->responded++;
         body += used;
         len -= (size_t)used;
     }
