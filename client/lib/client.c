@@ -291,6 +291,7 @@ void client_tick(struct client *client, struct kho_now now)
     relay_tick(client, now);
     sessions_tick(client, now);
     routing_tick(client, now);
+    append_keys_discard_stale(client, now);
 }
 
 /* Queues the CLIENT_CAPACITY result if it was requested, at most half of `inflight_bytes_max` is in
@@ -397,6 +398,7 @@ uint64_t client_deadline(const struct client *client)
     at = kho_min(at, kho_min(client->trust_due_ns, client->writes_due_ns));
     at = kho_min(at, kho_min(epoch_deadline(client), relay_deadline(client)));
     at = kho_min(at, write_window_deadline(&client->write_window));
+    at = kho_min(at, append_keys_deadline(client));
     if (client->bulk.paused)
         at = kho_min(at, client->bulk.resume_ns);
     return kho_min(at, sessions_deadline(client));

@@ -113,8 +113,7 @@ struct session_activity {
 struct client_appends {
     struct key_pools *pools; /* NULL unless the client appends a lot */
     uint64_t period_end_ns;
-    uint64_t in_period;       /* the records that were appended in the current period */
-    uint64_t clock_offset_ms; /* the nodes' time minus the monotonic clock, at the last append */
+    uint64_t in_period; /* the records that were appended in the current period */
 };
 
 struct client {
@@ -196,7 +195,7 @@ struct client {
     struct session **conns;         /* the sessions, indexed by connection handle */
     uint32_t conn_capacity;
     struct session_activity activity;
-    uint32_t interruptions;       /* counts broken connections, and jumps of the nodes' time */
+    uint32_t connections_lost;    /* counts broken connections */
     uint32_t batch_turn;          /* counts the small batches of reads (kv/quorum/read.c) */
     uint32_t read_rotation;       /* selects the replica that reads go to first */
     uint32_t rotation_reads_left; /* reads until `read_rotation` advances */

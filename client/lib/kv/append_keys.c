@@ -45,7 +45,7 @@ struct key_pools {
     struct arena_chunk *arena; /* the memory of all keys */
     uint32_t keys_allocated;
     struct pooled_key *free_keys;
-    uint32_t interruptions; /* the client's count when the pools were created */
+    uint32_t connections_lost; /* the client's count when the pools were created */
 };
 
 /* --- The keys of a pool ----------------------------------------------------------------------- */
@@ -219,11 +219,20 @@ static struct key_pool *pool_create(struct client *client, const struct key_sche
     pool->scheme = *scheme;
     pool->current = (uint32_t)kho_random_below(&client->random, scheme->partitions);
     pools->pools[pools->count++] = pool;
-    pools->interruptions = client->interruptions;
+    pools->connections_lost = client->connections_lost;
     return pool;
 }
 
-static void pools_discard_stale(struct client *client, struct kho_now now)
+uint64_t append_keys_deadline(const struct client *client)
+{
+    const struct key_pools *pools = client->appends.pools;
+    uint64_t at = CLIENT_NEVER;
+    for (uint32_t i = 0; pools != NULL && i < pools->count; i++)
+        at = kho_min(at, pools->pools[i]->used_ns + POOL_UNUSED_NS);
+    return at;
+}
+
+void append_keys_discard_stale(struct client *client, struct kho_now now)
 {
     struct key_pools *pools = client->appends.pools;
     if (pools == NULL)
@@ -241,8 +250,8 @@ static void pools_discard_stale(struct client *client, struct kho_now now)
         pools->pools[i] = pools->pools[--pools->count];
     }
 
-    /* After an interruption, the process may be a copy whose original has used these keys. */
-    if (pools->count == 0 || pools->interruptions != client->interruptions)
+    /* After a lost connection, the process may be a copy whose original has used these keys. */
+    if (pools->count == 0 || pools->connections_lost != client->connections_lost)
         append_keys_free(client);
 }
 
@@ -251,7 +260,7 @@ static struct key_pool *pool_for(struct client *client, const struct kv_call *ca
                                  struct kho_now now)
 {
     struct client_appends *appends = &client->appends;
-    pools_discard_stale(client, now);
+    append_keys_discard_stale(client, now);
 
     /* If every record goes to the same shards, the appends already travel together. */
     if (client->endpoint_count <= call->replicas && client->write_window.node_shards == 1)
@@ -285,9 +294,6 @@ void append_keys_choose(struct client *client, struct kv_call *call, struct kho_
     if (pool != NULL)
         pool->current_checked = false;
 
-    /* If the client's count rises after this, the pooled keys need promises (R8.10). */
-    call->interruptions = client->interruptions;
-
     for (struct key_op *key_op = call->key_ops; key_op < call->key_ops + call->count; key_op++) {
         if (!key_op->fresh_key)
             continue;
@@ -300,8 +306,7 @@ void append_keys_choose(struct client *client, struct kv_call *call, struct kho_
         id = key_without_group(client, &call->key_scheme, id);
 
         /* Large values share no blocks, and are written faster by many disks at once. */
-        key_op->pooled_key = pool != NULL && key_op->record.raw_len < CLIENT_COMPRESS_MIN;
-        if (key_op->pooled_key)
+        if (pool != NULL && key_op->record.raw_len < CLIENT_COMPRESS_MIN)
             id = pool_exchange(client, pool, call, id, now);
         memcpy(key, id.bytes, sizeof id.bytes);
     }

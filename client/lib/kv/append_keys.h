@@ -10,9 +10,9 @@
  * that appends little has none.
  *
  * A process that resumes from a snapshot of its memory has keys that its original may have used. It
- * discards them at its first *interruption*: a connection breaks, or the nodes' time jumps. The
- * appends that already have such keys then collect promises, and fail if their key exists. So do
- * those that it has sent before, because the replicas refuse their outdated ballots (R8.10). */
+ * discards them as soon as a connection breaks. An append that already has such a key fails,
+ * because the replicas refuse an unprepared ballot for a key that exists, and the next ballot has
+ * the condition that the key is absent (R8.10). */
 #ifndef KHO_CLIENT_LIB_KV_APPEND_KEYS_H
 #define KHO_CLIENT_LIB_KV_APPEND_KEYS_H
 
@@ -23,6 +23,10 @@
 void append_keys_choose(struct client *client, struct kv_call *call, struct kho_now now);
 /* Ends the run of an append that has failed, so that the next ones try other replicas. */
 void append_keys_note_failure(struct client *client, const struct key_op *key_op);
+/* Frees the pools that have not been used for a while, or all if a connection has broken. */
+void append_keys_discard_stale(struct client *client, struct kho_now now);
+/* Returns the time at which a pool becomes stale by disuse, or CLIENT_NEVER. */
+uint64_t append_keys_deadline(const struct client *client);
 /* Frees all pools. Later appends may create new ones. */
 void append_keys_free(struct client *client);
 

@@ -288,8 +288,8 @@ void session_break(struct client *client, struct session *session, int error, st
         session_shorten_other_backoffs(client, now);
 
         /* This process may now be a clone whose original has used the pooled append keys. The new
-         * count makes those keys need promises (R8.10). */
-        client->interruptions += error != 0;
+         * count makes the client discard those keys (kv/append_keys.h). */
+        client->connections_lost += error != 0;
     }
 
     session->error = error;

@@ -110,8 +110,8 @@
  *
  * A WRITE without KHO_FRAME_COPY has the status KHO_EPROMISED if its version is below the key's
  * promise, unless the node already has exactly that version. A copy is not compared with the
- * promise. An unprepared ballot (version.h) also gets that status if it is outdated, or if the
- * replica cannot vote.
+ * promise. An unprepared ballot (version.h) also gets that status if it is outdated, if the key
+ * has another version, or if the replica cannot vote.
  *
  * FENCE makes the shard refuse all ballots below `counter`, in every collection.
  * The response comes when that survives a restart. `highest` is a counter that covers all promises

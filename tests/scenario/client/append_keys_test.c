@@ -11,6 +11,7 @@ static struct {
     unsigned count, failed;
     unsigned runs; /* the appends that had another partition than the one before */
     uint32_t last_partition;
+    struct kho_version last_version;
     unsigned per_partition[PARTITIONS];
     struct kho_id keys[APPENDS_MAX];
 } seen;
@@ -44,6 +45,7 @@ static void note_append(const char *collection, const struct kho_result *result)
     seen.failed += result->status != 0;
     seen.runs += partition != seen.last_partition;
     seen.last_partition = partition;
+    seen.last_version = result->version;
     seen.per_partition[partition]++;
 }
 
@@ -110,7 +112,7 @@ static void test_collections_have_their_own_runs(void **state)
     story_end(s);
 }
 
-/* A client that appends little has no pool, also after a burst. */
+/* A client that appends little or nothing has no pool, also after a burst. */
 static void test_quiet_client_has_no_pool(void **state)
 {
     (void)state;
@@ -127,6 +129,11 @@ static void test_quiet_client_has_no_pool(void **state)
         story_run_ms(s, 1000);
         append("records", 1, 1);
     }
+    assert_null(s->client->client->appends.pools);
+
+    append("records", 16, BATCH);
+    assert_non_null(s->client->client->appends.pools);
+    story_run_ms(s, 11000);
     assert_null(s->client->client->appends.pools);
     story_end(s);
 }
@@ -194,8 +201,8 @@ static void begin_at_snapshot(void)
     forget();
 }
 
-/* A process resumes from an old snapshot, and gets a key that it has used since. It does not
- * replace that record, whether or not it has learnt the nodes' time before it appends. */
+/* A process resumes from a recent or an old snapshot, and gets a key that it has used since. It
+ * does not replace that record, whether or not it loses its connections meanwhile. */
 static void test_resumed_process_replaces_no_record(void **state)
 {
     (void)state;
@@ -204,33 +211,56 @@ static void test_resumed_process_replaces_no_record(void **state)
     struct kho_id used = seen.keys[0];
     story_end(s);
 
-    for (int knows_time = 0; knows_time < 2; knows_time++) {
-        struct call_result put = {0}, stat = {0}, get = {0};
+    for (unsigned variant = 0; variant < 4; variant++) {
+        bool is_old = (variant & 1) != 0, disconnects = (variant & 2) != 0;
+        struct call_result put = {0}, repeated = {0}, get = {0};
         struct kho_item key = {.key = used.bytes, .key_len = sizeof used}, record = key;
+        struct kho_item event = {.value = "event", .value_len = 5};
         record.value = "original";
         record.value_len = 8;
 
         begin_at_snapshot();
         story_finish(s, &put,
                      submit_records(&put, s->client, CLIENT_PUT, "records", &record, 1, 0));
-        story_flush(s);
-        for (unsigned i = 0; i < NODES; i++)
+        story_run_ms(s, 100);
+        for (unsigned i = 0; i < NODES && is_old; i++)
             node_set_skew(&s->nodes[i], 2 * (int64_t)KHO_BALLOT_AGE_MAX_MS);
-        if (knows_time)
-            story_finish(s, &stat,
-                         submit_records(&stat, s->client, CLIENT_STAT, "records", &key, 1, 0));
 
-        append("records", 1, 1);
-        assert_true(kho_id_equal(&seen.keys[0], &used));
-        assert_int_equal(seen.failed, 1);
+        int submitted =
+            submit_records(&repeated, s->client, CLIENT_APPEND, "records", &event, 1, 0);
+        for (unsigned i = 0; i < NODES && disconnects; i++)
+            vnet_break_node(s->cluster->net, i);
+        story_await(s, &repeated, submitted);
+        assert_memory_equal(repeated.results[0].key, used.bytes, sizeof used);
+        assert_int_not_equal(repeated.results[0].status, 0);
+        call_result_fini(&repeated);
+
         append("records", 4, BATCH);
-        assert_int_equal(seen.failed, 1);
+        assert_int_equal(seen.failed, 0);
 
         story_await(s, &get, submit_records(&get, s->client, CLIENT_GET, "records", &key, 1, 0));
         assert_int_equal(get.results[0].value_len, 8);
         call_result_fini(&get);
         story_end(s);
     }
+}
+
+/* Two copies of a process append under one key within a microsecond. Their versions differ. */
+static void test_copies_draw_different_versions(void **state)
+{
+    (void)state;
+    begin_at_snapshot();
+    append("records", 1, 1);
+    struct kho_id key = seen.keys[0];
+    struct kho_version version = seen.last_version;
+    story_end(s);
+
+    begin_at_snapshot();
+    cluster_run(s->cluster, 1000);
+    append("records", 1, 1);
+    assert_true(kho_id_equal(&seen.keys[0], &key));
+    assert_int_not_equal(seen.last_version.counter, version.counter);
+    story_end(s);
 }
 
 /* Each allocation of a call that creates a pool fails in turn. Nothing leaks. */
@@ -260,6 +290,7 @@ int main(void)
         cmocka_unit_test(test_failure_ends_the_run),
         cmocka_unit_test(test_lost_connection_discards_the_keys),
         cmocka_unit_test(test_resumed_process_replaces_no_record),
+        cmocka_unit_test(test_copies_draw_different_versions),
         cmocka_unit_test(test_no_memory_for_a_pool),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

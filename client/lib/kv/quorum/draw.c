@@ -158,46 +158,43 @@ static struct version draw_unique(struct client *client, uint64_t floor, uint64_
     return (struct version){floor + 1, writer};
 }
 
-/* Counts an interruption if the nodes' time has jumped since the last append. That happens if the
- * process resumes from a snapshot, because its monotonic clock has stood still (append_keys.h). */
-static void draw_note_time_jump(struct client *client, uint64_t wall_ms, struct kho_now now)
-{
-    uint64_t offset_ms = wall_ms - now.mono_ns / CLIENT_MS_NS;
-    if ((int64_t)(offset_ms - client->appends.clock_offset_ms) > KHO_BALLOT_AGE_MAX_MS)
-        client->interruptions++;
-    client->appends.clock_offset_ms = offset_ms;
-}
-
 /* Returns true if the ballot needs no promises (R8.10). The key must be newly generated, and:
- * - If the key is from a pool, the client has had no interruption since it took the key.
  * - The write did not begin with a read (`own_saved`).
  * - The ballot is not ahead of `wall_ms`, or it could overrule a later delete by a client that
  *   knows only the wall clocks.
  * - The partition is not being rebalanced, because a joining replica may lack a feed's fences. */
-static bool draw_may_skip_promises(const struct client *client, const struct key_op *key_op,
-                                   uint64_t wall_ms)
+static bool draw_may_skip_promises(const struct key_op *key_op, uint64_t wall_ms)
 {
-    bool may_be_used = key_op->pooled_key && key_op->call->interruptions != client->interruptions;
-    return key_op->fresh_key && !may_be_used && !writer_of(key_op)->own_saved &&
+    return key_op->fresh_key && !writer_of(key_op)->own_saved &&
            ballot_of(key_op)->version.counter >> KHO_COUNTER_TIME_BITS == wall_ms &&
            (!placements_joint(key_op->placements) || KHO_MUTATION(unprepared_in_rebalance));
+}
+
+/* Turns a drawn counter into an unprepared ballot of the same millisecond, above `floor`.
+ *
+ * Two copies of a process can have the same key, serial number and millisecond (append_keys.h). A
+ * replica would take the second write for a retry, so the clock's nanoseconds tell them apart. */
+static struct version draw_unprepared(uint64_t counter, uint64_t floor, struct kho_now now)
+{
+    uint64_t serial_mask = (1u << KHO_COUNTER_TIME_BITS) - 1;
+    uint64_t varied = (counter & ~serial_mask) | ((counter + now.mono_ns) & serial_mask);
+    return (struct version){varied > floor ? varied : counter, KHO_WRITER_UNPREPARED};
 }
 
 void draw_ballot(struct client *client, struct key_op *key_op, uint64_t wall_ms, struct kho_now now)
 {
     struct ballot *ballot = ballot_of(key_op);
     uint64_t time_ms = clock_relay_time(client, wall_ms, now);
-    ballot->version =
-        draw_unique(client, draw_floor(client, key_op, time_ms), time_ms + ballot->ahead_ms);
+    uint64_t floor = draw_floor(client, key_op, time_ms);
+    ballot->version = draw_unique(client, floor, time_ms + ballot->ahead_ms);
     ballot->version.writer =
         ballot->version.writer << 1 | (ballot->kind == BALLOT_REWRITE ? BALLOT_WRITER_REWRITE : 0);
 
-    if (key_op->fresh_key)
-        draw_note_time_jump(client, wall_ms, now);
-    if (draw_may_skip_promises(client, key_op, wall_ms))
-        ballot->version.writer = KHO_WRITER_UNPREPARED;
+    /* Any other ballot avoids the reserved writer id, and keeps the bit that marks a rewrite. */
+    if (draw_may_skip_promises(key_op, wall_ms))
+        ballot->version = draw_unprepared(ballot->version.counter, floor, now);
     else if (ballot->version.writer == KHO_WRITER_UNPREPARED)
-        ballot->version.writer++;
+        ballot->version.writer = 0;
     key_op->fresh_key = false;
 }
 

@@ -110,14 +110,14 @@ struct key_op {
     uint8_t doubt;          /* enum write_doubt */
     uint8_t replica_count;  /* replicas of either placement; 0 while it has no replica ops */
     struct placements placements;
-    replica_mask_t acks;  /* the replicas that have the write */
-    bool fresh_key : 1;   /* the client has generated the key, and has drawn no ballot for it */
-    bool pooled_key : 1;  /* the key was generated ahead of need (append_keys.h) */
-    bool have_record : 1; /* read: the value or header of `record` has arrived */
-    bool want_value : 1;  /* read: the value is needed, for a get or a rewrite */
-    bool queried_all : 1; /* read: every replica has been queried, or is about to be */
-    bool standalone : 1;  /* write: the record is not sent in a write block */
-    bool attested : 1;    /* the record is read and written with attestations (proof.h) */
+    replica_mask_t acks;    /* the replicas that have the write */
+    bool generated_key : 1; /* the client has generated the key (append_keys.h) */
+    bool fresh_key : 1;     /* the key is generated, and the client has drawn no ballot for it */
+    bool have_record : 1;   /* read: the value or header of `record` has arrived */
+    bool want_value : 1;    /* read: the value is needed, for a get or a rewrite */
+    bool queried_all : 1;   /* read: every replica has been queried, or is about to be */
+    bool standalone : 1;    /* write: the record is not sent in a write block */
+    bool attested : 1;      /* the record is read and written with attestations (proof.h) */
     int error; /* the status if the read or the ballot fails; 0 stands for KHO_EUNAVAILABLE */
     /* A hash of the set of replicas: the sum of their sessions' `id_hash`. Records with equal
      * hashes may share a write block. A collision is harmless, because a session that needs only
@@ -158,7 +158,6 @@ struct kv_call {
     uint32_t ended_count;
     uint32_t retained_count;      /* key ops that continue in the background */
     uint32_t replica_ops_per_key; /* replica ops allocated per key op */
-    uint32_t interruptions;       /* append: the client's count when the keys were chosen */
     uint32_t batch_turn;          /* read: selects the replicas if the call is a small batch */
     enum kv_call_state state;
     bool delivered;       /* nobody needs the results any more */
@@ -223,7 +222,7 @@ struct request_frame {
     uint32_t hedged; /* READ, PROBE: entries that were hedged or need no hedge */
     uint32_t count;
     uint32_t label_bytes; /* the sum of its entries' label_size() */
-    uint32_t responded;   /* PROBE, PREPARE, WRITE: entries answered so far, which come in order */
+    uint32_t responded;   /* entries answered so far; only a READ's may come out of order */
     /* READ: the large value being received. It is discarded if `large_replica_op` is NULL. */
     bool large_in_progress;
     struct replica_op *large_replica_op;
@@ -330,7 +329,7 @@ static inline bool key_op_needs_verdict(const struct key_op *key_op)
 static inline struct key_condition key_op_requirement(const struct key_op *key_op)
 {
     struct key_condition condition = key_op_condition(key_op);
-    if (key_op->pooled_key && condition.kind == KHO_ALWAYS)
+    if (key_op->generated_key && condition.kind == KHO_ALWAYS)
         return (struct key_condition){.kind = KHO_IF_ABSENT};
     if (version_is_zero(condition.previous))
         return condition;
