@@ -89,7 +89,6 @@ static int fetch_large_begin(struct client *client, struct fetch *fetch, uint32_
     memcpy(fetch->large, bytes, len);
     fetch->large_len = len;
     fetch->large_index = index;
-    fetch->responded[index] = true; /* a second entry for the key is malformed from now on */
     fetch->large_state = state;
     return 0;
 }
@@ -122,6 +121,15 @@ static int fetch_large_data(struct client *client, struct fetch *fetch,
     return 0;
 }
 
+/* Returns true if the response may still have an entry for the key at `index`. A large record does
+ * not count as `responded` until it is complete, so that the owner can tell which keys a failed
+ * fetch has left without a result. */
+static bool fetch_expects(const struct fetch *fetch, uint32_t index)
+{
+    bool arriving = fetch->large != NULL && fetch->large_index == index;
+    return index < fetch->count && !fetch->responded[index] && !arriving;
+}
+
 /* Processes one entry of a READ response. Returns its size in bytes, or an error. */
 static int fetch_entry(struct client *client, struct fetch *fetch, const struct wire_header *header,
                        const uint8_t *bytes, size_t len, struct kho_now now)
@@ -134,7 +142,7 @@ static int fetch_entry(struct client *client, struct fetch *fetch, const struct 
 
     /* Only a large record may be longer than the frame, because its value follows separately. */
     bool large = (header->flags & KHO_FRAME_LARGE) != 0;
-    if (response.index >= fetch->count || fetch->responded[response.index] || response.status > 0 ||
+    if (!fetch_expects(fetch, response.index) || response.status > 0 ||
         (response.record_len > len && !large))
         return KHO_EMALFORMED;
 

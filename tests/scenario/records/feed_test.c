@@ -753,6 +753,62 @@ static void test_slow_link(void **state)
     }
 }
 
+/* Runs until one of the three nodes has served a read, and returns that node. */
+static struct node *await_first_read(struct story *s, const struct call_result *call)
+{
+    for (;;) {
+        for (unsigned n = 0; n < 3; n++)
+            if (node_stat(&s->nodes[n], STAT_reads) > 0)
+                return &s->nodes[n];
+        assert_false(call->done);
+        assert_true(sim_step(&s->sim));
+    }
+}
+
+/* If a replica disconnects or falls silent in the middle of a large value, another replica supplies
+ * the value for the same page. */
+static void test_node_fails_within_a_value(void **state)
+{
+    (void)state;
+    static uint64_t value[128 << 10];
+    const struct kho_item item = {
+        .key = "k", .key_len = 1, .value = value, .value_len = sizeof value};
+    for (uint64_t i = 0, seed = 1; i < KHO_COUNT_OF(value); i++)
+        value[i] = kho_splitmix(&seed);
+
+    for (unsigned silent = 0; silent < 2; silent++) {
+        struct story *s = begin(1);
+        struct call_result put = {0}, call = {0};
+        assert_int_equal(submit_records(&put, s->client, CLIENT_PUT, "records", &item, 1, 0), 0);
+        assert_int_equal(finish(s->client, &put), 0);
+        story_run_ms(s, 1000);
+
+        struct consumer *c = consumer(s);
+        assert_int_equal(any_page(c), 0); /* the empty first page */
+
+        /* The link is so slow that only the start of the value arrives before the failure. */
+        vnet_options(s->cluster->net)->chunk_bytes_max = 1024;
+        vnet_options(s->cluster->net)->delay_ns = 4 * SIM_MS;
+        assert_int_equal(submit_feed(&call, c->client, c->feed, 60000), 0);
+        struct node *source = await_first_read(s, &call);
+        story_run_ms(s, 50);
+        assert_false(call.done);
+        if (silent)
+            vnet_block(s->cluster->net, UINT32_MAX, source->index, false, true);
+        else
+            vnet_break_node(s->cluster->net, source->index);
+
+        assert_true(call_result_wait(&call, c->client, 120 * SIM_S));
+        assert_int_equal(call.status, 0);
+        assert_int_equal(call.count, 1);
+        assert_int_equal(call.results[0].value_len, sizeof value);
+        assert_memory_equal(call.results[0].value, value, sizeof value);
+        call_result_fini(&call);
+        vnet_heal(s->cluster->net);
+        end(c);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -773,6 +829,7 @@ int main(void)
         cmocka_unit_test(test_long_values_are_skipped),
         cmocka_unit_test(test_nodes_down),
         cmocka_unit_test(test_slow_link),
+        cmocka_unit_test(test_node_fails_within_a_value),
         cmocka_unit_test(test_wrong_clock),
         cmocka_unit_test(test_two_wrong_clocks),
         cmocka_unit_test(test_both_placements),
