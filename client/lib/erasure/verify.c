@@ -32,6 +32,14 @@ int receipt_check_drained(const struct map *map, const struct kho_id *incarnatio
     return 0;
 }
 
+/* Returns false if no collection that is created after this map can get `id`. A new id is at least
+ * the epoch, and is above `last_id`. Either bound may be the higher one, because one change can
+ * create several collections. */
+static bool may_be_created_later(const struct map *map, uint32_t id)
+{
+    return id >= map->epoch && id > map->last_id;
+}
+
 /* Returns true if the claim matches the map. That includes the separator, because it affects the
  * hashes of the keys, and the nodes see only those hashes. */
 static bool claim_fits_map(const struct receipt_claim *claim, const struct map *map)
@@ -43,12 +51,12 @@ static bool claim_fits_map(const struct receipt_claim *claim, const struct map *
     for (unsigned copy = 0; copy <= claim->copy_count; copy++) {
         struct key_scheme scheme = receipt_scheme(claim, copy);
         struct map_collection collection;
-        /* A missing collection must have been dropped. An id is at least the epoch of its
-         * collection's creation, so an id below the map's epoch cannot be that of a later
-         * collection. */
+
+        /* A missing collection must have been dropped, because the nodes sign for any keys of a
+         * collection that they do not know. */
         if (map_find_collection(map, scheme.collection, &collection)
                 ? collection.separator != scheme.separator && !KHO_MUTATION(receipt_scheme)
-                : scheme.collection >= map->epoch)
+                : may_be_created_later(map, scheme.collection))
             return false;
     }
     return true;

@@ -167,6 +167,18 @@ static void a_missing_collection_must_be_older_than_the_map(void **state)
     expect_invalid(fake_receipt_build(&fake));
 }
 
+/* Ids run ahead of the epoch if one change creates several collections. */
+static void a_dropped_collection_may_have_an_id_above_the_epoch(void **state)
+{
+    (void)state;
+    fake.parts.last_id = (uint32_t)fake.parts.epoch + 3;
+    fake.claim.scheme.collection = fake.parts.last_id;
+    expect_state(fake_receipt_build(&fake), KHO_RECEIPT_COMPLETE, KHO_WAIT_NOTHING);
+
+    fake.claim.scheme.collection++;
+    expect_invalid(fake_receipt_build(&fake));
+}
+
 static void an_unfinished_recompaction_keeps_it_open(void **state)
 {
     (void)state;
@@ -278,6 +290,7 @@ int main(void)
         cmocka_unit_test_setup(progress_must_be_of_the_maps_epoch, begin),
         cmocka_unit_test_setup(the_map_must_not_be_older_than_a_boundary, begin),
         cmocka_unit_test_setup(a_missing_collection_must_be_older_than_the_map, begin),
+        cmocka_unit_test_setup(a_dropped_collection_may_have_an_id_above_the_epoch, begin),
         cmocka_unit_test_setup(an_unfinished_recompaction_keeps_it_open, begin),
         cmocka_unit_test_setup(a_new_generation_needs_a_new_boundary, begin),
         cmocka_unit_test_setup(one_missing_statement_keeps_it_open, begin),
