@@ -162,6 +162,17 @@ static const char *detail_denial(struct client *client, struct kv_call *call)
     return call->denial;
 }
 
+/* Returns what a queued key op has waited for. A write at the front of its key's queue may have got
+ * there only now, if its predecessor had the same deadline, so the window must have waiters too. */
+static const char *detail_queued(const struct client *client, const struct key_op *key_op)
+{
+    bool at_front = key_op->bucket_link != NULL;
+
+    if (at_front && kv_call_stores(key_op->call) && write_window_has_waiters(&client->write_window))
+        return "the client had too many other writes in progress";
+    return "an earlier write to the same key had not ended";
+}
+
 const char *key_op_detail(struct client *client, const struct key_op *key_op, int status)
 {
     /* KHO_ECONNLIMIT and KHO_ENODEBUSY replace KHO_EDEADLINE if a node is overloaded. */
@@ -179,7 +190,7 @@ const char *key_op_detail(struct client *client, const struct key_op *key_op, in
 
     /* A queued key op has asked no replica yet, so no node is to blame for its timeout. */
     if (key_op->state == KEY_OP_QUEUED && culprits.limit == NULL)
-        return waited ? "an earlier write to the same key had not ended" : NULL;
+        return waited ? detail_queued(client, key_op) : NULL;
 
     /* An unresolved key op has no replicas. Only those who could send a map can be at fault. */
     if (key_op->state == KEY_OP_UNRESOLVED) {

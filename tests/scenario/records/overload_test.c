@@ -267,6 +267,14 @@ static void test_stalled_writes_leave_the_window(void **state)
         KHO_CONTAINER_OF(s->client->client->calls.prev, struct kv_call, call.link);
     story_run_ms(s, 100);
     assert_int_equal(call->key_ops[0].state, KEY_OP_QUEUED);
+
+    /* A write whose deadline passes meanwhile names the window, and not its key. */
+    struct call_result hurried;
+    story_submit(s, &hurried, CLIENT_PUT, "hurried", "v", 10);
+    struct outcome outcome = story_outcome(s, &hurried);
+    assert_int_equal(outcome.status, KHO_EDEADLINE);
+    assert_string_equal(outcome.detail, "the client had too many other writes in progress");
+
     story_run_ms(s, 2 * WRITE_WINDOW_PERIOD_NS / SIM_MS);
     assert_true(key_op_is_running(&call->key_ops[0]));
     assert_true(call_results_wait_all(s->cluster, 121 * SIM_S));
