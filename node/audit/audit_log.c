@@ -492,7 +492,7 @@ static void settings_log(struct audit_log *log, const struct map *map,
             continue;
 
         /* If auditing was not turned on or off, the change is whether the collection has
-         * objects. */
+         * objects. The undo recognizes the words "was turned off" (archive/writes.c). */
         if (was_unaudited(log, collection.id) == collection.unaudited)
             snprintf(text, sizeof text, "'%s' is now audited as %s", collection.name,
                      collection.objects ? "objects" : "records");

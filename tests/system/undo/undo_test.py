@@ -198,6 +198,26 @@ def test_a_point_ends_a_gap_for_the_unchanged_keys_and_the_admin_can_accept_the_
     assert office.people() == {**good("unchanged deleted overwritten"), "hidden": "civil", "unknown": "civil"}
 
 
+@pytest.mark.parametrize("collected_while_off", (True, False))
+def test_auditing_that_is_off_for_the_whole_period_is_a_gap(office, collected_while_off):
+    office.collect()
+    office.kho("collection", "set", "people", "--audit", "off", "--yes")
+    office.begin(good("a"))
+    moment()
+    spoil(office, "a")
+
+    # The version follows the period so closely that it may be ahead (R17.7).
+    until_ms = (office.tax.stat("people", "a").version.counter >> 20) - 1
+    office.until = time.strftime(f"%Y-%m-%dT%H:%M:%S.{until_ms % 1000:03}Z", time.gmtime(until_ms // 1000))
+    if collected_while_off:
+        office.collect()
+        assert office.undo(expect=PARTIAL) == {"a": "undated"}
+
+    office.kho("collection", "set", "people", "--audit", "on")
+    office.collect()
+    assert office.undo(expect=PARTIAL) == {"a": "undated"}
+
+
 def test_a_point_ends_the_gaps_of_two_crashes(office):
     office.begin(good("a"))
     await_replicas(office)
@@ -209,6 +229,12 @@ def test_a_point_ends_the_gaps_of_two_crashes(office):
     office.back_up()
     spoil(office, "a")
     office.end()
+
+    # Auditing that is off only after the period adds no gap.
+    moment()
+    office.kho("collection", "set", "people", "--audit", "off", "--yes")
+    office.kho("collection", "set", "people", "--audit", "on")
+    office.collect()
     assert office.undo() == {"a": "reverted"}
 
 

@@ -2,8 +2,8 @@
  *
  * The volumes are read from the last one backwards, up to one that began before the period. A
  * shard's log has a gap before a block with flaws, and after the time up to which it is collected.
- * A note that the collection's auditing was turned off or on makes the time before it a gap, unless
- * the note is later than the period. */
+ * A note that the collection's auditing was turned off or on makes the time before it a gap.
+ * After the period, that applies only if auditing may have been off when the period ended. */
 #include "client/ops/audit/archive/writes.h"
 
 #include <unistd.h>
@@ -24,6 +24,12 @@ struct zone_gaps {
     char *name;
     struct period *periods;
     size_t count;
+};
+
+/* A shard's first note about the collection after the period. */
+struct next_note {
+    uint64_t time_ms; /* 0 if there is none */
+    bool turns_off;   /* so auditing was on until then */
 };
 
 /* --- Gaps ------------------------------------------------------------------------------------- */
@@ -111,6 +117,21 @@ static int head_read(struct writes *writes)
     return rc;
 }
 
+/* Returns true if auditing is off in the latest map, or in the one of the period's end. */
+static bool maps_show_unaudited(const struct writes *writes, const struct maps *maps)
+{
+    const struct period end = {writes->period.until_ms, writes->period.until_ms};
+
+    for (size_t i = 0; i < maps->unaudited_count; i++) {
+        const struct unaudited_period *off = &maps->unaudited[i];
+        if (off->collection == writes->collection->id &&
+            (off->until_ms == UINT64_MAX ||
+             periods_overlap((struct period){off->from_ms, off->until_ms}, end)))
+            return true;
+    }
+    return false;
+}
+
 int writes_open(struct writes *writes, const uint8_t cluster[16], struct ops_error *error)
 {
     struct maps maps = {0};
@@ -128,6 +149,7 @@ int writes_open(struct writes *writes, const uint8_t cluster[16], struct ops_err
     for (size_t i = 0; i < maps.collection_count; i++)
         if (maps.collections[i].scheme.collection == writes->collection->id)
             writes->scheme = maps.collections[i].scheme;
+    writes->unaudited = maps_show_unaudited(writes, &maps);
     maps_fini(&maps);
     if (rc != 0)
         return ops_fail(error, rc, "cannot read the audit archive %s: %s; see 'kho audit verify'",
@@ -146,6 +168,54 @@ void writes_fini(struct writes *writes)
 {
     gaps_clear(writes);
     checkpoint_fini(&writes->head);
+}
+
+/* --- Notes ------------------------------------------------------------------------------------ */
+
+/* Only the text tells the notes apart (audit_log.c). A shard that starts while auditing is off
+ * writes "is off" instead, which says nothing about the time before. */
+static bool note_turns_off(const struct audit_entry *note)
+{
+    static const char ending[] = "' was turned off";
+    size_t len = sizeof ending - 1;
+
+    return note->body_len >= len && memcmp(note->body + note->body_len - len, ending, len) == 0;
+}
+
+/* A note says that auditing was turned off or on, so earlier writes may not be logged. A note after
+ * the period makes only its own instant a gap here, and leaves the rest to unaudited_gaps_add(). */
+static void note_read(struct writes *writes, const struct item *item,
+                      const struct audit_entry *note)
+{
+    const struct chain *chain = checkpoint_find(&writes->head, &item->incarnation, item->shard);
+    uint64_t time_ms = item_time_ms(item, note->after_ms);
+    bool follows = chain != NULL && time_ms > writes->period.until_ms;
+
+    gap_add(writes, chain != NULL ? chain->node : "?",
+            (struct period){follows ? time_ms : 0, time_ms});
+    if (!follows)
+        return;
+
+    struct next_note *next = &writes->next_notes[chain - writes->head.chains];
+    if (next->time_ms == 0 || time_ms < next->time_ms)
+        *next = (struct next_note){time_ms, note_turns_off(note)};
+}
+
+/* Adds a gap for each shard whose auditing may have been off when the period ended. The note that
+ * turned it off can be of any age, so the next note decides. The maps decide only if there is none,
+ * because the collector may have missed some of them. */
+static void unaudited_gaps_add(struct writes *writes)
+{
+    for (uint32_t i = 0; i < writes->head.chain_count; i++) {
+        const struct chain *chain = &writes->head.chains[i];
+        const struct next_note *next = &writes->next_notes[i];
+        uint64_t seen_ms = kho_max(chain->time_ms, chain->collected_ms);
+
+        if (next->time_ms != 0 && !next->turns_off)
+            gap_add(writes, chain->node, (struct period){0, next->time_ms});
+        else if (next->time_ms == 0 && writes->unaudited)
+            gap_add(writes, chain->node, (struct period){0, seen_ms});
+    }
 }
 
 /* --- Entries ---------------------------------------------------------------------------------- */
@@ -210,12 +280,8 @@ static void item_read(struct writes *writes, const struct item *item, logged_wri
         if (entry.collection != writes->collection->id)
             continue;
 
-        /* A note says that auditing was turned off or on, so earlier writes may not be logged. A
-         * note after the period makes only its own instant a gap. */
         if (entry.action == AUDIT_ACTION_NOTE)
-            gap_add(writes, gap.node,
-                    (struct period){write.time_ms <= writes->period.until_ms ? 0 : write.time_ms,
-                                    write.time_ms});
+            note_read(writes, item, &entry);
 
         /* An object changes only with its head, so the records of its uploads are left out. */
         if (entry.kind != AUDIT_KEYS || !action_stores(entry.action) ||
@@ -235,6 +301,8 @@ void writes_read(struct writes *writes, logged_write_fn visit, void *arg)
     struct checkpoint end = *head; /* the one that has ended the volume; its chains are not used */
     bool intact = true;
     writes->lost_until_ms = head->expired_ms;
+    writes->next_notes =
+        abort_if_null(calloc(kho_max(head->chain_count, 1), sizeof *writes->next_notes));
 
     /* Go back until a volume has ended before the period. Its time is the collector's, whereas the
      * entries have the nodes' time, so allow for the skew. */
@@ -262,4 +330,8 @@ void writes_read(struct writes *writes, logged_write_fn visit, void *arg)
         checkpoint_fini(&start);
         file_unmap(&volume);
     }
+
+    unaudited_gaps_add(writes);
+    free(writes->next_notes);
+    writes->next_notes = NULL;
 }

@@ -45,6 +45,8 @@ struct writes {
     struct zone_gaps *zones;
     size_t zone_count;
     uint64_t lost_until_ms; /* the end of the last volume that has expired or is damaged, or 0 */
+    bool unaudited;         /* according to the latest map, or the one of the period's end */
+    struct next_note *next_notes; /* one for each chain of `head`, during writes_read() */
 };
 
 /* Opens the archive. If the period has only just ended, it waits a few seconds for the collector.
