@@ -78,6 +78,19 @@ static int check_map(const struct crypto *crypto, struct receipt *receipt, const
 
 /* --- Statements ------------------------------------------------------------------------------- */
 
+/* Returns true if the map shows that a collection of the claim was created after `epoch`. It does
+ * not show when a dropped collection was created. */
+static bool predates_a_collection(const struct receipt *receipt, uint64_t epoch)
+{
+    for (unsigned copy = 0; copy <= receipt->claim.copy_count; copy++) {
+        uint32_t id = receipt_scheme(&receipt->claim, copy).collection;
+        struct map_collection collection;
+        if (map_find_collection(&receipt->map, id, &collection) && collection.since > epoch)
+            return true;
+    }
+    return false;
+}
+
 int receipt_check_statement(const struct crypto *crypto, const struct receipt *receipt,
                             uint32_t node_index, uint32_t shard, enum erasure_kind kind,
                             const uint8_t bytes[ERASURE_STATEMENT_SIZE], const char **ret_reason)
@@ -122,6 +135,11 @@ int receipt_check_statement(const struct crypto *crypto, const struct receipt *r
                  : statement.epoch <= map->epoch;
     if (!fits_map && !KHO_MUTATION(receipt_epoch))
         return refuse("a statement was made under another cluster map", ret_reason);
+
+    /* A node signs for any versions in a collection that it does not know, even for future ones.
+     * Such a BOUNDARY would seem to cover records that were written after it. */
+    if (!progress && predates_a_collection(receipt, statement.epoch))
+        return refuse("a statement was made before its collection was created", ret_reason);
     return 0;
 }
 

@@ -157,6 +157,45 @@ static void the_map_must_not_be_older_than_a_boundary(void **state)
     expect_invalid(fake_receipt_build(&fake));
 }
 
+static void predate_boundary(struct erasure_statement *statement, uint32_t node)
+{
+    statement->epoch -= node == 2 && statement->kind == ERASURE_BOUNDARY;
+}
+
+/* Such a boundary could name future versions, and so seem to cover records that are still live. */
+static void a_boundary_must_not_be_older_than_the_collection(void **state)
+{
+    (void)state;
+    fake.edit = predate_boundary;
+    fake.collection.since = fake.parts.epoch - 1;
+    expect_state(fake_receipt_build(&fake), KHO_RECEIPT_COMPLETE, KHO_WAIT_NOTHING);
+
+    fake.collection.since++;
+    expect_invalid(fake_receipt_build(&fake));
+}
+
+static void a_boundary_must_not_be_older_than_a_copy(void **state)
+{
+    (void)state;
+    struct map_collection collections[] = {
+        fake.collection, {.name = "copy", .id = 3, .replicas = 2, .separator = '/'}};
+    fake.parts.collections = collections;
+    fake.parts.collection_count = 2;
+
+    uint8_t copy[RECEIPT_COPY];
+    kho_store32(copy, collections[1].id);
+    kho_store16(copy + 4, collections[1].separator);
+    fake.claim.copies = copy;
+    fake.claim.copy_count = 1;
+
+    fake.edit = predate_boundary;
+    collections[1].since = fake.parts.epoch - 1;
+    expect_state(fake_receipt_build(&fake), KHO_RECEIPT_COMPLETE, KHO_WAIT_NOTHING);
+
+    collections[1].since++;
+    expect_invalid(fake_receipt_build(&fake));
+}
+
 /* The nodes sign for any keys of a collection that they do not know. */
 static void a_missing_collection_must_be_older_than_the_map(void **state)
 {
@@ -289,6 +328,8 @@ int main(void)
         cmocka_unit_test_setup(progress_must_follow_all_boundaries, begin),
         cmocka_unit_test_setup(progress_must_be_of_the_maps_epoch, begin),
         cmocka_unit_test_setup(the_map_must_not_be_older_than_a_boundary, begin),
+        cmocka_unit_test_setup(a_boundary_must_not_be_older_than_the_collection, begin),
+        cmocka_unit_test_setup(a_boundary_must_not_be_older_than_a_copy, begin),
         cmocka_unit_test_setup(a_missing_collection_must_be_older_than_the_map, begin),
         cmocka_unit_test_setup(a_dropped_collection_may_have_an_id_above_the_epoch, begin),
         cmocka_unit_test_setup(an_unfinished_recompaction_keeps_it_open, begin),
