@@ -559,6 +559,19 @@ class ClientTest(Checks, unittest.TestCase):
         self.assertEqual(os.waitpid(child, 0)[1], 0)
         self.assertEqual(self.client.get(NOTES, "key"), b"child")
 
+    def test_forked_children_append_under_different_keys(self):
+        keys = {self.client.append(NOTES, "parent").key}
+        for _ in range(2):
+            if (child := os.fork()) == 0:
+                try:
+                    with connect() as client:
+                        client.put(NOTES, "appended", client.append(NOTES, "child").key)
+                finally:
+                    os._exit(0)
+            os.waitpid(child, 0)
+            keys |= {self.client.get(NOTES, "appended"), self.client.append(NOTES, "parent").key}
+        self.assertEqual(len(keys - {None}), 5)
+
     def test_a_failed_connection_names_the_address_and_leaves_nothing(self):
         with socket.socket() as unused:
             unused.bind(("127.0.0.1", 0))

@@ -2,6 +2,10 @@
  * uniqueness of the keys, the balance of the partitions or the client's availability. */
 #include "tests/scenario/lib/story.h"
 
+#include "client/lib/kv/append_keys.h"
+
+#include <malloc.h>
+
 enum { NODES = 6, PARTITIONS = 64, BATCH = 64, APPENDS_MAX = 40000 };
 
 static struct story *s;
@@ -12,7 +16,7 @@ static struct {
     unsigned runs; /* the appends that had another partition than the one before */
     uint32_t last_partition;
     struct kho_version last_version;
-    unsigned per_partition[PARTITIONS];
+    unsigned per_partition[KHO_PARTITIONS_MAX];
     struct kho_id keys[APPENDS_MAX];
 } seen;
 
@@ -135,6 +139,39 @@ static void test_quiet_client_has_no_pool(void **state)
     assert_non_null(s->client->client->appends.pools);
     story_run_ms(s, 11000);
     assert_null(s->client->client->appends.pools);
+    story_end(s);
+}
+
+static struct kho_heap measured_heap;
+static size_t released_bytes;
+
+static void measure_release(void *memory, void *arg)
+{
+    released_bytes += malloc_usable_size(memory);
+    measured_heap.release(memory, arg);
+}
+
+/* With the most partitions, two pools would like 24 MiB. Together they stay within the limit. */
+static void test_pools_share_one_limit(void **state)
+{
+    (void)state;
+    struct cluster_options options = story_options();
+    options.nodes = NODES;
+    options.partitions = KHO_PARTITIONS_MAX;
+    s = story_begin(&options, 1);
+
+    for (unsigned i = 0; i < 2; i++) {
+        forget();
+        append(i == 0 ? "records" : "events", 250, BATCH);
+        assert_int_equal(seen.failed, 0);
+    }
+
+    struct client *client = s->client->client;
+    measured_heap = client->heap;
+    client->heap.release = measure_release;
+    append_keys_free(client);
+    client->heap = measured_heap;
+    assert_in_range(released_bytes, 7 << 20, 9 << 20);
     story_end(s);
 }
 
@@ -286,6 +323,7 @@ int main(void)
         cmocka_unit_test(test_runs_are_long_and_even),
         cmocka_unit_test(test_collections_have_their_own_runs),
         cmocka_unit_test(test_quiet_client_has_no_pool),
+        cmocka_unit_test(test_pools_share_one_limit),
         cmocka_unit_test(test_unavailable_partitions_are_skipped),
         cmocka_unit_test(test_failure_ends_the_run),
         cmocka_unit_test(test_lost_connection_discards_the_keys),

@@ -127,19 +127,32 @@ static void test_needed_node_stores_map_slowly(void **state)
     story_end(s);
 }
 
-/* n2 is empty, and cannot vote. One or two nodes then need five seconds to store a map, so that n0
- * and n1 serve different epochs. Reads and writes wait until they agree. */
-static void test_slow_map_while_a_node_awaits_its_rebuild(void **state)
+static void fill_disk(struct story *s, unsigned node)
+{
+    struct vdisk *disk = s->nodes[node].disk;
+    vdisk_faults(disk)->space_max =
+        vdisk_space_used(disk) + s->cluster->options.reserve_bytes * 3 / 4;
+}
+
+/* n2 cannot vote because it awaits its rebuild, or cannot write because it is full. One or two
+ * nodes then need five seconds to store a map, so that n0 and n1 serve different epochs. Reads and
+ * writes wait until they agree. */
+static void test_slow_map_while_the_third_replica_cannot_help(void **state)
 {
     (void)state;
-    for (unsigned run = 0; run < 4; run++) {
+    for (unsigned run = 0; run < 6; run++) {
         unsigned slow_count = 1 + run % 2;
         struct story *s = story_begin(NULL, 1 + run);
         story_put(s, "key", "value");
         story_flush(s);
-        story_wipe(s, 2);
-        assert_int_equal(story_readmit(s, "n2"), 0);
-        story_run_ms(s, 3000);
+
+        if (run < 4) {
+            story_wipe(s, 2);
+            assert_int_equal(story_readmit(s, "n2"), 0);
+        } else {
+            fill_disk(s, 2);
+        }
+        story_run_ms(s, 10000);
         story_expect(s, "key", "value");
 
         const struct map *map = shard_map(s->nodes[0].shards[0].shard);
@@ -422,7 +435,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_missed_change),
         cmocka_unit_test(test_needed_node_stores_map_slowly),
-        cmocka_unit_test(test_slow_map_while_a_node_awaits_its_rebuild),
+        cmocka_unit_test(test_slow_map_while_the_third_replica_cannot_help),
         cmocka_unit_test(test_interrupted_change),
         cmocka_unit_test(test_interrupted_change_of_five),
         cmocka_unit_test(test_uncommitted_map),
