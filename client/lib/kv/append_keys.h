@@ -10,9 +10,9 @@
  * that appends little has none.
  *
  * A process that resumes from a snapshot of its memory has keys that its original may have used. It
- * discards them as soon as a connection breaks. An append that already has such a key fails,
- * because the replicas refuse an unprepared ballot for a key that exists, and the next ballot has
- * the condition that the key is absent (R8.10). */
+ * discards them as soon as a connection breaks. An append that already has such a key fails if
+ * all replicas have its record. They refuse the unprepared ballot, and the next ballot has the
+ * condition that the key is absent (R8.10). */
 #ifndef KHO_CLIENT_LIB_KV_APPEND_KEYS_H
 #define KHO_CLIENT_LIB_KV_APPEND_KEYS_H
 

@@ -287,8 +287,9 @@ void session_break(struct client *client, struct session *session, int error, st
         error != KHO_ECONNLIMIT) {
         session_shorten_other_backoffs(client, now);
 
-        /* This process may now be a clone whose original has used the pooled append keys. The new
-         * count makes the client discard those keys (kv/append_keys.h). */
+        /* This process may now be a clone whose original has used the ids that it drew ahead of
+         * need. The new count makes the client discard its pooled keys too (kv/append_keys.h). */
+        client->entropy.left = 0;
         client->connections_lost += error != 0;
     }
 
