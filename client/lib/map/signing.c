@@ -304,9 +304,10 @@ int signing_complete(const struct client *client, struct map_parts *parts,
         kho_max(self->not_before_s * 1000,
                 signing_date_is_wrong(client, now) ? time_ms : current->changed_ms);
 
-    /* If all nodes' clocks are far ahead, the nodes would refuse a map with that time once their
-     * clocks are corrected. In that case use this client's clock, unless it is far behind the
-     * timestamp of the current map or the start of the client's certificate. */
+    /* If a majority of the nodes' clocks is far ahead, the nodes would refuse a map with that time
+     * once their clocks are corrected. In that case use this client's clock, unless it is far
+     * behind the timestamp of the current map or the start of the client's certificate. Half of the
+     * lead that R10.2 allows remains as a margin, in case the corrected clocks are behind ours. */
     uint64_t date_ms = signing_date_ms(client, now);
     uint64_t latest_ms = now.wall_ms + MAP_TIME_AHEAD_S * UINT64_C(1000) / 2;
     if (date_ms > latest_ms && earliest_ms <= latest_ms)

@@ -215,7 +215,7 @@ static int page_read_heads(struct listing *listing, struct kho_blocking *client,
     int error = 0;
     for (size_t next = 0; next < listing->count && error == 0;) {
         /* So far, an entry's size is the length of its head, which bounds the batch's memory. A
-         * stat returns the head only if `value_len` is not 0. */
+         * stat returns the head's summary only if `value_len` is not 0. */
         size_t count = 0;
         for (uint64_t bytes = 0;
              next < listing->count && count < HEADS_PER_GET && bytes < HEAD_BYTES_PER_GET; next++) {

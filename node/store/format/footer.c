@@ -341,7 +341,7 @@ static uint8_t *runs_encode(const struct footer_builder *builder, uint8_t *to)
     return to;
 }
 
-/* Computes where each column begins. ret_columns[FOOTER_COLUMNS] is the end of the body. */
+/* Computes where each column begins. ret_columns[FOOTER_COLUMNS] is the end of the last one. */
 static void columns_find(const uint8_t *start, const struct footer_header *header,
                          const uint8_t *ret_columns[FOOTER_COLUMNS + 1])
 {

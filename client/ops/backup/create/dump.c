@@ -47,7 +47,8 @@ struct stream {
     struct lane *lane; /* NULL in the single stream */
     struct remote *remote;
     const struct ops_observer *observer;
-    /* The header for the next file. Its counts and its cursor `to` cover the finished ones. */
+    /* The header for the next file. Its counts cover the finished ones, and its cursor `to` also
+     * covers the pages of the current file. */
     struct point *point;
     struct pages pages;
     uint64_t page_count, records, bytes; /* what has been read */
@@ -141,8 +142,7 @@ static int write_records(struct stream *stream, struct point_indexer *indexer)
             stream->lane != NULL ? lane_proceeds(stream->lane) : proceed_cb(stream->writing);
         rc = proceed ? pages_next(&stream->pages, POLL_MS, &page) : KHO_ECANCELED;
 
-        /* The result 0 means that no page has arrived yet. An error that is not retried ends the
-         * loop. */
+        /* The result 0 means that no page has arrived yet. */
         if (rc <= 0) {
             rc = rc < 0 && proceed && copy_retry(rc, &failures) ? 0 : rc;
             continue;
