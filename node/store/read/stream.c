@@ -72,6 +72,10 @@ int stream_begin(struct stream *stream, void *owner, const uint8_t *wanted,
         request->collection != stream->collection)
         stream->open = false;
 
+    /* An iterator keeps its error until it is reopened, so every retry would fail too. */
+    if (stream->block_iter.failed)
+        stream->open = false;
+
     stream->position = request->from;
     stream->owner = owner;
     stream->wanted = wanted;
@@ -79,7 +83,7 @@ int stream_begin(struct stream *stream, void *owner, const uint8_t *wanted,
     stream->all_partitions = request->all_partitions;
     stream->limit = request->limit;
     stream->scanned_bytes = stream->staged_bytes = 0;
-    stream->read_completed = stream->done = stream->failed = false;
+    stream->read_completed = stream->done = false;
     return 0;
 }
 

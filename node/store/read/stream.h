@@ -49,7 +49,7 @@ struct stream {
     bool aligned;
     uint32_t slot;
     bool read_completed; /* a read that the owner was waiting for has completed */
-    bool done, failed;
+    bool done;
     /* One allocation for three buffers: a decompressed block, the staged records (wanted records
      * that wait to be packed) and a compressed block. NULL while idle. */
     uint8_t *memory;

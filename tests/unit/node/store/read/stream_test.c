@@ -240,6 +240,33 @@ static void failing_reads(void **state)
     assert_in_range(received.records, 2 * KEYS / 2, 2 * KEYS - 24 - 1);
 }
 
+/* If the first read of a page fails, an immediate retry of that page reads the disk again. */
+static void failed_page_is_retried(void **state)
+{
+    struct rig *rig = *state;
+    struct wire_stream_request request = {.limit = PAGE};
+    fill(rig);
+    want(0, RIG_PARTITIONS);
+    rig->disk.fail_kind = OP_READ;
+    rig->disk.fail_error = -ENOMEM;
+    rig->disk.fail_count = 1;
+
+    for (int attempt = 0; attempt < 2; attempt++) {
+        struct store_stream_block block;
+        enum store_stream_result next;
+        uint32_t units = 1u << 20;
+        assert_int_equal(store_stream_begin(rig->store, rig, &request, wanted), 0);
+        while ((next = store_stream_next(rig->store, &units, &block)) == STORE_STREAM_WAIT)
+            rig_run(rig);
+        assert_int_equal(next, attempt == 0 ? STORE_STREAM_FAILED : STORE_STREAM_BLOCK);
+
+        struct wire_stream_header header;
+        store_stream_position(rig->store, &header);
+        store_stream_end(rig->store, rig, rig->now);
+        request.from = header.next;
+    }
+}
+
 /* An arbitrary resume position is harmless: the stream starts at the beginning of the segment, or
  * ends. */
 static void arbitrary_position(void **state)
@@ -450,6 +477,7 @@ int main(void)
         STREAM_TEST(as_stored),
         STREAM_TEST(beside_compaction),
         STREAM_TEST(failing_reads),
+        STREAM_TEST(failed_page_is_retried),
         STREAM_TEST(arbitrary_position),
         STREAM_TEST(imitated_block),
         ENCRYPTED_TEST(every_record_once),
