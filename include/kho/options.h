@@ -62,7 +62,7 @@
  *     at least an eighth of its size. This takes about 1 ms per MiB on the client's thread. Readers
  *     receive the original bytes. Independently, values below 8,000 bytes are compressed together
  *     if several are waiting to be sent.
- * zone (at most 32 characters of a-z, 0-9 and '-')
+ * zone (at most 32 printable ASCII characters, without spaces)
  *     The zone in which this client runs, named as in the cluster map. Reads prefer the replicas in
  *     this zone unless they are slow, and still need a quorum. By default, reads rotate among all
  *     replicas.

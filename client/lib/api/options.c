@@ -12,11 +12,12 @@
 #include <internal/base/address.h>
 #include <internal/base/base.h>
 #include <internal/base/units.h>
+#include <internal/proto/map.h>
 
 #include "client/lib/base/label.h"
 #include "client/lib/io/certs.h"
 
-enum { MESSAGE_SIZE = 600, ZONE_MAX = 32, QUOTED_MAX = 80 };
+enum { MESSAGE_SIZE = 600, QUOTED_MAX = 80 };
 
 /* A value while it is being parsed. */
 struct setting {
@@ -53,9 +54,8 @@ static const char *parse_etcd(struct setting *s)
 
 static const char *parse_zone(struct setting *s)
 {
-    size_t len = strspn(s->text, "abcdefghijklmnopqrstuvwxyz0123456789-");
-    if (len > ZONE_MAX || s->text[len] != '\0')
-        return "a zone has at most 32 characters of a-z, 0-9 and '-'";
+    if (!map_zone_valid(s->text, strlen(s->text)))
+        return "a zone has at most 32 characters of printable ASCII, and no spaces";
     return parse_text(s);
 }
 

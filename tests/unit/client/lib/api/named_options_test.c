@@ -81,6 +81,7 @@ static void texts_copied(void **state)
     assert_string_equal(set("cluster", "a:1,[::1]:2,c").cluster, "a:1,[::1]:2,c");
     assert_memory_equal(set("cluster_id", "001f000000000000000000000000ABff").cluster_id, id, 16);
     assert_string_equal(set("zone", ZONE_32).zone, ZONE_32);
+    assert_string_equal(set("zone", "DC_1/rack.2").zone, "DC_1/rack.2");
     assert_string_equal(set("etcd", "http://a:1,https://b:2,c").etcd, "http://a:1,https://b:2,c");
     assert_string_equal(set("etcd_user", "user").etcd_user, "user");
     assert_string_equal(set("etcd_ca", "ca.pem").etcd_ca, "ca.pem");
@@ -144,7 +145,8 @@ static void invalid_values_explained(void **state)
         {"compress_min", "0", "'off'"},
         {"compress_min", "16777217", "16M"},
         {"zone", ZONE_32 "x", "32 characters"},
-        {"zone", "Hà Nội", "a-z"},
+        {"zone", "Hà Nội", "ASCII"},
+        {"zone", "rack 1", "no spaces"},
         {"etcd", "", "http://HOST:PORT"},
         {"etcd", "ftp://a:1", "http"},
     };
