@@ -141,6 +141,12 @@ void contenders_note_write(struct contenders *contenders, struct contended_key k
         if (queue->contenders[i].ballot != ballot_hash(ballot))
             queue->contenders[kept++] = queue->contenders[i];
     queue->count = kept;
-    queue->writes += accepted;
-    queue->giving_way &= !accepted;
+
+    /* The store may check a write several times, and a client resends one that found no memory. */
+    if (!accepted || queue->counted_ballot == ballot_hash(ballot))
+        return;
+
+    queue->counted_ballot = ballot_hash(ballot);
+    queue->writes++;
+    queue->giving_way = false;
 }

@@ -31,6 +31,7 @@ struct contender_queue {
     struct contended_key key;
     uint32_t seen_ms; /* when a contender has last asked */
     uint16_t count, writes;
+    uint32_t counted_ballot; /* a hash of the ballot that last raised `writes` */
     bool giving_way; /* a writer has given way since the last write, first at `giving_way_ms` */
     uint32_t giving_way_ms;
     struct contender contenders[CONTENDERS_PER_KEY]; /* in order of arrival */
@@ -59,7 +60,7 @@ bool contenders_give_way(struct contenders *contenders, const struct contender_r
 uint8_t contenders_note_request(struct contenders *contenders,
                                 const struct contender_request *request, bool lost);
 /* Notes the arrival of a write, whose client leaves the queue. Only an `accepted` write passes the
- * others. */
+ * others, and only once if the call is repeated. */
 void contenders_note_write(struct contenders *contenders, struct contended_key key,
                            struct version ballot, bool accepted);
 

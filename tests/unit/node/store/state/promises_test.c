@@ -197,7 +197,11 @@ static void test_giving_way(void **state)
         assert_int_equal(contenders_note_request(&contenders, &loser, true), 1);
         assert_false(contenders_give_way(&contenders, &winner, 40));
         assert_int_equal(contenders_note_request(&contenders, &winner, true), 2);
+
+        /* A write that is checked twice passes the loser only once. */
         contenders_note_write(&contenders, winner.key, winner.ballot, true);
+        contenders_note_write(&contenders, winner.key, winner.ballot, true);
+        winner.ballot.counter++;
     }
     contenders_note_request(&contenders, &loser, true);
     assert_false(contenders_give_way(&contenders, &loser, 40));
