@@ -106,10 +106,7 @@ static const char *legal_hold_refusal(const struct map *current, const struct ma
  * maps. */
 static const char *replica_since_refusal(const struct map *current, const struct map *next)
 {
-    /* The check covers only the simple case: consecutive maps with the same partitions, of which
-     * the first has a single placement. */
-    if (next->epoch != current->epoch + 1 || current->previous_count > 0 ||
-        next->partitions != current->partitions)
+    if (next->epoch != current->epoch + 1 || next->partitions != current->partitions)
         return NULL;
     for (uint32_t p = 0; p < next->partitions; p++)
         for (uint32_t k = 0; k < next->width; k++) {
@@ -120,13 +117,13 @@ static const char *replica_since_refusal(const struct map *current, const struct
 
             struct map_node node;
             map_node(next, map_replica(next, p, k), &node);
-            for (uint32_t j = 0; j < current->width; j++) {
-                struct map_node before;
-                map_node(current, map_replica(current, p, j), &before);
-                if (kho_id_equal(&before.incarnation, &node.incarnation))
-                    return "it marks an existing replica as new, which would erase that replica's "
-                           "records";
-            }
+            int index = map_node_by_incarnation(current, &node.incarnation);
+
+            /* During a rebalance, the replicas of both placements hold records (R5). */
+            if (index >= 0 &&
+                map_is_replica_in_any_placement(current, p, current->width, (uint32_t)index))
+                return "it marks an existing replica as new, which would erase that replica's "
+                       "records";
         }
     return NULL;
 }

@@ -142,6 +142,28 @@ static void other_fields_are_bounded(void **state)
     assert_int_equal(push(&current, &next, MAP_COMMITTED), KHO_EMAPLIMIT);
 }
 
+/* While a partition moves from one node to the other, a map may mark neither of them as new. */
+static void rebalance_keeps_both_replicas(void **state)
+{
+    static const uint8_t previous_row[10] = {[6] = 1}; /* partition 0, node 0, since epoch 1 */
+    struct draft current, next;
+    (void)state;
+    draft_init(&current, 5);
+    current.parts.replicas = current.parts.width = current.collection.replicas = 1;
+    current.table[0] = 1;
+    current.parts.previous = previous_row;
+    current.parts.previous_count = 1;
+
+    for (uint16_t node = 0; node < 2; node++) {
+        draft_init(&next, 6);
+        next.parts.replicas = next.parts.width = next.collection.replicas = 1;
+        next.table[0] = node;
+        assert_int_equal(push(&current, &next, MAP_PROPOSED), 0);
+        next.since[0] = 6;
+        assert_int_equal(push(&current, &next, MAP_PROPOSED), KHO_EMAPLIMIT);
+    }
+}
+
 /* The replica count rises only through a map with both placements, and falls only from that map. */
 static void replica_count_needs_a_rebalance(void **state)
 {
@@ -189,6 +211,7 @@ int main(void)
         cmocka_unit_test(purge_watermark_is_bounded),
         cmocka_unit_test(replica_count_needs_a_rebalance),
         cmocka_unit_test(other_fields_are_bounded),
+        cmocka_unit_test(rebalance_keeps_both_replicas),
     };
     return cmocka_run_group_tests_name("map_limits", tests, NULL, NULL);
 }
