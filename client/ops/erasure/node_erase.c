@@ -38,11 +38,20 @@ static void backlog_cb(struct kho *client, int status, const struct kho_node_sta
     waited_status_cb(client, status, &backlog->waited);
 }
 
-static int backlog_read(struct backlog *backlog, struct connection *connection,
-                        uint32_t deadline_ms)
+static int backlog_query(struct backlog *backlog, struct connection *connection,
+                         uint32_t deadline_ms)
 {
     int started = kho_status(connection->client, deadline_ms, backlog_cb, backlog);
     return connection_await(connection, started, &backlog->waited);
+}
+
+/* Sets backlog->bytes. Returns an error if the node does not respond. */
+static int backlog_read(struct backlog *backlog, struct connection *connection)
+{
+    /* The short deadline avoids waiting for other nodes. If this one is merely slow, it must not be
+     * removed with its log. */
+    int status = backlog_query(backlog, connection, STATUS_MS);
+    return status == 0 ? 0 : backlog_query(backlog, connection, connection->deadline_ms);
 }
 
 /* Returns the bytes of the node's audit log that are not collected, or an error if the node does
@@ -53,11 +62,7 @@ static int64_t uncollected_bytes(struct connection *connection, const char *node
     struct backlog backlog = {.node = node,
                               .stat = has_auditor ? STAT_audit_backlog_bytes : STAT_audit_bytes};
     for (int polls = 0;; polls++) {
-        /* The short deadline avoids waiting for other nodes. If this one is merely slow, it must
-         * not be removed with its log. */
-        int status = backlog_read(&backlog, connection, STATUS_MS);
-        if (status != 0)
-            status = backlog_read(&backlog, connection, connection->deadline_ms);
+        int status = backlog_read(&backlog, connection);
         if (status != 0)
             return status;
 
@@ -177,17 +182,53 @@ static void warn_if_lost(const struct rebalance *rebalance, const uint8_t incarn
     }
 }
 
+/* Turns a node that could be removed without a drain, such as a joining one, into a drained node,
+ * and updates node->state. While it serves requests, it cannot be erased, and its audit log keeps
+ * growing. This cancels a join at once, even if the removal must then wait for an auditor. */
+static int mark_drained(struct rebalance *rebalance, struct kho_node_change removal,
+                        struct kho_map_node *node)
+{
+    struct kho_map map = policy_map(rebalance->connection);
+    if (node->state == KHO_STATE_DRAINING || rules_counts(&map).level == KHO_SECURITY_OFF)
+        return 0;
+
+    /* A dead node can be neither erased nor collected from, so it leaves in one step. */
+    struct backlog backlog = {.node = removal.name, .stat = STAT_audit_bytes};
+    if (backlog_read(&backlog, rebalance->connection) != 0)
+        return 0;
+
+    removal.stays_drained = 1;
+    int status = rebalance_commit(rebalance, &removal);
+    if (status != 0)
+        return status;
+
+    ops_warn(rebalance->observer, "node %s is drained, and receives no more records", removal.name);
+    node->state = KHO_STATE_DRAINING;
+    return 0;
+}
+
 int node_erase_and_remove(struct rebalance *rebalance, const struct kho_node_change *wanted)
 {
     KHO_ASSERT(wanted->verb == KHO_NODE_REMOVE && !wanted->plan);
     struct kho *client = rebalance->connection->client;
     struct kho_node_change removal = *wanted;
-    struct kho_map_node node = {0};
-    bool known = topology_find(client, wanted->name, &node);
-    int status = known ? erase_node(rebalance, &node, &removal) : 0;
+    struct kho_map_node node;
+    if (!topology_find(client, wanted->name, &node))
+        return rebalance_commit(rebalance, &removal);
+
+    rebalance->change.partitions_left = 0;
+    int status = mark_drained(rebalance, removal, &node);
+    uint32_t left_by_cancellation = rebalance->change.partitions_left;
+
+    if (status == 0)
+        status = erase_node(rebalance, &node, &removal);
     if (status == 0)
         status = rebalance_commit(rebalance, &removal);
-    if (status == 0)
-        warn_if_lost(rebalance, node.incarnation);
-    return status;
+    if (status != 0)
+        return status;
+
+    /* Only the change that cancels a round counts the partitions that must still move. */
+    rebalance->change.partitions_left += left_by_cancellation;
+    warn_if_lost(rebalance, node.incarnation);
+    return 0;
 }

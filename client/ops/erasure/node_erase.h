@@ -8,7 +8,8 @@
  * erased if the cluster is not secured, or if the node still has partitions. It warns if the node
  * becomes a lost data directory, or takes a part of its audit log with it. Returns 0, KHO_EAUDIT if
  * an auditor is listed and the node's log is not collected, or an error of kho_erase(),
- * kho_receipt_advance() or rebalance_commit(). */
+ * kho_receipt_advance() or rebalance_commit(). A reachable node that is joining first becomes a
+ * drained node, and remains one after an error. */
 int node_erase_and_remove(struct rebalance *rebalance, const struct kho_node_change *wanted);
 
 #endif

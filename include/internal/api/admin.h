@@ -463,6 +463,9 @@ struct kho_node_change {
      * other data directory that is removed from a signed map is listed in that map as lost (struct
      * kho_lost_directory). */
     uint8_t erased[16];
+    /* For REMOVE: leaves the node in the map as a drained node, so that it can be erased and its
+     * audit log can be collected. The checks and the cancellation of a round are the same. */
+    int stays_drained;
     unsigned replicas; /* for SET_REPLICAS: 1 to KHO_REPLICAS_MAX */
     /* For ADD, DRAIN and UNDRAIN: a further node to change in the same map, or NULL. Only its
      * `name`, `address`, `zone`, `weight` and `next` are used. */

@@ -178,6 +178,32 @@ def test_node_is_not_removed_before_its_audit_log_is_collected(clusters, cluster
     assert set(cluster.status()) == set("abc") and "audit log" not in removal, removal
 
 
+def test_cancelled_join_leaves_neither_records_nor_audit_entries_behind(clusters, cluster):
+    run(KHO, "cert", "issue", "auditor", "main", "--ca", "pki")
+    cluster.kho("auditor", "add", "main")
+    for number in range(16):
+        cluster.kho("put", "filler", str(number), "-", stdin=random.randbytes(1 << 20))
+
+    def state_of_d():
+        nodes = cluster.kho("cluster", "map", "--json").json()["nodes"]
+        return {node["name"]: node["state"] for node in nodes}.get("d")
+
+    d = new_node(clusters, "d").start()
+    addition = Program(KHO, "node", "add", "d", d.address, "--max-rate", "1K", "--cluster", cluster.cluster,
+                       "--certs", "pki/admin/lan")
+    wait_for("the join", lambda: state_of_d() == "joining")
+    addition.process.kill()
+    write(cluster, 1)
+    wait_for("records on the joining node", lambda: d.decoder.search(MARKER))
+
+    refused(cluster.kho("node", "rm", "d", "--json", expect=UNAVAILABLE), "EAUDIT", "has not been collected")
+    assert state_of_d() == "draining", "the cancellation does not wait for the auditor"
+    cluster.kho("audit", "collect", "audit", "--certs", "pki/auditor/main")
+    assert "destroyed" not in cluster.kho("node", "rm", "d").text
+    assert state_of_d() is None and not d.decoder.search(MARKER)
+    assert len(records(cluster, "citizens")) == len(PEOPLE) * len(FIELDS)
+
+
 def test_lost_data_directory_keeps_receipts_open_until_it_is_destroyed(clusters, cluster):
     write(cluster, 1)
     e = add_node(clusters, cluster, "e")

@@ -327,6 +327,7 @@ static int member_copy_arguments(struct member *member, const struct kho_node_ch
 
     member->force = change->force != 0;
     member->dry_run = change->plan != 0;
+    member->stays_drained = change->stays_drained != 0;
     member->partitions_max = change->partitions_max;
 
     /* The new map does not list this data directory as lost, because it has been erased. */

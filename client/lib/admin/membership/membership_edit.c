@@ -121,12 +121,20 @@ static int member_set_address(const struct member *member, struct map_update_par
 
 /* Removes a node from the map, and decrements the indices of the nodes after it. Returns -EBUSY if
  * a row still names the node. */
-static int member_remove(struct map_update_parts *parts, uint32_t index)
+static int member_remove(const struct member *member, struct map_update_parts *parts,
+                         uint32_t index)
 {
     size_t table_len = (size_t)parts->parts.partitions * parts->parts.width;
     for (size_t i = 0; i < table_len; i++)
         if (parts->table[i] == index)
             return -EBUSY;
+
+    /* The caller still needs the node, and will remove it with a second change. */
+    if (member->stays_drained) {
+        parts->nodes[index].state = MAP_NODE_DRAINING;
+        return 0;
+    }
+
     for (size_t i = 0; i < table_len; i++)
         parts->table[i] -= parts->table[i] > index;
     parts->parts.authority -= parts->parts.authority > index;
@@ -188,7 +196,7 @@ static int member_edit_nodes(struct member *member, struct map_update_parts *par
                           member->subject->weight != 0 ? member->subject->weight : node->weight,
                           member->subject->has_zone ? member->subject->zone : node->zone);
     case KHO_NODE_REMOVE:
-        return member_remove(parts, (uint32_t)index);
+        return member_remove(member, parts, (uint32_t)index);
     case KHO_NODE_SET_ADDRESS:
         return member_set_address(member, parts, (uint32_t)index);
     case KHO_NODE_SET_AUTHORITY:

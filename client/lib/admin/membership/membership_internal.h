@@ -28,7 +28,7 @@ struct member {
      * partitions that one round of rebalancing moves; 0 means no limit. */
     enum kho_node_verb verb;
     char replacement[33];
-    bool force, dry_run;
+    bool force, dry_run, stays_drained;
     uint32_t partitions_max;
     uint32_t replicas; /* 0 unless the verb is KHO_NODE_SET_REPLICAS */
     /* Set for a replacement that keeps the name. `verb` is then KHO_NODE_SET_ADDRESS, and
