@@ -51,12 +51,6 @@ static int auditor_commit(const struct args *args, struct connection *connection
     if (policy_commit(connection, *change, &changed, &error) != 0)
         return report_failure(&error);
 
-    /* The collector acknowledges nothing until it has recorded its directory in this collection,
-     * which only an admin can create. After a failure, the next status or repair does that. */
-    if (change->action == KHO_SECURITY_ADD_AUDITOR &&
-        !connection_has_collection(connection, HEALTH_COLLECTION))
-        (void)connection_create_collection(connection, HEALTH_COLLECTION);
-
     if (!changed)
         report_unchanged();
     if (args_flag(args, "json"))

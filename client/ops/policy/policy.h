@@ -37,7 +37,8 @@ const char *policy_room_advice(const struct additions *features, bool rebalancin
 /* Returns a view of the client's map, which is valid until the event loop runs again. */
 struct kho_map policy_map(const struct connection *connection);
 /* Commits a change; the caller has called connection_refresh(). On success, *ret_changed says
- * whether that took a new epoch. Returns 0, KHO_ENOTFOUND or an error of kho_security_change(). */
+ * whether that took a new epoch. Returns 0, KHO_ENOTFOUND or an error of kho_security_change().
+ * If the change lists an auditor, it also creates kho.health. */
 int policy_commit(struct connection *connection, struct kho_security_change change,
                   bool *ret_changed, struct ops_error *error);
 /* Like policy_commit(), for a grant or its removal. It stores the collection's id in the change. */

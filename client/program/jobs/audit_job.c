@@ -19,6 +19,7 @@
 #include "client/ops/base/rotation.h"
 #include "client/ops/base/text.h"
 #include "client/ops/cluster/reserved.h"
+#include "client/ops/policy/policy.h"
 
 enum { RETRY_MS = 1000, SKIP_AFTER_S = 600, VERIFY_EVERY_MS = 7 * DAY_S * 1000 };
 /* Verifying a full volume takes over a second, so the old ones take at most half a core. */
@@ -157,6 +158,25 @@ static void check_step(struct audit_state *state)
     }
 }
 
+/* Warns once if the nodes wait for acknowledgements because the directory cannot be compared. */
+static void warn_if_unconfirmed(struct audit_state *state, struct connection *connection,
+                                const char *auditor)
+{
+    struct kho_map map = policy_map(connection);
+    if (state->unconfirmed || !state->collector.provisional || !rules_has_auditor(&map, auditor))
+        return;
+
+    state->unconfirmed = true;
+    logger_event(LEVEL_WARNING, "directory_unconfirmed", 0, NULL,
+                 "cannot confirm that %s is the expected archive, because %s, so the nodes keep "
+                 "their blocks for as long as they have room; check that the archive's volume is "
+                 "mounted, and then ask an admin to run 'kho status'",
+                 state->collector.dir,
+                 connection_has_collection(connection, HEALTH_COLLECTION)
+                     ? "it or its record in " HEALTH_COLLECTION " is not accessible"
+                     : HEALTH_COLLECTION " does not exist yet");
+}
+
 /* Compares the directory with its last report, and tells the collector whether it is the real
  * archive. If that is unknown, the collector goes on as before. */
 static void watch_archive(struct audit_state *state, struct connection *connection)
@@ -169,8 +189,10 @@ static void watch_archive(struct audit_state *state, struct connection *connecti
 
     enum directory_state found =
         directory_watch_counted(connection, auditor, collector->dir, (uint64_t)count);
-    if (found == DIRECTORY_UNKNOWN)
+    if (found == DIRECTORY_UNKNOWN) {
+        warn_if_unconfirmed(state, connection, auditor);
         return;
+    }
 
     bool was_changed =
         state->directory == DIRECTORY_REPLACED || state->directory == DIRECTORY_INCOMPLETE;
@@ -180,7 +202,7 @@ static void watch_archive(struct audit_state *state, struct connection *connecti
                      "keep their blocks for as long as they have room; mount the archive's volume, "
                      "or ask an admin to accept the directory with 'kho waiver add %s%s'",
                      collector->dir, HEALTH_PREFIX_VOLUMES, auditor);
-    if (found == DIRECTORY_EXPECTED && was_changed) {
+    if (found == DIRECTORY_EXPECTED && (was_changed || state->unconfirmed)) {
         logger_event(LEVEL_INFO, "directory_accepted", 0, NULL,
                      "%s is the expected archive, so the nodes may free their blocks again",
                      collector->dir);
@@ -188,6 +210,7 @@ static void watch_archive(struct audit_state *state, struct connection *connecti
     }
 
     state->directory = found;
+    state->unconfirmed = false;
     collector->provisional = found != DIRECTORY_EXPECTED;
 }
 

@@ -66,8 +66,9 @@ class Audited:
     """A node with a small audit log, whose auditor has collected into "archive". That directory has
     then been replaced by an empty mount point. No status has created kho.health before."""
 
-    def __init__(self, clusters):
+    def __init__(self, clusters, prepare=lambda cluster: None):
         self.cluster = clusters.loopback("a", options=("--audit-max", "4M"))
+        prepare(self.cluster)
         self.cluster.kho("auditor", "add", "main")
         self.options = path("archive"), "--cluster", self.cluster.cluster, "--certs", issue("auditor", "main")
         os.mkdir(path("volume"))
@@ -147,21 +148,34 @@ def test_the_backlog_of_another_auditor_forces_no_acknowledgement(clusters):
 
 
 def test_nothing_is_acknowledged_before_the_cluster_remembers_the_directory(clusters):
-    cluster, auditor = clusters.loopback("a", options=("--audit-max", "4M")), issue("auditor", "main")
-    with open(path("policy"), "w") as policy:
-        policy.write("[cluster]\nauditor = main\n[end]\n")
-    cluster.kho("policy", "apply", path("policy"), "--yes")
-    cluster.grant(cluster.SERVICE, "records", "read")
-    for _ in range(3):
-        cluster.kho("stat", "records", *map(str, range(10000)), expect=1)
+    def leave_no_room_for_kho_health(cluster):
+        used = len(cluster.kho("cluster", "map", "--json").json()["collections"])
+        policy = "".join("[collection c%d]\n" % number for number in range(1024 - used)) + "[end]\n"
+        cluster.kho("policy", "apply", "-", "--yes", stdin=policy.encode())
+        cluster.grant(cluster.SERVICE, "records", "read")
 
-    def backlog_after_collecting():
-        cluster.kho("audit", "collect", path("archive"), "--certs", auditor)
-        return cluster.status()["a"]["stats"]["audit_percent"]
+    site = Audited(clusters, prepare=leave_no_room_for_kho_health)
+    site.mount("volume")
+    site.fill_log(10)
+    assert site.collect().count("kho.health does not exist") == 1
+    assert site.percent() >= 10
 
-    assert backlog_after_collecting() >= 5
-    cluster.kho("status", "--deadline", "20s", expect=None)
-    assert backlog_after_collecting() < 5
+    site.fill_log(60)
+    assert "their only copy" in site.collect(), "the log must not fill up"
+    wait_for("the acknowledgements", lambda: site.percent() < 5)
+
+    site.fill_log(10)
+    site.cluster.kho("collection", "drop", "c0", "--permanent", "--yes")
+    site.cluster.kho("status", "--deadline", "20s", expect=None)
+    assert "cannot confirm" not in site.collect()
+    wait_for("the acknowledgements", lambda: site.percent() < 5)
+
+
+def test_the_first_directory_of_an_auditor_from_a_policy_is_remembered(clusters):
+    cluster, auditor = clusters.loopback("a"), issue("auditor", "main")
+    cluster.kho("policy", "apply", "-", "--yes", stdin=b"[cluster]\nauditor = main\n[end]\n")
+    cluster.kho("audit", "collect", path("archive"), "--certs", auditor)
+    assert "is not the archive" in cluster.kho("audit", "collect", path("other"), "--certs", auditor).text
 
 
 def test_the_collector_names_a_damaged_volume(clusters):
