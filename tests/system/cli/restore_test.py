@@ -991,6 +991,16 @@ def test_a_trial_restore_degrades_nothing_until_the_copy_is_needed(old, new):
     old.back_up(expect=10)
 
 
+def test_a_copy_without_a_backup_is_missed_if_no_grants_show_that_it_is_unused(new):
+    insecure = new(None)
+    insecure.kho("collection", "create", "people")
+    insecure.kho("put", "people", "key", "value")
+    insecure.back_up()
+    insecure.restore("people", "--as", "copy")
+    insecure.back_up("people")
+    assert new(None).restore(expect=8)["copy"] == "missing"
+
+
 def test_a_restore_of_keys_corrects_a_wrong_expiry_time(old):
     old.kho("collection", "set", "people", "--expiry", "on", "--yes")
     old.kho("put", "people", "permit", "valid")
