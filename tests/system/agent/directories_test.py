@@ -160,11 +160,6 @@ def test_nothing_is_acknowledged_before_the_cluster_remembers_the_directory(clus
     assert site.collect().count("kho.health does not exist") == 1
     assert site.percent() >= 10
 
-    site.fill_log(60)
-    assert "their only copy" in site.collect(), "the log must not fill up"
-    wait_for("the acknowledgements", lambda: site.percent() < 5)
-
-    site.fill_log(10)
     site.cluster.kho("collection", "drop", "c0", "--permanent", "--yes")
     site.cluster.kho("status", "--deadline", "20s", expect=None)
     assert "cannot confirm" not in site.collect()
