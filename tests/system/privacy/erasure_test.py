@@ -201,6 +201,7 @@ def test_cancelled_join_leaves_neither_records_nor_audit_entries_behind(clusters
     cluster.kho("audit", "collect", "audit", "--certs", "pki/auditor/main")
     assert "destroyed" not in cluster.kho("node", "rm", "d").text
     assert state_of_d() is None and not d.decoder.search(MARKER)
+    assert "kho node drain" in cluster.kho("node", "rm", "c", expect=None).text, "a node with partitions stays"
     assert len(records(cluster, "citizens")) == len(PEOPLE) * len(FIELDS)
 
 
