@@ -184,6 +184,7 @@ int target_from_args_at(const struct args *args, const char *seeds, const char *
                  .cert = args_text(args, "etcd-cert"),
                  .key = args_text(args, "etcd-key")},
         .deadline_ms = CONNECT_DEADLINE_MS,
+        .needs_all_nodes = args->command != NULL && args->command->needs_all_nodes,
         .on_event = event_cb,
     };
 

@@ -35,4 +35,5 @@ const struct command command_audit_collect = {
     .examples = "kho audit collect audit --certs pki/auditor/main",
     .options = collect_options,
     .run = collect_run,
+    .needs_all_nodes = true,
 };

@@ -151,6 +151,7 @@ const struct command command_feature_ls = {
                "starts with all features that its nodes support.",
     .examples = "kho feature ls",
     .run = feature_ls_run,
+    .needs_all_nodes = true,
 };
 
 static const struct option_spec enable_options[] = {YES_OPTION, {NULL, NULL, NULL}};
@@ -164,4 +165,5 @@ const struct command command_feature_enable = {
     .examples = "kho feature enable grants --yes",
     .options = enable_options,
     .run = feature_enable_run,
+    .needs_all_nodes = true,
 };

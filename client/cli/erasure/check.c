@@ -195,4 +195,5 @@ const struct command command_receipt_advance = {
     .examples = "kho receipt advance receipts",
     .options = advance_options,
     .run = check_run,
+    .needs_all_nodes = true,
 };

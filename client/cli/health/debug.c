@@ -209,4 +209,5 @@ const struct command command_debug_bundle = {
                 "kho debug bundle report.json --deadline 2s",
     .options = bundle_options,
     .run = bundle_run,
+    .needs_all_nodes = true,
 };

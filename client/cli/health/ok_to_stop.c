@@ -149,4 +149,5 @@ const struct command command_node_ok_to_stop = {
                 "kho node ok-to-stop --machine 10.0.0.2 --json",
     .options = ok_to_stop_options,
     .run = ok_to_stop_run,
+    .needs_all_nodes = true,
 };

@@ -129,6 +129,7 @@ static int status_run(const struct args *args)
         return EXIT_USAGE;
     }
 
+    observer.target.needs_all_nodes = observer.options.patience_ms == 0;
     observer.options.reader = advice_reader(args, &observer.target);
     int code = watching ? watch(&observer) : show_once(&observer);
 

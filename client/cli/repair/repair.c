@@ -56,6 +56,7 @@ const struct command command_repair = {
                 "kho repair notes --max-rate 20M",
     .options = repair_options,
     .run = repair_command,
+    .needs_all_nodes = true,
 };
 
 static const struct option_spec loss_options[] = {MAX_RATE_OPTION, YES_OPTION, {NULL, NULL, NULL}};
@@ -69,6 +70,7 @@ const struct command command_cluster_accept_loss = {
     .examples = "kho cluster accept-loss",
     .options = loss_options,
     .run = repair_command,
+    .needs_all_nodes = true,
 };
 
 /* --- Expire ----------------------------------------------------------------------------------- */

@@ -442,4 +442,5 @@ const struct command command_verify = {
                 "kho verify --deep --max-rate 200M",
     .options = verify_options,
     .run = verify_run,
+    .needs_all_nodes = true,
 };

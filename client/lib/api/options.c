@@ -368,6 +368,11 @@ void kho_options_set_lane(struct kho_options *options, struct kho_lane lane, uns
         options->values.bulk_rate /= clients;
 }
 
+void kho_options_need_all_nodes(struct kho_options *options)
+{
+    options->values.needs_all_nodes = true;
+}
+
 const char *kho_options_error(const struct kho_options *options)
 {
     if (options == NULL)

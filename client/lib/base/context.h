@@ -141,7 +141,8 @@ struct client {
     struct kho_id lease_holder; /* our identity as a lease holder; zero until first needed */
     uint32_t default_deadline_ms;
     uint64_t unavailable_after_ns;
-    uint64_t hedge_ns; /* the longest delay before a hedge; CLIENT_NEVER disables hedging */
+    bool needs_all_nodes; /* see kho_options_need_all_nodes() */
+    uint64_t hedge_ns;    /* the longest delay before a hedge; CLIENT_NEVER disables hedging */
     /* Both members belong to kv/quorum/hedge.c. `hedge_after_ns` is the latency above which a READ
      * or a PROBE counts as late, or 0 if it is not known yet. It is the median of the sessions'
      * 99th percentiles. `hedge_budget` is a token bucket that limits the number of hedges. */

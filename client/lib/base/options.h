@@ -5,6 +5,7 @@
 #ifndef KHO_CLIENT_LIB_BASE_OPTIONS_H
 #define KHO_CLIENT_LIB_BASE_OPTIONS_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #include <internal/api/client.h>
@@ -23,6 +24,7 @@ struct client_options {
     const uint8_t *cluster_id; /* 16 bytes */
     uint32_t deadline_ms;
     uint32_t unavailable_after_ms;
+    bool needs_all_nodes;  /* private: see kho_options_need_all_nodes() */
     uint32_t hedge_ms;     /* UINT32_MAX means "off" */
     uint32_t compress_min; /* UINT32_MAX means "off" */
     uint64_t inflight_bytes_max;

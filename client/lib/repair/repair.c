@@ -646,7 +646,12 @@ static void repair_pushed(struct client *client, struct map_push *push, struct k
 static void repair_push(struct client *client, struct repair *repair, map_push_fn pushed,
                         struct kho_now now)
 {
-    repair->push.deadline_ns = now.mono_ns + REPAIR_PUSH_TIMEOUT_NS;
+    /* The pass skips a node that misses this timeout. */
+    uint64_t timeout_ns = REPAIR_PUSH_TIMEOUT_NS;
+    if (client->needs_all_nodes)
+        timeout_ns = kho_max(timeout_ns, client->default_deadline_ms * CLIENT_MS_NS);
+
+    repair->push.deadline_ns = now.mono_ns + timeout_ns;
     repair->push.callback = pushed;
     repair->push.owner = repair;
     if (map_push_start(client, &repair->push, &client->map, now) != 0)

@@ -3,7 +3,7 @@
  *
  * `down_since_ns` starts when the node stops responding, and is moved forward by the time that does
  * not count. A timeout or a break of an established connection only leads to a new attempt. The
- * verdict comes no earlier than `down_since_ns + unavailable_after`, and needs an attempt that
+ * verdict comes no earlier than reachability_grace_end(), and needs an attempt that
  * fails or stays unanswered. */
 #include "client/lib/rpc/reachability.h"
 
@@ -16,8 +16,8 @@
  * queries the seeds. That happens before the nodes are declared unreachable, so that a newer map
  * can arrive in time for the calls that wait. */
 #define REACHABILITY_FAILING_NS (500 * CLIENT_MS_NS)
-/* The cap on the wait for a handshake, because a connection may be lost without any error. */
-#define REACHABILITY_HANDSHAKE_MAX_NS (120000 * CLIENT_MS_NS)
+/* The cap on the wait on one connection, because it may be lost without any error. */
+#define REACHABILITY_WAIT_MAX_NS (120000 * CLIENT_MS_NS)
 
 /* --- Verdicts --------------------------------------------------------------------------------- */
 
@@ -140,20 +140,36 @@ static bool node_needed(const struct client *client, const struct session *sessi
 
 /* --- Timers ----------------------------------------------------------------------------------- */
 
+/* Returns how long a slow node may take although a quorum could do without it. */
+static uint64_t patience_ns(const struct client *client)
+{
+    return client->needs_all_nodes ? client->default_deadline_ms * CLIENT_MS_NS : 0;
+}
+
+uint64_t reachability_grace_end(const struct client *client, const struct session *session)
+{
+    return session->down_since_ns +
+           kho_max(client->unavailable_after_ns, session->slow ? patience_ns(client) : 0);
+}
+
 /* Returns how long a connection may be silent. The limit is higher if it was slow to set up,
  * because the node or the link is then slow, and reconnecting would cost that time again. */
 static uint64_t silence_ns(const struct client *client, const struct session *session)
 {
     uint64_t wanted_ns = kho_max(client->unavailable_after_ns, 2 * session->setup_ns);
-    return kho_min(kho_max(wanted_ns, SESSION_SILENCE_MIN), SESSION_SILENCE_MAX);
+    uint64_t usual_ns = kho_min(kho_max(wanted_ns, SESSION_SILENCE_MIN), SESSION_SILENCE_MAX);
+
+    /* Closing the connection fails most requests in flight, even if the node then returns. */
+    return kho_max(usual_ns, kho_min(patience_ns(client), REACHABILITY_WAIT_MAX_NS));
 }
 
-/* Returns the handshake's timeout once TCP has connected. If calls need this node (`awaited`), it
- * is at least the default deadline, since reconnecting would lose our place in the node's queue. */
+/* Returns the handshake's timeout once TCP has connected. If calls need this node, it is at least
+ * the default deadline, since reconnecting would lose our place in the node's queue. */
 static uint64_t handshake_ns(const struct client *client, const struct session *session)
 {
-    uint64_t wanted_ns = session->awaited ? client->default_deadline_ms * CLIENT_MS_NS : 0;
-    return kho_min(kho_max(wanted_ns, SESSION_HELLO_NS), REACHABILITY_HANDSHAKE_MAX_NS);
+    bool needed = session->awaited || client->needs_all_nodes;
+    uint64_t wanted_ns = needed ? client->default_deadline_ms * CLIENT_MS_NS : 0;
+    return kho_min(kho_max(wanted_ns, SESSION_HELLO_NS), REACHABILITY_WAIT_MAX_NS);
 }
 
 /* Returns when the current state times out, or CLIENT_NEVER. */
@@ -178,7 +194,7 @@ static uint64_t unreachable_at(const struct client *client, const struct session
     if (!attempting(session) || session->unreachable || session->awaited)
         return CLIENT_NEVER;
     return kho_max(session->state_since_ns + REACHABILITY_ATTEMPT_NS,
-                   session->down_since_ns + client->unavailable_after_ns);
+                   reachability_grace_end(client, session));
 }
 
 /* Returns when to set `failing`, or when to check again whether calls still need a slow node. */
@@ -222,7 +238,7 @@ void reachability_broke(const struct client *client, struct session *session, st
         bool silent = now.mono_ns >= timeout_at(client, session) && session->error == -ETIMEDOUT;
         session->down_since_ns = now.mono_ns - (silent ? silence_ns(client, session) : 0);
     } else if (!session->awaited &&
-               session->state_since_ns >= session->down_since_ns + client->unavailable_after_ns) {
+               session->state_since_ns >= reachability_grace_end(client, session)) {
         session->unreachable = true;
     }
 }

@@ -20,7 +20,10 @@
  *
  * The same rule covers a node that refuses our epoch while a new map is being stored. Only a call
  * knows whether its other replicas can vote, so the call says that it needs the node
- * (session_require()). */
+ * (session_require()).
+ *
+ * A client that needs all nodes (kho_options_need_all_nodes()) gains nothing by going on early. It
+ * gives up on a slow node, or on a silent connection, only after its default deadline. */
 #ifndef KHO_CLIENT_LIB_RPC_REACHABILITY_H
 #define KHO_CLIENT_LIB_RPC_REACHABILITY_H
 
@@ -57,6 +60,8 @@ bool session_require(struct client *client, struct session *session, uint64_t un
 
 /* --- For session.c ---------------------------------------------------------------------------- */
 
+/* Returns the time from which a failed connection attempt makes the node unreachable. */
+uint64_t reachability_grace_end(const struct client *client, const struct session *session);
 /* Marks the node as reachable again, because it has responded or the session starts afresh. */
 void reachability_reset(struct session *session, struct kho_now now);
 /* Notes that the connection or the attempt is about to be closed because of `session->error`. */

@@ -176,11 +176,11 @@ static void session_backoff(struct client *client, struct session *session, stru
         (early ? kho_min(session->backoff_ns, early_backoff_max) : session->backoff_ns) / 2;
     session->retry_ns = now.mono_ns + half + kho_random_below(&client->random, half + 1);
 
-    /* The first attempt after `unavailable_after` decides whether the node is unreachable, so the
+    /* The first attempt after the grace period decides whether the node is unreachable, so the
      * backoff must not delay it. No such decision is due for an overloaded node, or for a slow one
      * that the client has chosen to wait for. */
     uint64_t decisive_ns =
-        kho_max(session->down_since_ns + client->unavailable_after_ns, now.mono_ns + CLIENT_MS_NS);
+        kho_max(reachability_grace_end(client, session), now.mono_ns + CLIENT_MS_NS);
     if (!session->unreachable && !session->awaited && !session_overloaded(session))
         session->retry_ns = kho_min(session->retry_ns, decisive_ns);
 

@@ -4,7 +4,7 @@
  * and that its durable sequence has not decreased (R2). The session is then up.
  *
  * The connection is closed if it breaks, delivers malformed bytes, or is silent for
- * 2 s to 5 s (reachability.c) while a request is in flight. A busy node
+ * too long (normally 2 s to 5 s; see reachability.c) while a request is in flight. A busy node
  * sends heartbeats, so it is never silent. The requests in flight end or are queued again, and the
  * session reconnects after a backoff of 50 ms to 2 s, with jitter. reachability.h defines when a
  * node counts as unreachable.

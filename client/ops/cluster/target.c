@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include <internal/api/client.h>
 #include <internal/base/base.h>
 #include <internal/base/resources.h>
 
@@ -82,6 +83,8 @@ int target_options(const struct target *target, struct kho_options **ret_options
                  (unsigned)kho_min(target->deadline_ms, KHO_DEADLINE_MAX_MS));
         kho_options_set(options, "deadline_ms", text);
     }
+    if (target->needs_all_nodes)
+        kho_options_need_all_nodes(options);
 
     /* Nodes of another cluster may have taken the ports of a stopped local cluster. */
     if (target->local_dir != NULL && local_cluster_id(target->local_dir, cluster_id)) {

@@ -47,6 +47,11 @@ struct kho_heap {
  * still use malloc. Returns 0, or -EINVAL if a function is NULL. */
 KHO_API int kho_options_set_heap(struct kho_options *options, const struct kho_heap *heap);
 
+/* Declares that the clients' work is incomplete without every node, as a verification is. A node
+ * that accepts connections but does not respond then becomes unreachable only after the option
+ * deadline_ms. For a node that accepts none, unavailable_after_ms still applies. */
+KHO_API void kho_options_need_all_nodes(struct kho_options *options);
+
 /* --- Waiting for one request ------------------------------------------------------------------ */
 
 /* Submits a request with KHO_REQUEST_BLOCK and KHO_REQUEST_PRIVATE, under a new tag whose top bit

@@ -28,6 +28,8 @@ struct command {
     const char *examples; /* command lines of up to 78 characters, separated by newlines, or NULL */
     const struct option_spec *options;   /* its own options, or NULL */
     int (*run)(const struct args *args); /* prints any error and returns an exit code */
+    /* A quorum is not enough for its result, so it waits for a slow node until --deadline. */
+    bool needs_all_nodes;
 };
 
 struct program {

@@ -90,6 +90,89 @@ static void test_silent_minority(void **state)
     story_end(s);
 }
 
+/* Gives a client the effect of kho_options_need_all_nodes(), and a deadline of 20 s. */
+static void need_all_nodes(struct sim_client *sim_client)
+{
+    sim_client->client->needs_all_nodes = true;
+    sim_client->client->default_deadline_ms = 20000;
+}
+
+/* A client that needs all nodes waits for a slow one, on an established connection and on a new
+ * one. Its puts still return at a quorum. */
+static void test_all_nodes_needed_and_one_is_slow(void **state)
+{
+    (void)state;
+    for (int reconnects = 0; reconnects < 2; reconnects++) {
+        struct call_result verify = {0};
+        begin();
+        mute(N2);
+        if (reconnects)
+            story_restart_client(s);
+        need_all_nodes(s->client);
+        assert_in_range(expect(CLIENT_PUT, 0).took_ms, 0, 500);
+
+        assert_int_equal(submit_verify(&verify, s->client, "records", 0), 0);
+        story_run_ms(s, 15000);
+        heal();
+        story_await(s, &verify, 0);
+        assert_int_equal(verify.status, 0);
+        assert_int_equal(verify.verify[0].partitions_unreached, 0);
+
+        call_result_fini(&verify);
+        story_end(s);
+    }
+}
+
+/* A repair waits too, even if it has nothing to do but to push the map and to compare. */
+static void test_all_nodes_needed_by_a_repair(void **state)
+{
+    (void)state;
+    struct call_result repair = {0};
+    begin();
+    assert_int_equal(story_repair(s, NULL), 0);
+    need_all_nodes(s->admin);
+
+    mute(N2);
+    assert_int_equal(submit_repair(&repair, s->admin, NULL), 0);
+    story_run_ms(s, 15000);
+    heal();
+    story_await(s, &repair, 0);
+    assert_int_equal(repair.status, 0);
+
+    call_result_fini(&repair);
+    story_end(s);
+}
+
+/* Returns how long a repair takes to report an unreachable node. */
+static uint64_t failed_repair_ms(void)
+{
+    struct call_result repair = {0};
+    story_await(s, &repair, submit_repair(&repair, s->admin, NULL));
+    assert_int_equal(repair.status, KHO_EUNAVAILABLE);
+
+    uint64_t took_ms = (repair.ended_ns - repair.begun_ns) / SIM_MS;
+    call_result_fini(&repair);
+    return took_ms;
+}
+
+/* A hung node costs such a client one deadline in all, and a dead node only the usual 2 s. */
+static void test_all_nodes_needed_and_one_has_failed(void **state)
+{
+    (void)state;
+    begin();
+    need_all_nodes(s->admin);
+    mute(N2);
+    assert_in_range(failed_repair_ms(), 20000, 22000);
+    assert_in_range(failed_repair_ms(), 0, 1000);
+    story_end(s);
+
+    begin();
+    need_all_nodes(s->admin);
+    kill_nodes(N2);
+    assert_in_range(failed_repair_ms(), 0, 3000);
+    story_end(s);
+}
+
 /* A new client succeeds although every response takes 4 s. */
 static void test_slow_nodes(void **state)
 {
@@ -211,11 +294,19 @@ static void test_no_memory_for_detail(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_dead_nodes),      cmocka_unit_test(test_silent_nodes),
-        cmocka_unit_test(test_silent_minority), cmocka_unit_test(test_slow_nodes),
-        cmocka_unit_test(test_rolling_restart), cmocka_unit_test(test_seeds),
-        cmocka_unit_test(test_full_disks),      cmocka_unit_test(test_delete_passes_failing_gets),
-        cmocka_unit_test(test_damage),          cmocka_unit_test(test_no_memory_for_detail),
+        cmocka_unit_test(test_dead_nodes),
+        cmocka_unit_test(test_silent_nodes),
+        cmocka_unit_test(test_silent_minority),
+        cmocka_unit_test(test_slow_nodes),
+        cmocka_unit_test(test_rolling_restart),
+        cmocka_unit_test(test_seeds),
+        cmocka_unit_test(test_full_disks),
+        cmocka_unit_test(test_delete_passes_failing_gets),
+        cmocka_unit_test(test_damage),
+        cmocka_unit_test(test_no_memory_for_detail),
+        cmocka_unit_test(test_all_nodes_needed_and_one_is_slow),
+        cmocka_unit_test(test_all_nodes_needed_by_a_repair),
+        cmocka_unit_test(test_all_nodes_needed_and_one_has_failed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

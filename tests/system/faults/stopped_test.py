@@ -2,10 +2,11 @@
 fail in time. Nothing is lost when the nodes return."""
 
 import signal
+import time
 
 import pytest
 
-from harness import STATUS
+from harness import EXIT_UNAVAILABLE, STATUS, await_replicas
 
 
 def put(cluster, key, value, **options):
@@ -59,6 +60,25 @@ def test_calls_end_in_time_while_two_nodes_hang(cluster, options, seconds_max):
     cluster.signal("a", signal.SIGCONT)
     cluster.signal("b", signal.SIGCONT)
     check_nothing_is_lost(cluster)
+
+
+def test_commands_that_need_all_nodes_wait_for_a_slow_one(cluster):
+    auditor = cluster.issue("auditor", "main")
+    cluster.kho("auditor", "add", "main")
+    await_replicas(cluster)
+    commands = (("verify",), ("verify", "--deep"), ("repair",), ("feature", "ls"),
+                ("audit", "collect", "archive", "--certs", auditor), ("status", "--no-probe", "--json"))
+
+    cluster.pause("c")
+    programs = [cluster.kho_background(*command, "--deadline", "60s") for command in commands]
+    time.sleep(4)  # Other clients give up on the node after 3 s at the latest.
+    assert [program.args for program in programs if not program.running()] == []
+    cluster.signal("c", signal.SIGCONT)
+
+    # The commands may see each other's writes in flight, so only the nodes' reachability is certain.
+    results = [program.wait(expect=None) for program in programs]
+    assert [str(result) for result in results if result.code == EXIT_UNAVAILABLE] == []
+    assert all(node["reachable"] for node in results[-1].json()["nodes"])
 
 
 @pytest.mark.slow

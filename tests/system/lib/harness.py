@@ -45,7 +45,6 @@ for _name in list(os.environ):
 os.environ.update(AWS_CONFIG_FILE=os.devnull, AWS_SHARED_CREDENTIALS_FILE=os.devnull)
 
 sandboxes = []  # those that are open, with the innermost last
-stall_ends = []  # when each stall of the option --stall was due to end, on the monotonic clock
 
 
 class Sandbox:
@@ -166,10 +165,6 @@ class Result:
     def json(self):
         return json.loads(self.out)
 
-    def check_code(self, expect):
-        if expect is not None and self.code != expect:
-            fail("expected exit code %s, but %s" % (expect, self))
-
 
 class Program:
     """A background process that does not outlive the test. Its output is not read before wait(), so
@@ -198,7 +193,8 @@ class Program:
         result = Result(self.args, self.process.returncode, out, err,
                         time.monotonic() - self.started)
         check(not has_sanitizer_report(result.text), "a sanitizer reported an error: %s" % result)
-        result.check_code(expect)
+        if expect is not None and result.code != expect:
+            fail("expected exit code %s, but %s" % (expect, result))
         return result
 
     def stop(self, **options):
@@ -379,20 +375,6 @@ class Access:
                            for command, collection in zip(args, args[1:]))
         return self.as_service() if is_data_call else {}
 
-    def run_command(self, tool, args, expect=0, **options):
-        """Runs `tool`, which is the start of a command line. A repair or a verification gives up on a node that is
-        silent for two seconds, as any node may be on a busy machine. It is then repeated, unless the test expects that."""
-        needs_all_nodes = args[:1] in (("repair",), ("verify",)) and expect not in (None, EXIT_UNAVAILABLE)
-        for _ in range(5 if needs_all_nodes else 1):
-            began = time.monotonic()
-            result = run(*tool, *args, environment=self.environment_for(args), expect=None, **options)
-            was_silent = "timed out; the program there" in result.text or any(end > began for end in stall_ends)
-            if result.code != EXIT_UNAVAILABLE or not was_silent:
-                break
-
-        result.check_code(expect)
-        return result
-
 
 _reserved_ranges = set()
 
@@ -440,7 +422,7 @@ class Cluster(Access):
             self.admit(collection)
 
     def kho(self, *args, **options):
-        return self.run_command((KHO, "--dir", self.dir), args, **options)
+        return run(KHO, "--dir", self.dir, *args, environment=self.environment_for(args), **options)
 
     def kho_background(self, *args):
         return Program(KHO, "--dir", self.dir, *args)

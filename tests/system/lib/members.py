@@ -120,7 +120,8 @@ class Members(harness.Access):
         return iter(self.members)
 
     def kho(self, *args, **options):
-        return self.run_command((*self.prefix, self.tool, "--cluster", self.cluster), args, **options)
+        return run(*self.prefix, self.tool, "--cluster", self.cluster, *args,
+                   environment=self.environment_for(args), **options)
 
     def status(self, expect=None):
         return {node["name"]: node

@@ -12,7 +12,7 @@ import threading
 import time
 from pathlib import Path
 
-from harness import sandboxes, say, stall_ends
+from harness import sandboxes, say
 
 STALL_SECONDS = 2.5  # longer than a command waits for the last replica, but shorter than a call's deadline
 GAP_SECONDS_MAX = 5
@@ -55,7 +55,6 @@ def stall(pid, data, ended):
     say("%s: the node in %s stalls" % (time.strftime("%T"), data))
     os.kill(pid, signal.SIGSTOP)
     end = time.monotonic() + STALL_SECONDS
-    stall_ends.append(end)
     while not ended.wait(0.05) and time.monotonic() < end and stop_signals(pid) == 1:
         pass
 
