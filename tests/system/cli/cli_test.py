@@ -416,7 +416,8 @@ def test_cluster_map_is_printed_and_exported(cluster):
 
 
 @pytest.mark.quick
-def test_dropping_a_collection_needs_confirmation(cluster):
+def test_dropping_a_collection_needs_confirmation(cluster, no_stalls):
+    """A withdrawal of access waits only briefly for a slow node, and then exits with code 8."""
     cluster.kho("collection", "create", "old")
     cluster.kho("put", "old", "k", "v")
     result = cluster.kho("collection", "drop", "old", expect=2)

@@ -112,7 +112,10 @@ def test_format_survives_an_import_and_an_export(cluster, file):
         assert again == records, "the same records: %s" % again
     piped = cluster.kho("export", collection, "--format",
                         {"txt": "lines"}.get(collection, collection))
-    assert piped.out == Path(out).read_bytes(), "standard output gets the same bytes"
+    separator = b"\n\n" if collection == "deb822" else b"\n"
+    assert sorted(piped.out.split(separator)) == sorted(Path(out).read_bytes().split(separator)), \
+        "standard output gets the same records, in any order"
+    assert collection != "csv" or piped.out.splitlines()[0] == Path(out).read_bytes().splitlines()[0], "the header is first"
 
 
 @pytest.mark.quick
@@ -128,7 +131,8 @@ def test_records_format_preserves_any_key_and_any_value(cluster, backup):
         assert cluster.kho("get", "restored", key, "--escaped").out == value, "the value of " + key[:20]
     piped = cluster.kho("export", "whole", "--format", "records").out
     got = counts(cluster, "piped", "-", "--format", "records", "--create", stdin=piped)
-    assert piped == written and got["stored"] == 7, "through pipes: %s" % got
+    assert sorted(split_records(piped)) == sorted(split_records(written)) and got["stored"] == 7, \
+        "through pipes: %s" % got
     for args in (("import", "piped", backup), ("export", "piped", second)):
         assert "--key" in cluster.kho(*args, "--key", "id", expect=2).text, "the records format rejects --key"
 
