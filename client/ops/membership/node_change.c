@@ -148,18 +148,29 @@ static int remove_each(struct rebalance *rebalance, const struct kho_node_change
                        struct ops_error *error)
 {
     KHO_ASSERT(wanted->verb == KHO_NODE_REMOVE);
+    struct ops_error failure, last_failure = {.status = 0};
     bool unchanged = true;
     int rc = 0;
+
     for (const struct kho_node_change *one = wanted; rc == 0 && one != NULL; one = one->next) {
         const struct kho_node_change removal = {.verb = KHO_NODE_REMOVE,
                                                 .name = one->name,
                                                 .force = wanted->force,
                                                 .plan = wanted->plan};
-        rc = node_change_run(rebalance, removal, error);
+        rc = node_change_run(rebalance, removal, &failure);
         unchanged &= rebalance->unchanged;
+        if (rc != 0)
+            last_failure = failure;
+
+        /* A node that waits for its auditor must not keep the joins of the others going. */
+        if (rc == KHO_EAUDIT)
+            rc = 0;
     }
+
     rebalance->unchanged = unchanged;
-    return rc;
+    if (last_failure.status != 0 && error != NULL)
+        *error = last_failure;
+    return last_failure.status;
 }
 
 int node_change_run(struct rebalance *rebalance, struct kho_node_change wanted,

@@ -184,23 +184,26 @@ def test_cancelled_join_leaves_neither_records_nor_audit_entries_behind(clusters
     for number in range(16):
         cluster.kho("put", "filler", str(number), "-", stdin=random.randbytes(1 << 20))
 
-    def state_of_d():
+    def new_states():
         nodes = cluster.kho("cluster", "map", "--json").json()["nodes"]
-        return {node["name"]: node["state"] for node in nodes}.get("d")
+        return [node["state"] for node in nodes if node["name"] in ("d", "e")]
 
-    d = new_node(clusters, "d").start()
-    addition = Program(KHO, "node", "add", "d", d.address, "--max-rate", "1K", "--cluster", cluster.cluster,
-                       "--certs", "pki/admin/lan")
-    wait_for("the join", lambda: state_of_d() == "joining")
+    def have_records():
+        return d.decoder.search(MARKER) or e.decoder.search(MARKER)
+
+    d, e = (new_node(clusters, name).start() for name in "de")
+    addition = Program(KHO, "node", "add", "d", d.address, "e", e.address, "--max-rate", "1K",
+                       "--cluster", cluster.cluster, "--certs", "pki/admin/lan")
+    wait_for("the join", lambda: new_states() == ["joining"] * 2)
     addition.process.kill()
     write(cluster, 1)
-    wait_for("records on the joining node", lambda: d.decoder.search(MARKER))
+    wait_for("records on a joining node", have_records)
 
-    refused(cluster.kho("node", "rm", "d", "--json", expect=UNAVAILABLE), "EAUDIT", "has not been collected")
-    assert state_of_d() == "draining", "the cancellation does not wait for the auditor"
+    refused(cluster.kho("node", "rm", "d", "e", "--json", expect=UNAVAILABLE), "EAUDIT", "has not been collected")
+    assert set(new_states()) == {"draining"}, "no cancellation waits for the auditor"
     cluster.kho("audit", "collect", "audit", "--certs", "pki/auditor/main")
-    assert "destroyed" not in cluster.kho("node", "rm", "d").text
-    assert state_of_d() is None and not d.decoder.search(MARKER)
+    assert "destroyed" not in cluster.kho("node", "rm", "d", "e").text
+    assert not new_states() and not have_records()
     assert "kho node drain" in cluster.kho("node", "rm", "c", expect=None).text, "a node with partitions stays"
     assert len(records(cluster, "citizens")) == len(PEOPLE) * len(FIELDS)
 
