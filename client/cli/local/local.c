@@ -435,7 +435,8 @@ const struct command command_local_up = {
                "are kept in ./kho-local, or in --dir. All other commands use this cluster if no "
                "other is given. Nodes that are already running are left alone.\n\n"
                "Commands on a secured local cluster use its admin's certificate, unless --certs or "
-               "KHO_CERTS names another one.",
+               "KHO_CERTS names another one. If you give the cluster by its address, name a "
+               "certificate too.",
     .examples = "kho local up\n"
                 "kho local up --monitor\n"
                 "kho local up --secure\n"
