@@ -333,6 +333,7 @@ static void a_receipt_without_its_entry_deletes_nothing(void **state)
         assert_int_equal(receipt_bind(&stolen.crypto, forged), 0);
         struct erasure_statement statement = {.kind = ERASURE_BOUNDARY,
                                               .cluster = forged->map.cluster,
+                                              .epoch = forged->map.epoch,
                                               .incarnation = node.incarnation};
         memcpy(statement.subject, forged->boundary_subject, sizeof statement.subject);
         assert_int_equal(
