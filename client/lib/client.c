@@ -358,7 +358,8 @@ void client_step_end(struct client *client, struct kho_now now)
     else if (client->seeds != NULL)
         routing_tick(client, now);
 
-    /* The calls that lacked their collection have waited for this refresh of the map. */
+    /* The calls that have waited for this refresh of the map fail if they still lack their
+     * collection. */
     if (client->refresh_has_waiters && client->refreshes_pending == 0)
         kv_calls_refreshed(client);
 
@@ -376,8 +377,9 @@ void client_step_end(struct client *client, struct kho_now now)
         sessions_flush(client, now);
     } while (admission_is_due(client) || !queue_empty(&client->internal_ended));
 
-    /* The next step's reads ask another replica first, which spreads the load. The checks come
-     * after the loop, so that they see everything that has ended in this step. */
+    /* If this step has used the read rotation, the next one asks another replica first, which
+     * spreads the load. The checks come after the loop, so that they see everything that has ended
+     * in this step. */
     readers_rotate(client);
     flushes_end(client);
     client_capacity_check(client);

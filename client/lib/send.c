@@ -246,7 +246,7 @@ static const uint8_t send_types[REPLICA_OP_KINDS] = {
 
 /* Encodes up to `max` waiting replica ops into the `capacity` bytes at `to`, and returns the bytes
  * written. `blocks_attempted` is true if write_block_make() has already walked the queue for this
- * frame. It is not called again then, because one walk covers the whole queue. */
+ * frame. It is not called again then, so that a frame compresses at most one batch. */
 static uint32_t send_entries(struct client *client, struct session *session,
                              struct request_frame *frame, bool blocks_attempted, uint32_t max,
                              uint8_t *to, uint32_t capacity)

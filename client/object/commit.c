@@ -142,7 +142,7 @@ static int upload_confirm(struct object_store *store, const struct kho_id *uploa
         return 0;
     }
 
-    /* The marker is gone, so the chunks may be gone too. A head that took a free name can be
+    /* If the marker is gone, the chunks may be gone too. A head that took a free name can be
      * withdrawn, but one that replaced an object cannot. */
     bool withdrawn = status == KHO_ENOUPLOAD && item->condition == KHO_IF_ABSENT &&
                      object_record_write(store, KHO_OP_DEL, &own, NULL) == 0;

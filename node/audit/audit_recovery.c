@@ -81,7 +81,7 @@ static void files_match(struct audit_log *log)
     /* After a crash, the scan could otherwise adopt blocks that are only in the device's cache. */
     log->reader.sync_first = true;
 
-    /* Only a crash can have left blocks beyond the end that the state records. */
+    /* After a clean stop, the state records all blocks, so nothing needs to be scanned. */
     log->search_offset = count > 0 ? state->files[state->file_count - 1].bytes : 0;
     log->scan_end = state->running ? size : 0;
 }

@@ -102,7 +102,7 @@ static int classify_error(struct atomic_file *writer, int error)
     if (error == -EDQUOT)
         return -ENOSPC;
 
-    /* The owner retries after -ENOMEM, which is safe only if nothing was written (R4). */
+    /* The owner may retry after -ENOMEM, which is safe only if nothing was written (R4). */
     if (writer->step != STEP_OPEN)
         return error == -ENOMEM ? -EIO : error;
     if (!env_open_error_transient(error))

@@ -361,7 +361,7 @@ static int datadir_run(struct settings *settings, int listen_fd, const char *add
         return result;
 
     /* Opening writes the lock file, so it follows the check. A start with wrong options or keys
-     * then leaves the directory unchanged. */
+     * then leaves an existing data directory unchanged. */
     status = datadir_open(settings->options.data, &settings->datadir, error);
     if (status != 0)
         return datadir_failure(status, error);

@@ -411,8 +411,8 @@ static uint32_t rights_on_hold(const struct conn *conn, const struct map *map,
     if (!KHO_MUTATION(held_written))
         rights &= KHO_RIGHTS_READING;
 
-    /* Whoever backs up or mirrors a data set must copy its holds too, and needs no grant for
-     * each. */
+    /* A service that may list the data set for the purpose `backup` or `mirror` must copy its holds
+     * too, and needs no grant for each. */
     if (lists_dataset_for(conn, map, hold->dataset, KHO_PURPOSE_BACKUP, now_s) ||
         lists_dataset_for(conn, map, hold->dataset, KHO_PURPOSE_MIRROR, now_s))
         rights |= KHO_RIGHTS_READING;

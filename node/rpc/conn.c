@@ -408,7 +408,7 @@ static void conn_frame_seal(struct conn *conn, uint8_t flags, int32_t status)
     if (store_suspect(shared->store))
         header.flags |= KHO_FRAME_SUSPECT;
 
-    /* This flag lets a repair hurry while no user needs the shard. */
+    /* This flag lets a repair hurry while the shard serves no puts or gets. */
     if (shared->now.mono_ns - shared->last_user_request_ns >= KHO_QUIET_NS)
         header.flags |= KHO_FRAME_QUIET;
 

@@ -539,8 +539,9 @@ void dispatch_coroutines(struct server *server)
      * connections. */
     server->slot_freed = false;
 
-    /* Starved connections, whose coroutines wait for a read slot or for the buffer budget, go
-     * first. Otherwise the connections that hold slots would take every slot that becomes free. */
+    /* Starved connections wait for a read slot, memory, the audit log or a rate limit. They go
+     * first, because otherwise the connections that hold slots would take every slot that becomes
+     * free. */
     if (server->free_slot_count > 0 || coroutine_may_write(server, RESPONSE_BUFFER_LARGE)) {
         queue_append_all(&server->starved, &server->runnable);
         queue_append_all(&server->runnable, &server->starved);

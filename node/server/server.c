@@ -146,7 +146,7 @@ void server_hello(const struct server *server, struct wire_hello_node *ret_hello
     }
 
     /* If the key's id cannot be computed, refuse the connection so that the client retries. A HELLO
-     * without the id would mean that the node has lost its key. */
+     * without the id would tell the client that the node has no key. */
     if (options->crypto != NULL &&
         crypto_node_key_id(options->crypto, options->crypto->node_key, &hello.key_id) != 0)
         hello.status = KHO_ECONNLIMIT;

@@ -434,8 +434,8 @@ int store_write(struct store *store, uint32_t partition, struct key_hash hash,
         if (verdict != VERDICT_APPEND)
             return verdict;
 
-        /* A full index must not prevent an erasure, so its records may use a part of the
-         * reserve. */
+        /* A full index must not prevent an erasure, so deletes and ledger entries may use a part of
+         * the reserve. */
         if (!keys_reserve(store, new_key) &&
             !(may_use_reserve(shared, record) && key_reserve_beyond_limit(store)))
             return out_of_memory_error(store, now);

@@ -187,7 +187,8 @@ static bool step_all(struct step *step, const struct kho_policy *policy)
         if (rc == KHO_ECANCELED)
             return false;
 
-        /* A check that meets damage stores no mark, so each step would repeat its work. */
+        /* A check that meets damage does not advance its mark, so each step would repeat its
+         * work. */
         step->search.unmarked |= rc == KHO_EDAMAGED;
         if (rc == KHO_ERECEIPT) {
             struct backup_finding finding = {

@@ -221,8 +221,8 @@ static enum backup_outcome back_up(struct task *task)
     int rc = backup_run(&task->context->target, &task->options, &error);
     const bool succeeded = rc == 0 && !task->failed;
 
-    /* An unchanged collection gets no point. This time keeps later backups from looking for its
-     * changes again before its next interval. */
+    /* An unchanged collection normally gets no point. This time keeps later backups from looking
+     * for its changes again before its next interval. */
     if (succeeded)
         task->context->options.checked_ms = began_ms;
 

@@ -84,9 +84,9 @@ static struct watched_node update_node(const struct node_watch *health,
         after.changed = node->status != 0;
     } else if (same_status(before->status, node->status)) {
         after.since_ms = before->since_ms;
-        /* The timer does not run while the node's whole zone is unreachable, so that the node has
-         * the full time to return after its zone. A node whose replacement has failed has already
-         * had that time. */
+        /* The timer restarts while the node's zone has other nodes and none of them responds, so
+         * that the node has the full time to return after its zone. A node whose replacement has
+         * failed has already had that time. */
         bool excused = before->replace_status == 0 && zone_is_unreachable(health, before);
         after.outage_start_ms = timer_continues && !excused ? before->outage_start_ms : now_ms;
         after.replace_status = timer_continues ? before->replace_status : 0;

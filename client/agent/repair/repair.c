@@ -388,8 +388,9 @@ static void process_report(struct repaird *repaird, const struct kho_health_repo
 
     cluster_log_check(&repaird->log, &repaird->health, report, repaird->role == ROLE_ACTIVE);
 
-    /* While a node that responds refuses writes, the job record is written less often, and
-     * run_repair() does not blame the map authority for a failed change of the map. */
+    /* While a partition is unavailable, or a node without an error refuses writes, the job record
+     * is written less often, and run_repair() does not blame the map authority for a failed change
+     * of the map. */
     repaird->writes_accepted = repaird->available = report->verdict != KHO_UNAVAILABLE;
     for (size_t i = 0; i < report->node_count; i++)
         repaird->writes_accepted &=

@@ -214,7 +214,8 @@ static size_t omissions_print(const struct page *page)
         count += omission_print(page, lost, search->gaps[i].from_ms, search->gaps[i].until_ms);
 
     /* A removed node may have logged more after its last collection. Shard 0 stands for its whole
-     * node. A chain that was never collected is among the gaps. */
+     * node. A chain that was never collected is among the gaps, until the retention period has
+     * removed its time. */
     for (uint32_t i = 0; i < search->head.chain_count; i++) {
         const struct chain *chain = &search->head.chains[i];
         if (chain->departed && !chain_is_uncollected(chain) && chain->shard == 0 &&

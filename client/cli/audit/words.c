@@ -59,8 +59,9 @@ static void amounts_print(FILE *out, const struct access *access, bool english, 
         fprintf(out, "%s%s%" PRIu32 " %s", remark(remarks), access->combined ? at_least : "",
                 access->records, english ? "records" : "bản ghi");
 
-    /* A hedged get receives one value from several replicas, which must not look like several
-     * reads. If a line combines different verbs, the count is their total. */
+    /* If several replicas have each sent the value once within a short time, the get was probably
+     * hedged, and must not look like several reads. If a line combines different verbs, the count
+     * is their total. */
     if (access->times > 1 && access->hedged)
         fprintf(out, english ? "%sfrom %" PRIu32 " servers" : "%stừ %" PRIu32 " máy chủ",
                 remark(remarks), access->times);

@@ -172,7 +172,6 @@ static void list_objects(struct listing *listing, struct connection *connection)
         qsort_r(listing->names, listing->name_count, sizeof *listing->names, name_compare,
                 &listing->range);
 
-    /* The heads are read page by page, until the limit is reached or the output fails. */
     for (size_t at = 0, count;
          rc >= 0 && at < listing->name_count && listing->records_left > 0 && print_flush();
          at += count) {

@@ -122,8 +122,8 @@ static void records_cb(struct kho *client, const struct kho_result *results, siz
     struct small_text more;
     (void)client;
     for (size_t i = 0; i < count; i++) {
-        /* Gets of objects do not come here, so a read of an object is a stat, which returns its
-         * head. */
+        /* Gets of objects do not come here, so a read of an object is a stat, which returns the
+         * summary of its head. */
         bool is_head = request->objects && !request->writes;
         const struct kho_result shown =
             is_head ? head_decode(&results[i], &request->object) : results[i];

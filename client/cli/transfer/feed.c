@@ -264,7 +264,7 @@ static int feed_run(const struct args *args)
     f.objects = connection_has_objects(connection, f.collection);
 
     /* The limit on the length skips the large chunks. The disk order lets a first round read the
-     * records with a scan (R9.7). */
+     * records with a scan (R9.7), unless the feed is of objects or has several parts. */
     const struct kho_feed_options options = {.headers_only = f.objects ? FEED_LOOK_UP : 0,
                                              .disk_order = 1,
                                              .value_len_max = f.objects ? OBJECT_HEAD_MAX : 0};

@@ -379,7 +379,8 @@ static int init_check_node(const struct client *client, struct cluster_init *ini
         (session->state != SESSION_HELLO && session->state != SESSION_UP))
         return 0;
     /* The node's host name has been resolved by now. If the result is not a loopback address, no
-     * other node may have a loopback address, because this node could not reach it. */
+     * other node may have a loopback address, because clients on other machines could not reach
+     * it. */
     if (address_scope(node->adhoc->address) == ADDRESS_NAME && !session->connect_op.loopback &&
         bootstrap_spec_check_loopback(&init->plan, index, init->message, sizeof init->message) != 0)
         return KHO_EADDRESS;

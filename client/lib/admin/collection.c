@@ -119,9 +119,9 @@ static int collection_edit_rename(struct client *client, struct map_update *chan
     if (holder != NULL && !wanted->take_over)
         return KHO_ECOLLECTIONEXISTS;
 
-    /* A hold or a ledger in use is neither renamed nor replaced. The collection inherits the
-     * holder's settings, so both must be of the same kind, and this release must know all those
-     * settings. */
+    /* A hold or a ledger that is no longer filling is neither renamed nor replaced. The collection
+     * inherits the holder's settings, so both must be of the same kind, and this release must know
+     * all those settings. */
     if (collection_is_protected(collection) ||
         (holder != NULL && (collection_is_protected(holder) || holder->kind != collection->kind)))
         return -EPERM;

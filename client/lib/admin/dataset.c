@@ -372,8 +372,9 @@ void dataset_drop(struct client *client, struct map_update *change, struct map_u
         return;
     }
 
-    /* A clock that is behind must not shorten the time in the trash, so the latest clock counts.
-     * The time also orders the collections of one name, even if they go within one second. */
+    /* A clock that is behind must not shorten the time in the trash, so this takes the later of the
+     * client's time and the time that a majority of the nodes has reached. The time also orders the
+     * collections of one name, even if they go within one second. */
     uint64_t time_s = kho_max(change->now.wall_ms, skew_majority_time(client, change->now)) / 1000;
     for (uint32_t i = 0; i < parts->parts.collection_count; i++)
         if (strcmp(parts->collections[i].former_name, collection->name) == 0)

@@ -399,7 +399,7 @@ static int health_begin(struct client *client, struct health *health, struct kho
         rc = map_may_follow(client->crypto, NULL, &client->map, now.wall_ms / 1000, &judgement);
     health->map_refused = rc != 0;
 
-    /* A damage query asks about one collection, which must be one that every replica stores. */
+    /* A damage query asks about one collection, so it takes the one with the most replicas. */
     health->collection = widest_collection(&client->map);
     return rc == -ENOMEM ? rc : health_mark_stopping(health);
 }

@@ -84,8 +84,8 @@ static void status_note_common_skew(const struct client *client, struct status *
 
 /* Updates the statistics on clock skew and epoch lag. Nodes never talk to each other, so a node
  * knows these only from earlier reports of clients. This call has just compared all nodes, so it
- * replaces the values with its own. It also sends the new values to each node that has a clock skew
- * or an epoch lag, or that wrongly reported one. */
+ * replaces the values with its own. If the client's role allows it, it also sends the new values to
+ * each node that has a clock skew or an epoch lag, or that wrongly reported one. */
 static void status_update_skew_and_lag(struct client *client, struct status *status,
                                        struct kho_now now)
 {

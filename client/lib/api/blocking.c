@@ -66,9 +66,9 @@ int kho_blocking_call(struct kho_blocking *client, const struct kho_request *req
     int status = kho_queue_call(queue_of(client), &own, &completion);
     detail_set(completion.detail);
 
-    /* The operations up to KHO_OP_STAT work on items, and return the error of the worst one. A
-     * damaged record must not fail a whole page, which returns the number of such records
-     * instead. */
+    /* The operations up to KHO_OP_STAT work on items, and return the error of the first write in
+     * doubt, or else of the first failed item. A damaged record must not fail a whole page, which
+     * returns the number of such records instead. */
     if (own.operation > KHO_OP_STAT)
         status = completion.status;
 

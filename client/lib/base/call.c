@@ -86,7 +86,7 @@ int call_register(struct client *client, struct call *call, const struct call_ki
     call->done.last = true;
 
     /* While this count is above 0, the client adopts a newer map at once, instead of waiting until
-     * most nodes serve it (R5). */
+     * half of the reachable nodes hold it (R5). */
     client->newest_map_calls += call_wants_newest(kind);
     call_timer_set(client, call, call->deadline_ns);
     return 0;

@@ -440,7 +440,8 @@ static int recording_ended(struct client *client, struct erasure_call *call)
 {
     KHO_ASSERT(call->keys.count == 0 ||
                (call->pass == ERASE_OTHER_KEYS && call->deleted == call->keys.count));
-    /* A collection that has just taken over the name may have missed the entries. Start again. */
+    /* A collection that has just joined the data set or come into use may have missed the entries,
+     * so the erasure starts again (R14.12). */
     if (call->outdated && !call->started && !erasure_covers_dataset(&client->map, call))
         return ERASE_DONE;
 

@@ -336,7 +336,7 @@ static int bind_boundary(const struct crypto *crypto, struct receipt *receipt,
         return status;
 
     /* A shard gets each key's hash and the version of its tombstone, which a replica must have
-     * reached before it signs (R14.2). `copy` is 0 for the request's own collection. */
+     * reached or purged before it signs (R14.2). `copy` is 0 for the request's own collection. */
     uint8_t *to = receipt->boundary_request;
     erasure_request_encode(request, to);
     for (size_t i = 0; i < claim->key_count; i++) {

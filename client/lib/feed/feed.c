@@ -253,7 +253,8 @@ static int feed_list(struct client *client, struct kho_feed *feed, struct kho_no
     }
 
     if (batch.count > 0) {
-        /* `error` can be ignored here, because the next changes_pull() returns it again. */
+        /* `error` can be ignored here, because the next changes_pull() returns it again if its
+         * cause persists. */
         KHO_ASSERT(feed->phase == FEED_LISTING);
         feed->phase = FEED_READING;
         feed->call->page.omit_to = cursor_omits_to(&feed->cursor, feed->changes.fence);

@@ -87,7 +87,8 @@ static inline void transition(struct client *client, struct key_op *key_op, enum
     KHO_ASSERT((successors[key_op->state] & 1u << state) != 0);
     key_op->state = (uint8_t)state;
 
-    /* A call's proposals are sent together, once none of its key ops prepares one (send.c). */
+    /* To batch a call's proposals, send.c may defer them briefly while others are still being
+     * prepared. That wait ends with the last of those. */
     call->preparing_count += key_op_is_preparing(key_op);
     if (was_preparing && --call->preparing_count == 0)
         client->writes_due = true;
@@ -365,7 +366,8 @@ static void rewrite(struct client *client, struct key_op *key_op, const struct r
     }
 }
 
-/* The read of a catch-up is satisfied only if all replicas have the write (R8.8). */
+/* The read of a catch-up is satisfied once all replicas have the write or a higher version (R8.8).
+ * That of an erasure leaves out the replicas that cannot report a version. */
 static void advance_catch_up(struct client *client, struct key_op *key_op,
                              const struct reader_view *view, struct kho_now now)
 {

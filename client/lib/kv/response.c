@@ -341,7 +341,8 @@ static int request_frame_read_entry(struct client *client, struct request_frame 
     if (!object_summary_valid(from + end, response.summary_len, len - end, read.record.raw_len))
         return KHO_EMALFORMED;
 
-    /* The entry is checked in full before its key op sees it. That key op may have ended. */
+    /* The op is taken only now, so that a malformed entry leaves it for request_frame_end(). It is
+     * NULL if its key op has ended or withdrawn the request. */
     struct replica_op *replica_op = request_frame_take(frame, response.index);
     if (replica_op != NULL && has_record)
         read.status = request_frame_keep_record(client, replica_op->key_op, &read);

@@ -232,10 +232,10 @@ static enum relay_outcome relay_map(struct client *client, const struct map *map
         for (uint32_t i = 0; i < client->endpoint_count && !relay->draining; i++)
             (void)routing_session(client, i, 0, now);
 
-        /* A map that the client has adopted (switched to, because at least half of the nodes hold
-         * it) is always relayed, since the client will not return to the older one. While an admin
-         * call needs the newest map, the client also switches to maps that fewer nodes hold. The
-         * current map then does not count as adopted. */
+        /* A map that the client has adopted (switched to, normally because at least half of the
+         * nodes hold it) is always relayed, since the client will not return to the older one.
+         * While an admin call needs the newest map, the client also switches to maps that fewer
+         * nodes hold. The current map then does not count as adopted. */
         bool adopted = map == &client->map && client->newest_map_calls == 0;
         if (relay->rounds < 2 || KHO_MUTATION(forced_map_abandoned) ||
             (!adopted && !relay_quorum_is_blocked(client, map->epoch, now)))

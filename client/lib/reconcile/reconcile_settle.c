@@ -91,7 +91,7 @@ bool reconcile_cas_decide(struct client *client, struct reconcile *reconcile,
 
     /* The newest version is usually a write in flight. A repair leaves it to its writer if every
      * replica has reached the required version. Without sources, reconcile_sources_exhausted()
-     * gives the error, because it can tell a lost value from an absent replica. */
+     * probes again or gives the error, because it can tell a lost value from an absent replica. */
     if (repairing && (reconcile_active(reconcile) & (replica_mask_t)~entry->have) == 0)
         reconcile_finish(client, reconcile, slot, 0);
     else if (votes_status != 0 && slot->sources != 0)

@@ -30,13 +30,13 @@ int settle_start(struct client *client, struct settle *settle, struct kho_now no
     for (uint32_t i = 0; i < settle->count; i++)
         bytes += settle->keys[i].key_len;
 
-    /* Unlike a get, a stat does not decompress the value that it reads. */
+    /* Unlike a get or a look-up, a plain stat keeps no decompressed copy of the value. */
     struct kv_call *call = kv_call_create(client, CLIENT_STAT, settle->count, bytes, false);
     if (call == NULL)
         return -ENOMEM;
 
-    /* A `value_len` turns the stat into a look-up, which returns the summary of an object's
-     * head. */
+    /* In a collection of objects, a `value_len` turns the stat into a look-up, which returns the
+     * summary of an object's head. */
     for (uint32_t i = 0; i < settle->count; i++) {
         struct kho_item item = {.key = settle->keys[i].key,
                                 .key_len = settle->keys[i].key_len,

@@ -615,8 +615,8 @@ static void repair_pushed(struct client *client, struct map_push *push, struct k
             return;
         }
 
-        /* The node is storing another admin's map, or its disk is stalled. After a few restarts, it
-         * is skipped like an unreachable node. */
+        /* The node is storing another admin's map, its disk is stalled, or its limit on epochs has
+         * yet to reach this map. After a few restarts, it is skipped like an unreachable node. */
         if (status == KHO_EBUSY && repair->busy_count++ < REPAIR_BUSY_RESTARTS_MAX) {
             repair_restart(client, repair, now);
             return;
@@ -725,7 +725,7 @@ static void repair_resumed(struct client *client, struct map_push *push, struct 
     if (repair_placement_hash(client) != repair->placement_hash) {
         repair_restart(client, repair, now);
     } else if (busy && now.mono_ns < repair->suspended_ns + REPAIR_PUSH_TIMEOUT_NS) {
-        /* A node is still storing a map, so pause and push again instead of losing that node. */
+        /* A node cannot take the map yet, so pause and push again instead of losing that node. */
         repair_suspend(client, repair, now);
     } else if (repair->suspended_phase == REPAIR_WORK) {
         repair_set_phase(repair, REPAIR_WORK);

@@ -170,8 +170,9 @@ static void discard_frame(struct client *client, struct request *request,
         struct wire_discard_request query;
         int32_t refused = (int32_t)kho_load32(body);
 
-        /* -ENOENT means that the replica has the value or another version by now, so nothing is
-         * left to discard. After any other refusal, `incomplete` keeps its damage marker set. */
+        /* -ENOENT means that the replica has the value, another version or no entry by now, so
+         * nothing is left to discard. After any other refusal, `incomplete` keeps its damage marker
+         * set. */
         if (refused != 0 && refused != -ENOENT)
             discard->unit->incomplete |= replica_bit((uint32_t)(discard - discard->unit->discards));
 

@@ -328,10 +328,10 @@ int epoch_on_map(struct client *client, struct session *session, const uint8_t *
         return status;
 
     /* In three cases, the client must not wait for more nodes to get the newer map. Calls would
-     * fail if our map lists another incarnation of the sender, or lists removed nodes, which never
-     * get that map. They could read from a rolled-back node if a witness shows that a majority has
-     * left our epoch (R16.5). The map is then adopted at once, unless the client has already gone
-     * back from it. */
+     * fail if our map lists another incarnation of the sender, or lists nodes that a committed map
+     * has removed, because they never get that map. Calls could also read from a rolled-back node
+     * if a witness shows that a majority has left our epoch (R16.5). The map is then adopted at
+     * once, unless the client has already gone back from it. */
     bool urgent =
         client->newer_map.hash == map.hash &&
         (epoch_map_removes_node(client, &map) || map_latest_witness(&map) > client->map.epoch);

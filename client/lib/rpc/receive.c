@@ -166,7 +166,8 @@ static void response_note(struct session *session, const struct wire_header *hea
     session->wall_received_ns = now.mono_ns;
     session->quiet = (header->flags & KHO_FRAME_QUIET) != 0;
 
-    /* After a reconnection, a lower number than this reveals a rollback (R16.6). */
+    /* After a reconnection, a lower number than this reveals a rollback, unless the shard reports
+     * damage (R16.6). */
     session->durable_sequence = kho_max(session->durable_sequence, header->durable);
     if (header->epoch >= session->epoch) { /* a lower epoch is from an outdated response */
         session->epoch = header->epoch;

@@ -151,7 +151,8 @@ void request_end_sent(struct client *client, struct session *session, int status
          * and large writes end instead, and their owners decide what to repeat. */
         bool evicted = session->error == KHO_ECONNLIMIT && !key_ops;
         /* Resend after a network error (an errno value, which has no kho name). Also resend after a
-         * certificate error, because the certificate may have been replaced by now. */
+         * refusal for security reasons, because its cause, such as an expired certificate, may be
+         * gone by now. */
         bool stale = request->may_resend &&
                      (kho_error_name(session->error) == NULL || cause_is_refusal(session->error));
         if (session->endpoint != NULL && (evicted || stale)) {

@@ -326,7 +326,8 @@ static bool list_quorum_reachable(struct client *client, const struct list *list
 /* Handles a failed range. Schedules a retry if that can help, and otherwise ends the page. */
 static void list_retry(struct client *client, struct list *list, int status, struct kho_now now)
 {
-    /* A timeout doubles the time that the next attempt's requests get, up to a limit. */
+    /* A timeout, or a replica that is busy or stopping, doubles the time that the next attempt's
+     * requests get, up to a limit. */
     bool late = merge_failed_temporarily(&list->merge);
     if ((late || status == KHO_EDEADLINE) && list->timeouts < LIST_TIMEOUT_DOUBLINGS_MAX)
         list->timeouts++;
@@ -338,7 +339,7 @@ static void list_retry(struct client *client, struct list *list, int status, str
     list_stop(client, list);
     list_rewind(client, list);
 
-    /* If the page then times out, it reports this refusal as the cause. */
+    /* If the page then times out without any progress, it reports this refusal as the cause. */
     bool refused = status == KHO_EFULL || status == KHO_ENOSPACE || status == KHO_EREADONLY;
     list->refusal = refused ? status : 0;
 
@@ -687,13 +688,15 @@ static void list_merged(struct client *client, struct merge *merge, int status, 
     }
 
     if (list->group.key_len > 0) {
-        /* A node cannot stop at the end of the group, and reads every record that it lists. The
-         * first request is therefore small, and each further one is at most twice as large. */
+        /* A node reads every record that it lists, and lists past the end of the group unless the
+         * request names that group. The first request is therefore small, and each further one is
+         * at most twice as large. */
         list->range_entries = (uint32_t)kho_min(list->range_entries, UINT64_C(2) * merge->limit);
         list_group_trim(&list->group, merge);
     }
 
-    /* Count an empty range as progress, so that a page which then times out still succeeds. */
+    /* Count an empty range as progress, so that a page in hash order which then times out still
+     * succeeds. */
     list->skipped += merge->count == 0;
     list->next_entry = 0;
     list_process_entries(client, list, now);

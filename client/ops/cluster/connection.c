@@ -423,7 +423,8 @@ uint64_t connection_time_ms(struct connection *connection)
     /* The query goes to all nodes, and each response carries its node's time. */
     (void)connection_node_stat(connection, "", STAT_uptime_ms, TIMEOUT_MS);
 
-    /* A service may not query the status. A refresh also reaches all nodes, but waits for one. */
+    /* A service may not query the status. A refresh also reaches all nodes, but ends as soon as the
+     * map authority has confirmed the map, so the loop waits for the time instead. */
     if (kho_cluster_time(connection->client, &time_ms) != 0)
         (void)kho_map_refresh(connection->client, TIMEOUT_MS, NULL, NULL);
 

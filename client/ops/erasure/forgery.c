@@ -201,7 +201,7 @@ int forgery_check(struct forgery_search *search, const struct kho_collection_inf
         mark.until_ms = kho_max(from_ms, mark.until_ms - 2ull * LEDGER_AHEAD_MS);
 
     /* Unless the check begins at the start, it first looks for the entries' keys among recent
-     * deletions, which may spare it a listing. */
+     * changes, which may spare it a listing. */
     bool examined = rc == 0 && (from_ms == 0 || narrow(search, rotated, &ledger, collection->name));
     if (rc == 0)
         rc = ledger_count_suppressed(&ledger, connection, collection->name, &count, error);

@@ -263,8 +263,8 @@ uint64_t ledger_dataset_of(const struct connection *connection, const char *name
     if (found != NULL)
         return found->dataset;
 
-    /* A dropped collection passes its data set on with its name, unless another one continues
-     * it. */
+    /* A dropped collection passes its data set on with its name, unless another one continues it,
+     * or it is a copy whose original's data set is still in the map. */
     kho_cluster(connection->client, &info);
     if (trash_find(connection, name, &dropped) &&
         dataset_find(info.collections, info.collection_count, dropped.dataset, false) == NULL)

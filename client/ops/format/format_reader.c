@@ -251,7 +251,7 @@ static ssize_t decode(struct format_reader *reader, uint8_t *to, size_t space)
                 return (ssize_t)len;
         }
 
-        /* Any other error of the refill has set `failed`, which ends the loop. */
+        /* Any other error of the refill has already set `failed`. */
         if (!reader->failed && refill(reader, plain, decompress) == -EAGAIN)
             return -EAGAIN;
     }

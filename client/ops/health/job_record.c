@@ -129,7 +129,6 @@ bool repair_record_decode(const void *bytes, size_t len, struct repair_record *r
                  json_unpack(json, "{s:s, s:s, s:s}", "holder", &holder, "state", &state, "code",
                              &code) == 0;
 
-    /* Find the state by its name. An unknown name makes the record invalid. */
     while (valid && strcmp(state, job_state_names[record.state]) != 0)
         valid = ++record.state < JOB_STATES;
 

@@ -224,13 +224,14 @@ static enum concern concern_of_missing(const struct snapshot *snapshot,
         return protection->granted || (reliance->mirrors && !empty) ? WARNING : SILENT;
     case PROTECTION_AUDIT:
         /* Shortly after a change of the map, the admin may still be setting up the job. Its absence
-         * is then no lapse, unless the logs are already filling up. */
+         * is no lapse then, or in a local cluster, unless the logs are already filling up. */
         if (reliance->audit_blocked || reliance->settled)
             return LAPSE;
         return reliance->production ? WARNING : SILENT;
     case PROTECTION_REPAIR:
         /* A trial needs the daemon only if its records expire. Backups or expiry show that somebody
-         * relies on the cluster, so the absence is a lapse once the time for the setup is over. */
+         * relies on the cluster, so the absence is a lapse once the time for the setup is over,
+         * except in a local cluster. */
         if (!reliance->production && !reliance->retention)
             return SILENT;
         return reliance->settled && (reliance->backups || reliance->retention) ? LAPSE : WARNING;
@@ -283,9 +284,8 @@ static void judge(struct snapshot *snapshot, const struct protection *protection
         report->started_at_ms != 0 && report->valid_ms != 0 && age_s > report->valid_ms / 1000;
     enum concern concern = protection->filling ? WARNING : LAPSE;
 
-    /* The first description that applies is used. If none does, there is no finding. The last of
-     * `health_targets` stands for all targets that have got no report of their own. From the backup
-     * job, KHO_ERECEIPT means that a ledger seems to have a forged entry. */
+    /* The last of `health_targets` stands for all targets that have got no report of their own.
+     * From the backup job, KHO_ERECEIPT means that a ledger seems to have a forged entry. */
     struct small_text age;
     char *state = NULL;
     if (overdue && report->started_at_ms > snapshot->taken_at_ms)
@@ -474,7 +474,8 @@ void protections_judge(struct snapshot *snapshot, bool audit_blocked)
         reliance.backups |=
             one->kind == PROTECTION_BACKUP && !one->waived && protection_in_use(one);
 
-        /* A mirror reports to both clusters. Only in its source is the collection LIVE. */
+        /* A mirror reports to both clusters. Until a promotion, the collection is LIVE only in its
+         * source. */
         reliance.mirrors |=
             one->kind == PROTECTION_MIRROR && !one->waived && one->report.started_at_ms != 0 &&
             snapshot_collection(snapshot, one->subject)->state == KHO_COLLECTION_LIVE;

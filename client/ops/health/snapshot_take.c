@@ -166,7 +166,8 @@ static int ensure_collection(struct collector *collector)
 
     const struct kho_collection_info settings = {
         .name = HEALTH_COLLECTION, .separator = -1, .unaudited = 1};
-    /* The call waits for every node to get the new map, so it gets less time if one is silent. */
+    /* Once a majority has the new map, the call gives the other nodes a grace period. A shorter
+     * deadline limits that wait if one is known to be silent. */
     int rc = kho_collection_create(connection->client, &settings,
                                    collector->node_silent ? deadline_of_query(collector) / 2 + 1
                                                           : deadline_of_optional(collector),

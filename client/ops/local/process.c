@@ -372,7 +372,7 @@ static int spawn_gateway(uv_loop_t *loop, struct start *start, const char *progr
     local_path(start->local, start->node, LOCAL_ACCESS_KEYS, keys);
     local_path(start->local, NULL, LOCAL_GATEWAY_CERTS, certs);
 
-    /* By default, the gateway would leave no memory for the nodes. */
+    /* By default, the gateway takes up to half of the memory, but here the nodes need it too. */
     uint64_t memory_mb = resources_memory_share((uint64_t)GATEWAY_MB_MAX << 20, 25) >> 20;
     snprintf(memory, sizeof memory, "%uM", (unsigned)kho_max(memory_mb, GATEWAY_MB_MIN));
 

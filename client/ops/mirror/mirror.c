@@ -147,7 +147,8 @@ static bool note_result(struct mirror *mirror, struct failure *failure, const ch
     if (status >= 0)
         return false;
 
-    /* A promotion makes the target revoke the mirror's key. The source must still learn of it. */
+    /* A promotion adopts the source's revocations, which may include the mirror's key for the
+     * target. The source must still learn of the promotion. */
     if (status == KHO_ECERTREVOKED)
         revoked_report_promotions(mirror);
 

@@ -495,7 +495,7 @@ static int follow_trash(struct track *track)
     const struct kho_collection_info *old =
         policy_trashed(&mirror->target.policy, track->claim.dataset);
 
-    /* Only a new map can end a denial. */
+    /* The grants are in the map, so a denied request is repeated only after a map has changed. */
     if (track->denied_serial == mirror->maps_serial)
         return 1;
 

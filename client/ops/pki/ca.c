@@ -473,8 +473,9 @@ static X509 *certify(const struct ca *ca, const struct ca_request *request, EVP_
     return certificate;
 }
 
-/* A renewal also generates a new key, unless the party supplies its own. A revocation ends when the
- * revoked certificate expires, so it would not cover a later certificate with the same key. */
+/* A renewal also generates a new key, unless the party supplies its own. A revocation may be pruned
+ * once its certificate has expired, so it might not outlast a later certificate with the same
+ * key. */
 int ca_issue(const struct ca *ca, const struct ca_request *request,
              const struct ops_observer *observer, struct ca_issued *ret_issued,
              struct ops_error *error)

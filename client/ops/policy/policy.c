@@ -139,8 +139,9 @@ int policy_commit(struct connection *connection, struct kho_security_change chan
     /* A change that has no effect commits no map, so the epoch stays. */
     *ret_changed = policy_map(connection).epoch != map.epoch;
 
-    /* A collector acknowledges nothing until it has recorded its directory in this collection,
-     * which only an admin can create. After a failure, the next status or repair does that. */
+    /* While the nodes' logs have room, a collector acknowledges nothing until it has recorded its
+     * directory in this collection, which only an admin can create. If the creation fails here, the
+     * next status or repair makes up for it. */
     bool lists_auditor = change.action == KHO_SECURITY_ADD_AUDITOR ||
                          (change.action == KHO_SECURITY_POLICY && change.policy->auditor_count > 0);
     if (lists_auditor && !connection_has_collection(connection, HEALTH_COLLECTION))

@@ -88,8 +88,8 @@ size_t batch_collect_waiting(struct batch *batch)
             .expires_s = batch_writes(batch) ? slot->expires_s : 0, /* must be 0 in a read */
         };
 
-        /* A retry with a token only asks for the earlier write's verdict (R8), so it has no
-         * condition. */
+        /* A retry with a token needs no condition, because it only completes the earlier write or
+         * finds its verdict (R8). */
         if (batch->guarded && batch->checked && batch_writes(batch) && !slot->has_token)
             guard_condition(&slot->guarded, &batch->items[batch->item_count - 1]);
     }

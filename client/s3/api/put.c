@@ -71,7 +71,7 @@ static bool commit(struct call *call, const void *bytes, size_t len, const uint8
                                   .value_len = len,
                                   .expires_s = call->expires_s};
 
-    /* A writer already has its client, and has only its incomplete chunk left to send. */
+    /* A writer already has its client. Of its data, at most an incomplete chunk is still unsent. */
     if (call->writer == NULL)
         transfer_choose_client(call, &call->bucket, len);
     transfer_begin_turn(call, call->writer != NULL ? call->unsent_len : len);
@@ -80,7 +80,7 @@ static bool commit(struct call *call, const void *bytes, size_t len, const uint8
                      : record_write(call, KHO_OP_PUT, item, &call->condition, ret_info);
     transfer_end_turn(call);
 
-    /* A plain put has an upload marker too, but its caller knows of no upload. */
+    /* A plain put with chunks has an upload marker too, but its caller knows of no upload. */
     if (status == KHO_ENOUPLOAD && !is_part(call))
         status = CALL_STATUS(S3_OPERATION_ABORTED);
     ret_info->checksum = stored;

@@ -618,7 +618,8 @@ static void maps_compare(struct changes *changes)
         details_compare(changes, indexes);
     }
 
-    /* Before a repair clears damage markers, it commits a map that only raises the epoch (R2). */
+    /* Some maps only raise the epoch, as when a repair must clear a damage marker of the current
+     * epoch (R2). */
     if (changes->len == 0)
         add(changes, "%s",
             same_bytes(before, after) ? "nodes and collections are unchanged"

@@ -271,7 +271,7 @@ static int map_push(struct conn *conn, const uint8_t *body, uint32_t len, struct
     else if (trust == MAP_COMMITTED)
         status = map_check_relayed(server, &next);
 
-    /* Whatever its sender claims, the map must pass the checks of its signer (R10) and of the
+    /* Whatever its sender claims, a newer map must pass the checks of its signer (R10) and of the
      * limits, because a node cannot undo a map. */
     if (status == 0)
         status = map_authenticate(conn, &next);
@@ -324,7 +324,7 @@ enum frame_result handle_map_push(struct conn *conn, const struct wire_header *h
     if (takes_turn)
         server_of(conn)->signatures_left = 0;
 
-    /* If the store has begun to write the map, handle_admin_done() ends the request. */
+    /* If the store has begun to write the map, handle_admin_done() calls map_push_end() later. */
     int status = map_push(conn, body, len, request, &done);
     if (status < 0 || done)
         map_push_end(request, status);

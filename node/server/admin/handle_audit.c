@@ -92,17 +92,17 @@ enum coroutine_result handle_audit_run(struct request *request)
     struct server *server = server_of(request->conn);
     struct audit_log *log = server->auditing.log;
 
-    /* The entries from before the request must be readable (R13.4), and the log's single reader
-     * must be free. */
+    /* The request waits until the entries from before it are readable (R13.4), unless the disk
+     * keeps failing. It also waits for the log's single reader. */
     if (server->auditing.reading != request &&
         (!audit_log_publish(log, request->mark) || server->auditing.reading != NULL))
         return coroutine_await_audit(request);
     server->auditing.reading = request;
 
-    /* The response reports the range of stored blocks, from `after` to `mark`. It is refreshed
-     * until the first block is sent, because files may be freed meanwhile. A request for the
-     * sequence 0 asks only for that range, and one for a freed block starts at the next stored
-     * one. */
+    /* The response reports the range of blocks from `after` to `mark`, which includes any that a
+     * failing disk has not stored (R13.4). The range is refreshed until the first block is sent,
+     * because files may be freed meanwhile. A request for the sequence 0 asks only for that range,
+     * and one for a freed block starts at the next stored one. */
     if (request->page_bytes == 0) {
         request->after = audit_log_oldest(log, request->sequence);
         request->mark = kho_max(request->mark, audit_log_next(log));
@@ -114,7 +114,8 @@ enum coroutine_result handle_audit_run(struct request *request)
     while (request->sequence < request->mark && request->page_bytes < AUDIT_RESPONSE_BYTES) {
         struct crypto_bytes block;
 
-        /* A response that has a block ends instead of waiting, because it occupies the reader. */
+        /* A response that has a block ends instead of waiting for the client or for memory, because
+         * it occupies the reader. */
         if (request->page_bytes > 0 && (request->conn->unsent_bytes >= CONN_UNSENT_MAX ||
                                         !coroutine_may_write(server, RESPONSE_BUFFER_LARGE)))
             break;

@@ -74,7 +74,8 @@ enum frame_result handle_changes(struct conn *conn, const struct wire_header *he
     request->mark = fence + 1;
     request->sequence = KHO_MUTATION(feed_waits) ? 0 : store_sequence_accepted(server->store);
 
-    /* From now on, the store remembers the latest writes, so that later polls find them quickly. */
+    /* If memory allows, the store now remembers the latest writes, so that later polls find them
+     * quickly. */
     store_changes_prepare(server->store);
     queue_push(&server->awaiting_fence, &request->link);
     return FRAME_DONE;
@@ -197,8 +198,7 @@ enum coroutine_result handle_changes_run(struct request *request)
         if (server->work_units_left == 0)
             return COROUTINE_YIELD;
 
-        /* The range may include the partitions of other shards and nodes, which are skipped. The
-         * cursor stays in a partition as long as that has more changes. */
+        /* The range may include the partitions of other shards and nodes, which are skipped. */
         server->work_units_left--;
         request->page_batches++;
         if (access_is_replica(server, cursor->partition_from, request->replicas) &&

@@ -123,8 +123,9 @@ static void erase_finish(struct request *request, int status)
     struct conn *conn = request->conn;
     uint8_t response[ERASURE_RESPONSE_SIZE], *to = NULL;
 
-    /* Both calls start the recompaction at once. With `repeats`, a loss has brought erased values
-     * back, so online checks of receipts must fail until it has ended (R16.6). */
+    /* Both calls start the recompaction at once if a boundary is waiting for one. With `repeats`, a
+     * loss has brought erased values back, so online checks of receipts must fail until it has
+     * ended (R16.6). */
     if (status == 0 && erase_of(request)->asked.repeats)
         store_erasure_repeat(conn->shared->store, conn->shared->now);
     else if (status == 0 && erase_of(request)->asked.now)
@@ -194,8 +195,8 @@ static int erase_begin(struct request *request, const struct erasure_request *as
     if (status != 0)
         return status;
 
-    /* The frame is gone by the time that a boundary is signed, so its digest is kept. That digest
-     * binds the statement to this request. */
+    /* The frame is gone by the time that a boundary is signed, so a digest of its collection,
+     * challenge and keys is kept. That digest binds the statement to them. */
     if (!request_body_allocate_admitted(request, sizeof(struct erase)))
         return -ENOMEM;
     struct erase *erase = erase_of(request);

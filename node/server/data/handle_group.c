@@ -237,7 +237,8 @@ static bool group_read(struct request *request, const struct wire_list_entry *en
     slot->read.hash = (struct key_hash){.high = entry->fingerprint.high,
                                         .low = (uint64_t)entry->fingerprint.low << 56};
 
-    /* This tells the cache that the record is unlikely to be read again soon. */
+    /* A sequential read does not delay its block's eviction from the cache, and fails instead of
+     * waiting for memory. */
     slot->read.sequential = true;
     slot->read_started = true;
     queue_push(&request->queued_slots, &slot->link);

@@ -94,7 +94,8 @@ static int check_ledger_entry(struct conn *conn, struct ledger_survey *survey,
         !KHO_MUTATION(ledger_version_unbounded))
         return KHO_ETOOFAR;
 
-    /* Entries are permanent, so a service's entries get only a share of the index (R14.11). */
+    /* A ledger accepts no deletes, so a service's entries get only a share of the index
+     * (R14.11). */
     return access_restricted(conn)
                ? quota_check_ledger(server, survey, record->collection, entry.separator)
                : 0;

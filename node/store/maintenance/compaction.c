@@ -166,7 +166,7 @@ static void sample_load(struct compaction *compaction, struct kho_now now)
         compaction->seal_ns = kho_max(compaction->seal_ns, now.mono_ns + SEAL_IDLE_NS);
 
     /* While clients write, fewer segments count as loose (usage.h), and the buffers stay allocated
-     * between victims. */
+     * while there is no victim, if memory allows. */
     if (compaction->log->records_accepted != compaction->sampled_writes)
         compaction->writing_until_ns = now.mono_ns + WRITE_PAUSE_NS;
 
@@ -333,7 +333,8 @@ static void begin_compaction(struct compaction *compaction, struct kho_now now)
     if (compaction->reclustering)
         victim = choose_for_reclustering(compaction, now);
 
-    /* choice_due() allows the next choice after a second, or once there is a new segment. */
+    /* choice_due() allows the next choice at the next full second, or once there is a new
+     * segment. */
     compaction->choose_ns = env_next_check_ns(now.mono_ns, CHECK_NS);
     compaction->newest_at_choice = compaction->shared->manifest.newest;
 
@@ -348,7 +349,7 @@ static void begin_compaction(struct compaction *compaction, struct kho_now now)
     KHO_ASSERT(compaction->memory != NULL);
     compaction->victim = victim;
 
-    /* A recompaction takes turns with the other purposes, so that neither starves. */
+    /* A recompaction takes turns with compaction for space, so that neither starves. */
     compaction->recompaction_next =
         victim != victim_choose_for_recompaction(compaction->shared, now);
 
@@ -808,7 +809,8 @@ static void copy_slice(struct compaction *compaction, struct kho_now now)
     block_iter_open(&compaction->block_iter, compaction->victim);
     compaction->resume_offset = 0;
 
-    /* The recluster buffer is emptied first, because it still has records of the last attempt. */
+    /* The recluster buffer is emptied first, because it may still have records of the last
+     * attempt. */
     compaction->draining = true;
     compaction->next_ns = now.mono_ns + CHECK_NS;
 }
@@ -951,8 +953,8 @@ void compaction_step(struct compaction *compaction, struct kho_now now)
     bool due = now.mono_ns >= compaction->next_ns && may_copy(compaction);
     compaction->zstd_bytes = 0;
 
-    /* The segment that receives the copies is flagged, so that it is not separated again. Each step
-     * does that, because the log may have moved to another segment. */
+    /* If at least half of the current segment consists of copies, it is flagged, so that it is not
+     * separated again. Each step checks that, because the log may have moved to another segment. */
     if (compaction->phase != PHASE_IDLE && compaction->output_separated)
         separation_flag_output(compaction->log);
 

@@ -642,8 +642,8 @@ void reader_completed(struct reader *reader, struct op *op, struct kho_now now)
     queue_remove(&f->link);
     queue_push(f->wide ? &reader->free_wide : &reader->free, &f->link);
 
-    /* Record the damage now rather than at the end of the step, because a stopping store writes its
-     * last manifest as soon as no read is pending. */
+    /* Record the damage now rather than at the end of the step, because a stopping store may begin
+     * to close as soon as no read is pending, and writes no manifest after that. */
     if (reader->pending == 0)
         damage_record_list(reader->shared, &reader->damaged);
 }

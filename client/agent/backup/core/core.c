@@ -291,7 +291,7 @@ static void on_task_ended(struct backup_core *core, const struct backup_event *e
     case TASK_LOSS_CHECK:
         count_success(core, task->action.interim);
 
-        /* An interim loss check leaves out the full points, so it must not permit the pruning. */
+        /* An interim loss check stops before a full point, so it must not permit the pruning. */
         if (!task->action.interim && core->check.progress == CHECK_VERIFIED)
             advance_check(core, task->failure, event->outcome);
         break;

@@ -378,7 +378,7 @@ int client_plan_intake(struct client *client, const struct kho_node_change *chan
     member->dry_run |= intake_cb != NULL;
 
     /* With `force`, the admin declares unreachable draining nodes lost. The client remembers that,
-     * so that its later map updates do not wait for them either. */
+     * so that its later map updates do not count them when they need a majority. */
     client->draining_lost |= member->force && !member->dry_run &&
                              (member->verb == KHO_NODE_DRAIN || member->verb == KHO_NODE_REMOVE);
     return admin_call_submit(client, &member->base, &member_kind, CLIENT_MEMBER, deadline_ms,

@@ -697,8 +697,8 @@ static int member_edit_authority(struct client *client, struct member *member,
             member->change.lost_authority = client->map.authority;
     }
 
-    /* An authority that has lost its data directory needs a successor, unless it is the only
-     * node. */
+    /* An authority with a new data directory at its old address is lost. It needs a successor,
+     * unless it is the only node. */
     bool lost = member->rebuilds && member_rebuild_lost_authority(client, member);
     if (lost)
         member->change.lost_authority = client->map.authority;

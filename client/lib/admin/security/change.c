@@ -238,8 +238,9 @@ static void security_start(struct client *client, struct admin_call *base, struc
     /* `force` skips the check that a majority holds a map whose signer has expired (R10.5). */
     security->change.unconfirmed = security->wanted.force != 0;
 
-    /* A policy's plan has already checked that it fits the map, so the update need not. Unlike the
-     * other actions, it may add many entries, for which the draft needs room. */
+    /* A policy's plan has already checked the space that the map reserves for revocations and
+     * rebalances, so the update checks only the total size. Unlike the other actions, a policy may
+     * add many entries, for which the draft needs room. */
     security->change.is_policy = security->wanted.action == KHO_SECURITY_POLICY;
     if (security->change.is_policy)
         security->change.entries_added_max = policy_edit_entries(security->wanted.policy);

@@ -537,8 +537,9 @@ static uint64_t ballot_queued_pause_ns(struct client *client, const struct key_o
                             : ballot->position;
     uint64_t queued_ns = (kho_max(position, 2) - 2) * per_write_ns * 3 / 4;
 
-    /* `passed_ns` is when the key's version last rose. The queued part takes at most an eighth of
-     * the call's remaining time, which leaves room for further attempts. */
+    /* `passed_ns` is when a response with a position last showed that the key's version had risen.
+     * The queued part takes at most an eighth of the call's remaining time, which leaves room for
+     * further attempts. */
     uint64_t stalled_ns =
         kho_min((now.mono_ns - ballot->passed_ns) / 2, proposer_patience_ns(proposer_of(key_op)));
     uint64_t left_ns = kho_max(key_op->call->call.deadline_ns, now.mono_ns) - now.mono_ns;

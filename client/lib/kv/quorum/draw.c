@@ -65,7 +65,7 @@ static uint64_t draw_node_time(const struct client *client, const struct key_op 
     }
 
     /* A single replica has no others to outvote its clock. If that is far ahead of the client's,
-     * another node must confirm it (R15.6). */
+     * another node must confirm it (R15.6), unless the cluster has no other. */
     return key_op->replica_count > 1 ? latest : skew_confirmed_time(client, latest, now);
 }
 

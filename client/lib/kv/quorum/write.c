@@ -87,7 +87,8 @@ enum writer_outcome writer_check_promises(struct key_op *key_op)
         return WRITER_READY;
 
     /* A record names the origin of the one that it replaces. A rewrite's ballot is not its origin,
-     * so that must be read, unless KHO_IF_VERSION has just shown that the two are equal. */
+     * so the write tries to read that, unless KHO_IF_VERSION has just shown that the two are
+     * equal. */
     writer->parent = ballot->highest;
     bool rewritten = (ballot->highest.writer & BALLOT_WRITER_REWRITE) != 0;
     return rewritten && key_op_condition(key_op).kind != KHO_IF_VERSION ? WRITER_LACKS_PARENT

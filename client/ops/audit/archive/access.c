@@ -403,7 +403,8 @@ static struct access call_merge(struct access *entries, size_t length)
                    (entry->flags & AUDIT_ENTRY_AGAIN) == 0;
     }
 
-    /* A read that rewrites its record (R8.7) is logged as a write with AUDIT_ENTRY_AGAIN. */
+    /* A read's rewrite (R8.7) is logged as a put or a delete with AUDIT_ENTRY_AGAIN. An attested
+     * one (R11) is logged as a copy instead. */
     access.claims_rewrite = fetched && !changed && (verbs & (VERB(WROTE) | VERB(DELETED))) != 0;
 
     /* An event has no verbs and no section, so it needs only its count. */

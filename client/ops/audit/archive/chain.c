@@ -45,7 +45,8 @@ int item_authenticate(const struct crypto *crypto, const struct kho_id *cluster,
     memcpy(item->hash, statement.hash, sizeof item->hash);
 
     /* A block of another cluster or shard is forged, however it is signed. In a compact archive, a
-     * block needs no check of its signature if the authentic next block has its hash. */
+     * block needs no check of its signature if the authentic next block has its hash and the same
+     * node key. */
     if (!kho_id_equal(&header->cluster, cluster) || header->shard != item->shard ||
         !kho_id_equal(&header->incarnation, &item->incarnation))
         status = KHO_ESIGNATURE;

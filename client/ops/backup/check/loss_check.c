@@ -204,7 +204,8 @@ static int judge_point(struct check *check, struct census_position next, struct 
     /* Each name numbers its own points, so a number from before a rename is of no use. */
     next.steady_number = verdict.steady || renamed ? next.number : last->steady_number;
 
-    /* A skipped point may have had deletions, so link_of() treats the next full point as a gap. */
+    /* A skipped point may have had deletions, so link_of() must not assume that all deletions
+     * before the next full point are known. */
     next.skipped = !full && (last->skipped || next.number != last->number + 1);
     check->position = next;
     return rc;

@@ -264,7 +264,7 @@ static int check_cluster(struct restore_plan *plan, const struct restore_options
     bool other_rules = declines_rules(plan) != earlier->without_rules;
 
     /* Another trusted time cannot take back the policy and the ledgers of an earlier run. Those are
-     * committed first, so even an interrupted run has left them. */
+     * stored before any record is copied, so even an interrupted run may have left them. */
     bool is_used = earlier->trust_until_ms != 0 || has_saved_data(plan);
     if (other_trust && (is_unfinished(plan) || (options->trust_until_ms != 0 && is_used)))
         return refuse_trust(plan, earlier->trust_until_ms, error);

@@ -151,8 +151,8 @@ static int copy(struct restore_plan *plan, struct restore_item *item, struct ops
     KHO_ASSERT(!item->ledger_partial);
 
     /* An erasure from before the collection's creation does not wait for this restore (R14.8), so
-     * the ledger is read again now that the collection exists. No erasure covers a hold
-     * (R14.12). */
+     * the ledger is read again now that the collection exists. No erasure covers a hold that is in
+     * force (R14.12). */
     int rc =
         item->settings.kind == KHO_COLLECTION_ORDINARY
             ? ledger_load(&item->ledger, plan->remote.connection, item->settings.dataset, error)
