@@ -122,7 +122,8 @@ static int read_keys(FILE *file, const char *path, struct access_keys *keys,
     return rc;
 }
 
-/* Replaces the keys in use by those of the file's valid lines. Returns 0 or OPS_EUSAGE. */
+/* Replaces the keys in use by those of the file's valid lines. A missing or unsafe file leaves no
+ * keys. Without descriptors or memory to open it, the old keys stay. Returns 0 or OPS_EUSAGE. */
 static int load(struct access_keys *keys, struct ops_error *error)
 {
     struct access_keys fresh = {.keys = NULL};

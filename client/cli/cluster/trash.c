@@ -232,7 +232,8 @@ static int drop_command(const struct args *args)
 
 /* --- Listing and emptying the trash ----------------------------------------------------------- */
 
-/* Prints the entries as a table, or sets them as the JSON result. Returns their total size. */
+/* Sets the entries as the JSON result, and prints their table unless JSON is wanted.
+ * Returns their total size. */
 static struct collection_size print_trash(const struct args *args, struct connection *connection,
                                           const struct trash *trash)
 {

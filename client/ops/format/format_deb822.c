@@ -52,6 +52,7 @@ static int match_line(const char *name, const uint8_t *line, const uint8_t *end,
     return (size_t)(colon - line) == len && strncasecmp((const char *)line, name, len) == 0;
 }
 
+/* Adds the trimmed text to the key. Returns 1 or an error; an empty text is an error. */
 static int add_trimmed_text(struct splitter *s, struct format_record *record, size_t index,
                             uint64_t line, const uint8_t *from, const uint8_t *to)
 {

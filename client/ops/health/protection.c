@@ -481,9 +481,10 @@ void protections_judge(struct snapshot *snapshot, bool audit_blocked)
             snapshot_collection(snapshot, one->subject)->state == KHO_COLLECTION_LIVE;
     }
 
-    /* The first node stands for all, because a cluster normally uses loopback for all or none. */
     reliance.settled = snapshot->local_dir == NULL &&
                        snapshot->taken_at_ms > snapshot->map_changed_at_ms + SETUP_MS;
+
+    /* The first node stands for all, because a cluster normally uses loopback for all or none. */
     reliance.production = address_scope(snapshot->nodes.items[0].address) != ADDRESS_LOOPBACK;
     LIST_EACH (collection, snapshot->collections)
         reliance.retention |= collection->expires;

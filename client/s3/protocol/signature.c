@@ -491,8 +491,8 @@ bool s3_authenticate(struct s3_request *request, struct s3_signer *signer, int64
      * earlier request. */
     signer->previous[0] = '\0';
 
-    /* A signature stays valid for SKEW_MAX_S. Uploads and copies may take longer, so they get 0,
-     * which means no limit. A presigned URL replaces this with its own limit. */
+    /* An authenticated request may continue for SKEW_MAX_S from now. A PUT may take longer, so it
+     * gets 0, which means no limit. A presigned URL replaces this with its own limit. */
     request->expires_s = request->method == S3_PUT ? 0 : now_s + SKEW_MAX_S;
 
     if ((header != NULL) + (algorithm != NULL) + is_version2 > 1)
