@@ -391,6 +391,7 @@ def test_lines_of_thresholds_add_up_and_are_reloaded(site):
     assert "--alarm-threshold people=exempt" in site.job.log()
 
 
+@pytest.mark.unsanitized
 def test_each_further_alarm_is_news(site):
     names = ["office-%d" % number for number in range(7)]
     for name in names:
