@@ -161,6 +161,13 @@ class Checks:
 
 
 class PackageTest(unittest.TestCase):
+    def test_the_repr_of_an_error_names_its_cause_but_no_record(self):
+        error = kho.InDoubtError(
+            "put", NOTES, "secret", "secret", bytes(64), detail="node b"
+        )
+        self.assertRegex(repr(error), r"^<InDoubtError EINDOUBT: .*node b")
+        self.assertNotIn("secret", repr(error))
+
     def test_declarations_match_the_headers(self):
         ffi = _native.ffi
         facts = [

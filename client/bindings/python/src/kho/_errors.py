@@ -106,6 +106,9 @@ class Error(Exception):
         detail = f" ({self.detail})" if self.detail else ""
         return f"{self.name}: {message}{detail}"
 
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self}>"
+
 
 class ChangedError(Error):
     """The condition of a write is false, so nothing was written.
