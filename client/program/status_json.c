@@ -327,11 +327,8 @@ static void fill_quality(json_t *quality, const struct snapshot *snapshot)
     bool responded = snapshot_nodes_responding(snapshot) > 0,
          tested = probe->outcome != PROBE_UNTESTED;
 
-    /* The scrub's age is null until some node reports a sealed segment, although the scrub checks
-     * unsealed ones too. */
-    bool scrubbed = snapshot_max(snapshot, STAT_sealed_bytes) > 0;
     json_t *json = add(quality, "correct", json_object());
-    add(json, "scrub_age_seconds", count_if(scrubbed, snapshot_max(snapshot, STAT_scrub_age)));
+    add(json, "scrub_age_seconds", count_if(responded, snapshot_max(snapshot, STAT_scrub_age)));
     add(json, "corrupt_blocks", count_if(responded, snapshot_corrupt_blocks(snapshot)));
 
     json = add(quality, "complete", json_object());

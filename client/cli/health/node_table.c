@@ -54,8 +54,9 @@ static void usage_row(struct table *table, const struct snapshot_node *node)
     table_add_percent(table, stats[STAT_dead_bytes], sealed);
     add_bytes(table, stats[STAT_compaction_read_bytes]);
     add_bytes(table, stats[STAT_scrubbed_bytes]);
-    table_add(table, sealed == 0 ? "-" /* the scrub checks only sealed segments */
-                                 : human_seconds((double)stats[STAT_scrub_age], &text));
+    table_add(table, stats[STAT_segment_bytes] == 0
+                         ? "-"
+                         : human_seconds((double)stats[STAT_scrub_age], &text));
     table_add_percent(table, hits, hits + stats[STAT_disk_reads]);
 }
 

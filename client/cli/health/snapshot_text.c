@@ -449,9 +449,6 @@ static void print_correct(const struct snapshot *snapshot)
     struct small_text count, age;
     if (snapshot_nodes_responding(snapshot) == 0)
         PRINT_ROW("Correct", "not measured");
-    else if (snapshot_max(snapshot, STAT_sealed_bytes) == 0)
-        PRINT_ROW("Correct", "%s corrupt block%s; no segment is full, so none has been scrubbed",
-                  human_count(blocks, &count), plural(blocks));
     else
         PRINT_ROW("Correct", "%s corrupt block%s; the oldest scrub was %s ago",
                   human_count(blocks, &count), plural(blocks),

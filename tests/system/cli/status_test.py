@@ -109,6 +109,14 @@ def test_healthy_cluster_is_described_on_one_screen(members):
             and all(" %s " % word in text for word in ("Correct", "Complete", "Clean", "Live"))), text
 
 
+def test_scrub_age_is_shown_before_a_segment_is_sealed(members):
+    """The scrub also checks the segment that is being written."""
+    status = snapshot(members, expect=0)
+    assert not any(node["stats"]["sealed_bytes"] for node in status["nodes"])
+    assert status["quality"]["correct"]["scrub_age_seconds"] == max(node["stats"]["scrub_age"] for node in status["nodes"])
+    assert "the oldest scrub was" in screen(members, 0)
+
+
 @pytest.mark.quick
 def test_reserved_collections_are_hidden_but_readable(members):
     report = snapshot(members, expect=0)

@@ -14,7 +14,7 @@ const QUALITY = {
               ? "warn"
               : "good",
           text("correct.blocks", {n}),
-          age == null ? text("correct.unscrubbed") : text("correct.scrub", {age: duration(age)}),
+          text("correct.scrub", {age: duration(age)}),
         ],
   complete: ({partitions_short: n, partitions_differing: differing}, has) =>
     n == null

@@ -93,7 +93,6 @@ const TEXT = {
   "unmeasured": ["Not measured", "Chưa đo được"],
   "correct.blocks": ["{n} corrupt block|{n} corrupt blocks", "{n} khối dữ liệu hỏng"],
   "correct.scrub": ["Oldest scrub: {age} ago", "Lần rà soát cũ nhất: {age} trước"],
-  "correct.unscrubbed": ["Nothing to scrub yet", "Chưa có dữ liệu cần rà soát"],
   "complete.short": ["{n} partition lacks a copy|{n} partitions lack a copy",
     "{n} phân vùng thiếu bản sao"],
   "complete.agree": ["The replicas agree", "Các bản sao khớp nhau"],
