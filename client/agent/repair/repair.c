@@ -46,6 +46,7 @@
 #include "client/ops/cluster/trash.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/erasure/ledger.h"
+#include "client/ops/erasure/node_erase.h"
 #include "client/ops/repair/expiry_lanes.h"
 #include "client/ops/repair/purge_delay.h"
 #include "client/ops/repair/repair_run.h"
@@ -602,6 +603,14 @@ static void run_repair(struct repaird *repaird)
 
 /* --- Replacing a lost node -------------------------------------------------------------------- */
 
+static bool has_returned(const struct repaird *repaird, const char *name)
+{
+    for (size_t i = 0; i < repaird->health.count; i++)
+        if (strcmp(repaird->health.nodes[i].name, name) == 0)
+            return !node_watch_is_unreachable(repaird->health.nodes[i].status);
+    return false;
+}
+
 static void log_replacement(const struct repaird *repaird, const char *name, const char *new_name,
                             int status)
 {
@@ -624,6 +633,11 @@ static void log_replacement(const struct repaird *repaird, const char *name, con
                      "cannot replace node %s, because it is the map authority; if it is "
                      "permanently lost, see 'kho help cluster set-authority'",
                      name);
+    else if (status == KHO_EAUDIT && has_returned(repaird, name))
+        logger_event(LEVEL_WARNING, "auto_replace_ended", status, facts,
+                     "node %s has returned and is not removed, because its audit log has not been "
+                     "collected; start the collector, and then run 'kho node rm %s'",
+                     name, name);
     else if (rebalance->shortage[0] != '\0' && rebalance->rounds == 0)
         logger_event(LEVEL_ERROR, "auto_replace_ended", status, facts, "cannot replace node %s: %s",
                      name, rebalance->shortage);
@@ -657,6 +671,8 @@ static void replace_lost(struct repaird *repaird, const struct watched_node *nod
     repaird->rebalance = (struct rebalance){
         .connection = repaird->connection,
         .max_rate = repaird->options.bytes_per_second,
+        /* The node may return and serve requests while its partitions move. */
+        .remove = node_remove_if_collected,
     };
     repaird->working = true;
 

@@ -232,3 +232,14 @@ int node_erase_and_remove(struct rebalance *rebalance, const struct kho_node_cha
     warn_if_lost(rebalance, node.incarnation);
     return 0;
 }
+
+int node_remove_if_collected(struct rebalance *rebalance, const struct kho_node_change *wanted)
+{
+    KHO_ASSERT(wanted->verb == KHO_NODE_REMOVE && !wanted->plan);
+    struct kho_map map = policy_map(rebalance->connection);
+    if (kho_map_auditor_count(&map) > 0 &&
+        uncollected_bytes(rebalance->connection, wanted->name, true) > 0)
+        return KHO_EAUDIT;
+
+    return rebalance_commit(rebalance, wanted);
+}

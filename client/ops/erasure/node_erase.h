@@ -12,4 +12,9 @@
  * drained node, and remains one after an error. */
 int node_erase_and_remove(struct rebalance *rebalance, const struct kho_node_change *wanted);
 
+/* Commits the removal of a drained node without erasing it. Returns 0, an error of
+ * rebalance_commit(), or KHO_EAUDIT if an auditor is listed and the node responds that its log is
+ * not collected. A running collector gets a few seconds to catch up. */
+int node_remove_if_collected(struct rebalance *rebalance, const struct kho_node_change *wanted);
+
 #endif

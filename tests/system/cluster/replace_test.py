@@ -105,6 +105,40 @@ def test_dead_nodes_are_replaced_while_enough_nodes_remain(clusters):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("returns", [True, False])
+def test_only_a_dead_node_is_removed_with_uncollected_audit_entries(clusters, monkeypatch, returns):
+    run(KHO, "ca", "create", "pki", "--admin", "lan", "--node", "a,b,c,d")
+    run(KHO, "cert", "issue", "auditor", "main", "--ca", "pki")
+    monkeypatch.setenv("KHO_CERTS", path("pki", "admin", "lan"))
+    a, b, c, standby = (clusters.member(name, certs=path("pki", "node", name)) for name in "abcd")
+    cluster = clusters.of([a, b, c], "records", partitions=16)
+    cluster.kho("auditor", "add", "main")
+    for number in range(16):
+        cluster.kho("put", "records", str(number), "-", stdin=os.urandom(64 << 10))
+
+    daemon = Daemon("daemon.log", cluster, [standby.start()], "256K")
+    wait_for("the daemon is watching", lambda: daemon.lines("watching"))
+    c.kill()
+    wait_for("the daemon starts to replace the node", lambda: daemon.lines("auto_replace_started"), 60)
+    if returns:
+        # The pause keeps the replacement from ending before a slow node has started.
+        daemon.process.send_signal(signal.SIGSTOP)
+        c.start()
+        daemon.process.send_signal(signal.SIGCONT)
+
+    event = wait_for("the replacement ends", lambda: daemon.lines("auto_replace_ended"), 120)[0]
+    assert event["code"] == ("EAUDIT" if returns else "OK"), event
+    daemon.process.send_signal(signal.SIGTERM)
+    assert daemon.process.wait(10) == 0, "the daemon shuts down cleanly"
+
+    if returns:
+        assert "kho node rm c" in event["message"] and "c" in cluster.status(), event
+        cluster.kho("audit", "collect", "audit", "--certs", "pki/auditor/main")
+        cluster.kho("node", "rm", "c")
+    assert set(cluster.status()) == set("abd")
+
+
+@pytest.mark.slow
 def test_a_removed_node_works_as_a_seed_although_its_map_is_outdated(clusters):
     cluster = clusters.loopback()
     members = {member.name: member for member in cluster}
