@@ -235,7 +235,10 @@ KHO_API int kho_del(struct kho *client, const char *collection, const struct kho
 /* Stores each value under a new 16-byte key, which the result contains. This normally takes one
  * round trip, whereas a put takes two. It takes more if the caller passes the key, the partition is
  * rebalancing, versions are ahead of the clocks, or the replicas refuse the first ballot (R8.10).
- */
+ * On a large cluster, many concurrent appends take two, but share their messages and disk writes.
+ * After the process has resumed from a snapshot of its memory, some of those can fail with
+ * KHO_ECHANGED. Repeat them. Pass a key only together with a token, because an append with a key
+ * but no token replaces that key's record, as a put does. */
 KHO_API int kho_append(struct kho *client, const char *collection, const struct kho_item *items,
                        size_t count, uint32_t deadline_ms, kho_records_cb cb, void *arg,
                        kho_call_id *ret_call);

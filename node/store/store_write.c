@@ -12,8 +12,7 @@
  * needs no index lookup. Every rule is stricter for an absent key than for one with a lower
  * version, so a record that passes would also pass the exact check. The index is consulted only if
  * it fails. An update accepted without a lookup reserves index memory like a new key until it is
- * applied. An unprepared ballot is the exception: it needs an absent key (R8.10), and so a lookup.
- */
+ * applied. */
 #include "node/store/index/slab.h"
 #include "node/store/log/log_inflight.h"
 #include "node/store/log/log_space.h"
@@ -311,12 +310,6 @@ static int check_write(struct store *store, const struct incoming_write *write,
     if (!ballot_admit(store, write, promise, order, now))
         return KHO_EPROMISED;
 
-    /* An unprepared ballot is only for a new key (R8.10). A client that has resumed from a snapshot
-     * of its memory may repeat a key, and must not replace that key's record. */
-    bool has_other_version = order != 0 && (exists || lookup.found);
-    if (has_other_version && !write->copy && record->version.writer == KHO_WRITER_UNPREPARED)
-        return KHO_EPROMISED;
-
     /* A version that is not newer than the durable one is normally not stored. If the durable value
      * is damaged, it cannot stand in for the record, which goes on to the checks below (see
      * check_below_damaged()). */
@@ -361,14 +354,12 @@ static int write_refusal_error(const struct store *store)
     return shared->read_only ? KHO_EREADONLY : 0;
 }
 
-/* Returns true if the record's counter is higher than all counters in its table, and its ballot
- * is not unprepared. */
-static bool may_skip_lookup(const struct store *store, uint32_t partition,
-                            const struct record *record)
+/* Returns true if the record's counter is higher than all counters in its table. */
+static bool counter_above_table(const struct store *store, uint32_t partition,
+                                const struct record *record)
 {
-    return record->version.writer != KHO_WRITER_UNPREPARED &&
-           record->version.counter >
-               index_counter_bound(store->shared.index, record->collection, partition);
+    return record->version.counter >
+           index_counter_bound(store->shared.index, record->collection, partition);
 }
 
 /* Reserves index memory for `count` new keys. Returns false if there is not enough. */
@@ -422,7 +413,7 @@ int store_write(struct store *store, uint32_t partition, struct key_hash hash,
     /* Most records pass without an index lookup (see the top of this file). Any other result of
      * that shortcut may be wrong, so the check is then repeated with the key's entry. */
     bool accepted_without_lookup =
-        may_skip_lookup(store, partition, record) &&
+        counter_above_table(store, partition, record) &&
         check_write(store, &write, NULL, now, &new_key, ret_sequence) == VERDICT_APPEND &&
         keys_reserve(store, new_key);
     if (!accepted_without_lookup) {
@@ -457,7 +448,8 @@ void store_prefetch_partition(const struct store *store, uint32_t collection, ui
 }
 
 enum lookup_scope {
-    /* If may_skip_lookup() allows it, a record is checked as if its key were absent. */
+    /* A record with a counter above all others in its table is checked as if its key were absent
+     * (see the top of this file). */
     LOOKUP_NEEDED,
     LOOKUP_ALL
 };
@@ -476,7 +468,8 @@ static uint32_t keys_to_look_up(const struct store *store, const struct store_en
             continue;
         log_prefetch(&store->log, e->record.collection, e->partition, key_fingerprint(e->hash));
         promises_prefetch(&store->promises, e->record.collection, key_fingerprint(e->hash));
-        bool selected = scope == LOOKUP_ALL || !may_skip_lookup(store, e->partition, &e->record);
+        bool selected =
+            scope == LOOKUP_ALL || !counter_above_table(store, e->partition, &e->record);
         lookup_mask |= (uint32_t)selected << i;
     }
 

@@ -113,7 +113,8 @@ struct session_activity {
 struct client_appends {
     struct key_pools *pools; /* NULL unless the client appends a lot */
     uint64_t period_end_ns;
-    uint64_t in_period; /* the records that were appended in the current period */
+    uint64_t in_period; /* the current period's appends that a pool would help */
+    bool always_pooled; /* for the simulator: use pools even where they do not pay */
 };
 
 struct client {
@@ -126,7 +127,7 @@ struct client {
         uint32_t left;
     } entropy;
     struct kho_id cluster;  /* the expected cluster id; if zero, the first map received sets it */
-    uint64_t ballot_serial; /* makes our ballots unique (kv/quorum/ballot.c) */
+    uint64_t ballot_serial; /* makes our ballots unique (kv/quorum/draw.c) */
     struct client_clocks {  /* the shards' logical clocks (rpc/clock_relay.c) */
         struct logical_clock latest[LOGICAL_CLOCKS];
         uint8_t statements[LOGICAL_CLOCKS][WIRE_CLOCK_STATEMENT]; /* `latest`, as signed */
@@ -305,15 +306,25 @@ static inline void *client_grow(struct client *client, void *memory, size_t used
     return grown;
 }
 
+/* Discards the ids that were drawn ahead of need, because a copy of this process has them too.
+ * `needed` says how many ids the caller expects to take next. It may take more. */
+static inline void client_renew_ids(struct client *client, size_t needed)
+{
+    if (client->entropy.fill == NULL)
+        return;
+
+    client->entropy.left = (uint32_t)kho_min(needed, KHO_COUNT_OF(client->entropy.ids));
+    if (client->entropy.left > 0)
+        client->entropy.fill(client->entropy.ids, client->entropy.left * sizeof(struct kho_id));
+}
+
 /* Returns an id that nobody can predict from the client's other ids or from its versions. */
 static inline struct kho_id client_random_id(struct client *client)
 {
     if (client->entropy.fill == NULL)
         return kho_random_id(&client->random);
-    if (client->entropy.left == 0) {
-        client->entropy.fill(client->entropy.ids, sizeof client->entropy.ids);
-        client->entropy.left = KHO_COUNT_OF(client->entropy.ids);
-    }
+    if (client->entropy.left == 0)
+        client_renew_ids(client, SIZE_MAX);
     return client->entropy.ids[--client->entropy.left];
 }
 

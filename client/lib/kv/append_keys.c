@@ -1,8 +1,8 @@
 /* append_keys.c: owns the pools of unused keys (append_keys.h).
  *
- * A key's hash depends on its collection, so each collection has its own pool. An append puts the
- * random key that it came with into the pool, and takes one of the current partition out. While the
- * pool is below its share of the client's limit, each append also draws some more keys.
+ * A key's hash depends on its collection, so each collection has its own pool. An append replaces
+ * the random key that it came with by one of the current partition. While the pool is below its
+ * share of the client's limit, each append also draws some more keys.
  *
  * Unused keys can be discarded at any time. That happens to a run whose partition has no working
  * quorum, and to all keys if the process may have been copied. Without memory, a pool stays small.
@@ -15,8 +15,11 @@ enum {
     KEYS_PER_PARTITION = 64, /* on average; a partition has twice as many when its run begins */
     KEYS_PER_CHUNK = 2048,
     GROWTH_PER_APPEND = 16,
-    BUSY_APPENDS = 256,  /* a client gets pools once it makes this many appends in a period */
-    SKIPPED_RUNS_MAX = 8 /* per append */
+    SHARD_SETS_MIN = 4,      /* a smaller cluster saves fewer frames than the promises add */
+    IN_FLIGHT_MIN = 8,       /* the same holds for fewer concurrent writes */
+    FULL_FRAME_RECORDS = 16, /* a frame with this many records gains little from more */
+    BUSY_APPENDS = 256,      /* a client gets pools once it makes this many appends in a period */
+    SKIPPED_RUNS_MAX = 8     /* per append */
 };
 
 #define PERIOD_NS (2000 * CLIENT_MS_NS)
@@ -60,6 +63,13 @@ static struct kho_id key_without_group(struct client *client, const struct key_s
     return id;
 }
 
+/* Sets the key of an append. It lies in the call's own memory, and the caller has not seen it. */
+static void key_replace(struct key_op *key_op, struct kho_id id)
+{
+    KHO_ASSERT(key_op->record.key_len == sizeof id.bytes && !key_op->call->call.ended);
+    memcpy((uint8_t *)key_op->record.key, id.bytes, sizeof id.bytes);
+}
+
 /* Returns room for a key, or NULL at the client's limit or without memory. */
 static struct pooled_key *key_allocate(struct client *client)
 {
@@ -76,13 +86,14 @@ static struct pooled_key *key_allocate(struct client *client)
     return key;
 }
 
-/* Adds a key to the run of its partition. Returns false if there is no room. */
-static bool pool_add(struct client *client, struct key_pool *pool, struct kho_id id)
+/* Draws a key, and adds it to the run of its partition. Returns false if there is no room. */
+static bool pool_add(struct client *client, struct key_pool *pool)
 {
     struct pooled_key *key = key_allocate(client);
     if (key == NULL)
         return false;
 
+    struct kho_id id = key_without_group(client, &pool->scheme, client_random_id(client));
     struct key_hash hash;
     uint32_t partition = key_locate(&pool->scheme, id.bytes, sizeof id.bytes, &hash);
     *key = (struct pooled_key){.next = pool->runs[partition], .id = id};
@@ -166,29 +177,27 @@ static bool pool_find_run(struct client *client, struct key_pool *pool, const st
     return false;
 }
 
-/* Returns the key to use instead of the random key `own`, which may be that key itself. */
-static struct kho_id pool_exchange(struct client *client, struct key_pool *pool,
-                                   const struct kv_call *call, struct kho_id own,
-                                   struct kho_now now)
+/* Gives an append a key of the current run. Returns false if the pool has no usable run. */
+static bool pool_supply(struct client *client, struct key_pool *pool, struct key_op *key_op,
+                        struct kho_now now)
 {
     struct key_pools *pools = client->appends.pools;
     uint64_t share =
         kho_min((uint64_t)pool->scheme.partitions * KEYS_PER_PARTITION, KEYS_MAX / pools->count);
 
-    /* The pool grows a little with each append, so that no call pays for all of it. */
+    /* The pool grows a little with each append, so that no call pays for all of it. A pool above
+     * its share only shrinks, and so makes room for a new pool. */
     for (uint32_t i = 0; i < GROWTH_PER_APPEND && pool->key_count < share; i++)
-        if (!pool_add(client, pool,
-                      key_without_group(client, &pool->scheme, client_random_id(client))))
+        if (!pool_add(client, pool))
             break;
 
-    if (!pool_find_run(client, pool, call, now))
-        return own;
+    if (!pool_find_run(client, pool, key_op->call, now))
+        return false;
 
-    /* A pool above its share shrinks, and so makes room for a new pool. */
-    struct kho_id chosen = pool_take(pools, pool);
-    if (pool->key_count < share)
-        (void)pool_add(client, pool, own);
-    return chosen;
+    key_replace(key_op, pool_take(pools, pool));
+    key_op->fresh_key = false;
+    key_op->pooled_key = true;
+    return true;
 }
 
 /* --- The pools of a client -------------------------------------------------------------------- */
@@ -262,16 +271,22 @@ static struct key_pool *pool_for(struct client *client, const struct kv_call *ca
     struct client_appends *appends = &client->appends;
     append_keys_discard_stale(client, now);
 
-    /* If every record goes to the same shards, the appends already travel together. */
-    if (client->endpoint_count <= call->replicas && client->write_window.node_shards == 1)
+    /* With few sets of shards to spread over, or in a large batch, the appends already travel
+     * together. */
+    uint32_t shard_sets =
+        client->endpoint_count * client->write_window.node_shards / call->replicas;
+    bool scattered = shard_sets >= SHARD_SETS_MIN && call->count < shard_sets * FULL_FRAME_RECORDS;
+    if (!scattered && !appends->always_pooled)
         return NULL;
 
+    /* Only an append that has others to travel with makes the client busy. */
     if (now.mono_ns >= appends->period_end_ns) {
         appends->period_end_ns = now.mono_ns + PERIOD_NS;
         appends->in_period = 0;
     }
-    bool busy = appends->in_period >= BUSY_APPENDS;
-    appends->in_period += call->count;
+    bool busy = appends->in_period >= BUSY_APPENDS || appends->always_pooled;
+    if (client->key_queues.count + call->count >= IN_FLIGHT_MIN)
+        appends->in_period += call->count;
 
     struct key_pool *pool = pool_find(appends->pools, call->collection);
     if (pool == NULL && busy)
@@ -283,6 +298,15 @@ static struct key_pool *pool_for(struct client *client, const struct kv_call *ca
     return pool;
 }
 
+/* Seeds the client's ballots anew. Two copies of a process could otherwise propose different values
+ * under one pooled key and one ballot, and a replica would take the second for a retry. */
+static void ballots_reseed(struct client *client)
+{
+    struct kho_id seed = client_random_id(client);
+    kho_random_init(&client->random, kho_load64(seed.bytes));
+    client->ballot_serial = kho_random_next(&client->random);
+}
+
 void append_keys_choose(struct client *client, struct kv_call *call, struct kho_now now)
 {
     KHO_ASSERT(call->verb == CLIENT_APPEND && call->state == KV_CALL_RUNNING);
@@ -290,33 +314,43 @@ void append_keys_choose(struct client *client, struct kv_call *call, struct kho_
     if (pool == NULL && call->key_scheme.separator == KHO_NO_SEPARATOR)
         return;
 
-    /* A node may have failed since the last call, so the partition is checked again. */
-    if (pool != NULL)
-        pool->current_checked = false;
+    /* Two copies of the process must not share the seed, or a key that is drawn below. */
+    client_renew_ids(client, pool != NULL ? 1 + (size_t)call->count : 0);
+    if (pool != NULL) {
+        ballots_reseed(client);
+        pool->current_checked = false; /* a node may have failed since the last call */
+    }
 
     for (struct key_op *key_op = call->key_ops; key_op < call->key_ops + call->count; key_op++) {
         if (!key_op->fresh_key)
             continue;
-
-        /* The key lies in the call's own memory, and nobody has seen it yet. */
         KHO_ASSERT(key_op->state == KEY_OP_UNRESOLVED);
-        uint8_t *key = (uint8_t *)key_op->record.key;
-        struct kho_id id;
-        memcpy(id.bytes, key, sizeof id.bytes);
-        id = key_without_group(client, &call->key_scheme, id);
 
         /* Large values share no blocks, and are written faster by many disks at once. */
-        if (pool != NULL && key_op->record.raw_len < CLIENT_COMPRESS_MIN)
-            id = pool_exchange(client, pool, call, id, now);
-        memcpy(key, id.bytes, sizeof id.bytes);
+        bool is_small = key_op->record.raw_len < CLIENT_COMPRESS_MIN;
+        if (pool != NULL && is_small && pool_supply(client, pool, key_op, now))
+            continue;
+
+        struct kho_id own;
+        memcpy(own.bytes, key_op->record.key, sizeof own.bytes);
+        key_replace(key_op, key_without_group(client, &call->key_scheme, own));
     }
 }
 
-void append_keys_note_failure(struct client *client, const struct key_op *key_op)
+void append_keys_note_failure(struct client *client, struct key_op *key_op)
 {
-    struct key_pool *pool = pool_find(client->appends.pools, key_op->call->collection);
+    const struct kv_call *call = key_op->call;
+    KHO_ASSERT(key_op->pooled_key && key_op->state == KEY_OP_ENDED);
+
+    struct key_pool *pool = pool_find(client->appends.pools, call->collection);
     if (pool != NULL && pool->current == key_op->partition)
         pool_end_run(client->appends.pools, pool);
+
+    /* The caller may repeat the append with the result's key, and that write has no condition. */
+    if (!key_op_in_doubt(key_op)) {
+        client_renew_ids(client, 1);
+        key_replace(key_op, key_without_group(client, &call->key_scheme, client_random_id(client)));
+    }
 }
 
 void append_keys_free(struct client *client)

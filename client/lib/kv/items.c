@@ -129,7 +129,7 @@ int items_set(struct client *client, struct kv_call *call, uint32_t index,
         struct kho_id id = client_random_id(client);
         memcpy(*to, id.bytes, ITEM_GENERATED_KEY_SIZE);
         key_op->record.key_len = ITEM_GENERATED_KEY_SIZE;
-        key_op->generated_key = key_op->fresh_key = true;
+        key_op->fresh_key = true;
     } else {
         memcpy(*to, from->key, from->key_len);
     }

@@ -488,6 +488,9 @@ static void transition_to_ended(struct client *client, struct key_op *key_op)
         queue_remove(&key_op->link);
     replica_ops_fini(client, key_op);
     transition(client, key_op, KEY_OP_ENDED);
+
+    if (key_op->pooled_key && key_op->call->results[key_op->index].status != 0)
+        append_keys_note_failure(client, key_op);
     report_result(client, key_op);
 }
 
@@ -557,10 +560,6 @@ void key_op_abort(struct client *client, struct key_op *key_op, int status)
         doubt_note_ballot_end(key_op);
         writer_restore_record(key_op);
     }
-
-    /* The partition may be unavailable, so later appends move on to another one. */
-    if (key_op->call->verb == CLIENT_APPEND)
-        append_keys_note_failure(client, key_op);
 
     result_set_not_applied(client, key_op, status);
     if (key_op_in_doubt(key_op) && !KHO_MUTATION(in_doubt_as_not_applied))

@@ -83,6 +83,10 @@ int client_records(struct client *client, enum client_verb verb, const char *col
     client_label(client, &call->label);
     call->unresolved_error = KHO_ENOCOLLECTION;
 
+    /* A generated key needs no promises only because nobody else can have it (R8.10). */
+    if (verb == CLIENT_APPEND)
+        client_renew_ids(client, count);
+
     for (uint32_t i = 0; i < count && status == 0; i++)
         status = items_set(client, call, i, &items[i]);
     if (status == 0 && kv_call_is_write(call))

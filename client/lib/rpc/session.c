@@ -289,7 +289,7 @@ void session_break(struct client *client, struct session *session, int error, st
 
         /* This process may now be a clone whose original has used the ids that it drew ahead of
          * need. The new count makes the client discard its pooled keys too (kv/append_keys.h). */
-        client->entropy.left = 0;
+        client_renew_ids(client, 0);
         client->connections_lost += error != 0;
     }
 

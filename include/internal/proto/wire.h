@@ -100,9 +100,9 @@
  * version and the purge watermark. `bound` is the highest counter that the proposer expects the key
  * to have, or KHO_COUNTER_MAX. A promise briefly reserves the key for its ballot. With
  * `release` 1, the entry only ends that reservation. With `insist` 1, the ballot may be up to 100
- * years ahead of the clock (R6). A proposer sets `insist` only if another replica's version or
- * promise has forced its ballot that high. `position` is the client's place among the writers that
- * wait for the key, from 1, or 0 if it has none.
+ * years ahead of the clock (R6). A proposer sets `insist` after a replica has found its ballot too
+ * far ahead, if that replica's clock is slow or the ballot must be that high. `position` is the
+ * client's place among the writers that wait for the key, from 1, or 0 if it has none.
  *   request   { collection 4, partition 4, hash_low 8, hash_high 8, counter 8, writer 4, release 1,
  *             insist 1, reserved 2, bound 8 } x count
  *   response  { the entry of a PROBE response 32, promise 8, refusal 1, position 1, reserved 6 }
@@ -110,8 +110,8 @@
  *
  * A WRITE without KHO_FRAME_COPY has the status KHO_EPROMISED if its version is below the key's
  * promise, unless the node already has exactly that version. A copy is not compared with the
- * promise. An unprepared ballot (version.h) also gets that status if it is outdated, if the key
- * has another version, or if the replica cannot vote.
+ * promise. An unprepared ballot (version.h) also gets that status if it is outdated, or if the
+ * replica cannot vote.
  *
  * FENCE makes the shard refuse all ballots below `counter`, in every collection.
  * The response comes when that survives a restart. `highest` is a counter that covers all promises

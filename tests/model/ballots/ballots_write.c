@@ -148,8 +148,6 @@ static void acknowledge(struct search *search, struct state *s, uint32_t i, uint
         s->nodes[i].reported |= set_of(b);
 }
 
-/* The code also refuses an unprepared write if it has another version of the key. The rule must
- * hold without that, as on the nodes of 0.2.0, and the search includes every write that is lost. */
 static bool refuses(struct search *search, const struct state *s, uint32_t b,
                     const struct node *node)
 {

@@ -6,9 +6,10 @@
 
 #include <malloc.h>
 
-enum { NODES = 6, PARTITIONS = 64, BATCH = 64, APPENDS_MAX = 40000 };
+enum { NODES = 6, SHARDS = 3, PARTITIONS = 64, BATCH = 64, APPENDS_MAX = 40000 };
 
 static struct story *s;
+static const struct kho_item event = {.value = "event", .value_len = 5};
 
 /* The appends since the last call of forget(). */
 static struct {
@@ -29,6 +30,7 @@ static void begin(void)
 {
     struct cluster_options options = story_options();
     options.nodes = NODES;
+    options.shards = SHARDS;
     options.partitions = PARTITIONS;
     options.has_separator = true;
     s = story_begin(&options, 1);
@@ -58,7 +60,7 @@ static void append(const char *collection, unsigned calls, unsigned count)
 {
     struct kho_item items[BATCH];
     for (unsigned i = 0; i < count; i++)
-        items[i] = (struct kho_item){.value = "event", .value_len = 5};
+        items[i] = event;
 
     while (calls-- > 0) {
         struct call_result call = {0};
@@ -68,6 +70,13 @@ static void append(const char *collection, unsigned calls, unsigned count)
             note_append(collection, &call.results[i]);
         call_result_fini(&call);
     }
+}
+
+/* Returns the first key op of the call that was submitted last. */
+static const struct key_op *newest_key_op(void)
+{
+    struct call *call = KHO_CONTAINER_OF(s->client->client->calls.prev, struct call, link);
+    return KHO_CONTAINER_OF(call, struct kv_call, call)->key_ops;
 }
 
 static int compare_keys(const void *a, const void *b)
@@ -142,6 +151,23 @@ static void test_quiet_client_has_no_pool(void **state)
     story_end(s);
 }
 
+/* Appends that follow one another, or that have few shards to go to, keep their one round trip. */
+static void test_no_pool_without_a_gain(void **state)
+{
+    (void)state;
+    begin();
+    append("records", 200, 7);
+    assert_null(s->client->client->appends.pools);
+    assert_int_equal(seen.last_version.writer, KHO_WRITER_UNPREPARED);
+    story_end(s);
+
+    s = story_begin(NULL, 1);
+    append("records", 200, 8);
+    assert_null(s->client->client->appends.pools);
+    assert_int_equal(seen.last_version.writer, KHO_WRITER_UNPREPARED);
+    story_end(s);
+}
+
 static struct kho_heap measured_heap;
 static size_t released_bytes;
 
@@ -157,6 +183,7 @@ static void test_pools_share_one_limit(void **state)
     (void)state;
     struct cluster_options options = story_options();
     options.nodes = NODES;
+    options.shards = SHARDS;
     options.partitions = KHO_PARTITIONS_MAX;
     s = story_begin(&options, 1);
 
@@ -199,17 +226,28 @@ static void test_failure_ends_the_run(void **state)
 {
     (void)state;
     begin();
-    for (unsigned i = 0; i < NODES; i++)
-        vdisk_faults(s->nodes[i].disk)->space_max =
-            vdisk_space_used(s->nodes[i].disk) + s->cluster->options.reserve_bytes * 3 / 4;
+    for (unsigned i = 0; i < NODES * SHARDS; i++) {
+        struct vdisk *disk = s->nodes[i / SHARDS].shards[i % SHARDS].disk;
+        vdisk_faults(disk)->space_max =
+            vdisk_space_used(disk) + s->cluster->options.reserve_bytes * 3 / 4;
+    }
     story_run_ms(s, 10000);
     append("records", 16, BATCH);
     assert_non_null(s->client->client->appends.pools);
 
-    forget();
-    append("records", 10, 1);
-    assert_int_equal(seen.failed, 10);
-    assert_in_range(seen.runs, 9, 10);
+    /* A failed append's result has another key, so the submitted call shows the partition. */
+    uint32_t previous = UINT32_MAX;
+    for (unsigned i = 0; i < 10; i++) {
+        struct call_result call = {0};
+        int submitted = submit_records(&call, s->client, CLIENT_APPEND, "records", &event, 1, 0);
+        assert_true(newest_key_op()->pooled_key);
+        assert_int_not_equal(newest_key_op()->partition, previous);
+        previous = newest_key_op()->partition;
+
+        story_await(s, &call, submitted);
+        assert_int_not_equal(call.results[0].status, 0);
+        call_result_fini(&call);
+    }
     story_end(s);
 }
 
@@ -229,52 +267,74 @@ static void test_lost_connection_discards_the_keys(void **state)
     story_end(s);
 }
 
-/* Runs a busy client up to the point of its snapshot. Every such run is the same. */
-static void begin_at_snapshot(void)
+/* The kernel's generator, which differs between the copies of a process. */
+static struct kho_random kernel;
+
+static void kernel_entropy(void *to, size_t len)
+{
+    for (size_t i = 0; i < len; i++)
+        ((uint8_t *)to)[i] = (uint8_t)kho_random_next(&kernel);
+}
+
+/* Runs a client up to its snapshot, always alike, and resumes as the copy with this number. */
+static void resume_snapshot(bool is_busy, uint64_t copy)
 {
     begin();
-    append("records", 64, BATCH);
+    kho_random_init(&kernel, 0);
+    s->client->client->entropy.fill = kernel_entropy;
+    append("records", is_busy ? 64 : 1, BATCH - 1);
     story_flush(s);
+
+    kho_random_init(&kernel, copy);
     forget();
 }
 
-/* A process resumes from a recent or an old snapshot, and gets a key that it has used since. It
- * does not replace that record, whether or not it loses its connections meanwhile. */
+/* Lets another client store the original's record, which the node `missed` does not get. */
+static void store_original(const struct kho_id *key, unsigned missed)
+{
+    struct call_result put = {0};
+    struct kho_item record = {
+        .key = key->bytes, .key_len = sizeof *key, .value = "original", .value_len = 8};
+    vnet_block(s->cluster->net, s->admin->index, missed, true, true);
+    story_finish(s, &put, submit_records(&put, s->admin, CLIENT_PUT, "records", &record, 1, 0));
+}
+
+/* A copy gets a pooled key that its original has used. It does not replace that record, although
+ * one replica lacks it. Neither does a retry with the key of its result. */
 static void test_resumed_process_replaces_no_record(void **state)
 {
     (void)state;
-    begin_at_snapshot();
+    resume_snapshot(true, 1);
     append("records", 1, 1);
     struct kho_id used = seen.keys[0];
+    struct map_placement replicas =
+        map_current_placement(client_map(s->client->client), seen.last_partition, 3);
+    unsigned missed = map_placement_node(replicas, 0);
     story_end(s);
 
     for (unsigned variant = 0; variant < 4; variant++) {
         bool is_old = (variant & 1) != 0, disconnects = (variant & 2) != 0;
-        struct call_result put = {0}, repeated = {0}, get = {0};
-        struct kho_item key = {.key = used.bytes, .key_len = sizeof used}, record = key;
-        struct kho_item event = {.value = "event", .value_len = 5};
-        record.value = "original";
-        record.value_len = 8;
-
-        begin_at_snapshot();
-        story_finish(s, &put,
-                     submit_records(&put, s->client, CLIENT_PUT, "records", &record, 1, 0));
-        story_run_ms(s, 100);
+        resume_snapshot(true, 2);
+        store_original(&used, missed);
         for (unsigned i = 0; i < NODES && is_old; i++)
             node_set_skew(&s->nodes[i], 2 * (int64_t)KHO_BALLOT_AGE_MAX_MS);
 
-        int submitted =
-            submit_records(&repeated, s->client, CLIENT_APPEND, "records", &event, 1, 0);
+        struct call_result first = {0}, retry = {0}, get = {0};
+        int submitted = submit_records(&first, s->client, CLIENT_APPEND, "records", &event, 1, 0);
+        assert_memory_equal(newest_key_op()->record.key, used.bytes, sizeof used);
         for (unsigned i = 0; i < NODES && disconnects; i++)
             vnet_break_node(s->cluster->net, i);
-        story_await(s, &repeated, submitted);
-        assert_memory_equal(repeated.results[0].key, used.bytes, sizeof used);
-        assert_int_not_equal(repeated.results[0].status, 0);
-        call_result_fini(&repeated);
+        story_await(s, &first, submitted);
+        assert_int_equal(first.results[0].status, KHO_ECHANGED);
 
-        append("records", 4, BATCH);
-        assert_int_equal(seen.failed, 0);
+        struct kho_item again = event;
+        again.key = first.results[0].key;
+        again.key_len = first.results[0].key_len;
+        story_finish(s, &retry,
+                     submit_records(&retry, s->client, CLIENT_APPEND, "records", &again, 1, 0));
+        call_result_fini(&first);
 
+        struct kho_item key = {.key = used.bytes, .key_len = sizeof used};
         story_await(s, &get, submit_records(&get, s->client, CLIENT_GET, "records", &key, 1, 0));
         assert_int_equal(get.results[0].value_len, 8);
         call_result_fini(&get);
@@ -282,22 +342,43 @@ static void test_resumed_process_replaces_no_record(void **state)
     }
 }
 
-/* Two copies of a process append under one key within a microsecond. Their versions differ. */
-static void test_copies_draw_different_versions(void **state)
+/* A copy does not use a key whose record was deleted, because others may still refer to that. */
+static void test_resumed_process_reuses_no_deleted_key(void **state)
 {
     (void)state;
-    begin_at_snapshot();
+    resume_snapshot(true, 1);
     append("records", 1, 1);
-    struct kho_id key = seen.keys[0];
-    struct kho_version version = seen.last_version;
+    struct kho_id used = seen.keys[0];
     story_end(s);
 
-    begin_at_snapshot();
-    cluster_run(s->cluster, 1000);
+    resume_snapshot(true, 2);
+    struct call_result del = {0};
+    struct kho_item key = {.key = used.bytes, .key_len = sizeof used};
+    story_finish(s, &del, submit_records(&del, s->admin, CLIENT_DEL, "records", &key, 1, 0));
     append("records", 1, 1);
-    assert_true(kho_id_equal(&seen.keys[0], &key));
-    assert_int_not_equal(seen.last_version.counter, version.counter);
+    assert_int_equal(seen.failed, 1);
     story_end(s);
+}
+
+/* Two copies append at the same instant. They share a key only if it is pooled, and their ballots
+ * differ then. */
+static void test_copies_differ_in_key_or_ballot(void **state)
+{
+    (void)state;
+    for (unsigned is_busy = 0; is_busy < 2; is_busy++) {
+        resume_snapshot(is_busy, 1);
+        append("records", 1, 1);
+        struct kho_id key = seen.keys[0];
+        struct kho_version version = seen.last_version;
+        story_end(s);
+
+        resume_snapshot(is_busy, 2);
+        append("records", 1, 1);
+        assert_int_equal(kho_id_equal(&seen.keys[0], &key), is_busy);
+        if (is_busy)
+            assert_int_not_equal(seen.last_version.writer, version.writer);
+        story_end(s);
+    }
 }
 
 /* Each allocation of a call that creates a pool fails in turn. Nothing leaks. */
@@ -323,12 +404,14 @@ int main(void)
         cmocka_unit_test(test_runs_are_long_and_even),
         cmocka_unit_test(test_collections_have_their_own_runs),
         cmocka_unit_test(test_quiet_client_has_no_pool),
+        cmocka_unit_test(test_no_pool_without_a_gain),
         cmocka_unit_test(test_pools_share_one_limit),
         cmocka_unit_test(test_unavailable_partitions_are_skipped),
         cmocka_unit_test(test_failure_ends_the_run),
         cmocka_unit_test(test_lost_connection_discards_the_keys),
         cmocka_unit_test(test_resumed_process_replaces_no_record),
-        cmocka_unit_test(test_copies_draw_different_versions),
+        cmocka_unit_test(test_resumed_process_reuses_no_deleted_key),
+        cmocka_unit_test(test_copies_differ_in_key_or_ballot),
         cmocka_unit_test(test_no_memory_for_a_pool),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

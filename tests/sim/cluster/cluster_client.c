@@ -226,11 +226,8 @@ void sim_client_start(struct sim_client *sim_client)
         return;
     }
 
-    /* No workload appends fast enough to get a pool of keys, so some clients always count as busy.
-     */
-    if (sim_client->index % 2 == 1)
-        sim_client->client->appends =
-            (struct client_appends){.period_end_ns = CLIENT_NEVER, .in_period = UINT32_MAX};
+    /* No workload appends fast enough to get a pool of keys, so some clients always have one. */
+    sim_client->client->appends.always_pooled = sim_client->index % 2 == 1;
 
     sim_client_step_soon(sim_client);
 }

@@ -143,9 +143,9 @@ static uint64_t draw_floor(const struct client *client, const struct key_op *key
     return kho_max(floor, kho_min(floor + version_counter_at(ballot->ahead_ms), limit));
 }
 
-/* Draws a ballot that this client has never used. Several of its key ops may work on one key, so a
- * ballot from the clock carries a serial number in its low bits and in its writer id. A ballot that
- * must be raised above `floor` gets a random writer id instead. */
+/* Draws a ballot that differs from this client's others. Several of its key ops may work on one
+ * key, so a ballot from the clock carries a serial number in its low bits and in its writer id. A
+ * ballot that must be raised above `floor` gets a random writer id instead. */
 static struct version draw_unique(struct client *client, uint64_t floor, uint64_t wall_ms)
 {
     uint64_t serial = client->ballot_serial++;
@@ -170,17 +170,6 @@ static bool draw_may_skip_promises(const struct key_op *key_op, uint64_t wall_ms
            (!placements_joint(key_op->placements) || KHO_MUTATION(unprepared_in_rebalance));
 }
 
-/* Turns a drawn counter into an unprepared ballot of the same millisecond, above `floor`.
- *
- * Two copies of a process can have the same key, serial number and millisecond (append_keys.h). A
- * replica would take the second write for a retry, so the clock's nanoseconds tell them apart. */
-static struct version draw_unprepared(uint64_t counter, uint64_t floor, struct kho_now now)
-{
-    uint64_t serial_mask = (1u << KHO_COUNTER_TIME_BITS) - 1;
-    uint64_t varied = (counter & ~serial_mask) | ((counter + now.mono_ns) & serial_mask);
-    return (struct version){varied > floor ? varied : counter, KHO_WRITER_UNPREPARED};
-}
-
 void draw_ballot(struct client *client, struct key_op *key_op, uint64_t wall_ms, struct kho_now now)
 {
     struct ballot *ballot = ballot_of(key_op);
@@ -192,7 +181,7 @@ void draw_ballot(struct client *client, struct key_op *key_op, uint64_t wall_ms,
 
     /* Any other ballot avoids the reserved writer id, and keeps the bit that marks a rewrite. */
     if (draw_may_skip_promises(key_op, wall_ms))
-        ballot->version = draw_unprepared(ballot->version.counter, floor, now);
+        ballot->version.writer = KHO_WRITER_UNPREPARED;
     else if (ballot->version.writer == KHO_WRITER_UNPREPARED)
         ballot->version.writer = 0;
     key_op->fresh_key = false;

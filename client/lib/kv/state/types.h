@@ -110,14 +110,14 @@ struct key_op {
     uint8_t doubt;          /* enum write_doubt */
     uint8_t replica_count;  /* replicas of either placement; 0 while it has no replica ops */
     struct placements placements;
-    replica_mask_t acks;    /* the replicas that have the write */
-    bool generated_key : 1; /* the client has generated the key (append_keys.h) */
-    bool fresh_key : 1;     /* the key is generated, and the client has drawn no ballot for it */
-    bool have_record : 1;   /* read: the value or header of `record` has arrived */
-    bool want_value : 1;    /* read: the value is needed, for a get or a rewrite */
-    bool queried_all : 1;   /* read: every replica has been queried, or is about to be */
-    bool standalone : 1;    /* write: the record is not sent in a write block */
-    bool attested : 1;      /* the record is read and written with attestations (proof.h) */
+    replica_mask_t acks;  /* the replicas that have the write */
+    bool pooled_key : 1;  /* the key was generated before this call (append_keys.h) */
+    bool fresh_key : 1;   /* the key was generated for this call, and has had no ballot yet */
+    bool have_record : 1; /* read: the value or header of `record` has arrived */
+    bool want_value : 1;  /* read: the value is needed, for a get or a rewrite */
+    bool queried_all : 1; /* read: every replica has been queried, or is about to be */
+    bool standalone : 1;  /* write: the record is not sent in a write block */
+    bool attested : 1;    /* the record is read and written with attestations (proof.h) */
     int error; /* the status if the read or the ballot fails; 0 stands for KHO_EUNAVAILABLE */
     /* A hash of the set of replicas: the sum of their sessions' `id_hash`. Records with equal
      * hashes may share a write block. A collision is harmless, because a session that needs only
@@ -329,8 +329,11 @@ static inline bool key_op_needs_verdict(const struct key_op *key_op)
 static inline struct key_condition key_op_requirement(const struct key_op *key_op)
 {
     struct key_condition condition = key_op_condition(key_op);
-    if (key_op->generated_key && condition.kind == KHO_ALWAYS)
-        return (struct key_condition){.kind = KHO_IF_ABSENT};
+
+    /* A pooled key must be unused. The lowest version also excludes a key that was deleted. */
+    if (key_op->pooled_key)
+        return (struct key_condition){.kind = KHO_IF_ABSENT, .version = {.counter = 1}};
+
     if (version_is_zero(condition.previous))
         return condition;
     return (struct key_condition){.kind = KHO_IF_VERSION, .version = condition.previous};
