@@ -10,9 +10,10 @@ import shutil
 import time
 from pathlib import Path
 
+import copies
 import names
 from certs import CA
-from harness import BIN, KHO, Sandbox, moment, path, run, say, wait_for
+from harness import BIN, KHO, STATUS, Sandbox, moment, path, run, say, wait_for
 from passing_time import DAY, Clock, Job
 from released import MODEST, PASSPHRASES, SAMPLES, digest
 from tour import Tour
@@ -84,9 +85,13 @@ def pack(archive, **facts):
         *sorted(os.listdir(path("kept"))))
 
 
+def write_rows():
+    Path(path("rows.csv")).write_text("id,name\n" + "".join("%s,%s\n" % row for row in ROWS.items()))
+
+
 def fill():
     """Stores records in blocks, single ones, compressed ones, a tombstone and an object."""
-    Path(path("rows.csv")).write_text("id,name\n" + "".join("%s,%s\n" % row for row in ROWS.items()))
+    write_rows()
     kho("collection", "create", "people", "--separator", "/", "--expiry", "on", "--keep-deletes", "20y",
         "--compression", "zstd", "--quota", "1G")
     kho("collection", "create", "scans", "--objects")
@@ -186,6 +191,90 @@ def create_large(clusters, target):
     pack(target / "large.tar.xz", time=clock.now())
 
 
+def restore_after_theft(clusters, key):
+    """Returns the node of a cluster that is restored from kept/robbed, and the time up to which that was trusted."""
+    node, robbed = (start_node(clusters, name) for name in "ab")
+    for name, one in ("a", node), ("b", robbed):
+        kho("cluster", "init", one.address, "--names", name, "--partitions", "8", "--out", name + ".map")
+
+    os.environ["KHO_CLUSTER"] = robbed.address
+    kho("collection", "create", "land")
+    kho("put", "land", "plot", "Lan")
+    kho("backup", "create", "kept/robbed", *key)
+    theft = moment()
+    robbed.stop()
+
+    os.environ["KHO_CLUSTER"] = node.address
+    kho("restore", "kept/robbed", *key, "--trust-until", theft, "--yes")
+    return node, theft
+
+
+def run_whole_check(job, directory):
+    (directory / "checked").unlink(missing_ok=True)
+    job.start()
+    wait_for("the end of the check", (directory / "checked").exists, 120)
+    job.stop()
+
+
+def interrupt_check(job, point):
+    """Kills the job in its check, which a pipe in place of an old point blocks."""
+    point.with_name("checked").unlink()
+    point.rename(path("aside"))
+    os.mkfifo(point)
+
+    job.start()
+    wait_for("a part of the check", lambda: copies.size(point.with_name("checking")) > 0, 120)
+    job.kill()
+    os.rename(path("aside"), point)
+
+
+def create_guarded(clusters, target):
+    """The state that guards against losses. The backup directory has thresholds, a former name, alarms, a finding and
+    an unfinished check. The cluster remembers those alarms, the options of its restore, and its auditor's directory."""
+    create_pki()
+    os.mkdir(path("kept"))
+    kho("key", "add", "kept/backup.keys")
+    directory, key = Path(path("kept/backup")), ("--key-file", path("kept/backup.keys"))
+    node, theft = restore_after_theft(clusters, key)
+    kho("auditor", "add", "main")
+    kho("audit", "collect", "kept/audit", "--certs", "pki/auditor/main")
+
+    def back_up():
+        moment()
+        kho("backup", "create", str(directory), *key, "--full")
+
+    write_rows()
+    for name in "people", "orders":
+        kho("collection", "create", name, "--keep-deletes", "20y")
+        kho("import", name, "rows.csv", "--key", "id")
+    for _ in range(2):
+        back_up()
+    job = Job("backup", "backup", str(directory), *key, "--alarm-threshold", "people=1%,queue-*=exempt")
+    run_whole_check(job, directory)
+
+    # Once another collection has the former name, only the file "names" links queue-1 to it. That collection is
+    # empty, which raises the alarm `vanished`.
+    kho("collection", "rename", "people", "queue-1", "--yes")
+    kho("collection", "create", "people")
+    kho("backup", "create", str(directory), "people", *key, "--accept-new")
+
+    kho("del", "orders", *list(ROWS)[:50])
+    back_up()
+    job.start()
+    for kind in "shrunk", "vanished":
+        wait_for("the alarm's report", lambda: kind in kho(*STATUS, "--json", expect=None).text, 120)
+    job.stop()
+
+    damaged = directory / "land.000001.full"
+    os.truncate(damaged, copies.size(damaged) - 8)
+    run_whole_check(job, directory)
+
+    interrupt_check(job, directory / "orders.000001.full")
+    node.stop()
+    keep_node(node)
+    pack(target / "guarded.tar.xz", time=time.time(), theft=theft)
+
+
 def create_wire(clusters, target):
     """An empty node, and all that it then exchanges with clients as one of three."""
     create_pki()
@@ -245,7 +334,7 @@ def create_names(clusters, target):
 def test_create_samples(clusters):
     version, target = kho("version", "--json").json()["version"], Path(path("samples"))
     assert not (SAMPLES / version).exists(), "the samples of a release never change"
-    for create in create_archives, create_plain, create_secured, create_large, create_wire, create_names:
+    for create in create_archives, create_plain, create_secured, create_large, create_guarded, create_wire, create_names:
         with Sandbox():
             create(clusters, target)
     shutil.copytree(target, SAMPLES / version)

@@ -11,14 +11,15 @@ import shutil
 
 import pytest
 
-from harness import KHO, STATUS, path, run
-from passing_time import DAY, Clock
+from harness import KHO, STATUS, moment, path, run, wait_for
+from passing_time import DAY, Clock, Job
 from released import MODEST, PASSPHRASES, ROWS, SAMPLES, VERSIONS, digest, is_at_least
 from wire import replay
 
 pytestmark = pytest.mark.quick
 
 BACKUP = ("sample/backup", "--key-file", "sample/backup.keys")
+GUARDED_ALARMS = {("orders", "shrunk"), ("people", "vanished")}
 
 
 @pytest.fixture(autouse=True, params=VERSIONS)
@@ -127,6 +128,68 @@ def test_lanes_alarms_many_grants_compressed_volumes_and_passphrases_are_read(sa
 
     run(KHO, "audit", "verify", "audit")
     assert "clerk-7" in run(KHO, "audit", "who", "audit", "people", "--group", "1", "--json").text
+
+
+def start_guarded(clusters):
+    """Starts the node of the sample "guarded" ten years later, and returns the sample's facts."""
+    facts = unpack("guarded")
+    set_date(facts["time"] + 3653 * DAY)
+    start_node(clusters)
+    run(KHO, "node", "set-address", "--all")
+    return facts
+
+
+def alarms_and_findings():
+    status = run(KHO, "backup", "status", "backup", "--json", expect=8).json()
+    return ({(alarm["collection"], alarm["kind"]) for alarm in status["alarms"]} |
+            {(finding["subject"], finding["kind"]) for finding in status["findings"]})
+
+
+def test_alarms_findings_thresholds_and_former_names_still_apply(sample, clusters):
+    if not is_at_least(sample, "0.3.0"):
+        return  # That release has no such sample.
+
+    start_guarded(clusters)
+    standing = {*GUARDED_ALARMS, ("land.000001.full", "damage")}
+    assert alarms_and_findings() == standing
+
+    # Only the saved threshold of the collection's former name makes so small a loss an alarm.
+    backup = path("backup"), "--key-file", path("backup.keys")
+    run(KHO, "del", "queue-1", *(f"{number}/name" for number in range(15)))
+    moment()
+    run(KHO, "backup", "create", *backup)
+    run(KHO, "backup", "prune", *backup, "orders", "queue-1", "--retention", "30d")
+    standing.add(("queue-1", "shrunk"))
+    assert alarms_and_findings() == standing
+
+    # The job finishes the interrupted check, whose pruning spares the chain from before the loss.
+    assert os.path.exists(path("backup/checking"))
+    job = Job("backup", "backup", *backup, "--retention", "30d").start()
+    wait_for("the end of the check", lambda: not os.path.exists(path("backup/checking")), 120)
+    job.stop()
+    assert alarms_and_findings() >= GUARDED_ALARMS
+    run(KHO, "restore", *backup, "orders", "--point", "2", "--as", "found", "--yes")
+    assert len(keys(run(KHO, "ls", "found"))) == 100
+
+
+def test_cluster_remembers_its_alarms_its_restore_and_its_audit_archive(sample, clusters):
+    if not is_at_least(sample, "0.3.0"):
+        return  # That release has no such sample.
+
+    facts = start_guarded(clusters)
+    status = run(KHO, *STATUS, "--json", expect=8).json()
+    alarms = [one["subject"] for one in status["problems"] + status["warnings"] if one["code"] == "backup_alarm"]
+    assert {(alarm["collection"], alarm["kind"]) for alarm in alarms} == GUARDED_ALARMS
+
+    # A repetition is accepted only if both the saved options and the collection's origin match.
+    restore = KHO, "restore", "robbed", "--key-file", "backup.keys", "--yes"
+    run(*restore, "--trust-until", facts["theft"])
+    assert "an earlier restore with --trust-until" in run(*restore, expect=2).text
+
+    for directory, is_expected in ("empty", False), ("audit", True):
+        collected = run(KHO, "audit", "collect", directory, "--certs", "pki/auditor/main", expect=None)
+        assert ("kho waiver add volumes/main" not in collected.text) == is_expected
+    run(KHO, "audit", "verify", "audit")
 
 
 def test_recorded_requests_get_the_recorded_responses(clusters):

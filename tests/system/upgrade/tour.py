@@ -59,8 +59,8 @@ class Tour:
 
     def take(self):
         for chapter in (self.certificates, self.node_commands, self.new_cluster, self.policy, self.records,
-                        self.backups, self.privacy, self.jobs, self.mirrors, self.trash, self.membership,
-                        self.recovery, self.damage, self.doubt, self.trial):
+                        self.backups, self.privacy, self.jobs, self.new_archive, self.mirrors, self.trash,
+                        self.membership, self.recovery, self.findings, self.damage, self.doubt, self.trial):
             chapter()
         return self.names
 
@@ -106,6 +106,9 @@ class Tour:
         for line in script.strip().splitlines():
             self.step(line)
 
+    def tools_are_at_least(self, version):
+        return is_at_least(self.step("kho version")["version"], version)
+
     def start_node(self, name):
         self.nodes[name] = self.clusters.member(
             name, certs=path("pki/node", name), program=self.node_program,
@@ -113,11 +116,11 @@ class Tour:
         return self.nodes[name].address
 
     def start_job(self, name, *args):
+        Path(path(name + ".log")).unlink(missing_ok=True)  # The events of an earlier job must not count.
         return Job(name, name, *args, program=self.tools + "/kho-agent").start()
 
     def start_monitor(self):
         self.monitor = "127.0.0.1:%d" % free_ports(1)[0]
-        Path(path("monitor.log")).unlink(missing_ok=True)
         job = self.start_job("monitor", "--listen", self.monitor, "--interval", "1s", "--deadline", "10s")
         self.note_event(job, "serving")
         return job
@@ -346,6 +349,16 @@ class Tour:
         for document in "/health", "/status.json":
             self.note("kho-agent monitor " + document, json.loads(fetch(f"http://{self.monitor}{document}")))
 
+    def new_archive(self):
+        if not self.tools_are_at_least("0.3.0"):
+            return
+
+        job = self.start_job("audit", path("new-audit"), "--certs", path("pki/auditor/main"))
+        self.note_event(job, "directory_changed")
+        self.step("kho waiver add volumes/main")
+        self.note_event(job, "directory_accepted")
+        job.stop()
+
     def mirrors(self):
         spare = self.nodes["m"].address
         self.steps(f"""
@@ -407,7 +420,7 @@ class Tour:
             kho node destroyed c --yes""")
 
     def recovery(self):
-        if not is_at_least(self.step("kho version")["version"], "0.2.0"):
+        if not self.tools_are_at_least("0.2.0"):
             return
         backup = "guarded --key-file backup.keys"
         Path(path("keys.txt")).write_text("2/name\n")
@@ -422,7 +435,6 @@ class Tour:
             kho policy export --from {backup} --trust-until {theft}
             kho restore {backup} orders --trust-until {theft} --plan""")
         address = "127.0.0.1:%d" % free_ports(1)[0]
-        Path(path("backup.log")).unlink()
         job = self.start_job("backup", path("guarded"), "--key-file", path("backup.keys"), "--listen", address)
         self.note_event(job, "backup_alarm")
         self.note_metrics("kho-agent backup /metrics", fetch(f"http://{address}/metrics"))
@@ -431,6 +443,48 @@ class Tour:
             kho backup status guarded -> 8
             kho backup release guarded --yes
             kho backup status guarded""")
+
+    def findings(self):
+        if not self.tools_are_at_least("0.3.0"):
+            return
+
+        # The loss is below the default threshold.
+        backup = "watched land --key-file backup.keys"
+        Path(path("land.csv")).write_text("id,owner\n" + "".join(f"{number},Lan\n" for number in range(100)))
+        self.step("kho import land land.csv --key id --create")
+        moment()
+        self.step(f"kho backup create {backup}")
+        self.step("kho del land " + " ".join(map(str, range(15))))
+
+        address = "127.0.0.1:%d" % free_ports(1)[0]
+        job = self.start_job("backup", path("watched"), "land", "--key-file", path("backup.keys"), "--interval", "1s",
+                             "--listen", address, "--alarm-threshold", "land=1%,queue-*=exempt")
+        for event in "backup_alarm", "backups_checked":
+            self.note_event(job, event)
+
+        # Without the file "checked", the job checks all points as soon as it starts.
+        job.stop()
+        point = Path(path("watched/land.000001.full"))
+        intact = point.read_bytes()
+        point.write_bytes(intact[:-8])
+        Path(path("watched/checked")).unlink(missing_ok=True)
+        job.start()
+        wait_for("the finding", lambda: self.step("kho backup status watched -> 8")["findings"], 120)
+        self.note_metrics("kho-agent backup /metrics", fetch(f"http://{address}/metrics"))
+
+        monitor = self.start_monitor()
+        self.watch('kind="shrunk"')
+        monitor.stop()
+        self.steps(f"""
+            kho status --deadline 10s -> 8
+            kho backup verify {backup} -> 5
+            kho backup status watched missing -> 7
+            kho backup release watched missing --yes -> 7""")
+
+        job.stop()
+        point.write_bytes(intact)
+        self.note_event(job.start(), "finding_closed")
+        job.stop()
 
     def damage(self):
         a, b, e = (self.nodes[name] for name in "abe")
