@@ -119,7 +119,7 @@ func (c *Client) PutItem(ctx context.Context, collection string, item Item) (Rec
 }
 
 // Append stores value under a new 16-byte key, and returns that key and the version written. It
-// takes one round trip, whereas Put takes two. The error may be an [*InDoubtError].
+// normally takes one round trip, whereas Put takes two. The error may be an [*InDoubtError].
 func (c *Client) Append(ctx context.Context, collection string, value []byte) (Record, error) {
 	return c.single(ctx, opAppend, collection, Item{Value: value}, nil)
 }

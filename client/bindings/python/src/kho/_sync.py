@@ -150,7 +150,7 @@ class Client:
     ) -> Record:
         """Store a value under a new 16-byte key, which the result contains.
 
-        This takes one round trip, whereas a put takes two.
+        This normally takes one round trip, whereas a put takes two.
         """
         call = calls.Write(native.OP_APPEND, collection, b"", value, timeout)
         return self._run(call)

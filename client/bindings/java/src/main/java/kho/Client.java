@@ -171,8 +171,8 @@ public final class Client implements AutoCloseable {
     }
 
     /**
-     * Stores a value under a new 16-byte key, which the result contains. This takes one round trip,
-     * whereas a put takes two.
+     * Stores a value under a new 16-byte key, which the result contains. This normally takes one
+     * round trip, whereas a put takes two.
      *
      * @throws InDoubtException if the write may or may not be stored
      */
