@@ -86,7 +86,9 @@ def load(*columns):
     runpy.run_path(%r, run_name="__main__")
 
 rows = SparkSession.builder.getOrCreate().range(0, 900, numPartitions=3)
-rows.selectExpr("id div 3 as citizen", "2020 + id %% 3 as year", "'Huế' as city").write.parquet("taxes.parquet")
+taxes = rows.selectExpr("id div 3 as citizen", "2020 + id %% 3 as year", "'Huế' as city")
+# Spark's default, Snappy, loads the wrong library if musl is installed, as it is for the stage portable.
+taxes.write.parquet("taxes.parquet", compression="gzip")
 load("citizen", "year")
 with kho.connect() as client:
     client.put("taxes", "7/2020", "corrected")
