@@ -81,7 +81,7 @@ def test_signal_ends_the_run_and_removes_its_data(data):
     wait_for("the benchmark creates its directory", lambda: os.listdir(data), within=60)
     time.sleep(0.5)
     bench.process.send_signal(signal.SIGINT)
-    assert b"signal 2" in bench.wait(expect=1, within=120).err
+    assert b"stopped by SIGINT" in bench.wait(expect=1, within=120).err
     assert os.listdir(data) == [], "nothing is left: %s" % os.listdir(data)
 
 
