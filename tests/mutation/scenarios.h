@@ -11,6 +11,7 @@ static const struct known_scenario {
     const char *program; /* a file in tests/scenario, without its directory and ".c" */
 } known_scenarios[] = {
     {MUTATION_retry_acked_early, "quorum_test"},
+    {MUTATION_lower_replaces, "promise_test"},
     {MUTATION_write_below_promise, "promise_test"},
     {MUTATION_promise_ignores_write_in_flight, "promise_test"},
     {MUTATION_restart_forgets_promises, "promise_test"},

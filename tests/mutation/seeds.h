@@ -41,7 +41,6 @@ static const struct known_seed {
     {MUTATION_rolled_back_serves, 17, "on"},
     {MUTATION_readmitted_without_marker, 24, "on"},
     {MUTATION_older_map_accepted, 2, "on"},
-    {MUTATION_lower_replaces, 76, "on"},
     {MUTATION_compact_repoints_blindly, 6, "off"},
     {MUTATION_compact_drops_deletes, 6, "off"},
     {MUTATION_compact_frees_early, 2, "off"},

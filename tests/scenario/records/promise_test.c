@@ -93,6 +93,22 @@ static void test_write_in_flight(void **state)
     story_end(s);
 }
 
+/* No promise stops a repair's copy. If it arrives after a higher version, that version stays. */
+static void test_late_copy_replaces_nothing(void **state)
+{
+    (void)state;
+    struct story *s = begin();
+    uint64_t ballot = ballot_now(s);
+
+    for (unsigned node = 0; node < 3; node++) {
+        assert_int_equal(raw_write(&s->nodes[node], "k", "new", ballot, false), 0);
+        assert_int_equal(raw_write(&s->nodes[node], "k", "old", ballot - 1, true), 0);
+    }
+
+    story_expect(s, "k", "new");
+    story_end(s);
+}
+
 /* Puts the key "k" within a deadline that is much shorter than the lead of a promise mark. */
 static void put_promptly(struct story *s, const char *value)
 {
@@ -152,6 +168,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_promise_survives_power_cut),
         cmocka_unit_test(test_write_in_flight),
+        cmocka_unit_test(test_late_copy_replaces_nothing),
         cmocka_unit_test(test_write_after_power_cut),
         cmocka_unit_test(test_floor_years_ahead),
     };
