@@ -73,9 +73,15 @@ def shown_room(cluster):
     return int(re.search(r"^NODE +KEY ROOM .*\na +([\d,]+) ", details, re.M)[1].replace(",", ""))
 
 
+def memory_beside_the_index(cluster):
+    now = stats(cluster)
+    return now["memory_bytes"] - now["index_bytes"]
+
+
 def test_memory_warns_in_time_and_a_full_node_restarts_and_gets_room_from_a_drop(clusters):
     cluster = clusters.loopback("a", options=("--memory", "112M"))
     node, = cluster
+    idle = memory_beside_the_index(cluster)
     add_keys(cluster, "first", 50000)
     room = stats(cluster)["key_room"]
     assert limits(cluster) == []
@@ -83,7 +89,8 @@ def test_memory_warns_in_time_and_a_full_node_restarts_and_gets_room_from_a_drop
     say("the warning comes while the node still takes keys, and the reported room is real")
     add_keys(cluster, "second", room * 85 // 100)
     assert limits(cluster) == ["memory_filling"]
-    # The room varies with the buffers in use, so two readings agree only once the node is idle.
+    # The room varies with the buffers in use. The one that preallocates a segment takes that of 8,000 keys.
+    wait_for("the node to free its buffers", lambda: memory_beside_the_index(cluster) < idle + MIB // 16)
     wait_for("the status to show the room", lambda: abs(shown_room(cluster) - stats(cluster)["key_room"]) < 1000)
     add_keys(cluster, "third", stats(cluster)["key_room"])
     last = add_keys(cluster, "fourth", 200000, expect=6)
