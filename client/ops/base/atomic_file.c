@@ -163,7 +163,7 @@ int atomic_file_keep_partial(struct atomic_file *atomic)
 
 static int write_file(const char *file, const void *bytes, size_t len, bool for_job)
 {
-    struct atomic_file atomic;
+    struct atomic_file atomic = {0};
     int rc = open_file(&atomic, file, for_job);
     if (rc != 0)
         return rc;
