@@ -250,6 +250,7 @@ void promises_give(struct promises *promises, uint32_t collection, struct key_fi
                    struct version ballot, uint64_t mono_ns)
 {
     reservation_begin(entry_raise(promises, collection, key, ballot), mono_ns);
+    promises->any_reserved = true;
 }
 
 void promises_note_write(struct promises *promises, uint32_t collection, struct key_fingerprint key,
@@ -291,6 +292,11 @@ void promises_release(struct promises *promises, uint32_t collection, struct key
 
 void promises_release_all(struct promises *promises)
 {
+    /* The table takes up to 4 MiB, and a change of membership brings many maps in a row. */
+    if (!promises->any_reserved)
+        return;
+    promises->any_reserved = false;
+
     for (uint32_t i = 0; i < promises->bucket_count; i++)
         for (uint32_t way = 0; way < PROMISE_WAYS; way++)
             if (!given_to_reader(&promises->buckets[i].entries[way]))

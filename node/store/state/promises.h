@@ -53,6 +53,7 @@ struct promises {
     uint64_t seed;
     struct promise_bucket *buckets; /* `built_in` until promises_grow() succeeds */
     uint32_t bucket_count;
+    bool any_reserved; /* a writer has reserved a key since the last promises_release_all() */
     uint64_t floor;
     uint64_t ceiling;                /* no current promise, fence or floor is above this counter */
     uint64_t fences[PROMISE_FENCES]; /* fence counters, indexed by collection id % PROMISE_FENCES */

@@ -111,6 +111,20 @@ static void reservation_expires(void **state)
     }
 }
 
+/* Every release ends the reservations that began since the last one, and keeps their promises. */
+static void releases_repeat(void **state)
+{
+    (void)state;
+    for (uint32_t n = 1; n <= 3; n++) {
+        promises_give(&promises, 1, key(n), ballot(n), MS);
+        assert_int_equal(promises_reserved_for(&promises, 1, key(n), MS).counter, n);
+
+        promises_release_all(&promises);
+        assert_int_equal(promises_reserved_for(&promises, 1, key(n), MS).counter, 0);
+        assert_int_equal(promises_get(&promises, 1, key(n)).counter, n);
+    }
+}
+
 /* A slow writer lengthens the reservations up to their limit, and fast ones shorten them gradually.
  */
 static void reservation_follows_writers(void **state)
@@ -222,6 +236,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_giving_way),          PROMISES_TEST(never_falls),
         PROMISES_TEST(keys_rarely_collide),         PROMISES_TEST(reservation_expires),
+        PROMISES_TEST(keys_rarely_collide),         PROMISES_TEST(releases_repeat),
         PROMISES_TEST(reservation_is_per_key),      PROMISES_TEST(reservation_follows_writers),
         PROMISES_TEST(slow_writer_is_contained),    PROMISES_TEST(growth_fails),
         PROMISES_TEST(large_table_uses_huge_pages),
