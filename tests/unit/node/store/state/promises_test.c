@@ -234,11 +234,15 @@ int main(void)
 {
 #define PROMISES_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_giving_way),          PROMISES_TEST(never_falls),
-        PROMISES_TEST(keys_rarely_collide),         PROMISES_TEST(reservation_expires),
-        PROMISES_TEST(keys_rarely_collide),         PROMISES_TEST(releases_repeat),
-        PROMISES_TEST(reservation_is_per_key),      PROMISES_TEST(reservation_follows_writers),
-        PROMISES_TEST(slow_writer_is_contained),    PROMISES_TEST(growth_fails),
+        cmocka_unit_test(test_giving_way),
+        PROMISES_TEST(never_falls),
+        PROMISES_TEST(keys_rarely_collide),
+        PROMISES_TEST(reservation_expires),
+        PROMISES_TEST(releases_repeat),
+        PROMISES_TEST(reservation_is_per_key),
+        PROMISES_TEST(reservation_follows_writers),
+        PROMISES_TEST(slow_writer_is_contained),
+        PROMISES_TEST(growth_fails),
         PROMISES_TEST(large_table_uses_huge_pages),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
