@@ -47,11 +47,13 @@ class Consumer(threading.Thread):
             self.copy[change["key"]] = change
 
     def run(self):
+        silent_runs = 0
         while not self.stopping:
             with open(path("output"), "wb+") as output:
                 process = subprocess.Popen([KHO, "--cluster", self.seeds, *FEED, "--follow"],
                                            stdout=output, stderr=subprocess.PIPE, cwd=path())
-                time.sleep(random.uniform(0.02, 0.6))
+                # On a slow machine, a run needs longer before it prints anything.
+                time.sleep(random.uniform(0.02, 0.6 + 0.2 * silent_runs))
                 process.kill()
                 errors = process.communicate()[1]
                 if process.returncode != -9:
@@ -60,6 +62,7 @@ class Consumer(threading.Thread):
                 printed = output.read()
             self.apply(printed)
             self.productive_runs += printed != b""
+            silent_runs = 0 if printed else silent_runs + 1
 
     def stop(self):
         self.stopping = True
