@@ -32,11 +32,6 @@ endif()
 # longer, and only ends a test that is blocked.
 find_program(KHO_PRLIMIT prlimit REQUIRED)
 function(kho_cpu_limited_test name labels cpu_seconds target)
-  # The limit only ends endless loops, and instrumented code is several times slower.
-  if(KHO_SANITIZE OR KHO_COVERAGE)
-    math(EXPR cpu_seconds "4 * ${cpu_seconds}")
-  endif()
-
   add_test(NAME ${name} COMMAND ${KHO_PRLIMIT} --cpu=${cpu_seconds}: $<TARGET_FILE:${target}> ${ARGN})
   math(EXPR elapsed_seconds "${cpu_seconds} + 30 * 60")
   set_tests_properties(${name} PROPERTIES LABELS "${labels}" TIMEOUT ${elapsed_seconds})
