@@ -89,7 +89,7 @@ def test_memory_warns_in_time_and_a_full_node_restarts_and_gets_room_from_a_drop
     say("the warning comes while the node still takes keys, and the reported room is real")
     add_keys(cluster, "second", room * 85 // 100)
     assert limits(cluster) == ["memory_filling"]
-    # The room varies with the buffers in use. The one that preallocates a segment takes that of 8,000 keys.
+    # The room varies with the buffers in use. Preallocating a segment takes as much memory as 8,000 keys.
     wait_for("the node to free its buffers", lambda: memory_beside_the_index(cluster) < idle + MIB // 16)
     wait_for("the status to show the room", lambda: abs(shown_room(cluster) - stats(cluster)["key_room"]) < 1000)
     add_keys(cluster, "third", stats(cluster)["key_room"])
