@@ -341,6 +341,15 @@ static bool set_trusted_cas(CURL *easy, const char *ca)
     return ca == NULL || libcurl.easy_setopt(easy, CURLOPT_CAINFO, ca) == CURLE_OK;
 }
 
+/* Returns the time allowed for the name lookup and the handshakes of TCP and TLS. A request that
+ * another member could serve gives up early. It does not do so twice in a row, because on a slow
+ * link or a busy machine, every member may need longer. */
+static long connect_timeout_ms(const struct etcd_request *request)
+{
+    bool has_timed_out = request->etcd->causes[request->member] == -ETIMEDOUT;
+    return request->check || has_timed_out ? REQUEST_MS : CONNECT_MS;
+}
+
 static bool set_options(struct etcd_request *request)
 {
     const struct etcd *etcd = request->etcd;
@@ -371,8 +380,7 @@ static bool set_options(struct etcd_request *request)
     (void)libcurl.easy_setopt(easy, CURLOPT_QUICK_EXIT, 1L);
 
     /* An empty proxy makes libcurl ignore the proxies in the environment. A watch has no timeout,
-     * so only the keepalive probes detect that its connection is dead. Other requests give up
-     * connecting sooner than a health check, because another member can serve them. */
+     * so only the keepalive probes detect that its connection is dead. */
     return request->headers != NULL && (request->check || request->body != NULL) &&
            libcurl.easy_setopt(easy, CURLOPT_URL, url) == CURLE_OK &&
            libcurl.easy_setopt(easy, CURLOPT_HTTPHEADER, request->headers) == CURLE_OK &&
@@ -392,8 +400,8 @@ static bool set_options(struct etcd_request *request)
            libcurl.easy_setopt(easy, CURLOPT_TCP_KEEPALIVE, 1L) == CURLE_OK &&
            libcurl.easy_setopt(easy, CURLOPT_TCP_KEEPIDLE, 10L) == CURLE_OK &&
            libcurl.easy_setopt(easy, CURLOPT_TCP_KEEPINTVL, 5L) == CURLE_OK &&
-           libcurl.easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS,
-                               (long)(request->check ? REQUEST_MS : CONNECT_MS)) == CURLE_OK &&
+           libcurl.easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS, connect_timeout_ms(request)) ==
+               CURLE_OK &&
            (request->watch ||
             libcurl.easy_setopt(easy, CURLOPT_TIMEOUT_MS, (long)REQUEST_MS) == CURLE_OK) &&
            set_trusted_cas(easy, etcd->ca) &&
