@@ -32,6 +32,10 @@ static void begin(void)
     options.level = KHO_SECURITY_ENFORCED;
     options.tombstone_ms = options.scrub_ms = 60000;
     options.keep_deletes_s = 3600;
+
+    /* The tests create over 150 clusters, which would spend their time zeroing large segments. */
+    options.segment_bytes = 1 << 20;
+
     fake_crypto_init(&writer_crypto, KHO_ROLE_SERVICE, "writer", 0);
     fake_crypto_init(&reader_crypto, KHO_ROLE_SERVICE, "reader", 0);
     s = story_begin(&options, 1);
@@ -311,6 +315,7 @@ static void test_needed_replica_leads(void **state)
             lose_versions();
         lead_alone(2, DECADE_MS);
         fill_disk();
+        s->nodes[2].accepts_paused = true; /* it is slow, but the writer can connect to it */
         assert_int_equal(submit_records(&result, writer, CLIENT_PUT, "records", &item, 1, 5000), 0);
         do
             node_pause(&s->nodes[2], 100 * SIM_MS);
@@ -446,6 +451,7 @@ static void test_purge(void **state)
     struct kho_repair_result repaired;
     begin();
     assert_int_equal(story_write(s, writer, CLIENT_DEL, "before", NULL, NULL, 0).status, 0);
+    story_run_ms(s, 1000); /* the tombstone reaches its last replica before the clocks jump */
     fault(HOUR_MS, 2);
     assert_int_equal(story_write(s, writer, CLIENT_DEL, "during", NULL, NULL, 0).status, 0);
     for (unsigned hours = 0; hours < 3; hours++) {

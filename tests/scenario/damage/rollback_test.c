@@ -2,14 +2,14 @@
  * deletion and causes no stale read, and a crash is never mistaken for a rollback. */
 #include "tests/scenario/lib/story.h"
 
-enum { AUTHORITY = 0, NODES = 3, RECORDS = 20 };
+enum { AUTHORITY = 0, NODES = 3, RECORDS = 20, SCRUB_MS = 2000 };
 
 static struct sim_client *admin_of(struct story *s)
 {
     return s->client;
 }
 
-static struct story *begin_with_standbys(uint32_t standbys)
+static struct story *begin_with(uint32_t standbys, uint64_t scrub_ms)
 {
     struct cluster_options options;
     cluster_options_init(&options);
@@ -18,7 +18,7 @@ static struct story *begin_with_standbys(uint32_t standbys)
     options.standbys = standbys;
     options.shards = 2;
     options.tombstone_ms = 1000;
-    options.scrub_ms = 2000;
+    options.scrub_ms = scrub_ms;
     options.segment_bytes = 1 << 20;
     struct story *s = story_begin(&options, 16);
     story_fill(s, "r", RECORDS);
@@ -30,7 +30,7 @@ static struct story *begin_with_standbys(uint32_t standbys)
 
 static struct story *begin(void)
 {
-    return begin_with_standbys(0);
+    return begin_with(0, SCRUB_MS);
 }
 
 static void start(struct story *s, unsigned node)
@@ -187,7 +187,7 @@ static void test_authority_alone(void **state)
 static void test_added_node_backs_nothing(void **state)
 {
     (void)state;
-    struct story *s = begin_with_standbys(1);
+    struct story *s = begin_with(1, SCRUB_MS);
     char address[32];
     snprintf(address, sizeof address, "n3:%u", VNET_PORT + 3u);
     const struct kho_node_change add = {.verb = KHO_NODE_ADD, .name = "n3", .address = address};
@@ -421,7 +421,8 @@ static void test_schedule(void **state)
 static void test_power_cuts(void **state)
 {
     (void)state;
-    struct story *s = begin();
+    /* Each restart adds a segment, and a quick scrub would read them all after every power cut. */
+    struct story *s = begin_with(0, 100 * KHO_WITNESS_INTERVAL_MS);
     for (uint64_t delay_ns = 0, done = 0; !done; delay_ns += SIM_MS / 4) {
         struct call_result repair = {0};
         s->cluster->wall_ms += KHO_WITNESS_INTERVAL_MS;
