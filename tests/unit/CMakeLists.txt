@@ -18,6 +18,13 @@ foreach(source ${KHO_UNIT_TESTS})
   kho_cpu_limited_test(unit.${name} unit 120 unit_${name})
 endforeach()
 
+# These spend much of their time in their own loops, so optimising them pays.
+if(NOT KHO_COVERAGE)
+  foreach(name block_cache entry_sort index placement_many placement_servers)
+    target_compile_options(unit_${name}_test PRIVATE -O2)
+  endforeach()
+endif()
+
 # These test parts of a driver. The linker takes from an archive only the objects that a test uses.
 add_library(kho_test_driver STATIC $<TARGET_OBJECTS:kho_driver>)
 target_link_libraries(kho_test_driver PUBLIC kho_client_core kho_security PkgConfig::UV

@@ -303,8 +303,14 @@ uint8_t *rig_value(uint64_t seed, uint32_t len)
     uint8_t *value = malloc(len > 0 ? len : 1);
     KHO_ASSERT(value != NULL);
     kho_random_init(&random, seed);
-    for (uint32_t i = 0; i < len; i++)
-        value[i] = i / 32 % 2 == 0 ? 'k' : (uint8_t)(kho_random_next(&random) >> 56);
+
+    memset(value, 'k', len);
+    for (uint32_t at = 32; at < len; at += 64) {
+        uint8_t run[32];
+        for (size_t i = 0; i < sizeof run; i++)
+            run[i] = (uint8_t)(kho_random_next(&random) >> 56);
+        memcpy(value + at, run, kho_min(sizeof run, len - at));
+    }
     return value;
 }
 

@@ -31,13 +31,14 @@ static void test_longest_deadline(void **state)
 static void test_destroy_in_the_middle(void **state)
 {
     (void)state;
+    static char big[600000];
+    fake_random_bytes(big, sizeof big, 8);
+
     for (int steps = 0; steps < 40; steps++) {
         struct fake_cluster *cluster = fake_open();
         struct fake_done done[4];
         kho_call_id call;
-        static char big[600000];
         struct kho_item item = {.key = "big", .key_len = 3, .value = big, .value_len = sizeof big};
-        fake_random_bytes(big, sizeof big, 8);
         fake_submit(cluster, CLIENT_PUT, "people", "k", "v", NULL, 0, &done[0]);
         fake_submit(cluster, CLIENT_PUT, "people", "k", "w", NULL, 0, &done[1]);
         fake_submit(cluster, CLIENT_GET, "people", "k", NULL, NULL, 0, &done[2]);

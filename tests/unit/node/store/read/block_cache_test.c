@@ -10,10 +10,13 @@
 
 enum { BLOCK = 1000, PINS_MAX = 8, LOCATIONS = 300 };
 
+/* Sets byte i to `location` + i. That pattern repeats after 256 bytes, so the rest is copied. */
 static void block_fill(struct cache_block *block, uint64_t location)
 {
-    for (uint32_t i = 0; i < block->data_bytes; i++)
+    for (uint32_t i = 0; i < kho_min(block->data_bytes, 256); i++)
         block->data[i] = (uint8_t)(location + i);
+    for (uint32_t at = 256; at < block->data_bytes; at *= 2)
+        memcpy(block->data + at, block->data, kho_min(at, block->data_bytes - at));
 }
 
 static void assert_block_holds(const struct cache_block *block, uint64_t location)
