@@ -167,8 +167,11 @@ stage_features() {
 
 stage_upgrade() {
     build_release
-    [ "$tier" = full ] || export PYTEST_ADDOPTS="-m 'not slow'"
-    tests/upgrade "$release"
+    if [ "$tier" = full ]; then
+        tests/upgrade "$release"
+    else
+        PYTEST_ADDOPTS="-m 'not slow'" tests/upgrade --last "$release"
+    fi
 }
 
 stage_models() {
