@@ -71,7 +71,8 @@ struct etcd {
     const char *user, *password, *ca, *cert, *key;
     char *token;
     bool authenticating;
-    int checks; /* the requests of etcd_check() that have not ended */
+    bool has_timed_out; /* a request has timed out since the last one that got a response */
+    int checks;         /* the requests of etcd_check() that have not ended */
     kho_done_cb checked;
     void *checked_arg;
 
@@ -342,12 +343,11 @@ static bool set_trusted_cas(CURL *easy, const char *ca)
 }
 
 /* Returns the time allowed for the name lookup and the handshakes of TCP and TLS. A request that
- * another member could serve gives up early. It does not do so twice in a row, because on a slow
+ * another member could serve gives up early. It does not do so after a timeout, because on a slow
  * link or a busy machine, every member may need longer. */
 static long connect_timeout_ms(const struct etcd_request *request)
 {
-    bool has_timed_out = request->etcd->causes[request->member] == -ETIMEDOUT;
-    return request->check || has_timed_out ? REQUEST_MS : CONNECT_MS;
+    return request->check || request->etcd->has_timed_out ? REQUEST_MS : CONNECT_MS;
 }
 
 static bool set_options(struct etcd_request *request)
@@ -597,6 +597,10 @@ static void finish(struct etcd_request *request, CURLcode code)
      * fault. */
     if (request->easy != NULL && !request->end_reported)
         etcd->causes[request->member] = cause_of(request, code);
+
+    /* A health check asks the failed members too, so it says nothing about the current one. */
+    if (!request->check && (status == 0 || code == CURLE_OPERATION_TIMEDOUT))
+        etcd->has_timed_out = status != 0;
 
     /* Move on only if the failed member is still current, so that several failures of one member do
      * not skip the next. */

@@ -47,4 +47,6 @@ def test_changes_are_committed_despite_slow_handshakes(cluster, members):
     cluster.kho(*options, "cluster", "set-authority", "etcd")
     cluster.kho(*options, "collection", "create", "later")
 
-    assert "later" in cluster.kho("collection", "ls").text
+    # The command reports this conflict only if etcd has confirmed its map.
+    conflict = cluster.kho(*options, "collection", "rename", "later", "records", "--json", expect=None)
+    assert conflict.json()["code"] == "ECOLLECTIONEXISTS"
