@@ -36,10 +36,31 @@ void connection_set_hooks(struct connection_hooks hooks)
     program_hooks = hooks;
 }
 
+static void before_poll_cb(uv_prepare_t *handle)
+{
+    const struct connection *connection = handle->data;
+    if (*connection->awaited)
+        uv_stop(handle->loop);
+}
+
+/* Runs one iteration of the loop, and returns false if the loop has nothing left to wait for.
+ *
+ * Before version 1.45, libuv runs the timers that are already due, and then blocks in its poll. If
+ * such a timer has set `*done`, nothing may ever wake the loop, so the poll must not block. */
+static bool run_once(struct connection *connection, const bool *done)
+{
+    connection->awaited = done;
+    uv_prepare_start(&connection->before_poll, before_poll_cb);
+    bool active = uv_run(&connection->loop, UV_RUN_ONCE) != 0;
+    uv_prepare_stop(&connection->before_poll);
+    connection->awaited = NULL;
+    return active;
+}
+
 void connection_wait(struct connection *connection, const bool *done)
 {
     while (!*done) {
-        bool active = uv_run(&connection->loop, UV_RUN_ONCE) != 0;
+        bool active = run_once(connection, done);
         KHO_ASSERT(active || *done);
     }
 }
@@ -106,6 +127,7 @@ void connection_sleep(struct connection *connection, uint32_t ms)
 static void connection_free(struct connection *connection)
 {
     uv_close((uv_handle_t *)&connection->timer, NULL);
+    uv_close((uv_handle_t *)&connection->before_poll, NULL);
     if (connection->interrupted != NULL)
         uv_close((uv_handle_t *)&connection->interrupt, NULL);
     uv_run(&connection->loop, UV_RUN_DEFAULT);
@@ -178,10 +200,11 @@ void connection_close(struct connection *connection)
      * it lasts until the client has closed. */
     uv_update_time(&connection->loop);
     uint64_t until_ms = uv_now(&connection->loop) + CLOSE_LAGGING_MS;
+    const bool *done = connection->target.lingers ? &connection->closed : &connection->timed_out;
     do {
         timer_begin(connection, connection->node_silent ? CLOSE_SILENT_MS : CLOSE_GRACE_MS);
-        while (!connection->closed && (connection->target.lingers || !connection->timed_out))
-            uv_run(&connection->loop, UV_RUN_ONCE);
+        while (!connection->closed && !*done)
+            (void)run_once(connection, done);
     } while (uv_now(&connection->loop) < until_ms && awaits_busy_replica(connection));
 
     /* The client still uses its loop, so a later connection_create() frees both. */
@@ -280,8 +303,11 @@ int connection_create(const struct target *target, struct connection **ret_conne
         connection->target.etcd.password = connection->etcd_password =
             abort_if_null(strdup(target->etcd.password));
     connection->deadline_ms = target->deadline_ms;
+
     uv_timer_init(&connection->loop, &connection->timer);
-    connection->timer.data = connection;
+    uv_prepare_init(&connection->loop, &connection->before_poll);
+    uv_unref((uv_handle_t *)&connection->before_poll);
+    connection->timer.data = connection->before_poll.data = connection;
 
     rc = open_client(connection, options);
     kho_options_destroy(options);
@@ -313,13 +339,16 @@ static void refresh_once(struct connection *connection)
 
 void connection_refresh(struct connection *connection)
 {
-    refresh_once(connection);
-    /* A refresh asks one member of etcd, and the client moves to the next after a failure. */
-    for (const char *rest = connection->target.etcd.endpoints;
-         connection->refresh_error == KHO_EETCDUNREACHABLE && rest != NULL &&
-         (rest = strchr(rest, ',')) != NULL;
-         rest++)
+    size_t members = 1;
+    for (const char *at = connection->target.etcd.endpoints; at != NULL && *at != '\0'; at++)
+        members += *at == ',';
+
+    /* A refresh asks one member of etcd, and the client moves to the next after a failure. Even a
+     * single member gets a second attempt, because the first has little time to connect. */
+    size_t attempts = kho_max(members, 2);
+    do
         refresh_once(connection);
+    while (connection->refresh_error == KHO_EETCDUNREACHABLE && --attempts > 0);
 }
 
 int connection_final_status(const struct connection *connection, int status)

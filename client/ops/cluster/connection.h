@@ -17,6 +17,8 @@
 struct connection {
     uv_loop_t loop;
     uv_timer_t timer; /* the timer of connection_sleep() and of connection_close()'s grace period */
+    uv_prepare_t before_poll; /* keeps the loop from blocking once `*awaited` is true */
+    const bool *awaited;      /* what the current wait is for, or NULL */
     struct kho *client;
     struct target target; /* a copy; see connection_create() */
     char *cluster;        /* the seed addresses */
@@ -56,7 +58,7 @@ struct connection_hooks {
 };
 void connection_set_hooks(struct connection_hooks hooks);
 
-/* Runs the event loop until *done is true. */
+/* Runs the event loop until *done is true. Any callback of the loop may set it. */
 void connection_wait(struct connection *connection, const bool *done);
 /* Makes the first Ctrl-C call `cb` instead of ending the process. A second Ctrl-C ends the
  * process. */
