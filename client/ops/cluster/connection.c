@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include <internal/base/base.h>
+#include <internal/base/clock.h>
 #include <kho/observe.h>
 
 #include "client/ops/base/memory.h"
@@ -337,18 +338,28 @@ static void refresh_once(struct connection *connection)
     connection->refresh_error = connection_await(connection, rc, &waited);
 }
 
+/* A refresh asks one member of etcd, and the client moves to the next after a failure. */
+static void refresh_from_any_member(struct connection *connection)
+{
+    refresh_once(connection);
+    for (const char *rest = connection->target.etcd.endpoints;
+         connection->refresh_error == KHO_EETCDUNREACHABLE && rest != NULL &&
+         (rest = strchr(rest, ',')) != NULL;
+         rest++)
+        refresh_once(connection);
+}
+
 void connection_refresh(struct connection *connection)
 {
-    size_t members = 1;
-    for (const char *at = connection->target.etcd.endpoints; at != NULL && *at != '\0'; at++)
-        members += *at == ',';
+    enum { ETCD_REQUEST_MS = 3000 };
+    uint64_t begun_ms = clock_ms();
+    refresh_from_any_member(connection);
 
-    /* A refresh asks one member of etcd, and the client moves to the next after a failure. Even a
-     * single member gets a second attempt, because the first has little time to connect. */
-    size_t attempts = kho_max(members, 2);
-    do
-        refresh_once(connection);
-    while (connection->refresh_error == KHO_EETCDUNREACHABLE && --attempts > 0);
+    /* The client gives a member all of a request's time to connect only after a timeout. If the
+     * round was shorter than that, a slow member may not have had its chance. */
+    if (connection->refresh_error == KHO_EETCDUNREACHABLE &&
+        clock_ms() - begun_ms < ETCD_REQUEST_MS)
+        refresh_from_any_member(connection);
 }
 
 int connection_final_status(const struct connection *connection, int status)

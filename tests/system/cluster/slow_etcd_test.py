@@ -37,11 +37,12 @@ def start_slow_proxy(port):
     return "https://127.0.0.1:%d" % proxy.server_address[1]
 
 
-@pytest.mark.parametrize("members", [1, 3])
+@pytest.mark.parametrize("members", ["slow", "slow slow slow", "down slow"])
 def test_changes_are_committed_despite_slow_handshakes(cluster, members):
     tls = certificate(path("tls"))
     port = EtcdCluster("x", tls).members[0].ports[0]
-    options = ("--etcd", ",".join(start_slow_proxy(port) for _ in range(members)), "--etcd-ca", tls + ".pem",
+    urls = [start_slow_proxy(port) if state == "slow" else "https://127.0.0.1:1" for state in members.split()]
+    options = ("--etcd", ",".join(urls), "--etcd-ca", tls + ".pem",
                "--etcd-cert", tls + ".pem", "--etcd-key", tls + ".key", "--deadline", "30s")
 
     cluster.kho(*options, "cluster", "set-authority", "etcd")
