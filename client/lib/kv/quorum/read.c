@@ -71,6 +71,8 @@ void readers_begin_call(struct client *client, struct kv_call *call)
 static uint32_t reader_place(const struct client *client, const struct replica_op *replica_op)
 {
     const struct key_op *key_op = replica_op->key_op;
+    KHO_ASSERT(key_op->replica_count > 0);
+
     uint32_t before = 0;
     REPLICA_FOREACH (r, key_op)
         before += r->session->endpoint->node < replica_op->session->endpoint->node;
