@@ -121,6 +121,8 @@ void connection_off_interrupt(struct connection *connection)
 
 void connection_sleep(struct connection *connection, uint32_t ms)
 {
+    /* Timers count from the loop's cached time, which stands still while the caller works. */
+    uv_update_time(&connection->loop);
     timer_begin(connection, ms);
     connection_wait(connection, &connection->timed_out);
 }

@@ -1,5 +1,5 @@
 /* connection_wait_test.c: a wait ends although its timer is due before the loop runs, and the idle
- * client never wakes the loop. */
+ * client never wakes the loop. A pause does not end early. */
 #include "client/ops/cluster/connection.h"
 #include "tests/lib/unit.h"
 
@@ -65,8 +65,26 @@ static void test_timer_that_is_already_due(void **state)
     connection_close(connection);
 }
 
+static void test_earlier_work_does_not_shorten_a_pause(void **state)
+{
+    (void)state;
+    enum { WORK_MS = 50, PAUSE_MS = 50, CLOCK_RESOLUTION_MS = 2 };
+    struct connection *connection;
+    assert_int_equal(connection_create(&(struct target){.seeds = "a:1"}, &connection, NULL), 0);
+    uint64_t begun_ms = uv_now(&connection->loop);
+
+    uv_sleep(WORK_MS);
+    connection_sleep(connection, PAUSE_MS);
+
+    assert_true(uv_now(&connection->loop) - begun_ms >= WORK_MS + PAUSE_MS - CLOCK_RESOLUTION_MS);
+    connection_close(connection);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_timer_that_is_already_due)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_timer_that_is_already_due),
+        cmocka_unit_test(test_earlier_work_does_not_shorten_a_pause),
+    };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
