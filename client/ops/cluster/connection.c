@@ -340,28 +340,29 @@ static void refresh_once(struct connection *connection)
     connection->refresh_error = connection_await(connection, rc, &waited);
 }
 
-/* A refresh asks one member of etcd, and the client moves to the next after a failure. */
-static void refresh_from_any_member(struct connection *connection)
+static size_t etcd_member_count(const struct target *target)
 {
-    refresh_once(connection);
-    for (const char *rest = connection->target.etcd.endpoints;
-         connection->refresh_error == KHO_EETCDUNREACHABLE && rest != NULL &&
-         (rest = strchr(rest, ',')) != NULL;
-         rest++)
-        refresh_once(connection);
+    size_t count = 1;
+    for (const char *at = target->etcd.endpoints; at != NULL && *at != '\0'; at++)
+        count += *at == ',';
+    return count;
 }
 
 void connection_refresh(struct connection *connection)
 {
-    enum { ETCD_REQUEST_MS = 3000 };
-    uint64_t begun_ms = clock_ms();
-    refresh_from_any_member(connection);
+    size_t members = etcd_member_count(&connection->target);
+    uint64_t until_ms = clock_ms() + connection->deadline_ms;
 
-    /* The client gives a member all of a request's time to connect only after a timeout. If the
-     * round was shorter than that, a slow member may not have had its chance. */
-    if (connection->refresh_error == KHO_EETCDUNREACHABLE &&
-        clock_ms() - begun_ms < ETCD_REQUEST_MS)
-        refresh_from_any_member(connection);
+    /* Each attempt asks one member of etcd, and the client moves to the next after a failure. It
+     * waits for a slow handshake only after a first timeout, so the members get a second turn
+     * while the deadline allows it. */
+    for (size_t attempt = 1; attempt <= 2 * members; attempt++) {
+        refresh_once(connection);
+        if (connection->refresh_error != KHO_EETCDUNREACHABLE)
+            return;
+        if (attempt >= members && clock_ms() >= until_ms)
+            return;
+    }
 }
 
 int connection_final_status(const struct connection *connection, int status)

@@ -37,17 +37,25 @@ def start_slow_proxy(port):
     return "https://127.0.0.1:%d" % proxy.server_address[1]
 
 
-@pytest.mark.parametrize("members", ["slow", "slow slow slow", "down slow"])
+def start_silent_member():
+    """Returns the URL of a port that accepts connections, and never answers."""
+    listener = socket.create_server(("127.0.0.1", 0))
+    add_cleanup(listener.close)
+    return "https://127.0.0.1:%d" % listener.getsockname()[1]
+
+
+@pytest.mark.parametrize("members", ["slow", "slow slow slow", "down slow", "down slow silent"])
 def test_changes_are_committed_despite_slow_handshakes(cluster, members):
     tls = certificate(path("tls"))
     port = EtcdCluster("x", tls).members[0].ports[0]
-    urls = [start_slow_proxy(port) if state == "slow" else "https://127.0.0.1:1" for state in members.split()]
+    start = {"slow": lambda: start_slow_proxy(port), "silent": start_silent_member, "down": lambda: "https://127.0.0.1:1"}
+    urls = [start[state]() for state in members.split()]
     options = ("--etcd", ",".join(urls), "--etcd-ca", tls + ".pem",
                "--etcd-cert", tls + ".pem", "--etcd-key", tls + ".key", "--deadline", "30s")
 
     cluster.kho(*options, "cluster", "set-authority", "etcd")
     cluster.kho(*options, "collection", "create", "later")
 
-    # The command reports this conflict only if etcd has confirmed its map.
-    conflict = cluster.kho(*options, "collection", "rename", "later", "records", "--json", expect=None)
-    assert conflict.json()["code"] == "ECOLLECTIONEXISTS"
+    # The command reports a missing collection only if etcd has confirmed its map.
+    refusal = cluster.kho(*options, "collection", "rename", "absent", "other", "--json", expect=None)
+    assert refusal.json()["code"] == "ENOCOLLECTION"
