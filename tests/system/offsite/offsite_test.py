@@ -312,6 +312,13 @@ def test_a_failed_download_does_not_discard_the_manifest_that_exposes_a_forgery(
 
 
 @pytest.mark.slow
+def test_a_copy_in_the_released_format_with_checksums_is_fetched():
+    """The helper spells out the format of 0.3.0, so it must not follow later changes of the script."""
+    forge_manifest(datetime.datetime.now(datetime.timezone.utc).replace(microsecond=0))
+    assert fetched() == {"people.000009.full": "forged"}
+
+
+@pytest.mark.slow
 def test_a_copy_without_checksums_needs_locks_or_versions_that_agree():
     create(*POINT)
     for _ in range(2):
