@@ -177,7 +177,7 @@ struct kho *remote_refresh(struct remote *remote)
 {
     struct waited_status waited = {.done = false};
     struct kho *client = remote->connection->client;
-    /* Update the loop's cached time, from which deadlines are measured. */
+    /* Update the loop's cached time, from which timers count. */
     uv_run(&remote->connection->loop, UV_RUN_NOWAIT);
     (void)connection_await(remote->connection,
                            kho_map_refresh(client, REFRESH_MS, waited_status_cb, &waited),

@@ -200,8 +200,7 @@ static int run_lanes(struct divided_walk all, struct connection *connection, con
     all.identity = kho_feed_identity(connection->client, name);
     int status = lanes_run(&lanes, NULL);
 
-    /* The connection's loop has run only at intervals, and new deadlines are computed from its
-     * time. */
+    /* The connection's loop has run only at intervals, and new timers count from its time. */
     uv_update_time(&connection->loop);
     free(all.seeds);
     free(all.name);

@@ -80,7 +80,7 @@ static int query_nodes(struct collector *collector)
 {
     struct connection *connection = collector->connection;
     const struct kho_health_options options = {.patience_ms = collector->options->patience_ms};
-    /* Deadlines count from the loop's time, which stands still while the loop does not run. */
+    /* Timers count from the loop's time, which stands still while the loop does not run. */
     uv_update_time(&connection->loop);
     for (uint64_t until_ms = 0;; connection_sleep(connection, MAP_RETRY_MS)) {
         int rc = survey_nodes(connection, &options, &collector->snapshot);
