@@ -585,6 +585,14 @@ static int cause_of(const struct etcd_request *request, CURLcode code)
     return status_of(request, code);
 }
 
+static bool tls_fails_with_all_others(const struct etcd *etcd, int member)
+{
+    for (int i = 0; i < etcd->member_count; i++)
+        if (i != member && etcd->causes[i] != KHO_EETCDTLS)
+            return false;
+    return true;
+}
+
 static void finish(struct etcd_request *request, CURLcode code)
 {
     struct etcd *etcd = request->etcd;
@@ -594,9 +602,15 @@ static void finish(struct etcd_request *request, CURLcode code)
         libcurl.easy_getinfo(request->easy, CURLINFO_RESPONSE_CODE, &http);
 
     /* After a watch's final report, on_bytes() aborts the transfer. That is not the member's
-     * fault. */
-    if (request->easy != NULL && !request->end_reported)
+     * fault. Other requests must not replace the results of a running health check, because they
+     * wait less long for a handshake. */
+    if (request->easy != NULL && !request->end_reported && (request->check || etcd->checks == 0))
         etcd->causes[request->member] = cause_of(request, code);
+
+    /* The core gives up after a failure of TLS. But that can be the fault of one member, whose
+     * certificate has expired or whose proxy closes the connection, so let it try the others. */
+    if (status == KHO_EETCDTLS && !tls_fails_with_all_others(etcd, request->member))
+        status = KHO_EETCDUNREACHABLE;
 
     /* A health check asks the failed members too, so it says nothing about the current one. */
     if (!request->check && (status == 0 || code == CURLE_OPERATION_TIMEDOUT))

@@ -1,4 +1,4 @@
-"""The cluster map can be changed although every connection to etcd takes over a second to set up."""
+"""Changes of the map and the status work although handshakes with etcd take over a second, or fail with some members."""
 
 import contextlib
 import select
@@ -15,6 +15,16 @@ from harness import add_cleanup, path
 pytestmark = pytest.mark.skipif(missing(), reason="etcd is not installed (Debian package etcd-server)")
 
 
+def start_server(handler):
+    """Returns the URL of a new local port, whose connections go to a handler of socketserver."""
+    server = socketserver.ThreadingTCPServer(("127.0.0.1", 0), handler)
+    server.daemon_threads = True
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    add_cleanup(server.server_close)
+    add_cleanup(server.shutdown)
+    return "https://127.0.0.1:%d" % server.server_address[1]
+
+
 def start_slow_proxy(port):
     """Returns the URL of a proxy for that local port, which delays the TLS handshake of each connection."""
     class Handler(socketserver.BaseRequestHandler):
@@ -29,12 +39,7 @@ def start_slow_proxy(port):
                         return
                     peers[source].sendall(data)
 
-    proxy = socketserver.ThreadingTCPServer(("127.0.0.1", 0), Handler)
-    proxy.daemon_threads = True
-    threading.Thread(target=proxy.serve_forever, daemon=True).start()
-    add_cleanup(proxy.server_close)
-    add_cleanup(proxy.shutdown)
-    return "https://127.0.0.1:%d" % proxy.server_address[1]
+    return start_server(Handler)
 
 
 def start_silent_member():
@@ -44,18 +49,45 @@ def start_silent_member():
     return "https://127.0.0.1:%d" % listener.getsockname()[1]
 
 
-@pytest.mark.parametrize("members", ["slow", "slow slow slow", "down slow", "down slow silent"])
-def test_changes_are_committed_despite_slow_handshakes(cluster, members):
+def move_map_to_etcd(cluster, members):
+    """Gives one real member an endpoint for each word of `members`. Returns their URLs, and the options of a command."""
     tls = certificate(path("tls"))
     port = EtcdCluster("x", tls).members[0].ports[0]
-    start = {"slow": lambda: start_slow_proxy(port), "silent": start_silent_member, "down": lambda: "https://127.0.0.1:1"}
+    start = {
+        "healthy": lambda: "https://127.0.0.1:%d" % port,
+        "slow": lambda: start_slow_proxy(port),
+        "silent": start_silent_member,
+        "closing": lambda: start_server(socketserver.BaseRequestHandler),
+        "down": lambda: "https://127.0.0.1:1",
+    }
     urls = [start[state]() for state in members.split()]
     options = ("--etcd", ",".join(urls), "--etcd-ca", tls + ".pem",
                "--etcd-cert", tls + ".pem", "--etcd-key", tls + ".key", "--deadline", "30s")
 
     cluster.kho(*options, "cluster", "set-authority", "etcd")
+    return urls, options
+
+
+@pytest.mark.parametrize("members", ["slow", "slow slow slow", "down slow", "down slow silent", "closing healthy"])
+def test_changes_are_committed_despite_slow_handshakes(cluster, members):
+    _, options = move_map_to_etcd(cluster, members)
     cluster.kho(*options, "collection", "create", "later")
 
     # The command reports a missing collection only if etcd has confirmed its map.
     refusal = cluster.kho(*options, "collection", "rename", "absent", "other", "--json", expect=None)
     assert refusal.json()["code"] == "ENOCOLLECTION"
+
+
+def test_a_slow_member_is_not_reported_as_down_beside_a_silent_one(cluster):
+    urls, options = move_map_to_etcd(cluster, "slow healthy silent")
+
+    problems = cluster.kho(*options, "status", "--json", expect=8).json()["problems"]
+    down = [one["message"] for one in problems if one["code"] == "etcd_down"]
+    assert len(down) == 1 and urls[2] in down[0]
+
+
+def test_a_wrong_ca_is_named_once_all_members_have_failed(cluster):
+    urls, _ = move_map_to_etcd(cluster, "healthy healthy healthy")
+
+    options = "--etcd", ",".join(urls), "--etcd-ca", certificate(path("other")) + ".pem"
+    assert cluster.kho(*options, "collection", "create", "later", "--json", expect=6).json()["code"] == "EETCDTLS"
