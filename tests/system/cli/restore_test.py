@@ -443,6 +443,19 @@ def test_interrupted_restore_continues_only_with_the_same_trust(old, new):
     check_equal(records(target, "people"), records(old, "people"), "the restore is complete")
 
 
+def test_interrupted_restore_of_an_older_release_is_not_advised_to_drop_its_options(old, new):
+    add_bulk(old, "first")
+    old.back_up()
+    trust, target = ("--trust-until", moment()), new()
+
+    # Like any restore of 0.2.0, this one leaves no record of its options.
+    interrupt(target, (), ("kho.restore", "people")).wait(expect=-signal.SIGKILL)
+
+    for words in trust, ("--no-rules",):
+        refusal = target.kho("restore", DIR, *KEY, "--yes", *words, expect=2).text
+        assert "began with " + words[0] in refusal and "finish it with that version" in refusal
+
+
 def test_job_and_status_say_how_a_recreated_collection_gets_its_backup(old):
     def lapses():
         problems = old.kho(*PROBE, "--json", expect=None).json()["problems"]

@@ -17,8 +17,7 @@
 
 #define OPTIONS_NAME "options:" /* follows HEALTH_PREFIX_RESTORE, and is no collection's name */
 #define NEW_CLUSTER_ADVICE                                                                         \
-    "restore into a new cluster with empty data directories; see 'Restore after a theft' in "      \
-    "backup.md"
+    "restore into a new cluster with empty data directories; see restore-after-theft.md"
 
 /* --- The records ------------------------------------------------------------------------------ */
 
@@ -202,6 +201,20 @@ static int refuse_rules(bool were_declined, struct ops_error *error)
                     "cluster already has; omit it, and remove them with 'kho policy apply'");
 }
 
+/* Omitting the option would be accepted, so the advice must not lead there. */
+static int refuse_unrecorded(const struct restore_plan *plan, struct ops_error *error)
+{
+    ops_fail(error, OPS_EUSAGE,
+             "nothing was restored, because the cluster has no record that its unfinished restore "
+             "began with %s",
+             plan->options->trust_until_ms != 0 ? "--trust-until" : "--no-rules");
+    ops_detail(error,
+               "if kho 0.2.0 or older began it with that option, finish it with that version");
+    ops_detail(error, "otherwise, to apply the option, restore into a new cluster with empty data "
+                      "directories");
+    return error->status;
+}
+
 /* --- Checking --------------------------------------------------------------------------------- */
 
 /* The options apply to the missing collections, so those that exist are no reason to refuse. */
@@ -262,6 +275,12 @@ static int check_cluster(struct restore_plan *plan, const struct restore_options
     bool other_trust = options->trust_until_ms != earlier->trust_until_ms;
     bool other_time = options->at_ms != earlier->at_ms;
     bool other_rules = declines_rules(plan) != earlier->without_rules;
+
+    /* Releases before 0.3.0 record no options, so their runs look like one with the defaults. */
+    bool is_recorded =
+        earlier->trust_until_ms != 0 || earlier->at_ms != 0 || earlier->without_rules;
+    if (!is_recorded && is_unfinished(plan) && (other_trust || other_rules))
+        return refuse_unrecorded(plan, error);
 
     /* Another trusted time cannot take back the policy and the ledgers of an earlier run. Those are
      * stored before any record is copied, so even an interrupted run may have left them. */
