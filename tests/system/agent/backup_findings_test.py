@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from alarm_test import PATIENCE, Site
-from copies import check_equal, records
+from copies import check_equal, mark_checked, records
 from harness import KHO, STATUS, path, run, say, wait_for
 
 
@@ -42,7 +42,7 @@ def write_chain(site):
     for number in range(3):
         site.kho("put", "records", "large/%d" % number, "-", stdin=os.urandom(200000))
         site.back_up()
-    Path(path("backup", "checked")).touch()
+    mark_checked(path("backup"))
 
 
 def findings():

@@ -14,7 +14,7 @@ import pytest
 
 import raw_maps
 import raw_objects
-from copies import forge_entry, jobs, records
+from copies import forge_entry, jobs, mark_checked, records
 from harness import AGENT, KHO, PROBE, STATUS, Program, await_replicas, moment, path, run, wait_for
 from passing_time import Job
 
@@ -205,7 +205,7 @@ def test_the_rotation_continues_after_a_restart_and_spares_other_machines_the_li
 
     position = Path(path("backup", "checking-erasures"))
     cluster.kho("backup", "create", "backup", *KEY)
-    Path(path("backup", "checked")).touch()  # No new rotation is due.
+    mark_checked(path("backup"))  # No new rotation is due.
     past_people = struct.pack("<QQ16x", int(time.time() * 1000), 1000)
     assert not rotates_from(struct.pack("<Q", raw_maps.xxh64(past_people, len(past_people), 0)) + past_people)
     assert rotates_from(past_people + bytes(8)), "a damaged position restarts the rotation"
@@ -252,7 +252,7 @@ def test_a_restart_does_not_lose_a_forgery_that_the_rotation_could_not_report(li
     with raw_objects.connect(cluster, cluster.admin) as client:
         client.put("kho.health", key, json.dumps({**mark, "started_at_ms": int(time.time() * 1000) + 20000}))
     shutil.rmtree(os.environ["CACHE_DIRECTORY"])
-    Path(path("backup", "checked")).touch()  # No new rotation is due.
+    mark_checked(path("backup"))  # No new rotation is due.
     position = Path(path("backup", "checking-erasures"))
     position.touch()  # A damaged position restarts the rotation.
     moment()

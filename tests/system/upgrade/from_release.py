@@ -8,6 +8,7 @@ import glob
 import json
 import os
 import signal
+import time
 import types
 from pathlib import Path
 
@@ -188,6 +189,17 @@ def test_the_backup_directory_changes_hands_with_an_alarm_a_finding_and_an_unfin
     assert take_over(release, "rolled-back") == standing
     interrupt_check(release, "interrupted-old")
     assert take_over(PRESENT, "upgraded-again") == standing
+
+    # The release completes a check without saving what it finds, so this tree must not rely on that check.
+    for file in directory / "checked", *directory.glob("finding.*"):
+        file.unlink()
+    time.sleep(1)  # The time of a check counts in seconds.
+    job = start(release, "checked-by-release")
+    wait_for("the release's check", lambda: job.events("backups_checked") and job.events("backups_current"), 120)
+    job.stop()
+    assert (directory / "checked").read_text() == ""
+    assert [one["subject"] for one in take_over(PRESENT, "rechecked")["findings"]] == ["lost.000003.full"]
+
     site.old("restore", *backup, "--as", "found", "--yes")
     assert copies.records(old, "found") == copies.records(old, "lost")
 
