@@ -65,8 +65,8 @@ static int describe_status(struct rebalance *rebalance, const struct kho_node_ch
 
     if (rc == KHO_EAUDIT && removes)
         return ops_fail(error, rc,
-                        "node %s is not removed, because its audit log has not been collected; run "
-                        "'kho audit collect' for each auditor, and then the same command again",
+                        "node %s is not removed, because its audit log has not been collected; "
+                        "repeat the command while the collector of each auditor is running",
                         name);
 
     switch (rc) {

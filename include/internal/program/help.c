@@ -96,7 +96,7 @@ void help_print_command(const struct program *program, const struct command *com
         help_print_text(command->details);
     }
 
-    if (command->options != NULL)
+    if (command->options != NULL && command->options->name != NULL)
         help_print_options("Options", command->options);
 
     if (command->examples != NULL)
