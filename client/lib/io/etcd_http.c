@@ -469,8 +469,11 @@ static void authenticate(struct etcd *etcd)
 
 static void request_end(struct etcd_request *request, int status)
 {
-    struct etcd_op_report report = {.status = status, .last = true};
     struct etcd *etcd = request->etcd;
+    struct etcd_op_report report = {.status = status,
+                                    .last = true,
+                                    .tls_failed = status == KHO_EETCDUNREACHABLE &&
+                                                  etcd->causes[request->member] == KHO_EETCDTLS};
     struct etcd_op *op = request->op;
     bool end_reported = request->end_reported;
     request_free(request);
@@ -585,10 +588,10 @@ static int cause_of(const struct etcd_request *request, CURLcode code)
     return status_of(request, code);
 }
 
-static bool tls_fails_with_all_others(const struct etcd *etcd, int member)
+static bool all_others_have_failed(const struct etcd *etcd, int member)
 {
     for (int i = 0; i < etcd->member_count; i++)
-        if (i != member && etcd->causes[i] != KHO_EETCDTLS)
+        if (i != member && etcd->causes[i] == 0)
             return false;
     return true;
 }
@@ -609,7 +612,7 @@ static void finish(struct etcd_request *request, CURLcode code)
 
     /* The core gives up after a failure of TLS. But that can be the fault of one member, whose
      * certificate has expired or whose proxy closes the connection, so let it try the others. */
-    if (status == KHO_EETCDTLS && !tls_fails_with_all_others(etcd, request->member))
+    if (status == KHO_EETCDTLS && !all_others_have_failed(etcd, request->member))
         status = KHO_EETCDUNREACHABLE;
 
     /* A health check asks the failed members too, so it says nothing about the current one. */

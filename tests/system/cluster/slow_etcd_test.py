@@ -10,7 +10,7 @@ import time
 import pytest
 
 from etcd_cluster import EtcdCluster, certificate, missing
-from harness import add_cleanup, path
+from harness import BIN, ROOT, add_cleanup, path, wait_for
 
 pytestmark = pytest.mark.skipif(missing(), reason="etcd is not installed (Debian package etcd-server)")
 
@@ -87,7 +87,25 @@ def test_a_slow_member_is_not_reported_as_down_beside_a_silent_one(cluster):
 
 
 def test_a_wrong_ca_is_named_once_all_members_have_failed(cluster):
-    urls, _ = move_map_to_etcd(cluster, "healthy healthy healthy")
+    urls, _ = move_map_to_etcd(cluster, "healthy down healthy")
 
     options = "--etcd", ",".join(urls), "--etcd-ca", certificate(path("other")) + ".pem"
     assert cluster.kho(*options, "collection", "create", "later", "--json", expect=6).json()["code"] == "EETCDTLS"
+
+
+@pytest.mark.unsanitized
+def test_a_service_logs_a_wrong_ca_as_the_cause(cluster, monkeypatch, caplog):
+    pytest.importorskip("cffi", reason="the Python binding requires cffi")
+    monkeypatch.setenv("KHO_LIBRARY", BIN + "/../lib/libkho.so.1")
+    monkeypatch.syspath_prepend(ROOT + "/client/bindings/python/src")
+    import kho
+
+    urls, _ = move_map_to_etcd(cluster, "healthy healthy healthy")
+    other_ca = certificate(path("other")) + ".pem"
+    with kho.connect(cluster.seeds(), certs=cluster.admin, etcd=",".join(urls), etcd_ca=other_ca) as client:
+        def has_warned():
+            client.put("records", "key", b"value")  # The binding logs events during its calls.
+            return "etcd is unusable" in caplog.text
+
+        wait_for("the warning", has_warned)
+    assert "TLS with etcd failed" in caplog.text
