@@ -113,11 +113,12 @@ def test_a_killed_restore_continues_within_an_object(main):
     store(main.s3, "scans", "1/chunked", "large", 30 << 20)
     back_up(main)
     program = main.kho_background("restore", "backups", "scans", "--as", "copy", *KEY, "--yes", "--max-rate", "100K")
-    wait_for("a checkpoint", lambda: main.kho("get", "kho.health", "restore/copy", expect=None).code == 0, 60)
+    wait_for("a checkpoint within the large object, which is all of the second point", lambda: re.search(
+        rb"point 1 blocks [1-9]", main.kho("get", "kho.health", "restore/copy", expect=None).out), 60)
     program.process.kill()
     program.wait(expect=-signal.SIGKILL)
     result, = restore(main, "--as", "copy", "--json").json()["collections"]
-    assert result["records"] < 41, "some of the 4 heads and 37 chunks are not written again"
+    assert result["records"] < 31, "some of its head and 30 chunks are not written again"
     assert found(main, "copy") == ({**FIRST, "1/chunked": "large"}, set())
 
 
