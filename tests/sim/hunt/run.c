@@ -327,7 +327,8 @@ static void report_abnormal_exit(const struct subprocess *subprocess, int status
 }
 
 /* Checks the time limit mainly by CPU time, because on a busy machine a run mostly waits for a
- * CPU. */
+ * CPU. The limit on elapsed time catches a blocked run, and allows for such waits however short the
+ * run is. */
 static bool exceeded_time_limit(const struct subprocess *subprocess, double cpu_limit_s)
 {
     struct timespec cpu = {0};
@@ -336,7 +337,8 @@ static bool exceeded_time_limit(const struct subprocess *subprocess, double cpu_
         (void)clock_gettime(clock, &cpu);
     return (double)cpu.tv_sec + (double)cpu.tv_nsec / 1e9 >
                (double)subprocess->cpu_before_ns / 1e9 + cpu_limit_s ||
-           (double)(mono_ns() - subprocess->begun_ns) / 1e9 > 30 * cpu_limit_s;
+           (double)(mono_ns() - subprocess->begun_ns) / 1e9 >
+               30 * (cpu_limit_s > 1 ? cpu_limit_s : 1);
 }
 
 bool subprocess_ended(struct subprocess *subprocess, double cpu_limit_s,
