@@ -276,7 +276,7 @@ static int check_cluster(struct restore_plan *plan, const struct restore_options
     bool other_time = options->at_ms != earlier->at_ms;
     bool other_rules = declines_rules(plan) != earlier->without_rules;
 
-    /* Releases before 0.3.0 record no options, so their runs look like one with the defaults. */
+    /* Releases up to 0.2.0 record no options, so their runs look like one with the defaults. */
     bool is_recorded =
         earlier->trust_until_ms != 0 || earlier->at_ms != 0 || earlier->without_rules;
     if (!is_recorded && is_unfinished(plan) && (other_trust || other_rules))
