@@ -64,7 +64,7 @@ def pytest_collection_modifyitems(items):
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item):
-    """Adds the logs of the nodes to the report of a failure."""
+    """Adds the logs of the nodes and the jobs to the report of a failure."""
     report = (yield).get_result()
     if report.when == "call":
         item.passed = report.passed
@@ -72,6 +72,9 @@ def pytest_runtest_makereport(item):
         for sandbox in harness.sandboxes:
             for data, log in sandbox.logs().items():
                 report.sections.append(("log of " + data, log[-6000:]))
+            for job in sandbox.jobs:
+                if os.path.exists(job.log_path):
+                    report.sections.append(("log of the job " + job.name, job.log()[-6000:]))
 
 
 @pytest.fixture(scope="module", autouse=True)

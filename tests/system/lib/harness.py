@@ -55,7 +55,7 @@ class Sandbox:
         self.dir = tempfile.mkdtemp(prefix="kho-test-", dir=os.environ.get("KHO_TEST_DIR", "/var/tmp"))
         self.environment = dict(os.environ)
         os.environ["CACHE_DIRECTORY"] = os.path.join(self.dir, "cache")  # for the indexes of ledgers
-        self.programs, self.nodes, self.clusters = [], [], []
+        self.programs, self.nodes, self.clusters, self.jobs = [], [], [], []
         self.ca = sandboxes[-1].ca if sandboxes else None  # of the nodes from Clusters.member()
         self.before_processes, self.after_processes = contextlib.ExitStack(), contextlib.ExitStack()
         sandboxes.append(self)

@@ -7,7 +7,7 @@ import os
 import subprocess
 import time
 
-from harness import AGENT, add_cleanup, check, path
+from harness import AGENT, add_cleanup, check, path, sandboxes
 from preloading import clock_from
 
 MINUTE, HOUR, DAY = 60, 3600, 86400
@@ -37,11 +37,13 @@ class Job:
     def __init__(self, name, *args, program=AGENT):
         self.name, self.args, self.program, self.process = name, args, program, None
         self.log_path = path(name + ".log")
+        sandboxes[-1].jobs.append(self)
         add_cleanup(self.kill, before_processes=True)
 
     def start(self):
+        # The job runs in the sandbox, because the source tree may have a trial cluster in ./kho-local.
         with open(self.log_path, "ab") as log:
-            self.process = subprocess.Popen([self.program, *self.args, "--json"], stdout=log, stderr=log)
+            self.process = subprocess.Popen([self.program, *self.args, "--json"], stdout=log, stderr=log, cwd=path())
         return self
 
     def running(self):
