@@ -30,7 +30,6 @@ struct etcd_op_report {
      * compacted the revision at which the watch was to start. */
     int status;
     bool last;               /* the op has ended */
-    bool tls_failed;         /* KHO_EETCDUNREACHABLE: TLS failed, but another member may work */
     bool swapped;            /* SWAP: the value was replaced */
     uint64_t etcd_id;        /* id of the etcd cluster that responded */
     uint64_t revision;       /* GET, WATCH: the value's mod_revision; 0 if there is no value */

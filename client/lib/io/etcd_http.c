@@ -5,6 +5,10 @@
  * report. The response to a WATCH is a stream with one report per line, which lasts until the
  * connection ends. If a user is configured, ops wait until a token has been obtained.
  *
+ * A read or an authentication that cannot connect to a member, or whose TLS fails, goes to the next
+ * member at once. It ends with KHO_EETCDTLS only if it has tried all members in this way, and TLS
+ * has failed with one of them. The results of earlier requests play no part in that.
+ *
  * If a member does not respond within REQUEST_MS or reports that it is unavailable, the next member
  * becomes current. The op ends with KHO_EETCDUNREACHABLE, and the core retries it. If etcd rejects
  * a token as expired, the token is discarded and the op ends in the same way. A WATCH has no
@@ -46,6 +50,8 @@ struct etcd_request {
     struct curl_slist *headers;
     struct text in;
     int member;
+    int failovers;                 /* how many members it has tried before `member` */
+    bool tls_failed;               /* TLS has failed with one of the members that it has tried */
     int error;                     /* why the request failed to start, or 0 */
     bool end_reported;             /* for a WATCH: the final report was delivered */
     char message[CURL_ERROR_SIZE]; /* libcurl's description of a failure */
@@ -256,18 +262,28 @@ static int open_multi(struct etcd *etcd)
 
 /* --- Requests --------------------------------------------------------------------------------- */
 
-static void request_free(struct etcd_request *request)
+/* Releases the transfer of a request, which can then begin again. */
+static void request_reset(struct etcd_request *request)
 {
-    struct etcd *etcd = request->etcd;
     if (request->easy != NULL) {
-        libcurl.multi_remove_handle(etcd->multi, request->easy);
+        libcurl.multi_remove_handle(request->etcd->multi, request->easy);
         libcurl.easy_cleanup(request->easy);
     }
     libcurl.slist_free_all(request->headers);
     free(request->body);
     free(request->in.bytes);
     queue_remove(&request->link);
-    os_release(&etcd->heap, request);
+
+    request->easy = NULL;
+    request->headers = NULL;
+    request->body = NULL;
+    request->in = (struct text){0};
+}
+
+static void request_free(struct etcd_request *request)
+{
+    request_reset(request);
+    os_release(&request->etcd->heap, request);
 }
 
 static void report_line(struct etcd_request *request, const char *line, size_t len)
@@ -412,16 +428,16 @@ static bool set_options(struct etcd_request *request)
            (etcd->key == NULL || libcurl.easy_setopt(easy, CURLOPT_SSLKEY, etcd->key) == CURLE_OK);
 }
 
-/* Starts a request. If that fails, it stores the error and starts the timer, whose callback reports
- * the failure later. */
-static void request_begin(struct etcd_request *request)
+/* Sends a request to a member. If that fails, it stores the error and starts the timer, whose
+ * callback reports the failure later. */
+static void request_begin(struct etcd_request *request, int member)
 {
     struct etcd *etcd = request->etcd;
     queue_push(&etcd->requests, &request->link);
+    request->member = member;
 
-    /* A health check has no body, and etcd_check() has chosen its member. */
+    /* A health check has no body. */
     if (!request->check) {
-        request->member = etcd->member;
         request->body =
             request->op != NULL
                 ? etcd_json_request(request->op)
@@ -462,7 +478,7 @@ static void authenticate(struct etcd *etcd)
         return;
     }
     etcd->authenticating = true;
-    request_begin(request);
+    request_begin(request, etcd->member);
 }
 
 /* --- Completion ------------------------------------------------------------------------------- */
@@ -470,10 +486,7 @@ static void authenticate(struct etcd *etcd)
 static void request_end(struct etcd_request *request, int status)
 {
     struct etcd *etcd = request->etcd;
-    struct etcd_op_report report = {.status = status,
-                                    .last = true,
-                                    .tls_failed = status == KHO_EETCDUNREACHABLE &&
-                                                  etcd->causes[request->member] == KHO_EETCDTLS};
+    struct etcd_op_report report = {.status = status, .last = true};
     struct etcd_op *op = request->op;
     bool end_reported = request->end_reported;
     request_free(request);
@@ -500,7 +513,7 @@ static void authenticated(struct etcd_request *request, int status, long http)
         struct etcd_request *one = KHO_CONTAINER_OF(link, struct etcd_request, link);
         queue_init(&one->link);
         if (status == 0)
-            request_begin(one);
+            request_begin(one, etcd->member);
         else
             request_end(one, status);
     }
@@ -588,11 +601,30 @@ static int cause_of(const struct etcd_request *request, CURLcode code)
     return status_of(request, code);
 }
 
-static bool all_others_have_failed(const struct etcd *etcd, int member)
+/* Returns true if a failed request may go to another member. A SWAP never does: if a connection
+ * breaks, libcurl silently opens another one, so the SWAP may have been applied even if the error
+ * is one of connecting. A WATCH need not, because a GET follows its failure. */
+static bool may_fail_over(const struct etcd_request *request, CURLcode code)
 {
-    for (int i = 0; i < etcd->member_count; i++)
-        if (i != member && etcd->causes[i] == 0)
-            return false;
+    if (request->check || request->watch)
+        return false;
+    if (request->op != NULL && request->op->kind == ETCD_OP_SWAP)
+        return false;
+
+    return code == CURLE_COULDNT_RESOLVE_HOST || code == CURLE_COULDNT_CONNECT ||
+           status_of(request, code) == KHO_EETCDTLS;
+}
+
+/* Sends a failed request to the next member. Returns false if it has tried them all. */
+static bool fail_over(struct etcd_request *request)
+{
+    const int member_count = request->etcd->member_count;
+    if (request->failovers + 1 == member_count)
+        return false;
+
+    request->failovers++;
+    request_reset(request);
+    request_begin(request, (request->member + 1) % member_count);
     return true;
 }
 
@@ -610,11 +642,6 @@ static void finish(struct etcd_request *request, CURLcode code)
     if (request->easy != NULL && !request->end_reported && (request->check || etcd->checks == 0))
         etcd->causes[request->member] = cause_of(request, code);
 
-    /* The core gives up after a failure of TLS. But that can be the fault of one member, whose
-     * certificate has expired or whose proxy closes the connection, so let it try the others. */
-    if (status == KHO_EETCDTLS && !all_others_have_failed(etcd, request->member))
-        status = KHO_EETCDUNREACHABLE;
-
     /* A health check asks the failed members too, so it says nothing about the current one. */
     if (!request->check && (status == 0 || code == CURLE_OPERATION_TIMEDOUT))
         etcd->has_timed_out = status != 0;
@@ -623,6 +650,17 @@ static void finish(struct etcd_request *request, CURLcode code)
      * not skip the next. */
     if (status != 0 && request->member == etcd->member)
         etcd->member = (etcd->member + 1) % etcd->member_count;
+
+    /* The core gives up after KHO_EETCDTLS. One member's expired certificate must not cause that,
+     * so only a request that has tried all members reports it. */
+    request->tls_failed |= status == KHO_EETCDTLS;
+    if (may_fail_over(request, code)) {
+        if (fail_over(request))
+            return;
+        status = request->tls_failed ? KHO_EETCDTLS : KHO_EETCDUNREACHABLE;
+    } else if (status == KHO_EETCDTLS) {
+        status = KHO_EETCDUNREACHABLE;
+    }
 
     /* A watch that was established and then loses its connection has not failed. The core resumes
      * it. */
@@ -706,7 +744,7 @@ void etcd_start(struct etcd *etcd, struct etcd_op *op)
         queue_push(&etcd->waiting, &request->link);
         authenticate(etcd);
     } else {
-        request_begin(request);
+        request_begin(request, etcd->member);
     }
 }
 
@@ -723,9 +761,8 @@ int etcd_check(struct etcd *etcd, kho_done_cb cb, void *arg)
         if (request == NULL)
             continue;
         request->check = true;
-        request->member = i;
         etcd->checks++;
-        request_begin(request);
+        request_begin(request, i);
     }
     return etcd->checks > 0 ? 0 : -ENOMEM;
 }

@@ -102,6 +102,8 @@ static void etcd_cas_on_swap(struct client *client, struct etcd_op *op,
 {
     struct etcd_cas *cas = op->owner;
     cas->op = NULL;
+    cas->in_doubt = report->status == KHO_EETCDUNREACHABLE;
+
     if (report->status != 0)
         etcd_cas_end(client, cas, report->status, now);
     else if (report->swapped && cas->final_swap)

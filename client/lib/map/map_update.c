@@ -128,7 +128,7 @@ static int map_update_propose(struct client *client, struct map_update *update, 
     if (rc == 0) {
         /* The edit still had something to change, so no earlier proposal has taken effect. */
         update->proposed_epoch = client->map.epoch + 1;
-        update->in_doubt = false;
+        update->in_doubt = update->swap_in_doubt = false;
         update->already_applied_epoch = 0;
     }
     map_draft_destroy(client, parts);
@@ -371,6 +371,13 @@ static void map_update_cas_ended(struct client *client, struct etcd_cas *cas, in
                                  struct kho_now now)
 {
     struct map_update *update = cas->owner;
+
+    /* After these errors, the caller assumes that nothing has changed. If etcd may already have the
+     * proposal, they only mean that the outcome cannot be read yet. */
+    update->swap_in_doubt |= cas->in_doubt;
+    if (update->swap_in_doubt && (status == KHO_EETCDTLS || status == KHO_EDENIED))
+        status = KHO_EETCDUNREACHABLE;
+
     if (status == 0 || map_update_is_current(client, update))
         map_update_committed(client, update, now);
     else

@@ -92,7 +92,8 @@ struct map_update {
     struct request request;
     bool in_flight;
     struct etcd_cas cas;
-    uint8_t *body; /* the MAP_PUSH body: a header, then the map */
+    bool swap_in_doubt; /* an exchange for this proposal has ended in doubt (etcd_cas.h) */
+    uint8_t *body;      /* the MAP_PUSH body: a header, then the map */
     uint32_t body_len;
     uint64_t hash; /* hash of the map in `body` */
     uint32_t tries;

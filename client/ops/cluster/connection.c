@@ -353,9 +353,9 @@ void connection_refresh(struct connection *connection)
     size_t members = etcd_member_count(&connection->target);
     uint64_t until_ms = clock_ms() + connection->deadline_ms;
 
-    /* Each attempt asks one member of etcd, and the client moves to the next after a failure. It
-     * waits for a slow handshake only after a first timeout, so the members get a second turn
-     * while the deadline allows it. */
+    /* A silent member of etcd ends an attempt, and the client then moves to the next one. It waits
+     * for a slow handshake only after a first timeout, so the members get a second turn while the
+     * deadline allows it. */
     for (size_t attempt = 1; attempt <= 2 * members; attempt++) {
         refresh_once(connection);
         if (connection->refresh_error != KHO_EETCDUNREACHABLE)

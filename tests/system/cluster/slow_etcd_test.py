@@ -68,7 +68,8 @@ def move_map_to_etcd(cluster, members):
     return urls, options
 
 
-@pytest.mark.parametrize("members", ["slow", "slow slow slow", "down slow", "down slow silent", "closing healthy"])
+@pytest.mark.parametrize("members", ["slow", "slow slow slow", "down slow", "down slow silent", "closing healthy",
+                                     "slow down closing"])
 def test_changes_are_committed_despite_slow_handshakes(cluster, members):
     _, options = move_map_to_etcd(cluster, members)
     cluster.kho(*options, "collection", "create", "later")
@@ -100,7 +101,7 @@ def test_a_service_logs_a_wrong_ca_as_the_cause(cluster, monkeypatch, caplog):
     monkeypatch.syspath_prepend(ROOT + "/client/bindings/python/src")
     import kho
 
-    urls, _ = move_map_to_etcd(cluster, "healthy healthy healthy")
+    urls, _ = move_map_to_etcd(cluster, "down healthy healthy")
     other_ca = certificate(path("other")) + ".pem"
     with kho.connect(cluster.seeds(), certs=cluster.admin, etcd=",".join(urls), etcd_ca=other_ca) as client:
         def has_warned():

@@ -14,6 +14,7 @@ struct fake_etcd {
     uint64_t revision, now, id; /* the value's revision, the store's revision, the cluster id */
     uint64_t compacted;         /* a watch from an earlier revision fails */
     bool unreachable;
+    int refusal;         /* if it is not 0, every new op fails with this status */
     bool ends_watch;     /* the watch stream ends at the next step, without an error */
     uint32_t lose_swaps; /* number of swaps whose responses are lost */
     /* If set, this acts as another admin just before the next swap. */
@@ -86,6 +87,8 @@ static bool etcd_run_ops(struct fake_cluster *cluster)
         assert_string_equal(op->key, "/kho/09090909090909090909090909090909/map");
         if (etcd.unreachable) {
             etcd_report(cluster, op, KHO_EETCDUNREACHABLE, true, false, false);
+        } else if (etcd.refusal != 0) {
+            etcd_report(cluster, op, etcd.refusal, true, false, false);
         } else if (op->kind == ETCD_OP_GET) {
             etcd.gets++;
             etcd_report(cluster, op, 0, true, false, true);
@@ -389,6 +392,59 @@ static void test_lost_responses(void **state)
     etcd_done(cluster);
 }
 
+/* Begins a change, and runs until etcd has committed it. The response is lost, the watch ends, and
+ * etcd then refuses every op. */
+static void lose_swap_and_refuse(struct fake_cluster *cluster, int refusal, struct fake_done *done)
+{
+    etcd.lose_swaps = 1;
+    create_begin(cluster, "new", 5000, done);
+    while (etcd.swaps == 0)
+        if (!fake_step(cluster))
+            cluster->now.mono_ns += CLIENT_MS_NS;
+
+    etcd.ends_watch = true;
+    etcd.refusal = refusal;
+}
+
+/* A refusal ends a change only if that cannot have been committed. Otherwise the client retries. It
+ * either learns the outcome, or says at the deadline that the outcome is unknown. */
+static void test_refusal_after_lost_response(void **state)
+{
+    (void)state;
+    static const struct {
+        int refusal;
+        bool lasts;
+    } cases[] = {
+        {KHO_EETCDTLS, true}, {KHO_EETCDTLS, false}, {KHO_EDENIED, true}, {KHO_EDENIED, false}};
+
+    for (size_t i = 0; i < KHO_COUNT_OF(cases); i++) {
+        struct fake_cluster *cluster = etcd_open(true);
+        struct fake_done done;
+
+        /* Reads without a response leave no doubt. */
+        etcd.unreachable = true;
+        create_begin(cluster, "new", 5000, &done);
+        fake_run(cluster, 1000, &done);
+        etcd.unreachable = false;
+        etcd.refusal = cases[i].refusal;
+        fake_run(cluster, 1000, &done);
+        assert_int_equal(done.done.status, cases[i].refusal);
+        etcd.refusal = 0;
+
+        lose_swap_and_refuse(cluster, cases[i].refusal, &done);
+        fake_run(cluster, 2000, &done);
+        assert_false(done.completed);
+
+        if (!cases[i].lasts)
+            etcd.refusal = 0;
+        fake_run(cluster, 10000, &done);
+        assert_true(done.completed);
+        assert_int_equal(done.done.status, cases[i].lasts ? KHO_EETCDUNREACHABLE : 0);
+        assert_int_equal(etcd_map().epoch, 4);
+        etcd_done(cluster);
+    }
+}
+
 /* The client retries the push to nodes that are busy storing another client's map. */
 static void test_busy_nodes(void **state)
 {
@@ -636,6 +692,7 @@ int main(void)
         cmocka_unit_test(test_change),
         cmocka_unit_test(test_race),
         cmocka_unit_test(test_lost_responses),
+        cmocka_unit_test(test_refusal_after_lost_response),
         cmocka_unit_test(test_busy_nodes),
         cmocka_unit_test(test_etcd_unreachable),
         cmocka_unit_test(test_refused),
