@@ -262,6 +262,16 @@ static int open_multi(struct etcd *etcd)
 
 /* --- Requests --------------------------------------------------------------------------------- */
 
+static bool is_swap(const struct etcd_request *request)
+{
+    return !request->watch && request->op != NULL && request->op->kind == ETCD_OP_SWAP;
+}
+
+static bool lacks_token(const struct etcd *etcd)
+{
+    return etcd->user != NULL && etcd->token == NULL;
+}
+
 /* Releases the transfer of a request, which can then begin again. */
 static void request_reset(struct etcd_request *request)
 {
@@ -360,10 +370,12 @@ static bool set_trusted_cas(CURL *easy, const char *ca)
 
 /* Returns the time allowed for the name lookup and the handshakes of TCP and TLS. A request that
  * another member could serve gives up early. It does not do so after a timeout, because on a slow
- * link or a busy machine, every member may need longer. */
+ * link or a busy machine, every member may need longer. Nor does a SWAP, whose member has just
+ * responded to a GET. */
 static long connect_timeout_ms(const struct etcd_request *request)
 {
-    return request->check || request->etcd->has_timed_out ? REQUEST_MS : CONNECT_MS;
+    const bool waits = request->check || is_swap(request) || request->etcd->has_timed_out;
+    return waits ? REQUEST_MS : CONNECT_MS;
 }
 
 static bool set_options(struct etcd_request *request)
@@ -389,6 +401,12 @@ static bool set_options(struct etcd_request *request)
         ((size_t)snprintf(header, sizeof header, "Authorization: %s", etcd->token) >=
              sizeof header ||
          libcurl.slist_append(request->headers, header) == NULL))
+        return false;
+
+    /* If a reused connection breaks, libcurl silently repeats the request. A SWAP that had been
+     * applied would then seem to have lost a race, so it gets a connection of its own. */
+    if (is_swap(request) && (libcurl.easy_setopt(easy, CURLOPT_FRESH_CONNECT, 1L) != CURLE_OK ||
+                             libcurl.easy_setopt(easy, CURLOPT_FORBID_REUSE, 1L) != CURLE_OK))
         return false;
 
     /* Without this, ending a request blocks the loop while a name server does not respond. libcurl
@@ -601,14 +619,15 @@ static int cause_of(const struct etcd_request *request, CURLcode code)
     return status_of(request, code);
 }
 
-/* Returns true if a failed request may go to another member. A SWAP never does: if a connection
- * breaks, libcurl silently opens another one, so the SWAP may have been applied even if the error
- * is one of connecting. A WATCH need not, because a GET follows its failure. */
+/* Returns true if a failed request may go to another member. A SWAP or a WATCH does not need to,
+ * because the core follows its failure with a GET. */
 static bool may_fail_over(const struct etcd_request *request, CURLcode code)
 {
-    if (request->check || request->watch)
+    if (request->check || request->watch || is_swap(request))
         return false;
-    if (request->op != NULL && request->op->kind == ETCD_OP_SWAP)
+
+    /* If the token has just expired, etcd would deny the op. The core's retry gets a new one. */
+    if (request->op != NULL && lacks_token(request->etcd))
         return false;
 
     return code == CURLE_COULDNT_RESOLVE_HOST || code == CURLE_COULDNT_CONNECT ||
@@ -740,7 +759,7 @@ void etcd_start(struct etcd *etcd, struct etcd_op *op)
     if (request == NULL) {
         const struct etcd_op_report report = {.status = -ENOMEM, .last = true};
         etcd->report(etcd->owner, op, &report);
-    } else if (etcd->user != NULL && etcd->token == NULL) {
+    } else if (lacks_token(etcd)) {
         queue_push(&etcd->waiting, &request->link);
         authenticate(etcd);
     } else {

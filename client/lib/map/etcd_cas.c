@@ -195,6 +195,7 @@ int etcd_cas_start(struct client *client, struct etcd_cas *cas)
         return KHO_EETCD;
     cas->epoch = client->map.epoch;
     cas->hash = client->map.hash;
+    cas->in_doubt = false;
     int rc = etcd_cas_get(client, cas);
     cas->running = rc == 0;
     return rc;

@@ -52,7 +52,7 @@ struct etcd_cas {
     void *owner;
 
     uint64_t etcd_id; /* on success, the id of the etcd cluster that responded */
-    bool in_doubt;    /* on failure, a SWAP has got no response, and may have been applied */
+    bool in_doubt;    /* the exchange has failed in a SWAP that may have been applied */
 
     /* Private to etcd_cas.c. */
     struct etcd_op *op;

@@ -4,25 +4,14 @@ import contextlib
 import select
 import socket
 import socketserver
-import threading
 import time
 
 import pytest
 
-from etcd_cluster import EtcdCluster, certificate, missing
+from etcd_cluster import EtcdCluster, certificate, missing, start_server
 from harness import BIN, ROOT, add_cleanup, path, wait_for
 
 pytestmark = pytest.mark.skipif(missing(), reason="etcd is not installed (Debian package etcd-server)")
-
-
-def start_server(handler):
-    """Returns the URL of a new local port, whose connections go to a handler of socketserver."""
-    server = socketserver.ThreadingTCPServer(("127.0.0.1", 0), handler)
-    server.daemon_threads = True
-    threading.Thread(target=server.serve_forever, daemon=True).start()
-    add_cleanup(server.server_close)
-    add_cleanup(server.shutdown)
-    return "https://127.0.0.1:%d" % server.server_address[1]
 
 
 def start_slow_proxy(port):

@@ -6,8 +6,10 @@ import json
 import os
 import shutil
 import signal
+import socketserver
 import ssl
 import subprocess
+import threading
 import urllib.error
 import urllib.request
 
@@ -99,6 +101,16 @@ class EtcdCluster:
     def kill(self):
         for member in self.members:
             member.kill()
+
+
+def start_server(handler):
+    """Returns the URL of a new local port, whose connections go to a handler of socketserver."""
+    server = socketserver.ThreadingTCPServer(("127.0.0.1", 0), handler)
+    server.daemon_threads = True
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    add_cleanup(server.server_close)
+    add_cleanup(server.shutdown)
+    return "https://127.0.0.1:%d" % server.server_address[1]
 
 
 def certificate(name):

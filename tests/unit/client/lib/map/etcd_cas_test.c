@@ -406,8 +406,8 @@ static void lose_swap_and_refuse(struct fake_cluster *cluster, int refusal, stru
     etcd.refusal = refusal;
 }
 
-/* A refusal ends a change only if that cannot have been committed. Otherwise the client retries. It
- * either learns the outcome, or says at the deadline that the outcome is unknown. */
+/* A refusal is final only if the change cannot have been committed. Otherwise the client retries.
+ * It either learns the outcome, or says at the deadline that the outcome is unknown. */
 static void test_refusal_after_lost_response(void **state)
 {
     (void)state;
