@@ -379,6 +379,7 @@ def test_a_task_of_the_spark_loader_leaves_out_erased_records_and_replaces_none(
         monkeypatch.setitem(sys.modules, module, mock.Mock())
     monkeypatch.setenv("KHO_CLUSTER", cluster.seeds())
     monkeypatch.setenv("KHO_CERTS", certs("tax")[1])
+    monkeypatch.chdir(path())  # The source tree may have a trial cluster.
     store = runpy.run_path(f"{ROOT}/client/examples/load_spark.py")["store"]
     monkeypatch.setenv("PATH", BIN, prepend=os.pathsep)
     erase(cluster, "4", "--group")
