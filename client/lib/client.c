@@ -134,6 +134,7 @@ int client_create_unseeded(const struct client_options *options, uint64_t seed, 
     queue_init(&client->deliverable);
     queue_init(&client->internal_calls);
     queue_init(&client->internal_ended);
+    queue_init(&client->rewrite_budget.waiters);
     queue_init(&client->ready_key_ops);
     write_window_init(&client->write_window);
     queue_init(&client->scans);

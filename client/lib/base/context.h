@@ -85,6 +85,12 @@ struct key_queue_table {
     uint32_t count;
 };
 
+/* The memory that stats have reserved for rewrites, and those that wait (rewrite_budget.h). */
+struct rewrite_budget {
+    uint64_t used_bytes;
+    struct queue waiters;
+};
+
 /* Cached buffers of KHO_FRAME_MAX bytes, for sends and for partly received frames. */
 struct send_buffer_pool {
     struct send_buffer *free_blocks;
@@ -228,7 +234,8 @@ struct client {
     struct queue internal_calls, internal_ended;
     struct call_timers timers;
     struct call_table call_table;
-    struct queue ready_key_ops; /* key ops that reached the front of their key queue in this step */
+    struct rewrite_budget rewrite_budget;
+    struct queue ready_key_ops; /* key ops that got their key or a reservation in this step */
     struct queue scans;         /* open scans (scan.c) */
     struct queue feeds;         /* open feeds (feed.c) */
 

@@ -33,6 +33,7 @@
 #include "client/lib/kv/replica/replica_op.h"
 #include "client/lib/kv/result.h"
 #include "client/lib/kv/state/key_queue.h"
+#include "client/lib/kv/state/rewrite_budget.h"
 #include "client/lib/rpc/epoch.h"
 
 static void transition_to_preparing(struct client *client, struct key_op *key_op,
@@ -126,6 +127,11 @@ static void transition_to_starting(struct client *client, struct key_op *key_op,
 {
     KHO_ASSERT(key_op->replica_count > 0);
     transition(client, key_op, KEY_OP_STARTING);
+
+    /* Each attempt fetches the record again, so the copies would add up. */
+    if (key_op->reserved_bytes != 0)
+        rewrite_budget_free_values(client, key_op);
+
     if (!kv_call_is_write(key_op->call) || key_op_needs_verdict(key_op) ||
         writer_of(key_op)->must_read) {
         transition_to_reading(client, key_op, now);
@@ -342,6 +348,26 @@ static inline bool read_succeeded(struct client *client, struct key_op *key_op,
     return false;
 }
 
+/* Returns true if the key op may fetch the value to rewrite. If the budget may lack room for it,
+ * the key op first fetches the header. If the value does not fit, it queues, and starts again
+ * later. */
+static bool may_fetch_value(struct client *client, struct key_op *key_op,
+                            const struct reader_view *target, struct kho_now now)
+{
+    if (rewrite_budget_reserve(client, key_op, KHO_VALUE_MAX))
+        return true;
+
+    if (!read_succeeded(client, key_op, reader_fetch(client, key_op, target, now), now))
+        return false;
+    if (rewrite_budget_reserve(client, key_op, key_op->record.raw_len))
+        return true;
+
+    replica_ops_fini(client, key_op);
+    key_op_enqueue(client, key_op);
+    rewrite_budget_wait(client, key_op);
+    return false;
+}
+
 /* Fetches the record to rewrite, and then begins its ballot. Only the front of a key queue may run
  * a ballot. A write is already there. A read may have to queue, and starts again in its turn. */
 static void rewrite(struct client *client, struct key_op *key_op, const struct reader_view *view,
@@ -350,6 +376,9 @@ static void rewrite(struct client *client, struct key_op *key_op, const struct r
     bool is_read = !kv_call_is_write(key_op->call);
     struct reader_view target = chosen_rewrite_target(key_op, view);
     KHO_ASSERT(key_op->state == KEY_OP_READING_TO_REWRITE || key_op->call->is_catch_up);
+
+    if (!may_fetch_value(client, key_op, &target, now))
+        return;
     if (!read_succeeded(client, key_op, chosen_fetch_target(client, key_op, &target, now), now))
         return;
 
@@ -489,6 +518,8 @@ static void transition_to_ended(struct client *client, struct key_op *key_op)
     replica_ops_fini(client, key_op);
     transition(client, key_op, KEY_OP_ENDED);
 
+    if (key_op->reserved_bytes != 0)
+        rewrite_budget_release(client, key_op);
     if (key_op->pooled_key && key_op->call->results[key_op->index].status != 0)
         append_keys_note_failure(client, key_op);
     report_result(client, key_op);

@@ -86,8 +86,11 @@ void kv_call_free(struct client *client, struct kv_call *call)
 {
     /* Until the call's collection has been found in a map, no key op is in a write block, and some
      * key ops may be uninitialised. */
-    for (uint32_t i = 0; call->state != KV_CALL_UNRESOLVED && i < call->count; i++)
+    for (uint32_t i = 0; call->state != KV_CALL_UNRESOLVED && i < call->count; i++) {
         write_block_leave(client, &call->key_ops[i]);
+        arena_release(client, &call->key_ops[i].own_values);
+    }
+
     arena_release(client, &call->arena);
     client_release(client, call->replica_ops_allocated);
     kv_call_free_proposers(client, call);

@@ -250,9 +250,18 @@ static int request_frame_check_value(struct client *client, const struct key_op 
     return kho_id_equal(&hash, &record->hash) ? 0 : KHO_ECHECKSUM;
 }
 
+/* Allocates memory for a record's stored value, or returns NULL. It lives as long as the call,
+ * unless the key op has fetched the value only to rewrite it (rewrite_budget.h). */
+static uint8_t *response_allocate_value(struct client *client, struct key_op *key_op, size_t len)
+{
+    if (key_op->reserved_bytes != 0)
+        return arena_allocate(client, &key_op->own_values, len, 0);
+    return kv_call_allocate_value(client, key_op->call, len);
+}
+
 /* Checks a record that fits in one response frame, and moves its value into the call's memory if
  * the read needs it. Returns the status of the response. */
-static int request_frame_keep_record(struct client *client, const struct key_op *key_op,
+static int request_frame_keep_record(struct client *client, struct key_op *key_op,
                                      struct record_response *read)
 {
     struct record *record = &read->record;
@@ -267,7 +276,7 @@ static int request_frame_keep_record(struct client *client, const struct key_op 
 
     /* The frame's bytes are only borrowed, so a value that is kept must be copied. */
     if (wanted && status == 0) {
-        uint8_t *value = kv_call_allocate_value(client, key_op->call, record->stored_len);
+        uint8_t *value = response_allocate_value(client, key_op, record->stored_len);
         if (value != NULL && record->stored_len > 0)
             memcpy(value, record->value, record->stored_len);
         if (value == NULL)
@@ -356,8 +365,8 @@ static int request_frame_read_entry(struct client *client, struct request_frame 
 
 static void request_frame_large_allocate(struct client *client, struct request_frame *frame)
 {
-    struct kv_call *call = frame->large_replica_op->key_op->call;
-    frame->large_bytes = kv_call_allocate_value(client, call, frame->large.record.stored_len);
+    struct key_op *key_op = frame->large_replica_op->key_op;
+    frame->large_bytes = response_allocate_value(client, key_op, frame->large.record.stored_len);
     frame->large.status = frame->large_bytes == NULL ? -ENOMEM : 0;
 }
 

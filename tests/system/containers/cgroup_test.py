@@ -103,6 +103,33 @@ def test_overloaded_gateway_stays_within_its_limit(cluster, settings, kind):
     assert limit.peak_mib() < mib
 
 
+def test_gateway_stays_within_its_limit_while_reads_rewrite_large_records(clusters):
+    """One node has missed the records, and another is down, so even a HEAD or a listing must fetch and rewrite them."""
+    cluster, data, limit = clusters.local(), os.urandom(8 * MIB), MemoryLimit(128)
+    cluster.stop("c")
+    for number in range(20):
+        cluster.kho("put", "records", str(number), "-", stdin=data)
+    gateway = gateway_in(limit, cluster, "--deadline", "50s")
+    s3 = gateway.s3
+
+    def listed_sizes():
+        with contextlib.suppress(s3.exceptions.ClientError):  # The key table or a connection may not be ready.
+            return [entry["Size"] for entry in s3.list_objects_v2(Bucket="records")["Contents"]]
+
+    wait_for("the key table", listed_sizes, 120)
+    cluster.start("c")
+    cluster.stop("b")
+    wait_for("the gateway reaches c", lambda: send(gateway, Request("GET", "/records/absent").head())[0] == 404, 120)
+
+    with concurrent.futures.ThreadPoolExecutor(20) as pool:
+        heads = list(pool.map(lambda _: s3.head_object(Bucket="records", Key="0"), range(20)))
+    assert {head["ContentLength"] for head in heads} == {len(data)}
+    assert wait_for("the listing", listed_sizes, 120) == [len(data)] * 20
+
+    say("the cgroup's peak is %d MiB" % limit.peak_mib())
+    assert limit.peak_mib() < 128
+
+
 def test_key_tables_stay_within_the_limit(cluster):
     """/dev/shm has room for all these tables, but the cgroup has not. A long key takes over 4 KiB of a table."""
     counts = {"huge": 30000, "first": 2500, "second": 2500}

@@ -61,7 +61,7 @@ struct replica_op {
 /* The predicates below depend on the order of these states. */
 enum key_op_state {
     KEY_OP_UNRESOLVED, /* the collection has not been found in a map yet */
-    KEY_OP_QUEUED,     /* it waits for its key, or for room in the write window */
+    KEY_OP_QUEUED,     /* it waits for its key, the rewrite budget or the write window */
     /* The key op is running. */
     KEY_OP_STARTING,           /* it decides whether an attempt begins with a ballot or a read */
     KEY_OP_AWAITING_CLOCKS,    /* it needs the replicas' time to draw a ballot */
@@ -97,6 +97,7 @@ struct key_op {
     struct replica_op *replica_ops;
     /* The write block that holds this record with its current version, or NULL. */
     struct write_block *write_block;
+    struct arena_chunk *own_values; /* what a stat has fetched with its `reserved_bytes` */
     /* The record that is being sent or was last read. It has no collection or lineage while the
      * call is unresolved. */
     struct record record;
@@ -123,6 +124,7 @@ struct key_op {
      * hashes may share a write block. A collision is harmless, because a session that needs only
      * some records of a block sends them individually. */
     uint32_t replica_set;
+    uint32_t reserved_bytes; /* a stat's part of the rewrite budget (rewrite_budget.h), or 0 */
     /* The next ballot must exceed this version. Its initial value is the version of the previous
      * write in the key queue. */
     struct version highest_version;

@@ -1,0 +1,63 @@
+/* rewrite_budget.c: see rewrite_budget.h.
+ *
+ * Nothing here can fail. A waiting key op is queued, so it leaves the list if it is aborted. */
+#include "client/lib/kv/state/rewrite_budget.h"
+
+#include "client/lib/kv/state/key_queue.h"
+
+/* The client's own stats, such as those of a catch-up, are made in order to rewrite. A look-up has
+ * a limit of its own, and returns a part of its value. */
+static bool needs_reservation(const struct key_op *key_op)
+{
+    const struct kv_call *call = key_op->call;
+    return call->verb == CLIENT_STAT && call->internal_end == NULL && !key_op_is_look_up(key_op);
+}
+
+bool rewrite_budget_reserve(struct client *client, struct key_op *key_op, uint32_t len)
+{
+    struct rewrite_budget *budget = &client->rewrite_budget;
+    if (!needs_reservation(key_op) || key_op->reserved_bytes != 0)
+        return true;
+
+    /* The first value counts as one byte, so that the largest fits, and blocks no small ones. */
+    uint64_t bytes = budget->used_bytes == 0 ? 1 : kho_max(len, 1);
+    if (budget->used_bytes + bytes > REWRITE_BUDGET_BYTES)
+        return false;
+
+    key_op->reserved_bytes = (uint32_t)bytes;
+    budget->used_bytes += bytes;
+    return true;
+}
+
+void rewrite_budget_wait(struct client *client, struct key_op *key_op)
+{
+    struct rewrite_budget *budget = &client->rewrite_budget;
+    KHO_ASSERT(key_op->state == KEY_OP_QUEUED && key_op->reserved_bytes == 0);
+    KHO_ASSERT(budget->used_bytes > 0);
+
+    /* Otherwise a key op with a reservation could wait for this key, and neither would end. */
+    key_queue_leave(client, key_op);
+    queue_push(&budget->waiters, &key_op->link);
+}
+
+void rewrite_budget_free_values(struct client *client, struct key_op *key_op)
+{
+    KHO_ASSERT(key_op->reserved_bytes != 0);
+    arena_release(client, &key_op->own_values);
+    key_op->record.value = key_op->raw = NULL;
+}
+
+void rewrite_budget_release(struct client *client, struct key_op *key_op)
+{
+    struct rewrite_budget *budget = &client->rewrite_budget;
+    rewrite_budget_free_values(client, key_op);
+    budget->used_bytes -= key_op->reserved_bytes;
+    key_op->reserved_bytes = 0;
+
+    while (!queue_empty(&budget->waiters)) {
+        struct key_op *next = KHO_CONTAINER_OF(budget->waiters.next, struct key_op, link);
+        if (!rewrite_budget_reserve(client, next, next->record.raw_len))
+            return;
+        queue_push(&client->ready_key_ops, queue_pop(&budget->waiters));
+    }
+}

@@ -1,0 +1,27 @@
+/* rewrite_budget.h: bounds the memory of the values that stats fetch in order to rewrite them.
+ *
+ * If the replicas disagree, a stat needs the whole record for a rewrite (R8.7). Its caller has
+ * asked for no value, and so has set no memory aside for one. A stat therefore reserves the value's
+ * length first, and frees the value as soon as it has its result, even within a batch.
+ *
+ * A stat that finds the budget unused may fetch a value of any length. The values of all others
+ * share REWRITE_BUDGET_BYTES. */
+#ifndef KHO_CLIENT_LIB_KV_STATE_REWRITE_BUDGET_H
+#define KHO_CLIENT_LIB_KV_STATE_REWRITE_BUDGET_H
+
+#include "client/lib/kv/state/types.h"
+
+#define REWRITE_BUDGET_BYTES (4u << 20)
+
+/* Reserves room for a value of up to `len` bytes. Returns false if that does not fit. It also
+ * returns true if the key op needs no reservation, or already has one. */
+bool rewrite_budget_reserve(struct client *client, struct key_op *key_op, uint32_t len);
+/* Makes a queued key op wait until its record fits. It leaves its key queue, and later becomes
+ * ready with a reservation. */
+void rewrite_budget_wait(struct client *client, struct key_op *key_op);
+/* Frees the values of a key op that has a reservation. No replica op may still use them. */
+void rewrite_budget_free_values(struct client *client, struct key_op *key_op);
+/* Does the same, and passes the key op's reservation on to those that have waited longest. */
+void rewrite_budget_release(struct client *client, struct key_op *key_op);
+
+#endif

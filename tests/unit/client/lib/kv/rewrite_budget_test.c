@@ -1,0 +1,174 @@
+/* rewrite_budget_test.c: tests that concurrent stats hold only a few large values if they must
+ * rewrite them, and that none of them is left waiting. */
+#include "client/lib/kv/state/rewrite_budget.h"
+#include "tests/lib/client/fake_cluster.h"
+
+enum { STATS = 8, MEDIUM_BYTES = REWRITE_BUDGET_BYTES / 3, LARGE_BYTES = REWRITE_BUDGET_BYTES };
+
+static const char *const keys[STATS] = {"a", "b", "c", "d", "e", "f", "g", "h"};
+
+/* Counts the allocations that can hold a medium value, and the most that have existed at once. */
+static struct {
+    void *live[4 * STATS];
+    size_t count, peak;
+} large;
+
+static void *counting_allocate(size_t size, void *arg)
+{
+    void *memory = fake_allocate(size, arg);
+    if (size >= MEDIUM_BYTES) {
+        assert_true(large.count < KHO_COUNT_OF(large.live));
+        large.live[large.count++] = memory;
+        large.peak = kho_max(large.peak, large.count);
+    }
+    return memory;
+}
+
+static void counting_release(void *memory, void *arg)
+{
+    for (size_t i = 0; i < large.count; i++)
+        if (large.live[i] == memory)
+            large.live[i] = large.live[--large.count];
+    fake_release(memory, arg);
+}
+
+/* Returns a cluster in which node 0 has every key, node 1 has none, and node 2 is down. */
+static struct fake_cluster *open_disagreeing(size_t value_len)
+{
+    struct fake_cluster *cluster = fake_create();
+    struct client_options options = fake_options(cluster);
+    options.heap.allocate = counting_allocate;
+    options.heap.release = counting_release;
+    assert_int_equal(client_create(&options, 42, cluster->now, &cluster->client), 0);
+    fake_call(cluster, CLIENT_GET, "absent", NULL);
+    fake_node_down(cluster, 2);
+
+    char *value = calloc(value_len + 1, 1);
+    memset(value, 'v', value_len);
+    for (size_t i = 0; i < STATS; i++)
+        fake_put_on_node(cluster, 0, keys[i], value, 1);
+    free(value);
+
+    cluster->nodes[0].delay_ns = cluster->nodes[1].delay_ns = CLIENT_MS_NS;
+    large.peak = 0;
+    return cluster;
+}
+
+static void await_length(struct fake_cluster *cluster, struct fake_done *stat, size_t value_len)
+{
+    fake_run(cluster, 5000, stat);
+    assert_true(stat->completed);
+    assert_int_equal(stat->first.status, 0);
+    assert_int_equal(stat->first.value_len, value_len);
+}
+
+/* The client holds one large value at a time, whether the stats are of one key or of many. */
+static void test_large_values_take_turns(void **state)
+{
+    (void)state;
+    for (size_t key_count = 1; key_count <= STATS; key_count *= 2) {
+        struct fake_cluster *cluster = open_disagreeing(LARGE_BYTES);
+        struct fake_done stats[STATS];
+        for (size_t i = 0; i < STATS; i++)
+            fake_submit(cluster, CLIENT_STAT, "people", keys[i % key_count], NULL, NULL, 0,
+                        &stats[i]);
+
+        for (size_t i = 0; i < STATS; i++)
+            await_length(cluster, &stats[i], LARGE_BYTES);
+        assert_int_equal(large.peak, 1);
+        assert_int_equal(cluster->client->observed.cas_rewrites, key_count);
+        fake_destroy(cluster);
+    }
+}
+
+/* A batch frees each value after its rewrite. Beside the first one, it holds as many as fit. */
+static void test_batch_stays_within_the_budget(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = open_disagreeing(MEDIUM_BYTES);
+    struct fake_done batch = {0};
+    kho_call_id call;
+    struct kho_item items[STATS];
+    for (size_t i = 0; i < STATS; i++)
+        items[i] = (struct kho_item){.key = keys[i], .key_len = 1};
+
+    assert_int_equal(client_records(cluster->client, CLIENT_STAT, "people", items, STATS, 0, &batch,
+                                    cluster->now, &call),
+                     0);
+    await_length(cluster, &batch, MEDIUM_BYTES);
+    assert_int_equal(cluster->client->observed.cas_rewrites, STATS);
+    assert_int_equal(large.peak, 1 + 3);
+    fake_destroy(cluster);
+}
+
+static void stat_each_key(struct fake_cluster *cluster, struct fake_done *stats,
+                          kho_call_id *ret_calls)
+{
+    for (size_t i = 0; i < STATS; i++)
+        ret_calls[i] =
+            fake_submit(cluster, CLIENT_STAT, "people", keys[i], NULL, NULL, 0, &stats[i]);
+}
+
+/* The rewrites of small values do not wait for each other. */
+static void test_small_values_do_not_wait(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = open_disagreeing(100);
+    struct fake_done stats[STATS];
+    kho_call_id calls[STATS];
+
+    cluster->nodes[1].ignore = true; /* so no rewrite ends */
+    stat_each_key(cluster, stats, calls);
+    fake_run(cluster, 300, NULL);
+    assert_false(stats[0].completed);
+    assert_int_equal(cluster->client->observed.cas_rewrites, STATS);
+    fake_destroy(cluster);
+}
+
+/* Returns the index of the only key whose stat is not waiting for the budget. */
+static size_t find_holder(const struct fake_cluster *cluster)
+{
+    unsigned others = (1u << STATS) - 1;
+    QUEUE_FOREACH (link, &cluster->client->rewrite_budget.waiters)
+        others &= ~(1u << (KHO_CONTAINER_OF(link, struct key_op, link)->record.key[0] - 'a'));
+
+    assert_int_equal(__builtin_popcount(others), 1);
+    return (size_t)__builtin_ctz(others);
+}
+
+/* If the stat with the reservation and a waiting one are cancelled, the others still succeed. */
+static void test_cancelled_stats_block_no_others(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = open_disagreeing(LARGE_BYTES);
+    struct fake_done stats[STATS];
+    kho_call_id calls[STATS];
+
+    stat_each_key(cluster, stats, calls);
+    while (queue_empty(&cluster->client->rewrite_budget.waiters)) {
+        assert_false(stats[0].completed);
+        fake_run(cluster, 1, NULL);
+    }
+
+    const size_t holder = find_holder(cluster), waiter = (holder + 1) % STATS;
+    client_cancel(cluster->client, calls[waiter], cluster->now);
+    client_cancel(cluster->client, calls[holder], cluster->now);
+
+    for (size_t i = 0; i < STATS; i++)
+        if (i != holder && i != waiter)
+            await_length(cluster, &stats[i], LARGE_BYTES);
+    assert_non_null(strstr(stats[waiter].first_detail, "rewrite"));
+    assert_int_equal(cluster->client->rewrite_budget.used_bytes, 0);
+    fake_destroy(cluster);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_large_values_take_turns),
+        cmocka_unit_test(test_batch_stays_within_the_budget),
+        cmocka_unit_test(test_small_values_do_not_wait),
+        cmocka_unit_test(test_cancelled_stats_block_no_others),
+    };
+    return cmocka_run_group_tests_name("rewrite_budget", tests, NULL, NULL);
+}
