@@ -128,9 +128,9 @@ static void transition_to_starting(struct client *client, struct key_op *key_op,
     KHO_ASSERT(key_op->replica_count > 0);
     transition(client, key_op, KEY_OP_STARTING);
 
-    /* Each attempt fetches the record again, so the copies would add up. */
-    if (key_op->reserved_bytes != 0)
-        rewrite_budget_free_values(client, key_op);
+    /* A reservation serves one attempt at a rewrite, because the next may find a longer value. */
+    if (key_op->reserved_bytes != 0 && key_op->want_value)
+        rewrite_budget_release(client, key_op);
 
     if (!kv_call_is_write(key_op->call) || key_op_needs_verdict(key_op) ||
         writer_of(key_op)->must_read) {

@@ -5,8 +5,8 @@
 
 #include "client/lib/kv/state/key_queue.h"
 
-/* The client's own stats, such as those of a catch-up, are made in order to rewrite. A look-up has
- * a limit of its own, and returns a part of its value. */
+/* Some stats need their values until the call ends: the client's own may pass them to their owner,
+ * and a look-up, which has a limit of its own, returns a part of them. */
 static bool needs_reservation(const struct key_op *key_op)
 {
     const struct kv_call *call = key_op->call;
@@ -40,17 +40,15 @@ void rewrite_budget_wait(struct client *client, struct key_op *key_op)
     queue_push(&budget->waiters, &key_op->link);
 }
 
-void rewrite_budget_free_values(struct client *client, struct key_op *key_op)
-{
-    KHO_ASSERT(key_op->reserved_bytes != 0);
-    arena_release(client, &key_op->own_values);
-    key_op->record.value = key_op->raw = NULL;
-}
-
 void rewrite_budget_release(struct client *client, struct key_op *key_op)
 {
     struct rewrite_budget *budget = &client->rewrite_budget;
-    rewrite_budget_free_values(client, key_op);
+    KHO_ASSERT(key_op->reserved_bytes != 0);
+
+    arena_release(client, &key_op->own_values);
+    key_op->record.value = key_op->raw = NULL;
+    key_op->want_value = false;
+
     budget->used_bytes -= key_op->reserved_bytes;
     key_op->reserved_bytes = 0;
 

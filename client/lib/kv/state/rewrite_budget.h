@@ -5,7 +5,7 @@
  * length first, and frees the value as soon as it has its result, even within a batch.
  *
  * A stat that finds the budget unused may fetch a value of any length. The values of all others
- * share REWRITE_BUDGET_BYTES. */
+ * share REWRITE_BUDGET_BYTES. The further copy of a hedged read is not counted. */
 #ifndef KHO_CLIENT_LIB_KV_STATE_REWRITE_BUDGET_H
 #define KHO_CLIENT_LIB_KV_STATE_REWRITE_BUDGET_H
 
@@ -19,9 +19,8 @@ bool rewrite_budget_reserve(struct client *client, struct key_op *key_op, uint32
 /* Makes a queued key op wait until its record fits. It leaves its key queue, and later becomes
  * ready with a reservation. */
 void rewrite_budget_wait(struct client *client, struct key_op *key_op);
-/* Frees the values of a key op that has a reservation. No replica op may still use them. */
-void rewrite_budget_free_values(struct client *client, struct key_op *key_op);
-/* Does the same, and passes the key op's reservation on to those that have waited longest. */
+/* Frees the values of a key op that has a reservation, and passes that on to the key ops that have
+ * waited longest. No replica op may still use the values. The key op reads only headers again. */
 void rewrite_budget_release(struct client *client, struct key_op *key_op);
 
 #endif

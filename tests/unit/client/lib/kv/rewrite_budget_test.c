@@ -32,6 +32,15 @@ static void counting_release(void *memory, void *arg)
     fake_release(memory, arg);
 }
 
+static void put_on_first_node(struct fake_cluster *cluster, const char *key, size_t value_len,
+                              uint64_t counter)
+{
+    char *value = calloc(value_len + 1, 1);
+    memset(value, 'v', value_len);
+    fake_put_on_node(cluster, 0, key, value, counter);
+    free(value);
+}
+
 /* Returns a cluster in which node 0 has every key, node 1 has none, and node 2 is down. */
 static struct fake_cluster *open_disagreeing(size_t value_len)
 {
@@ -43,11 +52,8 @@ static struct fake_cluster *open_disagreeing(size_t value_len)
     fake_call(cluster, CLIENT_GET, "absent", NULL);
     fake_node_down(cluster, 2);
 
-    char *value = calloc(value_len + 1, 1);
-    memset(value, 'v', value_len);
     for (size_t i = 0; i < STATS; i++)
-        fake_put_on_node(cluster, 0, keys[i], value, 1);
-    free(value);
+        put_on_first_node(cluster, keys[i], value_len, 1);
 
     cluster->nodes[0].delay_ns = cluster->nodes[1].delay_ns = CLIENT_MS_NS;
     large.peak = 0;
@@ -125,6 +131,27 @@ static void test_small_values_do_not_wait(void **state)
     fake_destroy(cluster);
 }
 
+/* Stats that have reserved room for a small value do not fetch the large one that replaces it while
+ * they wait for their key. */
+static void test_grown_value_needs_a_new_reservation(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = open_disagreeing(100);
+    struct fake_done stats[STATS];
+    for (size_t i = 0; i < STATS; i++)
+        fake_submit(cluster, CLIENT_STAT, "people", keys[0], NULL, NULL, 0, &stats[i]);
+    while (cluster->client->observed.cas_rewrites == 0) {
+        assert_false(stats[0].completed);
+        fake_run(cluster, 1, NULL);
+    }
+
+    put_on_first_node(cluster, keys[0], LARGE_BYTES, UINT64_C(1) << 62);
+    fake_run(cluster, 60000, NULL);
+    assert_int_equal(large.peak, 1);
+    assert_int_equal(cluster->client->rewrite_budget.used_bytes, 0);
+    fake_destroy(cluster);
+}
+
 /* Returns the index of the only key whose stat is not waiting for the budget. */
 static size_t find_holder(const struct fake_cluster *cluster)
 {
@@ -168,6 +195,7 @@ int main(void)
         cmocka_unit_test(test_large_values_take_turns),
         cmocka_unit_test(test_batch_stays_within_the_budget),
         cmocka_unit_test(test_small_values_do_not_wait),
+        cmocka_unit_test(test_grown_value_needs_a_new_reservation),
         cmocka_unit_test(test_cancelled_stats_block_no_others),
     };
     return cmocka_run_group_tests_name("rewrite_budget", tests, NULL, NULL);
