@@ -87,7 +87,8 @@ struct key_queue_table {
 
 /* The memory that stats have reserved for rewrites, and those that wait (rewrite_budget.h). */
 struct rewrite_budget {
-    uint64_t used_bytes;
+    const struct key_op *unlimited; /* the stat that may fetch a value of any length, or NULL */
+    uint64_t shared_bytes;          /* the sum of the other stats' reservations */
     struct queue waiters;
 };
 

@@ -16,24 +16,38 @@ static bool needs_reservation(const struct key_op *key_op)
 bool rewrite_budget_reserve(struct client *client, struct key_op *key_op, uint32_t len)
 {
     struct rewrite_budget *budget = &client->rewrite_budget;
-    if (!needs_reservation(key_op) || key_op->reserved_bytes != 0)
+    uint32_t bytes = (uint32_t)kho_max(len, 1); /* because 0 means no reservation */
+    bool is_fetching = key_op->want_value;
+    if (!needs_reservation(key_op) || is_fetching || key_op->reserved_bytes >= bytes)
         return true;
 
-    /* The first value counts as one byte, so that the largest fits, and blocks no small ones. */
-    uint64_t bytes = budget->used_bytes == 0 ? 1 : kho_max(len, 1);
-    if (budget->used_bytes + bytes > REWRITE_BUDGET_BYTES)
+    /* The new reservation replaces a smaller one, which the key op may have got while it waited. */
+    uint64_t others_bytes = budget->shared_bytes - key_op->reserved_bytes;
+
+    if (budget->unlimited == NULL) {
+        budget->unlimited = key_op;
+        budget->shared_bytes = others_bytes;
+        key_op->reserved_bytes = UINT32_MAX;
+        return true;
+    }
+
+    if (others_bytes + bytes > REWRITE_BUDGET_BYTES)
         return false;
 
-    key_op->reserved_bytes = (uint32_t)bytes;
-    budget->used_bytes += bytes;
+    budget->shared_bytes = others_bytes + bytes;
+    key_op->reserved_bytes = bytes;
     return true;
 }
 
 void rewrite_budget_wait(struct client *client, struct key_op *key_op)
 {
     struct rewrite_budget *budget = &client->rewrite_budget;
-    KHO_ASSERT(key_op->state == KEY_OP_QUEUED && key_op->reserved_bytes == 0);
-    KHO_ASSERT(budget->used_bytes > 0);
+    KHO_ASSERT(key_op->state == KEY_OP_QUEUED);
+    KHO_ASSERT(budget->unlimited != NULL && budget->unlimited != key_op);
+
+    /* The value has outgrown the reservation, which others can use meanwhile. */
+    if (key_op->reserved_bytes != 0)
+        rewrite_budget_release(client, key_op);
 
     /* Otherwise a key op with a reservation could wait for this key, and neither would end. */
     key_queue_leave(client, key_op);
@@ -49,9 +63,13 @@ void rewrite_budget_release(struct client *client, struct key_op *key_op)
     key_op->record.value = key_op->raw = NULL;
     key_op->want_value = false;
 
-    budget->used_bytes -= key_op->reserved_bytes;
+    if (budget->unlimited == key_op)
+        budget->unlimited = NULL;
+    else
+        budget->shared_bytes -= key_op->reserved_bytes;
     key_op->reserved_bytes = 0;
 
+    /* The waiters reserve here, so that no later stat can take the unlimited reservation first. */
     while (!queue_empty(&budget->waiters)) {
         struct key_op *next = KHO_CONTAINER_OF(budget->waiters.next, struct key_op, link);
         if (!rewrite_budget_reserve(client, next, next->record.raw_len))

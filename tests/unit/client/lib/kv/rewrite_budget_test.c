@@ -3,20 +3,24 @@
 #include "client/lib/kv/state/rewrite_budget.h"
 #include "tests/lib/client/fake_cluster.h"
 
-enum { STATS = 8, MEDIUM_BYTES = REWRITE_BUDGET_BYTES / 3, LARGE_BYTES = REWRITE_BUDGET_BYTES };
+enum {
+    STATS = 8,
+    MEDIUM_BYTES = REWRITE_BUDGET_BYTES / 3,
+    LARGE_BYTES = REWRITE_BUDGET_BYTES + 1, /* only the unlimited reservation has room for it */
+};
 
 static const char *const keys[STATS] = {"a", "b", "c", "d", "e", "f", "g", "h"};
 
-/* Counts the allocations that can hold a medium value, and the most that have existed at once. */
+/* Counts the allocations of at least `min_bytes`, and the most that have existed at once. */
 static struct {
     void *live[4 * STATS];
-    size_t count, peak;
+    size_t min_bytes, count, peak;
 } large;
 
 static void *counting_allocate(size_t size, void *arg)
 {
     void *memory = fake_allocate(size, arg);
-    if (size >= MEDIUM_BYTES) {
+    if (size >= large.min_bytes) {
         assert_true(large.count < KHO_COUNT_OF(large.live));
         large.live[large.count++] = memory;
         large.peak = kho_max(large.peak, large.count);
@@ -46,6 +50,7 @@ static struct fake_cluster *open_disagreeing(size_t value_len)
 {
     struct fake_cluster *cluster = fake_create();
     struct client_options options = fake_options(cluster);
+    large.min_bytes = MEDIUM_BYTES;
     options.heap.allocate = counting_allocate;
     options.heap.release = counting_release;
     assert_int_equal(client_create(&options, 42, cluster->now, &cluster->client), 0);
@@ -66,6 +71,12 @@ static void await_length(struct fake_cluster *cluster, struct fake_done *stat, s
     assert_true(stat->completed);
     assert_int_equal(stat->first.status, 0);
     assert_int_equal(stat->first.value_len, value_len);
+}
+
+static void assert_budget_is_unused(const struct fake_cluster *cluster)
+{
+    assert_null(cluster->client->rewrite_budget.unlimited);
+    assert_int_equal(cluster->client->rewrite_budget.shared_bytes, 0);
 }
 
 /* The client holds one large value at a time, whether the stats are of one key or of many. */
@@ -148,7 +159,74 @@ static void test_grown_value_needs_a_new_reservation(void **state)
     put_on_first_node(cluster, keys[0], LARGE_BYTES, UINT64_C(1) << 62);
     fake_run(cluster, 60000, NULL);
     assert_int_equal(large.peak, 1);
-    assert_int_equal(cluster->client->rewrite_budget.used_bytes, 0);
+    assert_budget_is_unused(cluster);
+    fake_destroy(cluster);
+}
+
+/* Runs until a stat waits for the budget. The call that reports to `running` must not end first. */
+static void await_waiters(struct fake_cluster *cluster, const struct fake_done *running)
+{
+    while (queue_empty(&cluster->client->rewrite_budget.waiters)) {
+        assert_false(running->completed);
+        fake_run(cluster, 1, NULL);
+    }
+}
+
+/* The same holds for stats whose values grow while they wait for the budget. */
+static void test_grown_value_of_a_waiter_needs_a_new_reservation(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = open_disagreeing(MEDIUM_BYTES);
+    struct fake_done stats[STATS];
+    kho_call_id calls[STATS];
+
+    large.min_bytes = LARGE_BYTES;
+    stat_each_key(cluster, stats, calls);
+    await_waiters(cluster, &stats[0]);
+
+    size_t grown = 0;
+    QUEUE_FOREACH (link, &cluster->client->rewrite_budget.waiters) {
+        const struct key_op *waiter = KHO_CONTAINER_OF(link, struct key_op, link);
+        put_on_first_node(cluster, keys[waiter->record.key[0] - 'a'], LARGE_BYTES, 2);
+        grown++;
+    }
+    assert_int_equal(grown, STATS - (1 + 3));
+
+    for (size_t i = 0; i < STATS; i++) {
+        fake_run(cluster, 5000, &stats[i]);
+        assert_true(stats[i].completed);
+        assert_int_equal(stats[i].first.status, 0);
+    }
+    assert_int_equal(large.peak, 1);
+    assert_budget_is_unused(cluster);
+    fake_destroy(cluster);
+}
+
+/* A large value gets its turn, although the rewrites of small ones overlap without a break. */
+static void test_small_values_do_not_starve_a_large_one(void **state)
+{
+    (void)state;
+    enum { SMALL_STATS = 50, EARLIER_STATS = 10 };
+    struct fake_cluster *cluster = open_disagreeing(LARGE_BYTES);
+    struct fake_done large_stat, small_stats[SMALL_STATS];
+    char small_keys[SMALL_STATS][16];
+
+    /* A stat begins every millisecond, and its rewrite takes several round trips of that length. */
+    for (int i = 0; i < SMALL_STATS; i++) {
+        if (i == EARLIER_STATS)
+            fake_submit(cluster, CLIENT_STAT, "people", keys[0], NULL, NULL, 0, &large_stat);
+
+        snprintf(small_keys[i], sizeof small_keys[i], "small %d", i);
+        put_on_first_node(cluster, small_keys[i], 100, 1);
+        fake_submit(cluster, CLIENT_STAT, "people", small_keys[i], NULL, NULL, 0, &small_stats[i]);
+        fake_run(cluster, 1, NULL);
+    }
+
+    assert_true(large_stat.completed);
+    await_length(cluster, &large_stat, LARGE_BYTES);
+    for (int i = 0; i < SMALL_STATS; i++)
+        await_length(cluster, &small_stats[i], 100);
+    assert_budget_is_unused(cluster);
     fake_destroy(cluster);
 }
 
@@ -172,10 +250,7 @@ static void test_cancelled_stats_block_no_others(void **state)
     kho_call_id calls[STATS];
 
     stat_each_key(cluster, stats, calls);
-    while (queue_empty(&cluster->client->rewrite_budget.waiters)) {
-        assert_false(stats[0].completed);
-        fake_run(cluster, 1, NULL);
-    }
+    await_waiters(cluster, &stats[0]);
 
     const size_t holder = find_holder(cluster), waiter = (holder + 1) % STATS;
     client_cancel(cluster->client, calls[waiter], cluster->now);
@@ -185,7 +260,7 @@ static void test_cancelled_stats_block_no_others(void **state)
         if (i != holder && i != waiter)
             await_length(cluster, &stats[i], LARGE_BYTES);
     assert_non_null(strstr(stats[waiter].first_detail, "rewrite"));
-    assert_int_equal(cluster->client->rewrite_budget.used_bytes, 0);
+    assert_budget_is_unused(cluster);
     fake_destroy(cluster);
 }
 
@@ -196,6 +271,8 @@ int main(void)
         cmocka_unit_test(test_batch_stays_within_the_budget),
         cmocka_unit_test(test_small_values_do_not_wait),
         cmocka_unit_test(test_grown_value_needs_a_new_reservation),
+        cmocka_unit_test(test_grown_value_of_a_waiter_needs_a_new_reservation),
+        cmocka_unit_test(test_small_values_do_not_starve_a_large_one),
         cmocka_unit_test(test_cancelled_stats_block_no_others),
     };
     return cmocka_run_group_tests_name("rewrite_budget", tests, NULL, NULL);
