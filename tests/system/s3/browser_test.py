@@ -191,9 +191,10 @@ def nginx(gateway):
 def test_recipe_for_uploads_through_nginx(nginx, monkeypatch):
     (endpoint, context), scan, pdf = nginx, os.urandom(3 << 20), {"Content-Type": "application/pdf"}
     session = boto3.session.Session(ACCESS_KEY, SECRET, region_name="us-east-1")
-    monkeypatch.setattr(boto3, "client", lambda name, config: session.client(name, endpoint_url=endpoint, config=config))
+    monkeypatch.setattr(boto3, "client", session.client)
     guide = {"boto3": boto3, "botocore": botocore, "name": "42//hồ sơ+1.pdf", "size": len(scan)}
-    exec(blocks("s3.md", "Serve browsers")[0], guide)
+    exec(blocks("s3.md", "Serve browsers")[0].replace("https://s3.example.org:7790", endpoint), guide)
+    assert guide["url"].startswith(endpoint), "a browser would send the file elsewhere"
     for status, method, headers, body in ((200, "OPTIONS", PREFLIGHT, None), (403, "PUT", pdf, scan + b"more"),
                                           (403, "PUT", {"Content-Type": "text/html"}, scan),
                                           (200, "PUT", {**pdf, "If-None-Match": "*"}, scan)):
