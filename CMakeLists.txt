@@ -75,10 +75,15 @@ set(CMAKE_REQUIRED_LIBRARIES PkgConfig::XXHASH)
 check_symbol_exists(XXH3_64bits_dispatch xxh_x86dispatch.h KHO_XXH_DISPATCH)
 unset(CMAKE_REQUIRED_LIBRARIES)
 
+# Unlike -Werror, this launcher leaves the compiler's options unchanged, so ccache can reuse its objects.
+if(KHO_WERROR)
+  list(PREPEND CMAKE_C_COMPILER_LAUNCHER ${PROJECT_SOURCE_DIR}/node/dist/fail-on-warning)
+endif()
+
 # kho_flags has the compiler options for all of kho. kho_flags_plain omits the instrumentation.
 add_library(kho_flags_plain INTERFACE)
 target_compile_options(kho_flags_plain INTERFACE
-  -Wall -Wextra $<$<BOOL:${KHO_WERROR}>:-Werror> -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wpointer-arith
+  -Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wpointer-arith
   -Wcast-align -Wwrite-strings -Wformat=2 -Wundef -Wvla -fno-common -fstack-protector-strong)
 # With type-based alias analysis, link-time optimisation and a profile, gcc 12 assumes that
 # queue_pop() leaves the head of the queue unchanged, and compiles a correct loop to an endless one.

@@ -1,9 +1,9 @@
 # Shell functions for the scripts that build kho. Sourced, not run.
 # shellcheck shell=bash
 
-# Build directories with the same options can share ccache's objects.
+# Build directories with the same options share ccache's objects, whatever the locale of their builds.
 # In depend mode, a miss does not run the preprocessor a second time.
-export CCACHE_NOHASHDIR=1 CCACHE_DEPEND=1
+export CCACHE_NOHASHDIR=1 CCACHE_SLOPPINESS=locale CCACHE_DEPEND=1
 
 # Prints how many compilers or tests may run at once: one per core, if each gets 1 GiB. A container
 # sees all cores and all memory of its host, so the limits of its cgroup and their parents count too.
@@ -29,7 +29,12 @@ job_count() {
 # Configures and builds kho, with ccache if that is installed. TARGETS may be "" for all.
 #   build_verbosely DIRECTORY TARGETS CMAKE-OPTIONS…
 build_verbosely() {
-    cmake -S "$KHO_ROOT" -B "$1" -G Ninja -DCMAKE_C_COMPILER_LAUNCHER="$(command -v ccache)" "${@:3}" &&
+    # With relative paths, a copy of the tree can reuse the objects. If the path has a space, ccache
+    # leaves the dependencies absolute, so other trees must not share them.
+    [[ $KHO_ROOT = *\ * ]] || local -x CCACHE_BASEDIR=$KHO_ROOT
+
+    # CMake cannot change the generator of a directory. Unlike -G, the variable applies only to a new one.
+    CMAKE_GENERATOR=Ninja cmake -S "$KHO_ROOT" -B "$1" -DCMAKE_C_COMPILER_LAUNCHER="$(command -v ccache)" "${@:3}" &&
         cmake --build "$1" --parallel "$(job_count)" ${2:+--target $2}
 }
 
