@@ -131,11 +131,6 @@ bool failure_is(enum failure_point point)
     return class != NULL && class->point == point;
 }
 
-bool failure_is_forever(void)
-{
-    return forever;
-}
-
 int failure_owner(int of)
 {
     int before = owner;

@@ -74,9 +74,6 @@ void failure_end(void);
 /* Returns true if this run injects failures at `point`. A story may skip what they cannot
  * affect. */
 bool failure_is(enum failure_point point);
-/* Returns true if this run is in the "forever" mode, in which all chances from the N-th on fail
- * until failure_end(). */
-bool failure_is_forever(void);
 /* Reports a violated invariant and exits the process. */
 _Noreturn void failure_violation(const char *format, ...) __attribute__((format(printf, 1, 2)));
 /* Checks that `status` is one that a caller may receive: 0, a negative errno, or one of kho's error

@@ -161,22 +161,6 @@ bool damage_garbage_after_log(struct sim *sim, struct vdisk *disk, uint64_t gap_
     return done;
 }
 
-bool damage_tear_log_end(struct sim *sim, struct vdisk *disk, size_t len)
-{
-    struct file_name name;
-    uint64_t end;
-    if (!damage_find_log_end(disk, &name, &end) || len > end)
-        return false;
-    uint8_t *zeros = calloc(1, len > 0 ? len : 1);
-    KHO_ASSERT(zeros != NULL);
-    bool done = vdisk_poke(disk, name, end - len, zeros, len);
-    free(zeros);
-    sim_trace(sim, "damage: the last %zu bytes of segment %llu, up to %llu, are zeros", len,
-              (unsigned long long)name.id, (unsigned long long)end);
-    sim_fault(sim, SIM_FAULT_torn_512);
-    return done;
-}
-
 /* --- Zeros, and files that shrink or vanish --------------------------------------------------- */
 
 static bool zero_range(struct sim *sim, struct vdisk *disk, struct file_name name, uint64_t from,

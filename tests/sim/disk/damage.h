@@ -24,8 +24,6 @@ bool damage_corrupt_bytes(struct sim *sim, struct vdisk *disk, const void *bytes
 /* Writes `len` random bytes beyond the end of the log, into the newest non-empty segment. Their
  * offset is the end of the used part, rounded up to a multiple of 4,096, plus `gap_bytes`. */
 bool damage_garbage_after_log(struct sim *sim, struct vdisk *disk, uint64_t gap_bytes, size_t len);
-/* Zeroes the last `len` used bytes of the newest non-empty segment, as a torn write would. */
-bool damage_tear_log_end(struct sim *sim, struct vdisk *disk, size_t len);
 /* Zeroes a random range of the file's used part. The range is the whole used part, its end or a
  * range in its middle, and is usually aligned to sectors. */
 bool damage_zero(struct sim *sim, struct kho_random *rng, struct vdisk *disk,

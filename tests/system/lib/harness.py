@@ -494,11 +494,6 @@ class Cluster(Access):
         return [os.path.join(directory, file) for file in sorted(os.listdir(directory))
                 if re.fullmatch(r"segment-[0-9a-f]{16}", file)]
 
-    def check_sanitizer_logs(self):
-        for name in self.names:
-            text = self.log(name)
-            check(not has_sanitizer_report(text), "a sanitizer reported an error in node " + name)
-
     def end(self):
         """Terminates all nodes, including those that are paused by SIGSTOP."""
         try:
