@@ -10,6 +10,22 @@ kho-bench - measure the throughput and latency of kho
 # COMMANDS
 
 @commands
+# RESULTS
+
+Rates count only the records that succeeded, and latencies omit the calls that failed. Failures are
+reported beside them.
+
+Every value that is read is compared. In *put*, *append* and *mixed*, each client also keeps a sample of
+up to 16,384 acknowledged writes from the whole run, and reads it back at the end. The run fails if
+a read shows that one of them was lost. The check cannot see the loss of a write outside the sample,
+or of one that was overwritten before it was read. Several runs may share a collection with
+*--loaded*, but each checks only its own writes.
+
+# SIGNALS
+
+SIGINT, SIGTERM and SIGHUP stop a run, which then reports what it has measured so far and exits with 1.
+The calls in flight and the read-back get up to 10 seconds.
+
 # ENVIRONMENT
 
 *KHO_CLUSTER*

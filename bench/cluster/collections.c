@@ -102,6 +102,7 @@ static int check_capacity(struct collections *collections, struct connection *co
                                          "and try again"))
         return -1;
     warn_if_degraded(collections, &stats);
+    collections->facts.nodes = stats;
     collections->initial = capacity_of(&stats);
     if (collections->existing)
         return 0;
@@ -137,6 +138,39 @@ static int check_loaded(const struct collections *collections, struct connection
     return fail("--loaded expects %llu records in '%s', but it holds %llu; pass the same --records "
                 "as in the run that loaded it",
                 (unsigned long long)collections->records, name, (unsigned long long)found.records);
+}
+
+/* Completes collections->facts from the map, in which the collections exist by now. */
+static int facts_read(struct collections *collections, struct connection *connection)
+{
+    struct cluster_facts *facts = &collections->facts;
+    const char *name = collections->names[0];
+    const struct kho_collection_info *info = connection_collection(connection, name);
+    if (info == NULL)
+        return report_error(name, KHO_ENOCOLLECTION);
+    facts->replicas = info->replicas;
+    facts->audited = collections->certs != NULL && !info->unaudited;
+    if (collections->audit && !facts->audited)
+        return fail("--audit does not change the existing collection '%s', which is not audited; "
+                    "run 'kho collection set %s --audit on', or omit --audit",
+                    name, name);
+
+    const void *bytes;
+    size_t len;
+    struct kho_map map;
+    int error = kho_map_export(connection->client, &bytes, &len);
+    if (error == 0)
+        error = kho_map_decode(bytes, len, &map);
+    if (error != 0)
+        return report_error("cannot read the cluster map", error);
+
+    facts->partitions = map.partitions;
+    for (uint32_t i = 0; i < map.node_count; i++) {
+        struct kho_map_node node;
+        kho_map_node(&map, i, &node);
+        facts->shards += node.shards;
+    }
+    return 0;
 }
 
 static int grant(struct connection *connection, const char *service, const char *name)
@@ -191,6 +225,8 @@ int collections_prepare(struct collections *collections)
         error = check_loaded(collections, connection);
     if (error == 0)
         error = create_all(collections, connection);
+    if (error == 0)
+        error = facts_read(collections, connection);
     connection_close(connection);
     return error;
 }

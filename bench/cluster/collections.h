@@ -22,6 +22,15 @@ struct capacity {
     double disk_bytes, index_bytes;
 };
 
+/* What collections_prepare() has found out about the cluster. */
+struct cluster_facts {
+    size_t shards; /* of all nodes together */
+    unsigned partitions;
+    unsigned replicas;       /* of the benchmark's collections */
+    bool audited;            /* Accesses to those collections are logged. */
+    struct node_stats nodes; /* before the first write */
+};
+
 struct collections {
     const char *seeds;        /* the cluster's addresses; borrowed */
     const char *certs;        /* an admin's certificate directory, or NULL; borrowed */
@@ -30,7 +39,7 @@ struct collections {
     const char *const *names; /* collection names, starting with COLLECTIONS_PREFIX; borrowed */
     size_t count;
     bool zstd;  /* compaction uses Zstandard instead of LZ4 */
-    bool audit; /* audit the collections, which can fill the audit logs of a real cluster */
+    bool audit; /* Audit the collections. An existing one must be audited already. */
     /* Set for the option --loaded, which reuses one collection into which an earlier run has put
      * `records` records. That collection is neither created nor dropped. */
     bool existing;
@@ -42,7 +51,8 @@ struct collections {
 
     size_t created;          /* how many of the first `names` this run has created */
     struct capacity initial; /* the free capacity before the first write */
-    bool warned;             /* A warning about an unresponsive node has been printed. */
+    struct cluster_facts facts;
+    bool warned; /* A warning about an unresponsive node has been printed. */
 };
 
 /* Checks that the names are free (or, with `existing`, that they exist) and that the records take

@@ -3,6 +3,7 @@
 #include "bench/cluster/node_stats.h"
 
 #include <stdio.h>
+#include <string.h>
 
 #include "bench/util/message.h"
 #include "client/ops/cluster/node_conditions.h"
@@ -29,6 +30,11 @@ static void node_add(struct node_stats *sum, const struct kho_node_status *node)
     ADD(compaction_read_bytes);
 #undef ADD
     sum->responded++;
+
+    if (node->version != NULL && sum->version[0] == '\0')
+        snprintf(sum->version, sizeof sum->version, "%s", node->version);
+    else if (node->version != NULL && strcmp(node->version, sum->version) != 0)
+        snprintf(sum->other_version, sizeof sum->other_version, "%s", node->version);
 }
 
 static void on_status(struct kho *client, int status, const struct kho_node_status *nodes,

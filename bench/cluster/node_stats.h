@@ -9,6 +9,9 @@ struct node_stats {
     /* Every node has responded. Only then can the totals be compared with another reading. */
     bool complete;
     char failed_name[64]; /* the first node that has not responded, or empty */
+    /* The version of kho-node on the first node that has reported one, or empty. `other_version` is
+     * one that differs from it, as during an upgrade, or empty. */
+    char version[32], other_version[32];
     /* Each member is the sum of the statistic that has its name. */
     double records, segments, segment_bytes, index_bytes, memory_max, disk_free, resident_bytes;
     double cpu_us, reads, disk_reads, compacted_segments, compaction_read_bytes;

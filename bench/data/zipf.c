@@ -1,11 +1,12 @@
 /* zipf.c: inverts the cumulative distribution function, exactly for the first two ranks and
- * approximately for the others. Only the normalising sum needs a pass over all ranks. For ten
- * billion ranks, it is a constant taken from YCSB. */
+ * approximately for the others. The normalising sum is exact for the first ranks, and an integral
+ * for the others. For ten billion ranks, it is a constant taken from YCSB. */
 #include "bench/data/zipf.h"
 
 #include <math.h>
 
 #define THETA           0.99
+#define SUMMED_RANKS    65536 /* beyond these, the error of the integral is below 10^-10 */
 #define SCRAMBLED_RANKS UINT64_C(10000000000)
 #define SCRAMBLED_SUM   26.46902820178302
 
@@ -24,8 +25,14 @@ void zipf_init(struct zipf *zipf, uint64_t count)
 
 void zipf_grow(struct zipf *zipf, uint64_t count)
 {
-    while (zipf->count < count)
+    while (zipf->count < count && zipf->count < SUMMED_RANKS)
         zipf->sum += 1 / pow((double)++zipf->count, THETA);
+
+    if (zipf->count < count) {
+        double from = (double)zipf->count + 0.5, to = (double)count + 0.5;
+        zipf->sum += (pow(to, 1 - THETA) - pow(from, 1 - THETA)) / (1 - THETA);
+        zipf->count = count;
+    }
     derive_constants(zipf);
 }
 

@@ -15,9 +15,9 @@ struct zipf {
     double alpha, eta; /* constants of Gray's generator, derived from `count` and `sum` */
 };
 
-/* Prepares to draw from `count` ranks, at least 2. The running time is proportional to `count`. */
+/* Prepares to draw from `count` ranks, at least 2. The running time is bounded. */
 void zipf_init(struct zipf *zipf, uint64_t count);
-/* Raises the number of ranks to `count`. The running time is proportional to the increase. */
+/* Raises the number of ranks to `count`. */
 void zipf_grow(struct zipf *zipf, uint64_t count);
 uint64_t zipf_draw(const struct zipf *zipf, struct rng *rng);
 

@@ -42,12 +42,18 @@ bool driver_init(struct driver *d, const char *name)
     return true;
 }
 
+static const char *role_of(const struct driver_options *o)
+{
+    return o->secure ? "service" : o->certs != NULL ? "admin" : "off";
+}
+
 void driver_describe(struct driver *d)
 {
     const struct driver_options *o = &d->options;
     struct report *report = &d->report;
     const char *variable = args_environment("KHO_CLUSTER");
 
+    report_describe_start(report);
     if (o->cluster == NULL) {
         report_line(report, "Cluster", "%u new node%s on this machine", (unsigned)o->local,
                     o->local == 1 ? "" : "s");
@@ -60,13 +66,43 @@ void driver_describe(struct driver *d)
                         "KHO_CLUSTER names it. To load new nodes instead, pass --local 3.");
     }
 
-    const char *role = o->secure ? "service" : o->certs != NULL ? "admin" : NULL;
-    json_object_set_new(report->root, "security", json_string(role != NULL ? role : "off"));
-    json_object_set_new(report->root, "audit", json_boolean(o->audit));
-    if (role != NULL)
-        report_line(report, "Security", "TLS and encryption, with the role %s%s", role,
-                    o->audit ? "; each access is audited" : "");
+    json_object_set_new(report->root, "security", json_string(role_of(o)));
+    json_object_set_new(report->root, "audit", json_false()); /* until describe_facts() knows */
+}
+
+static const char *plural(size_t count)
+{
+    return count == 1 ? "" : "s";
+}
+
+/* Reports the cluster as it is. The options say nothing about the size of a running cluster, or
+ * about the audit setting of an existing collection. */
+static void describe_facts(struct driver *d)
+{
+    const struct cluster_facts *facts = &d->collections.facts;
+    const struct node_stats *nodes = &facts->nodes;
+    const bool mixed = nodes->other_version[0] != '\0';
+    struct report *report = &d->report;
+
+    json_object_set_new(report->root, "cluster",
+                        json_pack("{s:i, s:i, s:i, s:i, s:[s, s*]}", "nodes", (int)nodes->nodes,
+                                  "shards", (int)facts->shards, "partitions",
+                                  (int)facts->partitions, "replicas", (int)facts->replicas,
+                                  "versions", nodes->version, mixed ? nodes->other_version : NULL));
+    report_line(report, "Size",
+                "%zu node%s of kho %s%s%s, with %zu shard%s in all and %u replica%s", nodes->nodes,
+                plural(nodes->nodes), nodes->version, mixed ? " and " : "", nodes->other_version,
+                facts->shards, plural(facts->shards), facts->replicas, plural(facts->replicas));
+
+    json_object_set_new(report->root, "audit", json_boolean(facts->audited));
+    if (d->collections.certs == NULL)
+        report_line(report, "Security", "no TLS, encryption or audit");
+    else
+        report_line(report, "Security", "TLS and encryption, with the role %s; %s",
+                    role_of(&d->options),
+                    facts->audited ? "each access is audited" : "accesses are NOT audited");
     putchar('\n');
+    fflush(stdout); /* A process that is forked later must not print the line again. */
 }
 
 static int nodes_start(struct driver *d, uint64_t records, uint64_t cached_bytes)
@@ -99,6 +135,8 @@ bool driver_start(struct driver *d, struct collections collections, uint64_t rec
     if ((local && nodes_start(d, records, cached_bytes) != 0) ||
         collections_prepare(&d->collections) != 0)
         d->failures++;
+    else
+        describe_facts(d);
     return driver_running(d);
 }
 
@@ -143,6 +181,7 @@ int driver_finish(struct driver *d)
 {
     const struct driver_options *o = &d->options;
     d->failures += interrupt_report();
+    json_object_set_new(d->report.root, "interrupted", json_boolean(interrupt_requested()));
     connection_close(d->admin);
     if (o->cluster != NULL && collections_cleanup(&d->collections, o->keep) != 0)
         d->failures++;

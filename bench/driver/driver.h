@@ -27,11 +27,12 @@ struct driver {
 /* Checks that the report can be written, starts it, and catches signals. After a failure, do not
  * call driver_finish(). */
 bool driver_init(struct driver *driver, const char *name);
-/* States in the report which cluster the benchmark uses, and which role its clients have. */
+/* States in the report when the benchmark has started, and which cluster it uses. */
 void driver_describe(struct driver *driver);
 /* Starts local nodes, unless the options name a running cluster, and creates the collections. It
  * sets the members `seeds`, `certs`, `service` and `audit` of `collections` itself. `records` and
- * `cached_bytes` are passed to local_cluster_size_memory(). */
+ * `cached_bytes` are passed to local_cluster_size_memory(). It then ends the report's heading with
+ * the size and the security of the cluster that it has found. */
 bool driver_start(struct driver *driver, struct collections collections, uint64_t records,
                   uint64_t cached_bytes);
 /* driver_connect() opens a client for the load. driver_connect_admin() opens driver->admin, and

@@ -15,6 +15,14 @@
 
 #include <internal/base/base.h>
 
+/* An open loop waits at most this long for its next call, so that it notices an earlier end. */
+enum { WAIT_MAX_NS = 100000000 };
+
+static uint64_t end_of(const struct pipeline *p)
+{
+    return p->end_ns != NULL ? __atomic_load_n(p->end_ns, __ATOMIC_RELAXED) : UINT64_MAX;
+}
+
 void pipeline_add(struct pipeline *p, struct pipeline_call *call)
 {
     call->pipeline = p;
@@ -81,14 +89,15 @@ static void start(struct pipeline *p, uint64_t began_ns)
  * missed only if no slot was free, and not if the timer merely fired just after `end_ns`. */
 static void start_due(struct pipeline *p, uint64_t now_ns)
 {
-    while (!p->stopping && p->due_ns <= now_ns && p->due_ns < p->end_ns && p->idle != NULL) {
+    const uint64_t end_ns = end_of(p);
+    while (!p->stopping && p->due_ns <= now_ns && p->due_ns < end_ns && p->idle != NULL) {
         start(p, p->due_ns);
         p->due_ns = arrivals_next(&p->arrivals);
         p->armed = false;
     }
 
-    if (!p->stopping && now_ns >= p->end_ns) {
-        for (; p->due_ns < p->end_ns; p->due_ns = arrivals_next(&p->arrivals))
+    if (!p->stopping && now_ns >= end_ns) {
+        for (; p->due_ns < end_ns; p->due_ns = arrivals_next(&p->arrivals))
             p->missed(p, p->due_ns, now_ns);
         p->stopping = true;
     }
@@ -100,7 +109,8 @@ static void start_due(struct pipeline *p, uint64_t now_ns)
     if (p->stopping || p->armed)
         return;
 
-    uint64_t next_ns = kho_min(p->due_ns, p->end_ns);
+    uint64_t next_ns = kho_min(p->due_ns, end_ns);
+    next_ns = kho_min(next_ns, now_ns + WAIT_MAX_NS);
     struct itimerspec at = {.it_value = {.tv_sec = (time_t)(next_ns / 1000000000),
                                          .tv_nsec = (long)(next_ns % 1000000000)}};
     timerfd_settime(p->timer, TFD_TIMER_ABSTIME, &at, NULL);
@@ -133,7 +143,7 @@ void pipeline_complete(struct pipeline_call *call, uint64_t now_ns)
     if (p->calls_per_second > 0) {
         if (p->due_ns <= now_ns)
             start_due(p, now_ns);
-    } else if (now_ns >= p->end_ns) {
+    } else if (now_ns >= end_of(p)) {
         p->stopping = true;
     } else if (!p->stopping) {
         start(p, now_ns);
@@ -177,8 +187,6 @@ int pipeline_run(struct pipeline *p, uv_loop_t *loop)
 {
     KHO_ASSERT(p->idle != NULL);
     p->waiting_end = &p->waiting;
-    if (p->end_ns == 0)
-        p->end_ns = UINT64_MAX;
     if (p->calls_per_second > 0)
         return run_open_loop(p, loop);
     while (!p->stopping && p->idle != NULL)

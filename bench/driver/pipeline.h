@@ -40,7 +40,9 @@ struct pipeline {
     /* Reports a scheduled call that could not start by `end_ns`, because all slots were in use. It
      * is needed only if both `calls_per_second` and `end_ns` are set. */
     void (*missed)(struct pipeline *pipeline, uint64_t due_ns, uint64_t now_ns);
-    uint64_t end_ns;         /* no call is due after this uv_hrtime(); 0 means no limit */
+    /* No call is due after this uv_hrtime(), and NULL means no limit. Another process may lower it
+     * atomically during the run. */
+    const uint64_t *end_ns;
     double calls_per_second; /* 0: no schedule; each completion starts the next call */
     bool fixed_intervals;    /* an open loop uses equal intervals instead of Poisson arrivals */
     uint64_t seed;           /* seed of the Poisson arrivals */

@@ -10,7 +10,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { POLL_MS = 100 };
+enum { POLL_MS = 100, EXIT_POLL_MS = 5 };
 
 static int shared_state_create(struct workers *workers)
 {
@@ -65,7 +65,8 @@ int workers_start(struct workers *workers, size_t count, size_t shared_bytes,
 bool workers_await_order(struct workers *workers)
 {
     char byte = 1;
-    return write(workers->ready[1], &byte, 1) == 1 && read(workers->go[0], &byte, 1) == 1;
+    return write(workers->ready[1], &byte, 1) == 1 &&
+           TEMP_FAILURE_RETRY(read(workers->go[0], &byte, 1)) == 1;
 }
 
 static bool any_worker_exited(const struct workers *workers)
@@ -101,19 +102,22 @@ void workers_give_order(struct workers *workers)
             return; /* The remaining workers have exited, or will exit when the pipe closes. */
 }
 
-size_t workers_finish(struct workers *workers)
+bool workers_poll_finished(struct workers *workers)
 {
-    size_t failed = 0;
     pipe_end_close(&workers->go[1]);
     for (size_t i = 0; i < workers->count; i++) {
         int status = -1;
-        if (workers->pids[i] > 0 && waitpid(workers->pids[i], &status, 0) < 0 && errno == EINTR)
-            /* A signal arrived; workers_stop() kills the rest. */
-            return failed + workers->count - i;
-        failed += !WIFEXITED(status) || WEXITSTATUS(status) != 0;
+        if (workers->pids[i] == 0)
+            continue;
+        if (waitpid(workers->pids[i], &status, WNOHANG) == 0) {
+            poll(NULL, 0, EXIT_POLL_MS);
+            return false;
+        }
+
+        workers->failed_count += !WIFEXITED(status) || WEXITSTATUS(status) != 0;
         workers->pids[i] = 0;
     }
-    return failed;
+    return true;
 }
 
 void workers_stop(struct workers *workers)

@@ -94,8 +94,10 @@ int engine_main(const struct args *args)
     report_init(&engine.report, "engine");
     report_reserve_stdout(&engine.report, options.json);
     report_heading(&engine.report, "Measuring one shard against the raw speed of its disk and CPU");
+    report_describe_start(&engine.report);
     putchar('\n');
     bool ok = engine_run(&engine) == 0;
+    json_object_set_new(engine.report.root, "interrupted", json_boolean(interrupt_requested()));
     if (options.json != NULL && report_write(&engine.report, ok, options.json) != 0)
         ok = false;
     report_fini(&engine.report);

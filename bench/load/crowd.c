@@ -83,15 +83,15 @@ int crowd_run(const struct crowd_plan *plan, struct crowd_figures *ret_figures)
     error = uv_loop_init(&loop);
     if (error == 0) {
         uint64_t began_ns = uv_hrtime();
-        if (began_ns < plan->window.begin_ns) {
-            uv_sleep((unsigned)((plan->window.begin_ns - began_ns) / 1000000));
+        if (began_ns < plan->window->begin_ns) {
+            uv_sleep((unsigned)((plan->window->begin_ns - began_ns) / 1000000));
             began_ns = uv_hrtime();
         }
 
         do {
             uv_update_time(&loop);
             error = burst_run(&burst, &loop, options);
-        } while (error == 0 && uv_hrtime() < plan->window.end_ns);
+        } while (error == 0 && uv_hrtime() < load_window_end_ns(plan->window));
         ret_figures->seconds = (double)(uv_hrtime() - began_ns) / 1e9;
         uv_loop_close(&loop);
     }

@@ -11,7 +11,7 @@ struct crowd_plan {
     const char *seeds, *certs; /* as for connection_open() */
     const char *collection;
     size_t clients;
-    struct load_window window;
+    const struct load_window *window;
 };
 
 struct crowd_figures {

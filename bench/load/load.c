@@ -6,6 +6,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include <internal/api/list_position.h>
 #include <internal/base/base.h>
 
 #include "bench/driver/pipeline.h"
@@ -14,7 +15,6 @@ enum { DEADLINE_MS = 60000 };
 
 struct call {
     struct pipeline_call slot;
-    size_t sent_bytes;
     struct work work;
 };
 
@@ -39,12 +39,19 @@ void load_figures_merge(struct load_figures *sum, const struct load_figures *f)
     }
     histogram_merge(&sum->never_started, &f->never_started);
     sum->delayed += f->delayed;
-    sum->completed += f->completed;
+    sum->failed_in_window += f->failed_in_window;
+    sum->failed_max_ns = kho_max(sum->failed_max_ns, f->failed_max_ns);
+    sum->succeeded += f->succeeded;
+    sum->acknowledged += f->acknowledged;
     sum->failed += f->failed;
     sum->undecided += f->undecided;
     sum->missing += f->missing;
     sum->wrong += f->wrong;
+    sum->lost += f->lost;
     sum->read_back += f->read_back;
+    sum->replaced += f->replaced;
+    sum->replaced_by_others += f->replaced_by_others;
+    sum->clients_checked += f->clients_checked;
     if (sum->first_error == 0)
         sum->first_error = f->first_error;
     if (sum->call_error == 0)
@@ -59,6 +66,11 @@ uint64_t load_figures_records(const struct load_figures *f)
     return records;
 }
 
+uint64_t load_figures_errors(const struct load_figures *f)
+{
+    return f->failed + f->missing + f->wrong + f->lost;
+}
+
 void load_figures_latency(const struct load_figures *f, struct histogram *ret_all)
 {
     *ret_all = f->never_started;
@@ -68,37 +80,59 @@ void load_figures_latency(const struct load_figures *f, struct histogram *ret_al
 
 /* --- Completions ------------------------------------------------------------------------------ */
 
-static void count_verdict(struct load_figures *f, enum work_verdict verdict, int status)
+/* The records of a completed call. An undecided record has neither succeeded nor failed. */
+struct outcome {
+    uint64_t succeeded, undecided, failed;
+    uint64_t bytes; /* of the records that succeeded */
+};
+
+static void count_verdict(struct load_figures *f, const struct work *work,
+                          enum work_verdict verdict, int status)
 {
+    f->acknowledged += verdict == WORK_CORRECT && work_writes(work);
     f->undecided += verdict == WORK_UNDECIDED;
     f->missing += verdict == WORK_MISSING;
     f->wrong += verdict == WORK_WRONG;
+    f->lost += verdict == WORK_LOST;
     f->failed += verdict == WORK_FAILED;
     if (verdict == WORK_FAILED && f->first_error == 0)
         f->first_error = status;
+
+    if (work->op == OP_READBACK) {
+        f->read_back += verdict != WORK_FAILED;
+        f->replaced += verdict == WORK_REPLACED || verdict == WORK_REPLACED_BY_OTHER;
+        f->replaced_by_others += verdict == WORK_REPLACED_BY_OTHER;
+    }
 }
 
 static bool in_window(const struct load_window *window, uint64_t at_ns)
 {
-    return window != NULL && at_ns >= window->begin_ns && at_ns < window->end_ns;
+    return window != NULL && at_ns >= window->begin_ns && at_ns < load_window_end_ns(window);
 }
 
-/* Records a completed call. A page of a listing counts as one record, because YCSB counts a scan as
- * one operation. */
-static void record_completion(struct load *load, const struct call *call, uint64_t bytes,
+static void record_completion(struct load *load, const struct call *call, struct outcome outcome,
                               uint64_t now_ns)
 {
     const struct load_plan *plan = load->plan;
+    struct load_figures *f = load->figures;
     enum work_op op = call->work.op;
+    f->succeeded += outcome.succeeded;
     if (in_window(plan->window, now_ns)) {
-        load->figures->ops[op].calls++;
-        load->figures->ops[op].records += op == OP_SCAN ? 1 : call->work.count;
-        load->figures->ops[op].bytes += bytes;
+        f->ops[op].calls++;
+        f->ops[op].records += outcome.succeeded;
+        f->ops[op].bytes += outcome.bytes;
+        f->failed_in_window += outcome.failed;
     }
-    if (in_window(plan->window, plan->calls_per_second > 0 ? call->slot.began_ns : now_ns))
-        histogram_add(&load->figures->ops[op].latency, now_ns - call->slot.began_ns, 1);
-    load->figures->completed += call->work.count;
-    load->figures->read_back += op == OP_READBACK ? call->work.count : 0;
+
+    if (!in_window(plan->window, plan->calls_per_second > 0 ? call->slot.began_ns : now_ns))
+        return;
+
+    /* A cluster that refuses calls at once must not look fast. */
+    uint64_t latency_ns = now_ns - call->slot.began_ns;
+    if (outcome.succeeded + outcome.undecided > 0)
+        histogram_add(&f->ops[op].latency, latency_ns, 1);
+    else
+        f->failed_max_ns = kho_max(f->failed_max_ns, latency_ns);
 }
 
 static void on_records(struct kho *client, const struct kho_result *results, size_t count,
@@ -106,44 +140,72 @@ static void on_records(struct kho *client, const struct kho_result *results, siz
 {
     struct call *call = arg;
     struct load *load = call->slot.pipeline->owner;
-    uint64_t now_ns = uv_hrtime(), bytes = call->sent_bytes;
+    struct outcome outcome = {0};
+    uint64_t now_ns = uv_hrtime();
     (void)client;
+
     for (size_t i = 0; i < count; i++) {
+        struct work_record *record = &call->work.records[i];
         enum work_verdict verdict = workload_check(load->workload, &call->work, i, &results[i]);
-        if (verdict != WORK_CORRECT)
-            count_verdict(load->figures, verdict, results[i].status);
-        bytes += results[i].value != NULL ? results[i].value_len : 0;
+        count_verdict(load->figures, &call->work, verdict, results[i].status);
+
+        /* A read-modify-write has failed if either of its steps has. */
+        record->failed |= !work_succeeded(verdict) && verdict != WORK_UNDECIDED;
+        if (record->failed) {
+            outcome.failed++;
+        } else if (verdict == WORK_UNDECIDED) {
+            outcome.undecided++;
+        } else {
+            outcome.succeeded++;
+            outcome.bytes += record->sent_bytes;
+            outcome.bytes += results[i].value != NULL ? results[i].value_len : 0;
+        }
     }
+
     if (workload_advance_to_write(load->workload, &call->work)) {
         pipeline_resubmit(&call->slot);
         return;
     }
-    record_completion(load, call, bytes, now_ns);
+    record_completion(load, call, outcome, now_ns);
     pipeline_complete(&call->slot, now_ns);
 }
 
+/* A page of a listing counts as one record, because YCSB counts a scan as one operation. */
 static void on_page(struct kho *client, int status, const struct kho_result *results, size_t count,
                     const struct kho_cursor *next, int done, void *arg)
 {
     struct call *call = arg;
     struct load *load = call->slot.pipeline->owner;
     uint64_t now_ns = uv_hrtime(), bytes = 0;
-    (void)client;
+    bool correct = status == 0;
+    (void)client, (void)next, (void)done;
+
+    if (!correct)
+        count_verdict(load->figures, &call->work, WORK_FAILED, status);
     for (size_t i = 0; i < count; i++) {
         enum work_verdict verdict = workload_check_scanned(load->workload, &results[i]);
-        if (verdict != WORK_CORRECT)
-            count_verdict(load->figures, verdict, results[i].status);
+        count_verdict(load->figures, &call->work, verdict, results[i].status);
+        correct &= work_succeeded(verdict);
         bytes += results[i].key_len + results[i].value_len;
     }
-    if (status == 0)
-        workload_save_cursor(load->workload, next, done != 0);
-    else
-        load->figures->call_error = status;
-    record_completion(load, call, bytes, now_ns);
+
+    const struct outcome success = {.succeeded = 1, .bytes = bytes}, failure = {.failed = 1};
+    record_completion(load, call, correct ? success : failure, now_ns);
     pipeline_complete(&call->slot, now_ns);
 }
 
 /* --- Submission ------------------------------------------------------------------------------- */
+
+static int scan_submit(struct load *load, struct call *call)
+{
+    struct kho *client = load->pipeline.client;
+    struct kho_cursor from;
+    int error = kho_list_cursor_at(client, call->work.position, &from);
+    if (error != 0)
+        return error;
+    return kho_list(client, load->workload->options->collection, &from, call->work.count,
+                    KHO_LIST_WITH_VALUES, DEADLINE_MS, on_page, call, NULL);
+}
 
 static int call_submit(struct pipeline_call *slot)
 {
@@ -151,13 +213,13 @@ static int call_submit(struct pipeline_call *slot)
     struct load *load = call->slot.pipeline->owner;
     struct work *work = &call->work;
     const char *collection = load->workload->options->collection;
-    call->sent_bytes = workload_build_items(load->workload, work, load->items, load->bytes);
     if (work->op == OP_SCAN)
-        return kho_list(load->pipeline.client, collection, &work->from, work->count,
-                        KHO_LIST_WITH_VALUES, DEADLINE_MS, on_page, call, NULL);
-    bool puts =
-        work->op == OP_UPDATE || work->op == OP_INSERT || (work->op == OP_MODIFY && work->writing);
-    records_call submit = work->op == OP_APPEND ? kho_append : puts ? kho_put : kho_get;
+        return scan_submit(load, call);
+
+    workload_build_items(load->workload, work, load->items, load->bytes);
+    records_call submit = work->op == OP_APPEND ? kho_append
+                          : work_writes(work)   ? kho_put
+                                                : kho_get;
     return submit(load->pipeline.client, collection, load->items, work->count, DEADLINE_MS,
                   on_records, call, NULL);
 }
@@ -166,8 +228,7 @@ static bool call_prepare(struct pipeline_call *slot)
 {
     struct call *call = KHO_CONTAINER_OF(slot, struct call, slot);
     struct load *load = slot->pipeline->owner;
-    return load->figures->call_error == 0 &&
-           workload_choose_call(load->workload, load->plan->batch, &call->work);
+    return workload_choose_call(load->workload, load->plan->batch, &call->work);
 }
 
 /* Records how long a call has waited that was due during the measurement but never started. */
@@ -190,9 +251,8 @@ static int calls_init(struct load *load)
         return -ENOMEM;
     for (size_t i = 0; i < plan->inflight; i++) {
         struct call *call = &load->calls[i];
-        call->work.numbers = calloc(plan->batch, sizeof *call->work.numbers);
-        call->work.revisions = calloc(plan->batch, sizeof *call->work.revisions);
-        if (call->work.numbers == NULL || call->work.revisions == NULL)
+        call->work.records = calloc(plan->batch, sizeof *call->work.records);
+        if (call->work.records == NULL)
             return -ENOMEM;
         pipeline_add(&load->pipeline, &call->slot);
     }
@@ -201,10 +261,8 @@ static int calls_init(struct load *load)
 
 static void calls_fini(struct load *load)
 {
-    for (size_t i = 0; load->calls != NULL && i < load->plan->inflight; i++) {
-        free(load->calls[i].work.numbers);
-        free(load->calls[i].work.revisions);
-    }
+    for (size_t i = 0; load->calls != NULL && i < load->plan->inflight; i++)
+        free(load->calls[i].work.records);
     free(load->calls);
     free(load->items);
     free(load->bytes);
@@ -219,7 +277,7 @@ int load_run(struct kho *client, uv_loop_t *loop, struct workload *workload,
                                       .prepare = call_prepare,
                                       .submit = call_submit,
                                       .missed = call_missed,
-                                      .end_ns = plan->window != NULL ? plan->window->end_ns : 0,
+                                      .end_ns = plan->window != NULL ? &plan->window->end_ns : NULL,
                                       .calls_per_second = plan->calls_per_second,
                                       .fixed_intervals = plan->fixed_intervals,
                                       .seed = plan->seed};

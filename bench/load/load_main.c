@@ -5,8 +5,11 @@
  * checks a sample of its acknowledged writes.
  *
  * During a window, the parent only reads the clients' totals and the nodes' statistics once per
- * interval. The benchmark fails if a record is missing or differs, if one fails other than in a
- * trial, or if a client exits early. */
+ * interval. The benchmark fails if a record is missing, differs or has lost a write, if one fails
+ * other than in a trial, or if a client exits early.
+ *
+ * A signal or a failure ends the current window at once. The clients still read back their writes,
+ * and the report covers the time that was measured. */
 #include "bench/load/load_main.h"
 
 #include <math.h>
@@ -37,8 +40,7 @@ enum { CAPACITY_SECONDS_MAX = 30, TRIAL_CALLS_MIN = 100, PROGRESS_S = 2, SEGMENT
 #define RATE_MAX           1e9
 
 struct worker_result {
-    uint64_t preloaded; /* number of records preloaded */
-    double preload_seconds;
+    double preload_seconds; /* 0 until the client has loaded all its records */
     struct load_figures figures;
     struct crowd_figures crowd;
 };
@@ -66,6 +68,10 @@ struct bench {
     struct load_round reported;   /* the round in the report; its `seconds` is 0 if there is none */
     double generator_seconds;     /* CPU time per record of the load generator itself */
     struct machine_usage machine; /* when the current window began */
+    uint64_t preloaded;           /* the records that were stored before the first round */
+    double preload_seconds;       /* how long that took */
+    uint64_t acknowledged;        /* the writes of all rounds */
+    bool clients_idle;            /* Every client has completed its last order. */
     bool target_missed;           /* --find-rate has found no rate */
 };
 
@@ -87,22 +93,19 @@ struct client {
  * writes retained for a lagging replica stay within the library's memory limit (see kho.h). */
 static int phase_run(struct client *c, enum work_phase phase)
 {
-    static const struct load_plan one_by_one = {.batch = 1, .inflight = 1};
     const struct load_options *o = c->options;
     const size_t fitting = PHASE_BYTES / (size_t)o->value_max;
     struct load_plan plan = {.batch = kho_max(1, kho_min(fitting / PHASE_CALLS, PHASE_BATCH))};
     /* A cluster of many shards needs as many records in flight as in the measurement. */
     plan.inflight = kho_max(PHASE_CALLS, kho_min(o->batch * o->inflight, fitting) / plan.batch);
     workload_start_phase(&c->workload, phase);
-    return load_run(c->connection->client, &c->connection->loop, &c->workload,
-                    phase == PHASE_LIST ? &one_by_one : &plan, c->figures);
+    return load_run(c->connection->client, &c->connection->loop, &c->workload, &plan, c->figures);
 }
 
 static int client_preload(struct client *c, struct worker_result *result)
 {
     uint64_t began_ns = uv_hrtime();
     int error = phase_run(c, PHASE_PRELOAD);
-    result->preloaded = c->workload.next;
     result->preload_seconds = (double)(uv_hrtime() - began_ns) / 1e9;
     return error == 0 ? connection_flush(c->connection) : error;
 }
@@ -116,8 +119,6 @@ static int client_prepare(struct client *c, struct worker_result *result)
         error = client_preload(c, result);
     if (error == 0 && reads)
         error = phase_run(c, PHASE_WARM);
-    if (error == 0 && o->command == LOAD_MIXED && o->mix->scan > 0)
-        error = phase_run(c, PHASE_LIST);
     return error;
 }
 
@@ -138,7 +139,11 @@ static int client_work(struct client *c, struct workers *workers)
         error =
             load_run(c->connection->client, &c->connection->loop, &c->workload, &plan, c->figures);
     }
-    return error == 0 ? phase_run(c, PHASE_READBACK) : error;
+
+    if (error == 0)
+        error = phase_run(c, PHASE_READBACK);
+    c->figures->clients_checked = error == 0;
+    return error;
 }
 
 static int crowd_main(struct bench *b, struct workers *workers, struct worker_result *result)
@@ -146,12 +151,11 @@ static int crowd_main(struct bench *b, struct workers *workers, struct worker_re
     struct crowd_plan plan = {.seeds = b->driver.seeds,
                               .certs = b->driver.load_certs,
                               .collection = b->options->collection,
-                              .clients = b->options->connect};
+                              .clients = b->options->connect,
+                              .window = &shared(workers)->order.window};
     int error = 0;
-    while (error == 0 && workers_await_order(workers)) {
-        plan.window = shared(workers)->order.window;
+    while (error == 0 && workers_await_order(workers))
         error = crowd_run(&plan, &result->crowd);
-    }
     if (result->crowd.failed > 0)
         warnx("a client of --connect failed: %s", kho_strerror(result->crowd.first_error));
     driver_check(&b->driver, error, "cannot create the clients of --connect");
@@ -223,13 +227,13 @@ static void figures_collect(struct bench *b)
         load_figures_merge(&b->round.figures, &shared(&b->workers)->results[i].figures);
 }
 
-/* Waits briefly, and returns true if all clients are ready. An early client exit fails the run. */
+/* Waits briefly for the clients to become idle. Returns false if one has exited, which fails the
+ * run. */
 static bool clients_poll(struct bench *b)
 {
     int ready = workers_poll_ready(&b->workers);
-    if (ready < 0 && !interrupt_requested())
-        driver_fail(&b->driver, "a client process exited early");
-    return ready > 0;
+    b->clients_idle = ready > 0;
+    return ready >= 0 || driver_fail(&b->driver, "a client process exited early");
 }
 
 /* Adds the round's latest figures to the time series, as the point `seconds` into the window. */
@@ -237,9 +241,10 @@ static void point_add(struct bench *b, double seconds)
 {
     const struct load_figures *f = &b->round.figures;
     b->totals.seconds = seconds;
+    b->totals.at = time(NULL);
     b->totals.steal_seconds = machine_usage().steal_seconds - b->machine.steal_seconds;
     b->totals.records = load_figures_records(f);
-    b->totals.errors = f->failed + f->missing + f->wrong;
+    b->totals.errors = load_figures_errors(f);
     b->totals.nodes = b->round.after;
     load_figures_latency(f, &b->totals.latency);
     const json_t *point = timeline_add(&b->timeline, &b->totals);
@@ -283,6 +288,21 @@ static void warn_of_other_programs(const struct bench *b)
               fmin(percent, 100));
 }
 
+/* Ends the window now, unless it is over, and notes in b->round how much of it was measured. */
+static void window_stop(struct bench *b)
+{
+    struct load_window *window = &shared(&b->workers)->order.window;
+    const uint64_t now_ns = uv_hrtime();
+    if (now_ns >= window->end_ns)
+        return;
+
+    __atomic_store_n(&window->end_ns, now_ns, __ATOMIC_RELAXED);
+    b->round.stopped = true;
+    b->round.seconds = now_ns > window->begin_ns ? (double)(now_ns - window->begin_ns) / 1e9 : 0;
+    if (interrupt_requested())
+        warnx("stopping; the calls in flight and the read-back get up to %d s", INTERRUPT_GRACE_S);
+}
+
 /* Runs a warm-up, measures for `seconds`, and stores the results in b->round. If `charted` is set,
  * they are also added to the time series. Returns false if the run has stopped. */
 static bool round_run(struct bench *b, struct worker_order order, double seconds, bool charted)
@@ -293,6 +313,7 @@ static bool round_run(struct bench *b, struct worker_order order, double seconds
     memset(shared(&b->workers)->results, 0, b->workers.count * sizeof(struct worker_result));
     shared(&b->workers)->order = order;
     workers_give_order(&b->workers);
+    b->clients_idle = false;
     round->seconds = seconds;
     round->rate = order.rate;
 
@@ -310,25 +331,29 @@ static bool round_run(struct bench *b, struct worker_order order, double seconds
         intervals_watch(b, order.window);
 
     wait_until(b, order.window.end_ns);
+    window_stop(b);
     round->client_seconds += cpu_of_clients(b);
     driver_read_nodes(&b->driver, END_STATS_MS, &round->after);
-    warn_of_other_programs(b);
+    if (!round->stopped)
+        warn_of_other_programs(b);
 
-    while (driver_running(&b->driver) && !clients_poll(b))
+    while (!b->clients_idle && !interrupt_overdue() && clients_poll(b))
         continue;
 
     /* The last point includes the calls that were due in the window, but completed after it. */
     figures_collect(b);
+    b->acknowledged += round->figures.acknowledged;
     if (b->options->connect > 0)
         round->crowd = shared(&b->workers)->results[b->options->clients].crowd;
-    if (charted && driver_running(&b->driver))
-        point_add(b, seconds);
+    if (charted && round->seconds > b->timeline.previous.seconds)
+        point_add(b, round->seconds);
     return driver_running(&b->driver);
 }
 
 /* --- The rounds of a run ---------------------------------------------------------------------- */
 
-/* Fails the run if a record is missing or wrong. Errors fail it too, unless `tolerate_failed`. */
+/* Fails the run if a record is missing, wrong or has lost a write. Errors fail it too, unless
+ * `tolerate_failed`. */
 static void figures_check(struct bench *b, const struct load_figures *f, bool tolerate_failed)
 {
     driver_check(&b->driver, f->call_error, "the library rejected a call");
@@ -339,33 +364,46 @@ static void figures_check(struct bench *b, const struct load_figures *f, bool to
         driver_fail(&b->driver,
                     "%llu records were not found, and %llu differed from what was written",
                     (unsigned long long)f->missing, (unsigned long long)f->wrong);
+    if (f->lost > 0)
+        driver_fail(&b->driver,
+                    "acknowledged writes were LOST: %llu reads returned a value that had been "
+                    "overwritten; unless someone has restored or imported older records, keep this "
+                    "output and report a bug",
+                    (unsigned long long)f->lost);
 }
 
-/* Waits until the clients have written their records and read them once, and shows the progress. */
+/* Waits until the clients have written their records and read them once, and shows the progress.
+ * That can take hours, so the first error ends it. */
 static void preload_await(struct bench *b)
 {
     const struct load_options *o = b->options;
-    double preloaded = 0, seconds = 0, total = (double)o->records * (o->loaded ? 1 : 2);
-    uint64_t shown_ns = uv_hrtime();
+    const struct load_figures *f = &b->round.figures;
+    const uint64_t began_ns = uv_hrtime();
+    uint64_t shown_ns = began_ns;
     char records[32];
 
-    while (driver_running(&b->driver) && !clients_poll(b)) {
-        if (!load_reads_records(o) || uv_hrtime() - shown_ns < PROGRESS_S * 1000000000ull)
+    while (driver_running(&b->driver) && load_figures_errors(f) == 0 && !b->clients_idle &&
+           clients_poll(b)) {
+        if (!load_reads_records(o) || o->loaded ||
+            uv_hrtime() - shown_ns < PROGRESS_S * 1000000000ull)
             continue;
         figures_collect(b);
         printf("Preparing %s records: %.0f %%\n", format_thousands(records, (double)o->records),
-               fmin(100 * (double)b->round.figures.completed / total, 100));
+               100 * (double)f->succeeded / (2 * (double)o->records));
         shown_ns = uv_hrtime();
     }
 
     figures_collect(b);
-    figures_check(b, &b->round.figures, false);
+    figures_check(b, f, false);
+    b->preloaded = f->acknowledged;
     for (size_t i = 0; i < o->clients; i++) {
-        preloaded += (double)shared(&b->workers)->results[i].preloaded;
-        seconds = fmax(seconds, shared(&b->workers)->results[i].preload_seconds);
+        double own = shared(&b->workers)->results[i].preload_seconds;
+        b->preload_seconds =
+            fmax(b->preload_seconds, own > 0 ? own : (double)(uv_hrtime() - began_ns) / 1e9);
     }
-    if (preloaded > 0)
-        report_row(&b->driver.report, "preload.rate", preloaded / seconds, "records/s");
+    if (b->preloaded > 0)
+        report_row(&b->driver.report, "preload.rate", (double)b->preloaded / b->preload_seconds,
+                   "records/s");
 }
 
 /* Returns the records per second of a closed loop that saturates the cluster, or 0 if the run has
@@ -383,9 +421,11 @@ static double capacity_measure(struct bench *b)
     figures_check(b, &b->round.figures, false);
     double capacity = (double)load_figures_records(&b->round.figures) / seconds;
     if (driver_running(&b->driver) && capacity == 0)
-        driver_fail(&b->driver, "no call completed in %g s; raise --seconds", seconds);
-    if (!driver_running(&b->driver))
+        driver_fail(&b->driver, "no call succeeded in %g s; raise --seconds", seconds);
+    if (!driver_running(&b->driver)) {
+        b->reported = b->round;
         return 0;
+    }
     printf("The capacity is %s records/s.\n\n", format_thousands(text, capacity));
     report_row(&b->driver.report, "capacity", capacity, "records/s");
     return capacity;
@@ -398,14 +438,14 @@ static void load_measure(struct bench *b)
     if (!driver_running(&b->driver))
         return;
     load_text_point_titles();
-    if (round_run(b, (struct worker_order){.rate = rate, .inflight = o->inflight}, o->seconds,
-                  true))
-        b->reported = b->round;
+    round_run(b, (struct worker_order){.rate = rate, .inflight = o->inflight}, o->seconds, true);
+    b->reported = b->round;
     figures_check(b, &b->round.figures, false);
 }
 
 /* Searches for the highest rate that meets the latency target. The report then describes the last
- * successful trial at that rate. If no rate was found, it describes the last trial. */
+ * successful trial at that rate. If no rate was found, or the run has failed, it describes the
+ * last trial. */
 static void rate_find(struct bench *b)
 {
     const struct load_options *o = b->options;
@@ -423,35 +463,39 @@ static void rate_find(struct bench *b)
     rate_search_init(&search, capacity,
                      fmin(TRIAL_CALLS_MIN * (double)o->batch / o->seconds, capacity / 4), RATE_MAX);
     load_text_trial_titles(&o->target);
-    while (search.rate > 0 && driver_running(&b->driver) &&
-           round_run(b, (struct worker_order){.rate = search.rate, .inflight = o->inflight},
-                     o->seconds, true)) {
-        bool met = load_report_trial(&b->driver.report, &o->target, &b->round);
-        load_text_trial(json_array_size(trials),
-                        json_array_get(trials, json_array_size(trials) - 1));
+    while (search.rate > 0 && driver_running(&b->driver)) {
+        bool complete =
+            round_run(b, (struct worker_order){.rate = search.rate, .inflight = o->inflight},
+                      o->seconds, true);
+        if (complete) {
+            bool met = load_report_trial(&b->driver.report, &o->target, &b->round);
+            load_text_trial(json_array_size(trials),
+                            json_array_get(trials, json_array_size(trials) - 1));
+            rate_search_record(&search, met);
+        }
+
         figures_check(b, &b->round.figures, true);
-        rate_search_record(&search, met);
-        if (search.met == b->round.rate)
+        bool best = complete && search.met == b->round.rate;
+        if (best || b->driver.failures > 0 || (search.met == 0 && b->round.seconds > 0))
             b->reported = b->round;
     }
 
-    if (!driver_running(&b->driver)) {
-        b->reported.seconds = 0;
+    if (!driver_running(&b->driver))
         return;
-    }
-
     b->target_missed = search.met == 0;
-    if (b->target_missed)
-        b->reported = b->round;
     report_row(&b->driver.report, "rate.found", search.met, "records/s");
 }
 
-/* Lets the clients read back their last writes and exit. */
+/* Lets the clients, which must be idle, read back their samples and exit. */
 static void clients_finish(struct bench *b)
 {
     for (size_t i = 0; i < b->options->clients; i++)
         memset(&shared(&b->workers)->results[i].figures, 0, sizeof(struct load_figures));
-    b->driver.failures += (int)workers_finish(&b->workers);
+    while (!workers_poll_finished(&b->workers) && !interrupt_overdue())
+        continue;
+    if (b->workers.failed_count > 0)
+        driver_fail(&b->driver, "a client process did not end normally");
+
     figures_collect(b);
     figures_check(b, &b->round.figures, false);
     load_figures_merge(&b->reported.figures, &b->round.figures);
@@ -487,8 +531,11 @@ static void clients_run(struct bench *b)
         rate_find(b);
     else
         load_measure(b);
-    if (driver_running(&b->driver))
+
+    /* The check matters most after a failure, such as a power cut of the nodes. */
+    if (b->clients_idle)
         clients_finish(b);
+    b->reported.figures.acknowledged = b->acknowledged;
 }
 
 static void generator_measure(struct bench *b)
@@ -529,7 +576,7 @@ static void report_all(struct bench *b)
         putchar('\n');
         report_print(&b->driver.report);
     }
-    load_text_summary(&b->driver.report, o);
+    load_text_summary(&b->driver.report, o, b->reported.stopped);
     if (o->histogram != NULL && load_report_histogram(o, &b->reported.figures) != 0)
         b->driver.failures++;
 }
@@ -551,8 +598,10 @@ static void run(struct bench *b)
     if (driver_running(&b->driver) &&
         driver_start(&b->driver, collection, records, collection.bytes))
         clients_run(b);
-    if (!interrupt_requested() && b->reported.seconds > 0)
+    if (b->reported.seconds > 0)
         report_all(b);
+    else if (interrupt_requested() || b->preloaded > 0)
+        load_text_unmeasured(&b->driver.report, b->preloaded, b->preload_seconds);
     workers_stop(&b->workers);
 }
 
@@ -564,6 +613,7 @@ int load_main(const struct args *args)
     if (!load_options_read(args, &o))
         return 2;
 
+    o.run_id = rng_mix(uv_hrtime() ^ (uint64_t)getpid() << 40);
     b.options = &o;
     driver->options = o.driver;
     if (report_check_path("--histogram", o.histogram) != 0 ||

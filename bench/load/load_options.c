@@ -86,7 +86,8 @@ const struct program load_program = {.name = "kho-bench", .globals = common_opti
 static const char records_help[] = "Records to load first. Default: 100000.";
 static const char loaded_help[] =
     "With --cluster, skip loading and use the records that an earlier run left with --keep. Pass "
-    "the same --records, --value, --incompressible and --seed. The collection is not deleted.";
+    "the same --records, --value, --incompressible and --seed. Each such run chooses other keys. "
+    "The collection keeps its audit setting, and is not deleted.";
 static const char distribution_help[] =
     "Key distribution: sequential (the default of put), uniform (the default of get), zipfian or "
     "latest. For mixed, the workload sets the default.";
@@ -100,7 +101,7 @@ static const struct option_spec put_options[] = {
      "whose keys have lower numbers."},
     {"conditional", NULL,
      "Put a new key only if it is absent, and overwrite a key only if it has the version of its "
-     "previous put. No two puts compete for a key."},
+     "previous put. No two puts compete for a key. The clients keep 24 bytes per overwritten key."},
     {0},
 };
 

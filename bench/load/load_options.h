@@ -45,6 +45,7 @@ struct load_options {
     uint64_t value_min, value_max; /* range of value sizes, in bytes */
     bool incompressible;
     uint64_t seed;
+    uint64_t run_id;       /* a random number that tells this run from others; the caller sets it */
     bool rows;             /* Print every row of the report before the summary. */
     const char *histogram; /* path of the latency distribution, or NULL */
 };

@@ -108,8 +108,11 @@ void load_report_round(struct report *report, const struct load_options *o,
     load_figures_latency(f, &all);
 
     report_row(report, "rate", (double)records / round->seconds, "records/s");
+    report_row(report, "rate.failed", (double)f->failed_in_window / round->seconds, "records/s");
     report_row(report, "bandwidth", (double)bytes / 1e6 / round->seconds, "MB/s");
     report_latency(report, "", &all);
+    if (f->failed_max_ns > 0)
+        report_row(report, "failed.max", (double)f->failed_max_ns / 1e3, "us");
     report_costs(report, round, generator_seconds);
     if (round->rate > 0)
         report_open_loop(report, round);
@@ -117,13 +120,19 @@ void load_report_round(struct report *report, const struct load_options *o,
         report_operations(report, round);
 
     report_row(report, "records", (double)records, "records");
+    report_row(report, "seconds", round->seconds, "s");
+    report_row(report, "acknowledged", (double)f->acknowledged, "records");
     report_row(report, "read_back", (double)f->read_back, "records");
+    report_row(report, "replaced", (double)f->replaced, "records");
+    report_row(report, "replaced.by_others", (double)f->replaced_by_others, "records");
     report_row(report, "errors", (double)f->failed, "records");
     report_row(report, "undecided", (double)f->undecided, "records");
     report_row(report, "missing", (double)f->missing, "records");
     report_row(report, "wrong", (double)f->wrong, "records");
+    report_row(report, "lost", (double)f->lost, "records");
+    report_row(report, "unfinished", (double)(o->clients - f->clients_checked), "clients");
 
-    if (o->connect > 0) {
+    if (round->crowd.seconds > 0) {
         report_row(report, "connect.rate", (double)round->crowd.served / round->crowd.seconds,
                    "clients/s");
         report_row(report, "connect.failed", (double)round->crowd.failed, "clients");
@@ -138,16 +147,17 @@ bool load_report_trial(struct report *report, const struct latency_target *targe
     load_figures_latency(f, &all);
     struct rate_trial trial = {.latency_us =
                                    (double)histogram_percentile(&all, target->percent) / 1e3,
-                               .errors = f->failed + f->missing + f->wrong,
+                               .errors = load_figures_errors(f),
                                .due = all.count,
                                .never_started = f->never_started.count};
     for (size_t op = 0; op < OPS; op++)
         trial.completed += f->ops[op].calls;
     const char *failure = rate_trial_failure(&trial, target);
     json_array_append_new(json_object_get(report->root, "trials"),
-                          json_pack("{s:f, s:f, s:f, s:s?}", "offered", round->rate, "rate",
+                          json_pack("{s:f, s:f, s:f, s:I, s:s?}", "offered", round->rate, "rate",
                                     (double)load_figures_records(f) / round->seconds, "latency",
-                                    trial.latency_us, "failure", failure));
+                                    trial.latency_us, "errors", (json_int_t)trial.errors, "failure",
+                                    failure));
     return failure == NULL;
 }
 

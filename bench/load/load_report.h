@@ -10,7 +10,8 @@
 
 /* The results of one measurement window. */
 struct load_round {
-    double seconds;
+    double seconds;              /* how long was measured; 0 if the window has not begun */
+    bool stopped;                /* A signal or a failure has ended the window early. */
     double rate;                 /* records per second that were offered; 0 in a closed loop */
     struct load_figures figures; /* totals of all clients */
     struct crowd_figures crowd;

@@ -4,6 +4,7 @@
 
 #include <math.h>
 #include <stdio.h>
+#include <string.h>
 
 #include <internal/base/units.h>
 
@@ -135,30 +136,33 @@ void load_text_heading(struct report *report, const struct load_options *o)
 
 /* --- Progress --------------------------------------------------------------------------------- */
 
-#define POINT_FORMAT "%8s %11s %9s %9s %9s %7s %11s\n"
-#define TRIAL_FORMAT "%6s %11s %11s %9s  %s%s\n"
+#define POINT_FORMAT "%8s %11s %9s %9s %9s %7s %11s %9s\n"
+#define TRIAL_FORMAT "%6s %11s %11s %9s %7s  %s%s\n"
 
 void load_text_point_titles(void)
 {
     printf(POINT_FORMAT, "time s", "records/s", "p50 ms", "p99 ms", "max ms", "errors",
-           "node cores");
+           "node cores", "clock");
 }
 
 void load_text_point(const json_t *point)
 {
-    struct text time;
+    const char *at = json_string_value(json_object_get(point, "at"));
+    struct text time, clock = {"-"};
     snprintf(time.s, sizeof time.s, "%.1f", member_number(point, "time"));
+    if (at != NULL)
+        snprintf(clock.s, sizeof clock.s, "%.8s", strchr(at, 'T') + 1);
     printf(POINT_FORMAT, time.s, count(member_number(point, "rate")).s,
            milliseconds(member_number(point, "p50")).s, milliseconds(member_number(point, "p99")).s,
            milliseconds(member_number(point, "max")).s, count(member_number(point, "errors")).s,
-           figure(member_number(point, "nodes_cores")).s);
+           figure(member_number(point, "nodes_cores")).s, clock.s);
 }
 
 void load_text_trial_titles(const struct latency_target *target)
 {
     struct text latency;
     snprintf(latency.s, sizeof latency.s, "%s ms", target->name);
-    printf(TRIAL_FORMAT, "trial", "offered/s", "achieved/s", latency.s, "result", "");
+    printf(TRIAL_FORMAT, "trial", "offered/s", "achieved/s", latency.s, "errors", "result", "");
 }
 
 void load_text_trial(size_t number, const json_t *trial)
@@ -166,7 +170,8 @@ void load_text_trial(size_t number, const json_t *trial)
     const char *failure = json_string_value(json_object_get(trial, "failure"));
     printf(TRIAL_FORMAT, count((double)number).s, count(member_number(trial, "offered")).s,
            count(member_number(trial, "rate")).s, milliseconds(member_number(trial, "latency")).s,
-           failure != NULL ? "missed: " : "met", failure != NULL ? failure : "");
+           count(member_number(trial, "errors")).s, failure != NULL ? "missed: " : "met",
+           failure != NULL ? failure : "");
 }
 
 /* --- The summary ------------------------------------------------------------------------------ */
@@ -186,6 +191,14 @@ static double operation_row(const struct report *report, size_t op, const char *
 
 static void summary_search(struct report *r, const struct latency_target *target)
 {
+    if (isnan(row(r, "rate.found"))) {
+        report_line(r, "Result", "none, because the search was stopped");
+        if (row(r, "rate.intended") > 0)
+            report_line(r, "", "The figures below are from a trial at %s records/s.",
+                        count(row(r, "rate.intended")).s);
+        return;
+    }
+
     if (row(r, "rate.found") > 0)
         report_line(r, "Result", "%s records/s is the highest rate with %s below %g ms",
                     count(row(r, "rate.found")).s, target->name, target->limit_us / 1e3);
@@ -200,15 +213,27 @@ static void summary_speed(struct report *r, const struct load_options *o)
     double median = row(r, "interval.p99.median"), worst = row(r, "interval.p99.worst");
     report_line(r, "Rate", "%s records/s, %s MB/s", count(row(r, "rate")).s,
                 figure(row(r, "bandwidth")).s);
+    if (row(r, "rate.failed") > 0)
+        report_line(r, "Failures", "another %s records/s FAILED", figure(row(r, "rate.failed")).s);
+    if (row(r, "failed.max") > 0)
+        report_line(r, row(r, "rate.failed") > 0 ? "" : "Failures",
+                    "the latency omits calls that failed; the slowest of them took %s ms",
+                    milliseconds(row(r, "failed.max")).s);
+    if (row(r, "undecided") > 0)
+        report_line(r, "Undecided", "the rate omits %s whose outcome later writes have hidden",
+                    several((uint64_t)row(r, "undecided"), "write").s);
     if (row(r, "capacity") > 0)
         report_line(r, "Capacity", "%s records/s when saturated", count(row(r, "capacity")).s);
     if (row(r, "delayed") > 0)
         report_line(r, "Backlog", "calls waited at the limit of %s in flight; %s never started",
                     count((double)o->inflight).s, count(row(r, "never_started")).s);
 
-    report_line(r, "Latency", "p50 %s ms, p99 %s ms, p99.9 %s ms, max %s ms per call",
-                milliseconds(row(r, "p50")).s, milliseconds(row(r, "p99")).s,
-                milliseconds(row(r, "p999")).s, milliseconds(row(r, "max")).s);
+    if (row(r, "max") == 0)
+        report_line(r, "Latency", "unknown, because no call has succeeded");
+    else
+        report_line(r, "Latency", "p50 %s ms, p99 %s ms, p99.9 %s ms, max %s ms per call",
+                    milliseconds(row(r, "p50")).s, milliseconds(row(r, "p99")).s,
+                    milliseconds(row(r, "p999")).s, milliseconds(row(r, "max")).s);
     for (size_t op = 0; op < OPS; op++)
         if (operation_row(r, op, "rate") > 0)
             report_line(r, "", "%s: %s records/s, p50 %s ms, p99 %s ms", work_op_names[op],
@@ -224,7 +249,7 @@ static void summary_speed(struct report *r, const struct load_options *o)
         report_line(r, "", "in that interval, the hypervisor withheld %.2f cores from this machine",
                     row(r, "interval.steal"));
 
-    if (o->connect > 0)
+    if (!isnan(row(r, "connect.rate")))
         report_line(r, "Connects", "%s new clients/s were served, and %s failed",
                     count(row(r, "connect.rate")).s, count(row(r, "connect.failed")).s);
 }
@@ -252,24 +277,57 @@ static void summary_costs(struct report *r, const struct load_options *o)
 
 static void summary_checks(struct report *r)
 {
-    if (row(r, "errors") + row(r, "missing") + row(r, "wrong") > 0)
-        report_line(r, "Checks", "FAILED: %s records failed, %s were missing and %s differed",
-                    count(row(r, "errors")).s, count(row(r, "missing")).s,
-                    count(row(r, "wrong")).s);
-    else if (row(r, "read_back") > 0)
-        report_line(r, "Checks", "no errors; the last %s writes were read back and compared",
-                    count(row(r, "read_back")).s);
+    const double written = row(r, "acknowledged"), read_back = row(r, "read_back");
+    if (row(r, "errors") + row(r, "missing") + row(r, "wrong") + row(r, "lost") > 0)
+        report_line(r, "Checks",
+                    "FAILED: %s records failed, %s were missing, %s differed and %s had lost an "
+                    "acknowledged write",
+                    count(row(r, "errors")).s, count(row(r, "missing")).s, count(row(r, "wrong")).s,
+                    count(row(r, "lost")).s);
+    else if (row(r, "unfinished") > 0)
+        report_line(r, "Checks", "INCOMPLETE: the calls or the read-back of %s did not end",
+                    several((uint64_t)row(r, "unfinished"), "client").s);
+    else if (written > 0)
+        report_line(r, "Checks",
+                    "no errors; a sample of %s of %s acknowledged writes was read back",
+                    count(read_back).s, count(written).s);
     else
         report_line(r, "Checks", "no errors; every value that was read was compared");
+
+    if (read_back == 0)
+        return;
+    report_line(r, "Unchecked",
+                "the loss of a write outside the sample, or of one that was "
+                "overwritten before it was read");
+    if (row(r, "replaced") > 0)
+        report_line(r, "", "%s writes of the sample were overwritten", count(row(r, "replaced")).s);
+    if (row(r, "replaced.by_others") > 0)
+        report_line(r, "",
+                    "%s of them now have a value of ANOTHER RUN; unless other load machines share "
+                    "the collection, they were undone",
+                    count(row(r, "replaced.by_others")).s);
 }
 
-void load_text_summary(struct report *report, const struct load_options *options)
+void load_text_summary(struct report *report, const struct load_options *options, bool stopped)
 {
     putchar('\n');
     report_heading(report, "Summary");
-    if (!isnan(row(report, "rate.found")))
+    if (options->target.name != NULL)
         summary_search(report, &options->target);
+    if (stopped)
+        report_line(report, "Stopped", "after %s s of measurement",
+                    figure(row(report, "seconds")).s);
     summary_speed(report, options);
     summary_costs(report, options);
     summary_checks(report);
+}
+
+void load_text_unmeasured(struct report *report, uint64_t records, double seconds)
+{
+    putchar('\n');
+    report_heading(report, "Summary");
+    report_line(report, "Stopped", "before the measurement began");
+    if (records > 0)
+        report_line(report, "Loaded", "%s in %s s", several(records, "record").s,
+                    figure(seconds).s);
 }

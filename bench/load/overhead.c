@@ -28,12 +28,13 @@ static size_t respond(const struct overhead *overhead, const struct work *work, 
                       char *bytes, struct kho_result *result)
 {
     static const char key[] = "0123456789abcdef";
-    *result = (struct kho_result){.key = key, .key_len = VALUE_KEY};
+    const struct work_record *record = &work->records[i];
+    *result = (struct kho_result){.key = key, .key_len = VALUE_KEY, .version = {.counter = 1}};
     if (work->op != OP_READ && work->op != OP_MODIFY)
         return 0;
     result->value = bytes;
     result->value_len =
-        value_generate(overhead->w->values, work->numbers[i], work->revisions[i], bytes);
+        value_generate(overhead->w->values, record->number, record->revision, bytes);
     return result->value_len;
 }
 
@@ -90,10 +91,8 @@ static bool overhead_init(struct overhead *overhead)
         overhead->sent == NULL || overhead->responses == NULL || overhead->latency == NULL)
         return false;
     for (size_t k = 0; k < overhead->group; k++) {
-        overhead->works[k].numbers = calloc(overhead->batch, sizeof *overhead->works[k].numbers);
-        overhead->works[k].revisions =
-            calloc(overhead->batch, sizeof *overhead->works[k].revisions);
-        if (overhead->works[k].numbers == NULL || overhead->works[k].revisions == NULL)
+        overhead->works[k].records = calloc(overhead->batch, sizeof *overhead->works[k].records);
+        if (overhead->works[k].records == NULL)
             return false;
     }
     return true;
@@ -101,10 +100,8 @@ static bool overhead_init(struct overhead *overhead)
 
 static void overhead_fini(struct overhead *overhead)
 {
-    for (size_t k = 0; overhead->works != NULL && k < overhead->group; k++) {
-        free(overhead->works[k].numbers);
-        free(overhead->works[k].revisions);
-    }
+    for (size_t k = 0; overhead->works != NULL && k < overhead->group; k++)
+        free(overhead->works[k].records);
     free(overhead->works);
     free(overhead->items);
     free(overhead->results);

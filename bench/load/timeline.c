@@ -28,6 +28,7 @@ const json_t *timeline_add(struct timeline *timeline, const struct timeline_tota
 
     json_t *point = json_object();
     point_set(point, "time", timeline->earlier_seconds + totals->seconds);
+    json_object_set_new(point, "at", report_time(totals->at));
     point_set(point, "rate", (double)(totals->records - previous->records) / seconds);
 
     histogram_difference(&totals->latency, &previous->latency, latency);

@@ -3,9 +3,10 @@
  * A point is a JSON object with these members. Those without a value are left out.
  *
  *   time            the end of the interval, in measured seconds; warm-ups do not count
- *   rate            records per second
+ *   at              the date and the time of day at that moment, as in report_time()
+ *   rate            records per second that succeeded
  *   p50, p99, max   latency of the calls that completed in the interval, in µs
- *   errors          records that failed, were missing or differed
+ *   errors          records that failed, were missing, differed or had lost a write
  *   nodes_cores     CPU time of all nodes per second
  *   nodes_rss       resident memory of all nodes, in MB
  *   compaction      MB per second that compaction read on all nodes
@@ -21,6 +22,7 @@
 /* The totals of all clients since the start of a measurement window, and the nodes' statistics. */
 struct timeline_totals {
     double seconds, steal_seconds;
+    time_t at;
     uint64_t records, errors;
     struct histogram latency; /* call latencies in ns */
     struct node_stats nodes;

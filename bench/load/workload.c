@@ -17,51 +17,43 @@ const char *const work_op_names[OPS] = {
     [OP_MODIFY] = "modify", [OP_APPEND] = "append", [OP_READBACK] = "back",
 };
 
+/* The revisions are divided into series. Each run uses a random series other than the first, so no
+ * update has the revision 0, and a value almost always shows whether this run has written it. */
+enum { SERIES_REVISIONS = 10000, SERIES = VALUE_REVISIONS / SERIES_REVISIONS };
+
+static uint32_t own_series(const struct workload *w)
+{
+    return 1 + (uint32_t)(w->options->run_id % (SERIES - 1));
+}
+
 /* Returns how many of the initial records belong to this client. */
 static uint64_t own_record_count(const struct workload *w)
 {
     return (w->options->records + w->clients - 1 - w->client) / w->clients;
 }
 
-static bool overwrites(const struct load_options *o)
-{
-    return o->records > 0 && (o->command == LOAD_PUT ||
-                              (o->command == LOAD_MIXED && o->mix->update + o->mix->modify > 0));
-}
-
-/* Returns true if no other client writes this client's keys. With sequential keys, each key has a
- * single writer. */
-static bool is_sole_writer(const struct workload *w)
-{
-    return w->clients == 1 || w->distribution.kind == KEY_CHOICE_SEQUENTIAL;
-}
-
 int workload_init(struct workload *w, const struct load_options *options,
                   const struct values *values, uint64_t client, uint64_t clients)
 {
+    /* Runs on the same records need the same seed. If they also chose the same keys, a run would
+     * find those of its predecessor in the nodes' caches. */
+    uint64_t seed = options->seed * 1000003 + client + (options->loaded ? options->run_id : 0);
     *w = (struct workload){.options = options,
                            .values = values,
                            .client = client,
                            .clients = clients,
-                           .rng = rng_from_seed(options->seed * 1000003 + client)};
+                           .rng = rng_from_seed(seed)};
     key_choice_init(&w->distribution, options->distribution,
                     options->distribution == KEY_CHOICE_SEQUENTIAL ? own_record_count(w)
                                                                    : options->records);
 
-    w->kept = calloc(WORK_READBACK_MAX, sizeof *w->kept);
+    w->sample = calloc(1, sizeof *w->sample);
     w->insert_ended = calloc(WORK_INSERTS, sizeof *w->insert_ended);
-    w->cursors = calloc(WORK_CURSORS, sizeof *w->cursors);
-    if (w->kept == NULL || w->insert_ended == NULL || w->cursors == NULL)
+    if (w->sample == NULL || w->insert_ended == NULL)
         goto out;
 
-    if (overwrites(options)) {
-        w->sent = calloc(options->records, sizeof *w->sent);
-        w->acknowledged = calloc(options->records, sizeof *w->acknowledged);
-        if (w->sent == NULL || w->acknowledged == NULL)
-            goto out;
-    }
-    if (overwrites(options) && options->conditional) {
-        w->latest = calloc(options->records, sizeof *w->latest);
+    if (options->conditional && options->records > 0) {
+        w->latest = calloc(own_record_count(w), sizeof *w->latest);
         if (w->latest == NULL)
             goto out;
     }
@@ -74,12 +66,9 @@ out:
 
 void workload_fini(struct workload *w)
 {
-    free(w->sent);
-    free(w->acknowledged);
     free(w->latest);
-    free(w->kept);
+    free(w->sample);
     free(w->insert_ended);
-    free(w->cursors);
     *w = (struct workload){.options = NULL};
 }
 
@@ -87,10 +76,13 @@ void workload_start_phase(struct workload *w, enum work_phase phase)
 {
     w->phase = phase;
     w->next = 0;
-    w->listed = false;
-    if (phase == PHASE_LIST)
-        /* The first cursor is all zeros, which is the start of the collection. */
-        w->cursor_count = 1;
+    w->sample_position = 0;
+}
+
+/* Returns the latest conditional put of a record. With conditions, a client has only its own. */
+static struct work_latest *latest_of(const struct workload *w, uint64_t number)
+{
+    return &w->latest[number / w->clients];
 }
 
 /* --- Choosing calls --------------------------------------------------------------------------- */
@@ -111,21 +103,23 @@ static uint64_t choose_existing_record(struct workload *w)
     return at < w->options->records ? at : new_record_number(w, at - w->options->records);
 }
 
-/* Returns the oldest revision that a read of the record may return. That is the last acknowledged
- * one, or 0 if this client cannot know it. */
-static uint32_t oldest_allowed_revision(const struct workload *w, uint64_t number)
+/* Returns the revision of an update. Sequential keys get one revision per pass, so that consecutive
+ * records have consecutive slices of the text (value.h). */
+static uint32_t revision_choose(struct workload *w)
 {
-    return w->acknowledged != NULL && number < w->options->records && is_sole_writer(w)
-               ? w->acknowledged[number]
-               : 0;
+    const struct key_choice *keys = &w->distribution;
+    uint64_t at =
+        keys->kind == KEY_CHOICE_SEQUENTIAL ? (keys->next - 1) / keys->count : rng_next(&w->rng);
+    return own_series(w) * SERIES_REVISIONS + (uint32_t)(at % SERIES_REVISIONS);
 }
 
-/* Returns the next revision of a record. Each client uses its own remainder modulo the number of
- * clients, so two clients never write the same revision. */
-static uint32_t revision_next(struct workload *w, uint64_t number)
+/* Returns the record for a read that begins now. `write` is its sampled write, or NULL. */
+static struct work_record record_to_read(uint64_t number, const struct sampled_write *write)
 {
-    w->sent[number] += 1;
-    return (uint32_t)((w->sent[number] * w->clients - w->client) % VALUE_REVISIONS);
+    if (write == NULL)
+        return (struct work_record){.number = number};
+    return (struct work_record){
+        .number = number, .revision = write->revision, .version = write->version};
 }
 
 /* Chooses a record that has no put in flight, and marks it as in flight. A conditional put needs
@@ -135,48 +129,42 @@ static uint64_t choose_idle_record(struct workload *w)
     uint64_t number;
     do
         number = choose_existing_record(w);
-    while (w->latest[number].in_flight);
-    w->latest[number].in_flight = true;
+    while (latest_of(w, number)->in_flight);
+    latest_of(w, number)->in_flight = true;
     return number;
 }
 
 static void draw_new(struct workload *w, struct work *work)
 {
-    for (size_t i = 0; i < work->count; i++) {
-        work->numbers[i] = new_record_number(w, w->next++);
-        work->revisions[i] = 0;
-    }
+    for (size_t i = 0; i < work->count; i++)
+        work->records[i] = (struct work_record){.number = new_record_number(w, w->next++)};
 }
 
 static void draw_existing(struct workload *w, struct work *work)
 {
     for (size_t i = 0; i < work->count; i++) {
         uint64_t number = w->latest != NULL ? choose_idle_record(w) : choose_existing_record(w);
-        work->numbers[i] = number;
-        work->revisions[i] =
-            work->op == OP_UPDATE ? revision_next(w, number) : oldest_allowed_revision(w, number);
+        if (work->op == OP_UPDATE)
+            work->records[i] =
+                (struct work_record){.number = number, .revision = revision_choose(w)};
+        else
+            work->records[i] = record_to_read(number, write_sample_find(w->sample, number));
     }
 }
 
 static void draw_readback(struct workload *w, struct work *work)
 {
     for (size_t i = 0; i < work->count; i++) {
-        work->numbers[i] = w->next++;
-        work->revisions[i] = oldest_allowed_revision(w, w->kept[work->numbers[i]].number);
+        const struct sampled_write *write = write_sample_next(w->sample, &w->sample_position);
+        work->records[i] = record_to_read(write->number, write);
     }
+    w->next += work->count;
 }
 
 static void draw_scan(struct workload *w, struct work *work)
 {
     work->count = 1 + (size_t)rng_below(&w->rng, WORK_SCAN_MAX);
-    work->from = w->cursors[rng_below(&w->rng, w->cursor_count)];
-}
-
-/* Chooses the listing's next page, sized so that there are at most about WORK_CURSORS pages. */
-static void draw_list(struct workload *w, struct work *work)
-{
-    work->count = (size_t)(w->options->records / WORK_CURSORS) + WORK_SCAN_MAX;
-    work->from = w->cursors[w->cursor_count - 1];
+    work->position = rng_next(&w->rng);
 }
 
 static enum work_op op_mixed(struct workload *w)
@@ -205,8 +193,6 @@ static enum work_op op_next(struct workload *w)
         return OP_INSERT;
     if (w->phase == PHASE_WARM)
         return OP_READ;
-    if (w->phase == PHASE_LIST)
-        return OP_SCAN;
     if (w->phase == PHASE_READBACK)
         return OP_READBACK;
 
@@ -228,12 +214,14 @@ static uint64_t remaining_in_phase(const struct workload *w)
 {
     switch (w->phase) {
     case PHASE_PRELOAD:
-    case PHASE_WARM:
         return own_record_count(w) - w->next;
-    case PHASE_LIST:
-        return w->listed ? 0 : 1;
+    case PHASE_WARM:
+        /* A few reads reveal a wrong --seed or --value before the run overwrites any record. */
+        if (w->options->loaded)
+            return kho_min(own_record_count(w), WORK_LOADED_READS) - w->next;
+        return own_record_count(w) - w->next;
     case PHASE_READBACK:
-        return kho_min(w->kept_count, WORK_READBACK_MAX) - w->next;
+        return w->sample->count - w->next;
     case PHASE_RUN:
         break;
     }
@@ -248,9 +236,7 @@ bool workload_choose_call(struct workload *w, size_t batch, struct work *ret_wor
     ret_work->op = op_next(w);
     ret_work->writing = false;
     ret_work->count = count;
-    if (w->phase == PHASE_LIST)
-        draw_list(w, ret_work);
-    else if (ret_work->op == OP_SCAN)
+    if (ret_work->op == OP_SCAN)
         draw_scan(w, ret_work);
     else if (ret_work->op == OP_READBACK)
         draw_readback(w, ret_work);
@@ -267,21 +253,16 @@ bool workload_advance_to_write(struct workload *w, struct work *work)
         return false;
     work->writing = true;
     for (size_t i = 0; i < work->count; i++)
-        work->revisions[i] = revision_next(w, work->numbers[i]);
+        work->records[i].revision = revision_choose(w);
     return true;
 }
 
 /* --- Items ------------------------------------------------------------------------------------ */
 
-static bool work_writes(const struct work *work)
-{
-    return work->op == OP_UPDATE || work->op == OP_INSERT || work->op == OP_APPEND || work->writing;
-}
-
 static void set_condition(const struct workload *w, uint64_t number, struct kho_item *item)
 {
     if (w->latest != NULL)
-        item->version = w->latest[number].version;
+        item->version = latest_of(w, number)->version;
     item->condition = item->version.counter != 0 ? KHO_IF_VERSION : KHO_IF_ABSENT;
 }
 
@@ -290,21 +271,21 @@ size_t workload_buffer_size(const struct workload *w, size_t batch)
     return batch * (VALUE_KEY + w->values->max);
 }
 
-size_t workload_build_items(const struct workload *w, const struct work *work,
-                            struct kho_item *items, char *bytes)
+void workload_build_items(const struct workload *w, struct work *work, struct kho_item *items,
+                          char *bytes)
 {
-    size_t sum = 0;
     if (work->op == OP_SCAN)
-        return 0;
+        return;
 
     for (size_t i = 0; i < work->count; i++) {
+        struct work_record *record = &work->records[i];
         struct kho_item *item = &items[i];
         *item = (struct kho_item){.key = NULL};
         if (work->op == OP_READBACK) {
-            item->key = w->kept[work->numbers[i]].key;
+            item->key = write_sample_find(w->sample, record->number)->key;
             item->key_len = VALUE_KEY;
         } else if (work->op != OP_APPEND) {
-            value_key(work->numbers[i], bytes);
+            value_key(record->number, bytes);
             item->key = bytes;
             item->key_len = VALUE_KEY;
             bytes += VALUE_KEY;
@@ -312,20 +293,19 @@ size_t workload_build_items(const struct workload *w, const struct work *work,
 
         if (work_writes(work)) {
             item->value = bytes;
-            item->value_len =
-                value_generate(w->values, work->numbers[i], work->revisions[i], bytes);
+            item->value_len = value_generate(w->values, record->number, record->revision, bytes);
             bytes += item->value_len;
             if (w->options->conditional)
-                set_condition(w, work->numbers[i], item);
+                set_condition(w, record->number, item);
         }
-        sum += item->key_len + item->value_len;
+        record->sent_bytes = item->key_len + item->value_len;
     }
-    return sum;
 }
 
 /* --- Checking results ------------------------------------------------------------------------- */
 
-static enum work_verdict check_read(const struct workload *w, uint64_t number, uint32_t oldest,
+/* Applies the rules at the top of workload.h. */
+static enum work_verdict check_read(const struct workload *w, const struct work_record *record,
                                     const struct kho_result *result)
 {
     uint32_t revision;
@@ -333,17 +313,27 @@ static enum work_verdict check_read(const struct workload *w, uint64_t number, u
         return WORK_MISSING;
     if (result->status != 0)
         return WORK_FAILED;
-    if (!value_check(w->values, number, result->value, result->value_len, &revision) ||
-        revision < oldest)
+    if (!value_check(w->values, record->number, result->value, result->value_len, &revision))
         return WORK_WRONG;
-    return WORK_CORRECT;
+    if (record->version.counter == 0)
+        return WORK_CORRECT;
+
+    if (version_precedes(result->version, record->version) ||
+        (revision == 0 && record->revision != 0))
+        return WORK_LOST;
+    if (version_precedes(record->version, result->version))
+        return revision / SERIES_REVISIONS == own_series(w) ? WORK_REPLACED
+                                                            : WORK_REPLACED_BY_OTHER;
+    return revision == record->revision ? WORK_CORRECT : WORK_WRONG;
 }
 
-static void keep_for_readback(struct workload *w, uint64_t number, const struct kho_result *result)
+static void sample_write(struct workload *w, const struct work_record *record,
+                         const struct kho_result *result)
 {
-    struct work_kept *kept = &w->kept[w->kept_count++ % WORK_READBACK_MAX];
-    kept->number = number;
-    memcpy(kept->key, result->key, VALUE_KEY);
+    struct sampled_write write = {
+        .number = record->number, .version = result->version, .revision = record->revision};
+    memcpy(write.key, result->key, VALUE_KEY);
+    write_sample_add(w->sample, &write);
 }
 
 /* Records a completed insert. Reads may choose the inserted record only after all earlier inserts
@@ -358,46 +348,44 @@ static void record_insert(struct workload *w, uint64_t number)
         key_choice_grow(&w->distribution, w->options->records + w->inserted);
 }
 
+static enum work_verdict check_write(const struct workload *w, const struct kho_result *result)
+{
+    /* Only plain puts compete for a key. That includes the inserts of a mixed workload, because
+     * every run on the collection inserts the same keys. */
+    bool competes = w->phase == PHASE_RUN && w->options->records > 0 && !w->options->conditional;
+    if (competes && result->status == KHO_EUNDECIDABLE)
+        return WORK_UNDECIDED;
+    bool applied = result->status == 0 && result->outcome == KHO_APPLIED;
+    return applied && result->key_len == VALUE_KEY ? WORK_CORRECT : WORK_FAILED;
+}
+
 enum work_verdict workload_check(struct workload *w, const struct work *work, size_t i,
                                  const struct kho_result *result)
 {
-    uint64_t number = work->numbers[i];
-    if (work->op == OP_READBACK)
-        return check_read(w, w->kept[number].number, work->revisions[i], result);
+    const struct work_record *record = &work->records[i];
     if (!work_writes(work))
-        return check_read(w, number, work->revisions[i], result);
+        return check_read(w, record, result);
+
+    enum work_verdict verdict = check_write(w, result);
     if (w->latest != NULL)
-        w->latest[number] = (struct work_latest){.version = result->version};
-    else if (result->status == KHO_EUNDECIDABLE && (work->op == OP_UPDATE || work->writing))
-        return WORK_UNDECIDED;
-    if (result->status != 0 || result->outcome != KHO_APPLIED || result->key_len != VALUE_KEY)
-        return WORK_FAILED;
-    if (w->phase != PHASE_RUN)
-        return WORK_CORRECT;
+        *latest_of(w, record->number) = (struct work_latest){.version = result->version};
+    if (w->phase != PHASE_RUN || verdict == WORK_FAILED)
+        return verdict;
+
+    /* After an undecided insert, the record exists too, because later writes have stored it. */
     if (work->op == OP_INSERT && w->options->command == LOAD_MIXED)
-        record_insert(w, number);
-    else if (w->acknowledged != NULL && w->acknowledged[number] < work->revisions[i])
-        w->acknowledged[number] = work->revisions[i];
-    keep_for_readback(w, number, result);
-    return WORK_CORRECT;
+        record_insert(w, record->number);
+    if (verdict == WORK_CORRECT)
+        sample_write(w, record, result);
+    return verdict;
 }
 
 enum work_verdict workload_check_scanned(struct workload *w, const struct kho_result *result)
 {
-    uint64_t number;
+    struct work_record record = {.number = 0};
     if (result->status != 0)
         return WORK_FAILED;
-    if (!value_number(result->key, result->key_len, &number))
+    if (!value_number(result->key, result->key_len, &record.number))
         return WORK_WRONG;
-    return check_read(w, number, 0, result);
-}
-
-void workload_save_cursor(struct workload *w, const struct kho_cursor *next, bool done)
-{
-    if (w->phase != PHASE_LIST)
-        return;
-    if (done || w->cursor_count == WORK_CURSORS)
-        w->listed = true;
-    else
-        w->cursors[w->cursor_count++] = *next;
+    return check_read(w, &record, result);
 }

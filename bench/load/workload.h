@@ -2,7 +2,21 @@
  * items and checks the results. It does no I/O and reads no clock.
  *
  * New record numbers are assigned to the clients round-robin. Client c uses c, c + clients, c + 2 *
- * clients and so on, counted from the end of the preloaded records. */
+ * clients and so on, counted from the end of the preloaded records.
+ *
+ * A client compares every value that it reads. If its sample of acknowledged writes
+ * (write_sample.h) has the record when the read begins, the read must also return one of these:
+ *
+ * - That write, with its version.
+ * - A later write, which has a higher version. It can come from any client of any run, and can be
+ *   one that ended in doubt.
+ *
+ * A lower version shows that the write was lost. So does the revision 0 after an update, whatever
+ * its version, because no update has that revision. Both rules hold however many clients and runs
+ * share the records. A loss stays hidden if the record is updated again before it is read.
+ *
+ * The memory and the preparation of a client do not depend on the number of records, unless it
+ * loads them or overwrites them with conditions. */
 #ifndef KHO_BENCH_LOAD_WORKLOAD_H
 #define KHO_BENCH_LOAD_WORKLOAD_H
 
@@ -15,13 +29,14 @@
 #include "bench/data/key_choice.h"
 #include "bench/data/value.h"
 #include "bench/load/load_options.h"
+#include "bench/load/write_sample.h"
 #include "bench/util/rng.h"
 
 enum work_op {
     OP_READ,
     OP_UPDATE,
     OP_INSERT,
-    OP_SCAN,   /* one page of a listing, from a cursor saved in PHASE_LIST */
+    OP_SCAN,   /* one page of a listing, from a random position */
     OP_MODIFY, /* a read, followed by a write of the same records */
     OP_APPEND,
     OP_READBACK,
@@ -33,37 +48,57 @@ extern const char *const work_op_names[OPS];
 /* The phases of a client, in order. */
 enum work_phase {
     PHASE_PRELOAD,  /* writes this client's part of the initial records */
-    PHASE_WARM,     /* reads each of those records once */
-    PHASE_LIST,     /* lists the whole collection and saves cursors for scans */
+    PHASE_WARM,     /* reads each of those records once; with --loaded, only the first few */
     PHASE_RUN,      /* runs the measured workload until it is stopped */
-    PHASE_READBACK, /* reads and checks the most recently acknowledged writes */
+    PHASE_READBACK, /* reads and checks the sample of acknowledged writes */
 };
 
-/* The records of one call. For OP_READBACK, `numbers` holds indexes into workload.kept instead. */
+struct work_record {
+    uint64_t number;
+    /* For a write, its revision. For a read, the revision and the version of the acknowledged write
+     * that it must reflect, or zeros if none is known. */
+    uint32_t revision;
+    struct kho_version version;
+    size_t sent_bytes; /* the size of the key and the value, set by workload_build_items() */
+    bool failed; /* false at first; the caller may note here that a step of the call has failed */
+};
+
+/* The records of one call. */
 struct work {
     enum work_op op;
-    bool writing;      /* OP_MODIFY has reached its write */
-    size_t count;      /* number of records; for OP_SCAN, the page limit */
-    uint64_t *numbers; /* record numbers; the caller allocates space for a batch */
-    /* One per record: the revision to write, or the oldest revision that a read may return. The
-     * caller allocates space for a batch. */
-    uint32_t *revisions;
-    struct kho_cursor from; /* where an OP_SCAN starts */
+    bool writing;                /* OP_MODIFY has reached its write */
+    size_t count;                /* number of records; for OP_SCAN, the page limit */
+    struct work_record *records; /* the caller allocates space for a batch */
+    uint64_t position;           /* where an OP_SCAN starts, as a fraction of 2^64 */
 };
 
 enum work_verdict {
     WORK_CORRECT,
-    WORK_FAILED,    /* an error, or a write that was not applied */
+    /* These two reads are correct too, but cannot confirm the sampled write, because a later write
+     * has replaced it. That one came from this run, or from another. */
+    WORK_REPLACED,
+    WORK_REPLACED_BY_OTHER,
     WORK_UNDECIDED, /* KHO_EUNDECIDABLE: later writes of a shared key hide the outcome */
+    WORK_FAILED,    /* an error, or a write that was not applied */
     WORK_MISSING,   /* a stored record was not found */
-    WORK_WRONG,     /* wrong bytes, or a revision older than the acknowledged one */
+    WORK_WRONG,     /* wrong bytes */
+    WORK_LOST,      /* a value that an acknowledged write had replaced */
 };
 
+static inline bool work_succeeded(enum work_verdict verdict)
+{
+    return verdict <= WORK_REPLACED_BY_OTHER;
+}
+
+static inline bool work_writes(const struct work *work)
+{
+    return work->op == OP_UPDATE || work->op == OP_INSERT || work->op == OP_APPEND || work->writing;
+}
+
 enum {
-    WORK_READBACK_MAX = 10000, /* latest acknowledged writes kept for the read-back */
-    WORK_CURSORS = 1000,       /* saved start positions for scans */
-    WORK_SCAN_MAX = 100,       /* maximum records per scan */
-    WORK_INSERTS = 65536,      /* entries in the ring `insert_ended` */
+    WORK_LOADED_READS = 16, /* records that a client reads in PHASE_WARM with --loaded */
+    WORK_SCAN_MAX = 100,    /* maximum records per scan */
+    WORK_INSERTS = 65536,   /* entries in the ring `insert_ended` */
 };
 
 struct workload {
@@ -76,22 +111,12 @@ struct workload {
     struct key_choice distribution; /* chooses among the existing records */
     uint64_t inserted;  /* this client's inserts below this index are all acknowledged */
     bool *insert_ended; /* ring buffer: true for each completed insert from `inserted` on */
-    /* Per record, the last revision that this client has sent and the last that was acknowledged.
-     * Both are NULL unless the workload overwrites records. A client knows only its own writes, so
-     * it checks the revision of a read only if it is the record's sole writer. */
-    uint32_t *sent, *acknowledged;
     struct work_latest {
         struct kho_version version; /* the version of the last put that has ended, or zero */
         bool in_flight;
-    } * latest; /* each record's latest put; NULL unless overwrites are conditional */
-    struct kho_cursor *cursors;
-    size_t cursor_count;
-    bool listed; /* PHASE_LIST has saved all cursors */
-    struct work_kept {
-        uint64_t number;
-        char key[VALUE_KEY];
-    } * kept; /* ring of the latest acknowledged writes */
-    uint64_t kept_count;
+    } * latest; /* the latest put of each own record; NULL unless overwrites are conditional */
+    struct write_sample *sample; /* of the writes that were acknowledged in PHASE_RUN */
+    size_t sample_position;      /* where PHASE_READBACK continues */
 };
 
 /* Sets up `w`. `options` and `values` are borrowed and must not change. Returns 0 or -ENOMEM. */
@@ -105,17 +130,14 @@ void workload_start_phase(struct workload *w, enum work_phase phase);
 bool workload_choose_call(struct workload *w, size_t batch, struct work *ret_work);
 /* Returns the size of the buffer that workload_build_items() needs for `batch` records. */
 size_t workload_buffer_size(const struct workload *w, size_t batch);
-/* Builds the items of a call. Their keys and values point into `bytes` or into the workload.
- * Returns the total size of the keys and values. */
-size_t workload_build_items(const struct workload *w, const struct work *work,
-                            struct kho_item *items, char *bytes);
+/* Builds the items of a call. Their keys and values point into `bytes` or into the workload. */
+void workload_build_items(const struct workload *w, struct work *work, struct kho_item *items,
+                          char *bytes);
 /* Checks the result of record `i` of a call, and remembers an acknowledged write. */
 enum work_verdict workload_check(struct workload *w, const struct work *work, size_t i,
                                  const struct kho_result *result);
-/* workload_check_scanned() checks one record that a scan has returned. workload_save_cursor() is
- * called at the end of each page; in PHASE_LIST it saves the cursor `next`. */
+/* Checks one record that a scan has returned. */
 enum work_verdict workload_check_scanned(struct workload *w, const struct kho_result *result);
-void workload_save_cursor(struct workload *w, const struct kho_cursor *next, bool done);
 /* Call this after checking all results of a call. If the call was the read of a read-modify-write,
  * it turns `work` into the write and returns true. */
 bool workload_advance_to_write(struct workload *w, struct work *work);

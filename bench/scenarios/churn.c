@@ -121,7 +121,8 @@ static bool repair(struct churn *c)
         if (run.status != 0)
             idle_for(c, 0.2);
     }
-    return driver_check(&c->driver, run.status, "the repair did not complete");
+    return !interrupt_requested() &&
+           driver_check(&c->driver, run.status, "the repair did not complete");
 }
 
 static void on_progress(void *arg, const struct ops_progress *progress)
@@ -151,7 +152,8 @@ static bool change(struct churn *c, struct kho_node_change wanted, struct rebala
     }
     rebalance->observer = NULL;
     c->rebalance = NULL;
-    return driver_check(&c->driver, status, "cannot change the cluster's membership");
+    return !interrupt_requested() &&
+           driver_check(&c->driver, status, "cannot change the cluster's membership");
 }
 
 /* Kills a node, and waits until the clients have noticed. */
@@ -192,6 +194,9 @@ static bool measure_change(struct churn *c, enum phase phase, const char *name)
     struct rebalance rebalance = {.max_rate = hurries ? KHO_RATE_UNLIMITED : c->options->max_rate};
     const struct kho_node_change drain = {.verb = KHO_NODE_DRAIN,
                                           .name = c->driver.local.layout.nodes[4].name};
+    if (interrupt_requested())
+        return false;
+
     warnx(phase == DRAIN ? "draining a node" : "killing and replacing a node");
     churn_load_set_phase(&c->load, IDLE);
     if (phase == REPLACE)
@@ -211,6 +216,9 @@ static bool measure_change(struct churn *c, enum phase phase, const char *name)
 static bool outage(struct churn *c)
 {
     static struct churn_figures figures;
+    if (interrupt_requested())
+        return false;
+
     pid_t pid = local_cluster_pid(&c->driver.local, 2);
     if (pid == 0)
         return driver_fail(&c->driver, "the node to suspend is not running");
@@ -224,12 +232,13 @@ static bool outage(struct churn *c)
     churn_load_set_phase(&c->load, REPAIR);
     double resumed_at = seconds_now();
     kill(pid, SIGCONT);
-    bool ok = repair(c);
+    if (!repair(c))
+        return false;
     report_row(&c->driver.report, "outage.seconds", seconds_now() - resumed_at, "s");
 
     double after = records_written(c, 2);
     if (before < 0 || after < 0)
-        ok = false;
+        return false;
     churn_load_set_phase(&c->load, IDLE);
 
     /* Estimate how many records the node received to catch up, from the repair and from clients
@@ -247,7 +256,7 @@ static bool outage(struct churn *c)
     report_row(&c->driver.report, "outage.sent", sent > 0 ? sent : 0, "records");
     report_row(&c->driver.report, "outage.sent.ratio", missed > 0 && sent > 0 ? sent / missed : 0,
                "");
-    return ok;
+    return true;
 }
 
 static bool verify(struct churn *c)
@@ -290,7 +299,7 @@ static bool replace_unthrottled(struct churn *c, double put_rate)
 /* --- Results ---------------------------------------------------------------------------------- */
 
 /* Reports the p99 latency and the operation count of a phase, in rows that start with `name`.
- * Returns the p99 latency in microseconds. */
+ * Returns the p99 latency in microseconds, or NAN if the run has stopped before that phase. */
 static double p99_of(struct churn *c, uint32_t phase, const char *name)
 {
     static struct churn_figures figures, copying;
@@ -298,6 +307,9 @@ static double p99_of(struct churn *c, uint32_t phase, const char *name)
     churn_load_figures(&c->load, COPYING, &copying);
     if (phase == REPLACE)
         histogram_merge(&figures.latency, &copying.latency);
+    if (figures.latency.count == 0 && !driver_running(&c->driver))
+        return NAN;
+
     double p99 = (double)histogram_percentile(&figures.latency, 99) / 1e3;
     report_subrow(&c->driver.report, name, "p99", p99, "us");
     report_subrow(&c->driver.report, name, "operations", (double)figures.latency.count, "");
@@ -319,6 +331,9 @@ static void report_latencies(struct churn *c)
             continue;
         double before = p99_of(c, pairs[i].measure_steady, pairs[i].steady_name);
         double during = p99_of(c, pairs[i].during, pairs[i].name);
+        if (isnan(before) || isnan(during))
+            continue;
+
         double ratio = before > 0 ? during / before : 0;
         report_subrow(&c->driver.report, pairs[i].name, "p99.ratio", ratio, "");
         worst = ratio > worst ? ratio : worst;
@@ -327,19 +342,22 @@ static void report_latencies(struct churn *c)
     p99_of(c, COPYING, "replace.copying");
     if (!c->options->rebuild_only)
         p99_of(c, OUTAGE, "outage");
-    report_row(&c->driver.report, "p99.ratio", worst, "");
+    if (driver_running(&c->driver))
+        report_row(&c->driver.report, "p99.ratio", worst, "");
 }
 
 static void report_failures(struct churn *c)
 {
-    uint64_t failed = 0, wrong = 0;
+    uint64_t failed = 0, wrong = 0, read_back = 0;
     int first = 0;
     for (size_t i = 0; i < c->load.clients; i++) {
         failed += c->load.shared->clients[i].failed;
         wrong += c->load.shared->clients[i].wrong;
+        read_back += c->load.shared->clients[i].read_back;
         if (first == 0)
             first = c->load.shared->clients[i].first_error;
     }
+    report_row(&c->driver.report, "read_back", (double)read_back, "records");
     report_row(&c->driver.report, "errors", (double)failed, "operations");
     report_row(&c->driver.report, "wrong", (double)wrong, "records");
     if (failed > 0)
@@ -439,9 +457,8 @@ static void run(struct churn *c)
     report_row_baseline(&c->driver.report, "put.rate", put_rate(c), "copies/s", 0);
     bool ok = run_changes(c);
     churn_load_stop(&c->load);
-    if (ok)
-        report_latencies(c);
-    if (ok && verify(c))
+    report_latencies(c);
+    if (ok && !interrupt_requested() && verify(c))
         (void)replace_unthrottled(c, put_rate(c));
     report_failures(c);
 }
@@ -484,8 +501,7 @@ int churn_main(const struct args *args)
     workers_stop(&c.load.workers);
     values_fini(&c.values);
 
-    if (driver_running(&c.driver))
-        report_print(&c.driver.report);
+    report_print(&c.driver.report);
     bool missed = o.check && driver_running(&c.driver) && check(&c) > 0;
     return driver_finish(&c.driver) != 0 || missed;
 }

@@ -1,5 +1,6 @@
 /* churn_load.c: forks the clients before the parent has any thread. Each client loads its records
- * in a closed loop, and then reads and writes them in an open loop until the parent stops it. */
+ * in a closed loop, and then reads and writes them in an open loop until the parent stops it.
+ * Finally it reads all of them back, because the random reads miss most lost writes. */
 #include "bench/scenarios/churn_load.h"
 
 #include <errno.h>
@@ -8,6 +9,7 @@
 #include <internal/base/base.h>
 
 #include "bench/scenarios/phase.h"
+#include "bench/util/interrupt.h"
 #include "bench/util/message.h"
 #include "bench/util/rng.h"
 
@@ -77,26 +79,42 @@ static int preload(struct churn_client *c)
 
 /* --- Operations ------------------------------------------------------------------------------- */
 
+/* Checks a read of a record whose revision `oldest` was acknowledged before the read began. */
+static bool read_check(struct churn_client *c, uint64_t own_index, uint32_t oldest,
+                       const struct kho_result *result)
+{
+    uint32_t revision = 0;
+    if (result->status != 0) {
+        failed(c, result->status);
+        return false;
+    }
+
+    bool correct = value_check(c->load->values, record_number(c, own_index), result->value,
+                               result->value_len, &revision) &&
+                   revision >= oldest && revision <= c->sent[own_index];
+    c->shared->clients[c->index].wrong += !correct;
+    return correct;
+}
+
 static void op_record(struct churn_op *op, const struct kho_result *result, uint64_t now_ns)
 {
     struct churn_client *c = op->slot.pipeline->owner;
     struct churn_figures *figures = &c->shared->clients[c->index].phases[op->phase];
-    histogram_add(&figures->latency, now_ns - op->slot.began_ns, 1);
     if (result->status != 0) {
         failed(c, result->status);
-    } else if (op->write) {
+        return;
+    }
+
+    if (op->write) {
         figures->writes++;
         if (c->acked[op->own_index] < op->revision)
             c->acked[op->own_index] = op->revision;
         figures->touched += c->written_in[op->own_index] != op->phase + 1;
         c->written_in[op->own_index] = (uint8_t)(op->phase + 1);
-    } else {
-        uint32_t revision = 0;
-        if (!value_check(c->load->values, record_number(c, op->own_index), result->value,
-                         result->value_len, &revision) ||
-            revision < op->revision || revision > c->sent[op->own_index])
-            c->shared->clients[c->index].wrong++;
+    } else if (!read_check(c, op->own_index, op->revision, result)) {
+        return;
     }
+    histogram_add(&figures->latency, now_ns - op->slot.began_ns, 1);
 }
 
 static void on_op_done(struct kho *client, const struct kho_result *results, size_t count,
@@ -163,6 +181,37 @@ static int run_operations(struct churn_client *c)
     return pipeline_run(&pipeline, &c->connection->loop);
 }
 
+/* --- Read-back -------------------------------------------------------------------------------- */
+
+static void generate_key(void *owner, uint64_t own_index, struct kho_item *item, char **at)
+{
+    phase_numbered_key(NULL, record_number(owner, own_index), item, at);
+}
+
+static bool check_read_back(void *owner, uint64_t own_index, const struct kho_result *result)
+{
+    struct churn_client *c = owner;
+    return read_check(c, own_index, c->acked[own_index], result);
+}
+
+static int read_back(struct churn_client *c)
+{
+    static struct phase_figures figures;
+    const struct phase_plan plan = {.name = "readback",
+                                    .collection = CHURN_COLLECTION,
+                                    .call = kho_get,
+                                    .total = c->count,
+                                    .generate = generate_key,
+                                    .check = check_read_back,
+                                    .owner = c,
+                                    .record_max = VALUE_KEY,
+                                    .batch = BATCH,
+                                    .inflight = BATCHES};
+    int error = phase_run(c->connection->client, &c->connection->loop, &plan, &figures);
+    c->shared->clients[c->index].read_back = figures.records;
+    return error;
+}
+
 /* --- Processes -------------------------------------------------------------------------------- */
 
 static int client_run(struct workers *workers, size_t index, void *arg)
@@ -188,6 +237,8 @@ static int client_run(struct workers *workers, size_t index, void *arg)
         error = preload(c);
     if (error == 0 && workers_await_order(workers)) {
         error = run_operations(c);
+        if (error == 0)
+            error = read_back(c);
         connection_close(c->connection);
     }
 
@@ -220,7 +271,9 @@ void churn_load_set_phase(struct churn_load *load, uint32_t phase)
 void churn_load_stop(struct churn_load *load)
 {
     __atomic_store_n(&load->shared->stopping, 1, __ATOMIC_RELEASE);
-    if (workers_finish(&load->workers) > 0)
+    while (!workers_poll_finished(&load->workers) && !interrupt_overdue())
+        continue;
+    if (load->workers.failed_count > 0)
         driver_fail(load->driver, "a client process did not end normally");
 }
 

@@ -3,7 +3,8 @@
  *
  * Each client owns a separate set of records, so it knows what a read must return: the last
  * acknowledged revision, or one sent since. Any other result, or a failed operation, fails the run.
- * Latency counts from the scheduled start of an operation. */
+ * At the end, each client reads all its records back. Latency counts from the scheduled start of an
+ * operation, and covers only those that succeeded. */
 #ifndef KHO_BENCH_SCENARIOS_CHURN_LOAD_H
 #define KHO_BENCH_SCENARIOS_CHURN_LOAD_H
 
@@ -44,6 +45,7 @@ struct churn_shared {
     struct {
         uint64_t preload_ns;
         uint64_t failed, wrong; /* numbers of failed operations, and of reads with a wrong value */
+        uint64_t read_back;     /* records that were correct at the end */
         int first_error;
         struct churn_figures phases[CHURN_PHASES_MAX];
     } clients[CHURN_CLIENTS_MAX];
@@ -54,7 +56,7 @@ struct churn_shared {
 bool churn_load_start(struct churn_load *load);
 /* Counts the operations that start from now on under `phase`. */
 void churn_load_set_phase(struct churn_load *load, uint32_t phase);
-/* Stops the clients and waits for them to exit. */
+/* Stops the load, and waits until the clients have read their records back and have exited. */
 void churn_load_stop(struct churn_load *load);
 /* Sums the measurements of all clients for one phase. */
 void churn_load_figures(const struct churn_load *load, uint32_t phase,

@@ -56,9 +56,10 @@ struct bench {
 
     struct writer {
         struct connection *connection;
-        uint64_t next;             /* the number of the next record */
-        uint64_t *acknowledged_ns; /* per record, when its put was acknowledged */
-        char *bytes;               /* the key and value of one put */
+        uint64_t next;                 /* the number of the next record */
+        uint64_t *acknowledged_ns;     /* per record, when its put was acknowledged, or 0 */
+        uint64_t acknowledged, failed; /* numbers of puts */
+        char *bytes;                   /* the key and value of one put */
         int error;
         atomic_bool finished;
     } writer;
@@ -182,10 +183,13 @@ static void on_written(struct kho *client, const struct kho_result *results, siz
     struct bench *b = call->pipeline->owner;
     uint64_t now_ns = uv_hrtime(), number;
     (void)client, (void)count;
-    if (results->status != 0)
+    if (results->status != 0) {
         b->writer.error = results->status;
-    else if (value_number(results->key, results->key_len, &number))
+        b->writer.failed++;
+    } else if (value_number(results->key, results->key_len, &number)) {
         b->writer.acknowledged_ns[number] = now_ns;
+        b->writer.acknowledged++;
+    }
     pipeline_complete(call, now_ns);
 }
 
@@ -253,23 +257,33 @@ static int measure_catch_up(struct bench *b)
     uint64_t began_ns = uv_hrtime();
     if (error == 0)
         error = consume_round(b);
-    if (error != 0)
-        return error;
-    report_row(&b->driver.report, "get.rate", get_rate, "records/s");
-    report_row_baseline(&b->driver.report, "catch_up.rate",
-                        rate_since(b->options->records, began_ns), "records/s", get_rate);
-    return check_delivered(b, b->options->records);
+    double rate = rate_since(b->options->records, began_ns);
+    if (error == 0)
+        error = check_delivered(b, b->options->records);
+
+    if (get_rate > 0)
+        report_row(&b->driver.report, "get.rate", get_rate, "records/s");
+    if (error == 0)
+        report_row_baseline(&b->driver.report, "catch_up.rate", rate, "records/s", get_rate);
+    return error;
 }
 
+/* Reports the delays of the records that were both acknowledged and delivered, if there are any. */
 static void report_delivery(struct bench *b)
 {
     static struct histogram delays;
     for (uint64_t number = b->options->records; number < b->total; number++) {
         uint64_t from_ns = b->writer.acknowledged_ns[number];
         uint64_t to_ns = b->consumer.delivered_ns[number];
+        if (from_ns == 0 || to_ns == 0)
+            continue;
+
         /* The consumer may receive a record before the writer receives the acknowledgement. */
         histogram_add(&delays, to_ns > from_ns ? to_ns - from_ns : 0, 1);
     }
+    if (delays.count == 0)
+        return;
+
     report_row(&b->driver.report, "delivery.p50", (double)histogram_percentile(&delays, 50) / 1e6,
                "ms");
     report_row(&b->driver.report, "delivery.p99", (double)histogram_percentile(&delays, 99) / 1e6,
@@ -285,13 +299,14 @@ static int measure_delivery(struct bench *b)
         return error;
     uint64_t began_ns = uv_hrtime();
     error = write_on_schedule(b);
-    report_row(&b->driver.report, "write.rate",
-               rate_since(b->total - b->options->records, began_ns), "records/s");
+    report_row(&b->driver.report, "write.rate", rate_since(b->writer.acknowledged, began_ns),
+               "records/s");
+    report_row(&b->driver.report, "write.failed", (double)b->writer.failed, "records");
     atomic_store(&b->writer.finished, true);
     uv_thread_join(&thread);
+    report_delivery(b);
     if (error != 0 || b->consumer.error != 0)
         return error != 0 ? error : b->consumer.error;
-    report_delivery(b);
     return check_delivered(b, b->total);
 }
 
@@ -308,6 +323,12 @@ static int allocate(struct bench *b)
     return values_init(&b->values, o->value, o->value, true, 1);
 }
 
+/* Returns true if a step has succeeded. A step that a signal has stopped needs no message. */
+static bool step_check(struct bench *b, int status, const char *what)
+{
+    return !interrupt_requested() && driver_check(&b->driver, status, what);
+}
+
 static bool run(struct bench *b)
 {
     static const char *const name = COLLECTION;
@@ -316,9 +337,9 @@ static bool run(struct bench *b)
            driver_start(driver, (struct collections){.names = &name, .count = 1}, b->total,
                         b->total * (VALUE_KEY + b->options->value)) &&
            driver_connect(driver, &b->writer.connection) &&
-           driver_check(driver, load(b), "cannot load the records") &&
-           driver_check(driver, measure_catch_up(b), "cannot catch up with the loaded records") &&
-           driver_check(driver, measure_delivery(b), "cannot follow the new records");
+           step_check(b, load(b), "cannot load the records") &&
+           step_check(b, measure_catch_up(b), "cannot catch up with the loaded records") &&
+           step_check(b, measure_delivery(b), "cannot follow the new records");
 }
 
 int feed_main(const struct args *args)
@@ -337,8 +358,8 @@ int feed_main(const struct args *args)
     report_heading(&b.driver.report, "Measuring how fast the change feed catches up and delivers");
     driver_describe(&b.driver);
 
-    if (run(&b))
-        report_print(&b.driver.report);
+    (void)run(&b);
+    report_print(&b.driver.report);
 
     connection_close(b.consumer.connection);
     connection_close(b.writer.connection);

@@ -56,17 +56,19 @@ void phase_numbered_record(const struct values *values, uint64_t number, uint32_
 
 static void progress(struct run *run, uint64_t now_ns)
 {
-    char done[32], total[32], rate[32];
+    char done[32], total[32], rate[32], failed[32];
     const struct phase_figures *f = run->figures;
     double seconds = (double)(now_ns - run->began_ns) / 1e9;
     if ((now_ns - run->shown_ns) / 1000000 <
         (run->terminal ? PROGRESS_TERMINAL_MS : PROGRESS_LINE_MS))
         return;
     run->shown_ns = now_ns;
-    fprintf(stderr, "%s%-18s %s of %s records, %s/s, %.1f MB/s%s", run->terminal ? "\r" : "",
+    fprintf(stderr, "%s%-18s %s of %s records, %s/s, %.1f MB/s%s%s%s", run->terminal ? "\r" : "",
             f->name, format_thousands(done, (double)f->records),
             format_thousands(total, (double)run->plan->total),
             format_thousands(rate, (double)f->records / seconds), (double)f->bytes / 1e6 / seconds,
+            f->failed > 0 ? "; failed: " : "",
+            f->failed > 0 ? format_thousands(failed, (double)f->failed) : "",
             run->terminal ? "\033[K" : "\n");
 }
 
@@ -87,18 +89,25 @@ static void on_records(struct kho *client, const struct kho_result *results, siz
     struct phase_figures *f = run->figures;
     uint64_t now_ns = uv_hrtime();
     (void)client;
-    histogram_add(&f->latency, now_ns - batch->slot.began_ns, count);
+
+    uint64_t succeeded = 0;
     for (size_t i = 0; i < count; i++) {
         const struct kho_item *item = &batch->items[i];
-        f->bytes += item->value != NULL ? item->key_len + item->value_len
-                                        : results[i].key_len + results[i].value_len;
         bool correct = run->plan->check != NULL
                            ? run->plan->check(run->plan->owner, batch->first + i, &results[i])
                            : results[i].status == 0 && results[i].outcome == KHO_APPLIED;
-        if (!correct)
+        if (!correct) {
             record_failed(run, batch->first + i, &results[i]);
+            continue;
+        }
+        succeeded++;
+        f->bytes += item->value != NULL ? item->key_len + item->value_len
+                                        : results[i].key_len + results[i].value_len;
     }
-    f->records += count;
+
+    f->records += succeeded;
+    if (succeeded > 0)
+        histogram_add(&f->latency, now_ns - batch->slot.began_ns, succeeded);
     progress(run, now_ns);
     pipeline_complete(&batch->slot, now_ns);
 }

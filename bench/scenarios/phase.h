@@ -24,10 +24,11 @@ struct phase_plan {
 
 struct phase_figures {
     const char *name;
-    uint64_t records, failed, bytes;
+    uint64_t records, bytes; /* of the records that succeeded */
+    uint64_t failed;
     /* Elapsed and CPU seconds. The caller sets the CPU times; an unknown `cpu_nodes` is NAN. */
     double seconds, cpu_nodes, cpu_client;
-    struct histogram latency; /* call latencies in ns, counted once per record */
+    struct histogram latency; /* call latencies in ns, once per record that succeeded */
 };
 
 static inline double phase_per_record(double sum, uint64_t records)

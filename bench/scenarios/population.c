@@ -9,6 +9,7 @@
 #include <internal/base/base.h>
 #include <internal/base/clock.h>
 
+#include "bench/util/interrupt.h"
 #include "bench/util/proc_stats.h"
 #include "client/ops/cluster/collection.h"
 #include "client/ops/cluster/node_conditions.h"
@@ -65,7 +66,7 @@ void population_generate_citizen(void *owner, uint64_t i, struct kho_item *item,
 bool population_check_equal(struct population *p, const struct kho_result *result, size_t len)
 {
     if (result->status != 0) {
-        p->missing++;
+        p->missing += result->status == KHO_ENOTFOUND;
         return false;
     }
     if (result->value_len == len && memcmp(result->value, p->expected, len) == 0)
@@ -145,6 +146,7 @@ static void report_phase(struct population *p, const struct phase_figures *f)
 {
     double seconds = f->seconds > 0 ? f->seconds : 1e-9;
     report_subrow(&p->driver.report, f->name, "records", (double)f->records, "records");
+    report_subrow(&p->driver.report, f->name, "failed", (double)f->failed, "records");
     report_subrow(&p->driver.report, f->name, "rate", (double)f->records / seconds, "records/s");
     report_subrow(&p->driver.report, f->name, "bandwidth", (double)f->bytes / 1e6 / seconds,
                   "MB/s");
@@ -200,9 +202,9 @@ void population_measure_space(struct population *p)
 
 static void print_phases(const struct population *p)
 {
-    char records[32], rate[32];
-    printf("%-20s %12s %10s %7s %8s %8s %8s\n", "phase", "records", "records/s", "MB/s", "p50 ms",
-           "p99 ms", "p99.9 ms");
+    char records[32], rate[32], failed[32];
+    printf("%-20s %12s %10s %7s %8s %8s %8s %8s\n", "phase", "records", "records/s", "MB/s",
+           "p50 ms", "p99 ms", "p99.9 ms", "failed");
     for (size_t i = 0; i < p->phase_count; i++) {
         const struct phase_figures *f = &p->phases[i];
         double seconds = f->seconds > 0 ? f->seconds : 1e-9;
@@ -211,7 +213,7 @@ static void print_phases(const struct population *p)
                (double)f->bytes / 1e6 / seconds);
         for (size_t k = 0; k < LATENCIES; k++)
             printf(" %8.2f", (double)histogram_percentile(&f->latency, latencies[k].percent) / 1e6);
-        putchar('\n');
+        printf(" %8s\n", format_thousands(failed, (double)f->failed));
     }
 }
 
@@ -242,6 +244,9 @@ int population_finish(struct population *p, const char *success)
     for (size_t i = 0; i < p->phase_count; i++)
         report_phase(p, &p->phases[i]);
     int code = driver_finish(&p->driver);
-    puts(code == 0 ? success : "failed: see the messages above");
+    puts(code == 0 ? success
+         : interrupt_requested()
+             ? "stopped: the figures above cover the work so far, and the checks are incomplete"
+             : "failed: see the messages above");
     return code;
 }

@@ -1,6 +1,7 @@
 /* interrupt.c: chooses the signals that stop a benchmark. */
 #include "bench/util/interrupt.h"
 
+#include <internal/base/clock.h>
 #include <internal/program/signals.h>
 
 #include "bench/util/message.h"
@@ -18,6 +19,16 @@ void interrupt_catch(void)
 bool interrupt_requested(void)
 {
     return signals_stop_requested() || signals_arrived(SIGHUP);
+}
+
+bool interrupt_overdue(void)
+{
+    static uint64_t deadline_ms;
+    if (!interrupt_requested())
+        return false;
+    if (deadline_ms == 0)
+        deadline_ms = clock_ms() + INTERRUPT_GRACE_S * 1000;
+    return clock_ms() >= deadline_ms;
 }
 
 bool interrupt_report(void)

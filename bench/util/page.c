@@ -9,7 +9,7 @@
 #include "bench/util/message.h"
 
 static const struct chart charts[] = {
-    {"Records per second", {"rate"}, false},
+    {"Records per second that succeeded", {"rate"}, false},
     {"Latency of a call, in ms", {"p50", "p99", "max"}, true},
     {"Records that failed", {"errors"}, false},
     {"CPU cores that all nodes use", {"nodes_cores"}, false},

@@ -81,6 +81,8 @@ void report_init(struct report *report, const char *bench)
     report->sections = json_array();
     report->out = stdout;
     json_object_set_new(report->root, "bench", json_string(bench));
+    json_object_set_new(report->root, "version", json_string(KHO_VERSION));
+    json_object_set_new(report->root, "started", report_time(time(NULL)));
     json_object_set_new(report->root, "machine", machine_describe());
     json_object_set_new(report->root, "rows", report->rows);
 }
@@ -141,6 +143,13 @@ void report_line(struct report *report, const char *label, const char *format, .
     json_array_append_new(json_object_get(section, "lines"),
                           json_pack("[s, o?]", label, print_and_keep(format, arguments)));
     va_end(arguments);
+}
+
+void report_describe_start(struct report *report)
+{
+    const char *started = json_string_value(json_object_get(report->root, "started"));
+    report_line(report, "Started", "%s, with kho-bench " KHO_VERSION,
+                started != NULL ? started : "at an unknown time");
 }
 
 static json_t *number(double value)
@@ -208,6 +217,7 @@ void report_print(const struct report *report)
 int report_write(struct report *report, bool ok, const char *path)
 {
     const size_t flags = JSON_INDENT(2) | JSON_REAL_PRECISION(6);
+    json_object_set_new(report->root, "finished", report_time(time(NULL)));
     json_object_set_new(report->root, "ok", json_boolean(ok));
     json_object_set_new(report->root, "code", json_string(ok ? "OK" : "EFAILED"));
     bool to_stdout = strcmp(path, "-") == 0;
@@ -216,6 +226,19 @@ int report_write(struct report *report, bool ok, const char *path)
                   : json_dump_file(report->root, path, flags) == 0)
         return 0;
     return fail("cannot write %s: %s", to_stdout ? "to standard output" : path, strerror(errno));
+}
+
+json_t *report_time(time_t at)
+{
+    struct tm local;
+    char text[32];
+    if (localtime_r(&at, &local) == NULL || strftime(text, sizeof text, "%FT%T", &local) == 0)
+        return NULL;
+
+    /* The offset of strftime() lacks the colon. */
+    long minutes = labs(local.tm_gmtoff) / 60;
+    return json_sprintf("%s%c%02ld:%02ld", text, local.tm_gmtoff < 0 ? '-' : '+', minutes / 60,
+                        minutes % 60);
 }
 
 double member_number(const json_t *object, const char *name)

@@ -1,6 +1,6 @@
 /* report.h: the JSON report format that all benchmarks use:
  *
- *   {"bench": NAME, "machine": {…},
+ *   {"bench": NAME, "version": VERSION, "started": TIME, "finished": TIME, "machine": {…},
  *    "rows": [{"name":, "value":, "unit":, "baseline":|null, "ratio":|null}],
  *    "ok": true|false, "code": "OK"|"EFAILED"}
  *
@@ -12,6 +12,7 @@
 #include <jansson.h>
 #include <stdbool.h>
 #include <stdio.h>
+#include <time.h>
 
 struct report {
     json_t *root;
@@ -35,6 +36,8 @@ void report_heading(struct report *report, const char *format, ...)
 /* Prints a line of the current section. An empty `label` continues the previous line. */
 void report_line(struct report *report, const char *label, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
+/* Prints a line that says when the run has started, and which version of kho-bench this is. */
+void report_describe_start(struct report *report);
 void report_row(struct report *report, const char *name, double value, const char *unit);
 /* Adds the row GROUP.NAME, or NAME if `group` is empty. */
 void report_subrow(struct report *report, const char *group, const char *name, double value,
@@ -50,6 +53,8 @@ void report_print(const struct report *report);
  * message on stderr. */
 int report_write(struct report *report, bool ok, const char *path);
 
+/* Returns a new string with a local time in RFC 3339's format: "2026-01-31T12:00:00+07:00". */
+json_t *report_time(time_t at);
 /* Returns the value of a numeric member, or NAN if the object has none. NULL is allowed. */
 double member_number(const json_t *object, const char *name);
 /* Formats a number like 12,345,678 into `to`, which has at least 32 bytes. Returns `to`. */

@@ -14,7 +14,7 @@ BENCH = os.path.join(BIN, "kho-bench")
 # A shorter run could complete no record if the disk stalls for half a second.
 COMMON = ["--local", "3", "--seconds", "1.5", "--warmup", "0.1"]
 SPEED = ["rate", "bandwidth", "p50", "p99", "p999", "max", "cpu.nodes", "cpu.client", "cpu.total"]
-MUST_BE_ZERO = ["errors", "missing", "wrong"]
+MUST_BE_ZERO = ["errors", "missing", "wrong", "lost", "rate.failed", "unfinished"]
 
 
 @pytest.fixture(autouse=True)
@@ -145,6 +145,7 @@ def test_churn_measures_membership_changes_under_load():
                  "replace.loaded.rate", "p99.ratio"):
         assert rows[name] > 0, "%s is positive in %s" % (name, rows)
     assert rows["errors"] == 0 and rows["wrong"] == 0, "all records were correct: %s" % rows
+    assert rows["read_back"] == 2000, "every record was read back at the end: %s" % rows
 
 
 @pytest.mark.parametrize("replicas", [1, 3])

@@ -48,6 +48,7 @@ def test_every_row_has_a_plausible_value(data):
     with open(path("report")) as file:
         report = json.load(file)
     assert report["bench"] == "engine" and report["ok"] is True, "the report: %s" % report
+    assert "%s, with kho-bench %s" % (report["started"], report["version"]) in result.text, str(result)
     rows = {row["name"]: row for row in report["rows"]}
     assert sorted(rows) == sorted(ROWS), "the rows: %s" % sorted(rows)
     for name, has_baseline in ROWS.items():

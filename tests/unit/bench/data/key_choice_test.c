@@ -68,6 +68,24 @@ static void zipfian_ranks(void **state)
         assert_true(fabs((double)found[d] / DRAWS / (decades[d] / sum) - 1) < 0.1);
 }
 
+/* The normalising sum needs no pass over a large collection. It equals the exact sum for a million
+ * ranks, and YCSB's constant for ten billion. */
+static void zipfian_large(void **state)
+{
+    enum { RANKS = 1000000 };
+    struct zipf zipf, scrambled;
+    double sum = 0;
+    (void)state;
+    for (int r = RANKS; r > 0; r--)
+        sum += pow(r, -0.99);
+    zipf_init(&zipf, RANKS);
+    assert_true(fabs(zipf.sum - sum) < 1e-9);
+
+    zipf_init_scrambled(&scrambled);
+    zipf_init(&zipf, scrambled.count);
+    assert_true(fabs(zipf.sum - scrambled.sum) < 1e-8);
+}
+
 /* A Zipfian generator that grows in steps equals one that was created at the final size. */
 static void zipfian_grown(void **state)
 {
@@ -198,15 +216,11 @@ static void arrivals_poisson(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(zipfian_ranks),
-        cmocka_unit_test(zipfian_grown),
-        cmocka_unit_test(scrambled),
-        cmocka_unit_test(uniform),
-        cmocka_unit_test(latest),
-        cmocka_unit_test(sequential),
-        cmocka_unit_test(mixes),
-        cmocka_unit_test(arrivals_fixed),
-        cmocka_unit_test(arrivals_poisson),
+        cmocka_unit_test(zipfian_ranks),  cmocka_unit_test(zipfian_large),
+        cmocka_unit_test(zipfian_grown),  cmocka_unit_test(scrambled),
+        cmocka_unit_test(uniform),        cmocka_unit_test(latest),
+        cmocka_unit_test(sequential),     cmocka_unit_test(mixes),
+        cmocka_unit_test(arrivals_fixed), cmocka_unit_test(arrivals_poisson),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

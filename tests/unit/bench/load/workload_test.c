@@ -19,9 +19,8 @@ enum { BATCH = 10, RECORDS = 25 };
 static struct values values;
 static struct load_options options;
 static struct workload w;
-static uint64_t numbers[BATCH];
-static uint32_t revisions[BATCH];
-static struct work work = {.numbers = numbers, .revisions = revisions};
+static struct work_record records_of_call[BATCH];
+static struct work work = {.records = records_of_call};
 static struct kho_item items[BATCH];
 static char bytes[BATCH * (VALUE_KEY + 300)];
 
@@ -39,10 +38,12 @@ static void begin(enum load_command command, uint64_t records, uint64_t client, 
     assert_int_equal(workload_init(&w, &options, &values, client, clients), 0);
 }
 
-/* Returns the result that a cluster which stores item i would give. */
+/* Returns the result that a cluster which stores item i would give. Each has a higher version. */
 static struct kho_result result_of(size_t i)
 {
-    return (struct kho_result){.key = items[i].key,
+    static uint64_t counter = 100;
+    return (struct kho_result){.version = {.counter = ++counter, .writer = 4},
+                               .key = items[i].key,
                                .key_len = items[i].key_len,
                                .value = items[i].value,
                                .value_len = items[i].value_len};
@@ -60,8 +61,8 @@ static void preload_is_partitioned(void **state)
         while (workload_choose_call(&w, BATCH, &work)) {
             assert_int_equal(work.op, OP_INSERT);
             for (size_t i = 0; i < work.count; i++, sum++) {
-                assert_true(numbers[i] < RECORDS && !seen[numbers[i]]);
-                seen[numbers[i]] = true;
+                assert_true(work.records[i].number < RECORDS && !seen[work.records[i].number]);
+                seen[work.records[i].number] = true;
             }
         }
         workload_fini(&w);
@@ -69,32 +70,130 @@ static void preload_is_partitioned(void **state)
     assert_int_equal(sum, RECORDS);
 }
 
-/* Each overwrite uses the next revision, and a read of a revision older than the acknowledged one
- * counts as wrong. */
-static void revisions_rise(void **state)
+/* Returns the verdict if the call's first record is read with this revision and version. */
+static enum work_verdict read_returns(uint32_t revision, uint64_t counter, uint32_t writer)
 {
-    (void)state;
-    begin(LOAD_PUT, BATCH, 0, 1);
-    workload_start_phase(&w, PHASE_RUN);
-    for (uint32_t round = 1; round <= 3; round++) {
-        assert_true(workload_choose_call(&w, BATCH, &work));
-        assert_int_equal(workload_build_items(&w, &work, items, bytes), BATCH * (VALUE_KEY + 300));
-        for (size_t i = 0; i < BATCH; i++) {
-            struct kho_result result = result_of(i);
-            assert_int_equal(revisions[i], round);
-            assert_int_equal(workload_check(&w, &work, i, &result), WORK_CORRECT);
-        }
-    }
-    workload_start_phase(&w, PHASE_READBACK);
-    assert_true(workload_choose_call(&w, BATCH, &work));
-    assert_int_equal(workload_build_items(&w, &work, items, bytes), BATCH * VALUE_KEY);
     char value[300];
-    struct kho_result result = {.value = value, .value_len = sizeof value};
-    value_generate(&values, w.kept[0].number, 3, value);
-    assert_int_equal(workload_check(&w, &work, 0, &result), WORK_CORRECT);
-    value_generate(&values, w.kept[0].number, 2, value);
-    assert_int_equal(workload_check(&w, &work, 0, &result), WORK_WRONG);
+    const struct kho_result result = {
+        .version = {counter, writer},
+        .value = value,
+        .value_len = value_generate(&values, work.records[0].number, revision, value)};
+    return workload_check(&w, &work, 0, &result);
+}
+
+/* Chooses calls of one record until one has the operation `op`, and builds its item. */
+static void choose(enum work_op op)
+{
+    do
+        assert_true(workload_choose_call(&w, 1, &work));
+    while (work.op != op);
+    workload_build_items(&w, &work, items, bytes);
+}
+
+/* Starts the first of eight clients on a loaded collection, with uniform reads and updates. */
+static void begin_loaded(uint64_t records, uint64_t run_id)
+{
+    options = (struct load_options){.command = LOAD_MIXED,
+                                    .records = records,
+                                    .distribution = KEY_CHOICE_UNIFORM,
+                                    .mix = ycsb_find("a"),
+                                    .loaded = true,
+                                    .run_id = run_id};
+    assert_int_equal(workload_init(&w, &options, &values, 0, 8), 0);
+    workload_start_phase(&w, PHASE_RUN);
+}
+
+/* One of several clients tells a lost update from one that was overwritten, both in the reads of
+ * the run and in the read-back. */
+static void lost_updates(void **state)
+{
+    enum { OTHER_RUN = 12345678 };
+    (void)state;
+    begin_loaded(1, 0);
+    choose(OP_UPDATE);
+    const struct kho_result written = result_of(0);
+    const uint64_t counter = written.version.counter;
+    const uint32_t revision = work.records[0].revision;
+    assert_int_equal(workload_check(&w, &work, 0, &written), WORK_CORRECT);
+
+    for (int pass = 0; pass < 2; pass++) {
+        workload_start_phase(&w, pass == 0 ? PHASE_RUN : PHASE_READBACK);
+        choose(pass == 0 ? OP_READ : OP_READBACK);
+        assert_int_equal(read_returns(revision, counter, 4), WORK_CORRECT);
+        assert_int_equal(read_returns(revision ^ 1, counter, 4), WORK_WRONG);
+        assert_int_equal(read_returns(revision ^ 1, counter, 6), WORK_REPLACED);
+        assert_int_equal(read_returns(OTHER_RUN, counter + 1, 2), WORK_REPLACED_BY_OTHER);
+        assert_int_equal(read_returns(OTHER_RUN, counter, 2), WORK_LOST);
+        assert_int_equal(read_returns(revision, counter - 1, 6), WORK_LOST);
+        assert_int_equal(read_returns(0, counter + 1, 4), WORK_LOST);
+    }
     workload_fini(&w);
+}
+
+/* A read need not reflect a write that was in doubt, or that was acknowledged after the read had
+ * begun. It may reflect either. */
+static void unacknowledged_writes_are_optional(void **state)
+{
+    const struct kho_result in_doubt = {
+        .status = KHO_EINDOUBT, .outcome = KHO_IN_DOUBT, .version = {.counter = 50}};
+    struct work_record concurrent_record;
+    (void)state;
+    begin_loaded(1, 0);
+    choose(OP_UPDATE);
+    assert_int_equal(workload_check(&w, &work, 0, &in_doubt), WORK_FAILED);
+
+    choose(OP_UPDATE);
+    const struct kho_result written = result_of(0);
+    struct work concurrent = work;
+    concurrent_record = work.records[0];
+    concurrent.records = &concurrent_record;
+    choose(OP_READ);
+    assert_int_equal(workload_check(&w, &concurrent, 0, &written), WORK_CORRECT);
+
+    assert_int_equal(read_returns(0, 1, 0), WORK_CORRECT);
+    assert_int_equal(read_returns(concurrent_record.revision, written.version.counter, 4),
+                     WORK_CORRECT);
+    workload_fini(&w);
+}
+
+/* With ten billion loaded records, a client begins with a few reads, and keeps a fixed number of
+ * its writes. */
+static void large_collection_has_fixed_costs(void **state)
+{
+    size_t reads = 0;
+    (void)state;
+    begin_loaded(10000000000, 0);
+    workload_start_phase(&w, PHASE_WARM);
+    while (reads < 1000 && workload_choose_call(&w, BATCH, &work))
+        reads += work.count;
+    assert_int_equal(reads, 16);
+
+    workload_start_phase(&w, PHASE_RUN);
+    for (size_t i = 0; i < 200000; i++) {
+        choose(OP_UPDATE);
+        const struct kho_result result = result_of(0);
+        assert_int_equal(workload_check(&w, &work, 0, &result), WORK_CORRECT);
+    }
+
+    workload_start_phase(&w, PHASE_READBACK);
+    for (reads = 0; workload_choose_call(&w, BATCH, &work);)
+        reads += work.count;
+    assert_int_equal(reads, 16384);
+    workload_fini(&w);
+}
+
+/* Two runs on a loaded collection choose different keys, although they have the same seed. */
+static void loaded_runs_differ(void **state)
+{
+    uint64_t first[2];
+    (void)state;
+    for (uint64_t run_id = 0; run_id < 2; run_id++) {
+        begin_loaded(10000000000, run_id);
+        choose(OP_READ);
+        first[run_id] = work.records[0].number;
+        workload_fini(&w);
+    }
+    assert_int_not_equal(first[0], first[1]);
 }
 
 /* An overwrite whose outcome is hidden is neither a failure nor acknowledged. New keys have no
@@ -109,7 +208,7 @@ static void undecidable_overwrites(void **state)
         assert_true(workload_choose_call(&w, BATCH, &work));
         assert_int_equal(workload_check(&w, &work, 0, &hidden),
                          records > 0 ? WORK_UNDECIDED : WORK_FAILED);
-        assert_int_equal(w.kept_count, 0);
+        assert_int_equal(w.sample->count, 0);
         workload_fini(&w);
     }
 }
@@ -130,10 +229,10 @@ static void conditions_follow_versions(void **state)
         workload_build_items(&w, &work, items, bytes);
         for (size_t i = 0; i < BATCH; i++) {
             struct kho_result result = result_of(i);
-            assert_true(numbers[i] >= BATCH);
+            assert_true(work.records[i].number >= BATCH);
             assert_int_equal(items[i].condition, round == 0 ? KHO_IF_ABSENT : KHO_IF_VERSION);
-            assert_int_equal(items[i].version.counter, round * numbers[i]);
-            result.version.counter = (round + 1) * numbers[i];
+            assert_int_equal(items[i].version.counter, round * work.records[i].number);
+            result.version.counter = (round + 1) * work.records[i].number;
             assert_int_equal(workload_check(&w, &work, i, &result), WORK_CORRECT);
         }
     }
@@ -150,7 +249,8 @@ static void sequential_keys_disjoint(void **state)
         for (size_t call = 0; call < 10; call++) {
             assert_true(workload_choose_call(&w, BATCH, &work));
             for (size_t i = 0; i < BATCH; i++)
-                assert_true(numbers[i] % 3 == client && numbers[i] < RECORDS);
+                assert_true(work.records[i].number % 3 == client &&
+                            work.records[i].number < RECORDS);
         }
         workload_fini(&w);
     }
@@ -174,7 +274,6 @@ static void operation_frequencies(void **state)
     for (char letter[2] = "a"; letter[0] <= 'f'; letter[0]++) {
         uint64_t found[OPS] = {0};
         begin_mix(letter, 1);
-        w.cursor_count = 1;
         for (size_t i = 0; i < CALLS; i++) {
             assert_true(workload_choose_call(&w, 1, &work));
             found[work.op]++;
@@ -201,67 +300,74 @@ static void inserts_in_order(void **state)
     do
         workload_choose_call(&w, 1, &work);
     while (work.op != OP_INSERT);
-    first = numbers[0];
+    first = work.records[0].number;
     assert_int_equal(first, RECORDS);
     do
         workload_choose_call(&w, 1, &work);
     while (work.op != OP_INSERT);
-    assert_int_equal(numbers[0], RECORDS + 1);
-    struct kho_result result = {.key = "0123456789abcdef", .key_len = VALUE_KEY};
+    assert_int_equal(work.records[0].number, RECORDS + 1);
+    struct kho_result result = {
+        .key = "0123456789abcdef", .key_len = VALUE_KEY, .version = {.counter = 1}};
     assert_int_equal(workload_check(&w, &work, 0, &result), WORK_CORRECT);
     assert_int_equal(w.distribution.count, RECORDS);
-    numbers[0] = first;
+    work.records[0].number = first;
     assert_int_equal(workload_check(&w, &work, 0, &result), WORK_CORRECT);
     assert_int_equal(w.distribution.count, RECORDS + 2);
     workload_fini(&w);
 }
 
-/* A read-modify-write reads a record, writes it, and ends. With one client, later reads must return
- * at least that revision. With several clients, no minimum is known. */
+/* Runs on the same collection insert the same keys. Neither an undecided insert nor a second one
+ * with the same value is an error. */
+static void inserts_compete(void **state)
+{
+    const struct kho_result hidden = {.status = KHO_EUNDECIDABLE, .outcome = KHO_IN_DOUBT};
+    (void)state;
+    begin_mix("d", 1);
+    choose(OP_INSERT);
+    assert_int_equal(workload_check(&w, &work, 0, &hidden), WORK_UNDECIDED);
+    assert_int_equal(w.distribution.count, RECORDS + 1);
+
+    choose(OP_INSERT);
+    const struct kho_result written = result_of(0);
+    assert_int_equal(workload_check(&w, &work, 0, &written), WORK_CORRECT);
+    workload_start_phase(&w, PHASE_READBACK);
+    choose(OP_READBACK);
+    assert_int_equal(read_returns(0, written.version.counter + 1, 4), WORK_REPLACED_BY_OTHER);
+    workload_fini(&w);
+}
+
+/* A read-modify-write reads a record, writes it, and ends. Later reads must reflect that write,
+ * however many clients there are. */
 static void modify_in_two(void **state)
 {
     (void)state;
     for (uint64_t clients = 1; clients <= 2; clients++) {
         begin_mix("f", clients);
-        do
-            workload_choose_call(&w, 1, &work);
-        while (work.op != OP_MODIFY);
-        uint64_t number = numbers[0];
-        assert_int_equal(workload_build_items(&w, &work, items, bytes), VALUE_KEY);
+        choose(OP_MODIFY);
+        uint64_t number = work.records[0].number;
+        assert_int_equal(work.records[0].sent_bytes, VALUE_KEY);
         assert_true(workload_advance_to_write(&w, &work));
-        assert_int_equal(numbers[0], number);
-        assert_int_equal(workload_build_items(&w, &work, items, bytes), VALUE_KEY + 300);
+        assert_int_equal(work.records[0].number, number);
+        workload_build_items(&w, &work, items, bytes);
+        assert_int_equal(work.records[0].sent_bytes, VALUE_KEY + 300);
         struct kho_result result = result_of(0);
         assert_int_equal(workload_check(&w, &work, 0, &result), WORK_CORRECT);
         assert_false(workload_advance_to_write(&w, &work));
-        uint32_t written = revisions[0];
-        assert_int_equal(written, clients);
+
         do
             workload_choose_call(&w, 1, &work);
-        while (numbers[0] != number);
-        assert_int_equal(revisions[0], clients == 1 ? written : 0);
+        while (work.records[0].number != number);
+        assert_int_equal(read_returns(0, 1, 0), WORK_LOST);
         workload_fini(&w);
     }
 }
 
-/* The workload first lists the whole collection, and keeps the pages' cursors as starting points
- * for scans. It verifies the records that a scan returns. */
+/* The workload verifies the records that a scan returns. */
 static void scans(void **state)
 {
-    struct kho_cursor next = {.bytes = {1}};
     char key[VALUE_KEY], value[300];
     (void)state;
     begin_mix("e", 1);
-    workload_start_phase(&w, PHASE_LIST);
-    assert_true(workload_choose_call(&w, 1, &work));
-    assert_int_equal(work.op, OP_SCAN);
-    assert_int_equal(work.from.bytes[0], 0);
-    workload_save_cursor(&w, &next, false);
-    assert_true(workload_choose_call(&w, 1, &work));
-    assert_int_equal(work.from.bytes[0], 1);
-    workload_save_cursor(&w, &next, true);
-    assert_false(workload_choose_call(&w, 1, &work));
-    assert_int_equal(w.cursor_count, 2);
     value_key(77, key);
     struct kho_result result = {.key = key,
                                 .key_len = VALUE_KEY,
@@ -285,18 +391,16 @@ static void appended_read_back(void **state)
     assert_true(workload_choose_call(&w, 2, &work));
     workload_build_items(&w, &work, items, bytes);
     assert_int_equal(items[0].key_len, 0);
-    struct kho_result result = {.key = given, .key_len = VALUE_KEY};
+    struct kho_result result = {.key = given, .key_len = VALUE_KEY, .version = {.counter = 1}};
     assert_int_equal(workload_check(&w, &work, 1, &result), WORK_CORRECT);
-    uint64_t number = numbers[1];
+    uint64_t number = work.records[1].number;
     workload_start_phase(&w, PHASE_READBACK);
     assert_true(workload_choose_call(&w, BATCH, &work));
     assert_int_equal(work.count, 1);
     workload_build_items(&w, &work, items, bytes);
     assert_memory_equal(items[0].key, given, VALUE_KEY);
-    char value[300];
-    result =
-        (struct kho_result){.value = value, .value_len = value_generate(&values, number, 0, value)};
-    assert_int_equal(workload_check(&w, &work, 0, &result), WORK_CORRECT);
+    assert_int_equal(work.records[0].number, number);
+    assert_int_equal(read_returns(0, 1, 0), WORK_CORRECT);
     assert_false(workload_choose_call(&w, BATCH, &work));
     workload_fini(&w);
 }
@@ -324,7 +428,7 @@ static void verdicts(void **state)
     result.status = KHO_EINDOUBT;
     result.outcome = KHO_IN_DOUBT;
     assert_int_equal(workload_check(&w, &work, 0, &result), WORK_FAILED);
-    assert_int_equal(w.kept_count, 0);
+    assert_int_equal(w.sample->count, 0);
     workload_fini(&w);
 }
 
@@ -345,12 +449,16 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(preload_is_partitioned),
-        cmocka_unit_test(revisions_rise),
+        cmocka_unit_test(lost_updates),
+        cmocka_unit_test(unacknowledged_writes_are_optional),
+        cmocka_unit_test(large_collection_has_fixed_costs),
+        cmocka_unit_test(loaded_runs_differ),
         cmocka_unit_test(undecidable_overwrites),
         cmocka_unit_test(conditions_follow_versions),
         cmocka_unit_test(sequential_keys_disjoint),
         cmocka_unit_test(operation_frequencies),
         cmocka_unit_test(inserts_in_order),
+        cmocka_unit_test(inserts_compete),
         cmocka_unit_test(modify_in_two),
         cmocka_unit_test(scans),
         cmocka_unit_test(appended_read_back),

@@ -1,0 +1,125 @@
+"""kho-bench reports what has happened on a running cluster: lost updates, refused writes, the time
+until Ctrl-C, and the cluster as it is. Other runs on its collection cause no alarm."""
+
+import datetime
+import json
+import os
+import re
+import signal
+from pathlib import Path
+
+import pytest
+
+from harness import BIN, Program, path, run, say
+
+pytestmark = [pytest.mark.slow, pytest.mark.unsanitized]
+
+BENCH = os.path.join(BIN, "kho-bench")
+LOAD = ["--records", "2000", "--distribution", "uniform", "--warmup", "0", "--interval", "0.2"]
+
+
+@pytest.fixture
+def cluster(clusters):
+    return clusters.local(None)
+
+
+def bench(cluster, *args, report="report.json"):
+    return Program(BENCH, *args, "--cluster", cluster.seeds(), "--certs", cluster.admin, "--json", path(report))
+
+
+def read_report(name="report.json"):
+    report = json.loads(Path(path(name)).read_bytes())
+    return report, {row["name"]: row["value"] for row in report["rows"]}
+
+
+def await_points(running, count, column="rate"):
+    """Reads the time series until that many of its lines have a positive value in the column."""
+    index = {"rate": 1, "errors": 5}[column]
+    for line in running.process.stdout:
+        count -= bool(re.match(rb" +\d+\.\d ", line)) and line.split()[index] != b"0"
+        if count == 0:
+            return
+    pytest.fail("the run has ended early: %s" % running.wait(expect=None))
+
+
+def press_ctrl_c(running):
+    """Signals all processes of the command, as a terminal does, and returns its result."""
+    pid = running.process.pid
+    for each in [pid, *map(int, Path("/proc/%d/task/%d/children" % (pid, pid)).read_text().split())]:
+        os.kill(each, signal.SIGINT)
+    result = running.wait(expect=1)
+    assert "\nSummary\n" in result.text and "stopped by SIGINT" in result.text, str(result)
+    return result
+
+
+def test_interrupted_runs_report_lost_updates_and_nothing_else(cluster):
+    bench(cluster, "get", *LOAD, "--seconds", "0.1", "--rate", "10", "--audit", "--keep").wait()
+    cluster.kho("export", "bench.load", path("original.kho"))
+
+    say("two load machines overwrite the same few records, and neither raises an alarm")
+    shared = ["mixed", *LOAD, "--records", "20", "--loaded", "--clients", "2", "--rate", "400", "--seconds", "1h"]
+    machines = {name: bench(cluster, *shared, report=name) for name in ("first.json", "second.json")}
+    for running in machines.values():
+        await_points(running, 5)
+    for name, running in machines.items():
+        result = press_ctrl_c(running)
+        report, rows = read_report(name)
+        assert [rows[row] for row in ("errors", "missing", "wrong", "lost", "unfinished")] == [0] * 5, str(result)
+        assert "no errors; a sample of %d of" % rows["read_back"] in result.text and "Unchecked" in result.text, str(result)
+
+        say("the summary covers the time until Ctrl-C")
+        assert report["interrupted"] and not report["ok"] and rows["seconds"] == report["series"][-1]["time"] < 3600
+        assert rows["rate"] * rows["seconds"] == pytest.approx(rows["records"], rel=1e-4) and rows["p999"] > 0, rows
+
+    say("the report describes the cluster, whose collection is audited although this run has no --audit")
+    version = run(BENCH, "version").out.decode().split()[1]
+    assert report["version"] == version and report["audit"] is True, report
+    assert (report["cluster"]["nodes"], report["cluster"]["replicas"], report["cluster"]["versions"]) == (3, 3, [version])
+    times = [datetime.datetime.fromisoformat(text) for text in (report["started"], report["series"][0]["at"], report["finished"])]
+    assert times == sorted(times) and times[-1] <= datetime.datetime.now(datetime.timezone.utc), times
+
+    say("an import undoes the updates of eight clients")
+    running = bench(cluster, "mixed", *LOAD, "--loaded", "--clients", "8", "--rate", "200", "--seconds", "1h")
+    await_points(running, 5)
+    cluster.kho("import", "bench.load", path("original.kho"), "--no-compare", expect=None)
+    result = press_ctrl_c(running)
+    assert read_report()[1]["lost"] > 0 and "FAILED" in result.text and "were LOST" in result.text, str(result)
+
+    say("scans start anywhere, so they come across one wrong record")
+    cluster.kho("put", "bench.load", "rec:000000001234", "wrong")
+    running = bench(cluster, "mixed", *LOAD, "--loaded", "--workload", "e", "--inflight", "2", "--seconds", "1m")
+    await_points(running, 1, "errors")
+    press_ctrl_c(running)
+    assert read_report()[1]["wrong"] > 0
+
+    say("--audit cannot make a run on an unaudited collection look audited")
+    cluster.kho("collection", "set", "bench.load", "--audit", "off", "--yes")
+    result = bench(cluster, "get", *LOAD, "--loaded", "--audit").wait(expect=1)
+    assert "kho collection set bench.load --audit on" in result.text and read_report()[0]["audit"] is False, str(result)
+
+    say("a run whose calls hang still ends after Ctrl-C, and does not claim to have checked them")
+    running = bench(cluster, "get", *LOAD, "--records", "100", "--loaded", "--batch", "1", "--inflight", "1", "--seconds", "1h")
+    await_points(running, 1)
+    cluster.pause("b", "c")
+    result = press_ctrl_c(running)
+    for name in "bc":
+        cluster.signal(name, signal.SIGCONT)
+    assert "no errors" not in result.text and read_report()[1]["unfinished"] == 1, str(result)
+
+
+def test_rates_count_only_stored_records(cluster):
+    cluster.kho("collection", "create", "bench.load", "--quota", "64K")
+    running = bench(cluster, "put", "--loaded", "--first-key", "1", "--batch", "4", "--rate", "2000", "--warmup", "0",
+                    "--interval", "0.2", "--seconds", "1m")
+    await_points(running, 3, "errors")
+    result = press_ctrl_c(running)
+
+    report, rows = read_report()
+    stored = len(cluster.kho("ls", "bench.load").out.splitlines())
+    assert 0 < rows["records"] <= rows["acknowledged"] <= stored, "only stored records count: %s" % rows
+    assert rows["rate.failed"] > 0 and "records/s FAILED" in result.text, str(result)
+    assert rows["read_back"] > 0, "the check runs after failures too: %s" % rows
+
+    starts = [0] + [point["time"] for point in report["series"]]
+    in_series = sum(point["rate"] * (point["time"] - start) for point, start in zip(report["series"], starts))
+    assert in_series == pytest.approx(rows["records"], abs=1), "the time series counts the same records"
