@@ -4,3 +4,11 @@ target_link_libraries(dump_records PRIVATE kho_flags kho_bench_lib)
 
 add_executable(s3_load EXCLUDE_FROM_ALL s3_load.c)
 target_link_libraries(s3_load PRIVATE kho_flags kho_bench_lib kho_ops Threads::Threads)
+
+# Pipelines need version 14 of libpq.
+pkg_check_modules(PQ QUIET IMPORTED_TARGET libpq>=14)
+if(PQ_FOUND)
+  kho_sources(POSTGRESQL_LOAD postgresql)
+  add_executable(postgresql_load EXCLUDE_FROM_ALL ${POSTGRESQL_LOAD})
+  target_link_libraries(postgresql_load PRIVATE kho_flags kho_bench_lib PkgConfig::PQ)
+endif()

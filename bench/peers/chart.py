@@ -2,8 +2,8 @@
 
 import subprocess
 
-from results import capitalise, number
-from systems import CASES, CONDITIONAL, KILL_LEADER, KILLS
+from results import COLD_MARK, capitalise, is_cold, number, peer_name
+from systems import CASES, CONDITIONAL, KILL_LEADER, KILLS, PRODUCTION, SYSTEMS
 
 
 def _panel(title, unit, bars):
@@ -47,8 +47,17 @@ def rates(results, systems, case):
 
 
 def summary(results):
-    """Returns the chart that opens the report and stands in README.md."""
+    """Returns the chart that opens the report."""
     note = "; *if a standby is promoted at once" if results.candidates("postgresql", KILL_LEADER) else ""
     pauses = ("Longest pause of writes when one node is killed", f"milliseconds; less is better{note}",
               bars(results, results.stores, KILLS, "max", 1000))
     return render([*(rates(results, results.stores, case) for case in ("put.64", CONDITIONAL, "get.64")), pauses])
+
+
+def matched(report):
+    """Returns the chart of matched.json, which stands in README.md."""
+    colours = {system.label: system.colour for system in SYSTEMS.values()}
+    return render([(row["title"], "records per second",
+                    [("kho", SYSTEMS[PRODUCTION].colour, row["kho"], ""),
+                     (peer_name(row), colours[peer_name(row)], row["peer"], COLD_MARK * is_cold(row))])
+                   for row in report["cases"].values()])

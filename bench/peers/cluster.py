@@ -60,8 +60,9 @@ def _signal(processes, number):
 class Cluster:
     """Three replicas and a load generator. A subclass implements _start_servers(), and sets these members."""
 
-    profile = ""  # in java/pom.xml
-    store = ""  # the generator's class for this system
+    profile = ""  # the name in messages, and in java/pom.xml
+    store = ""  # the class for this system in the Java generator, unless _build_generator() is overridden
+    generator_tools = ("javac", "mvn")  # the programs without which there is no generator
     program = ""  # the server from Debian, or
     artifact = ""  # the server from Maven
     data_files = ""  # a glob pattern
@@ -77,15 +78,8 @@ class Cluster:
         self.at = ""  # the generator's option --at
 
     def build(self):
-        """Downloads the system's libraries, and compiles and starts its generator. Returns the system's version."""
-        shutil.rmtree(self.target, ignore_errors=True)
-        run("mvn", "--batch-mode", "--quiet", "--file", SOURCES / "pom.xml", "--activate-profiles", self.profile,
-            f"-Dkho.target={self.target}", "dependency:copy-dependencies")
-        run("javac", "-proc:none", "-d", self.target, "-cp", self.class_path, "-sourcepath", SOURCES,
-            SOURCES / "Load.java", SOURCES / f"{self.store}.java")
-        records = self.directory / "records"
-        records.write_bytes(run(self.bin_dir / "dump_records"))
-        self.client = servers.start(self._java("Load", records, self.store), self.directory / "client.out", pipes=True)
+        """Builds and starts the system's generator. Returns the system's version."""
+        self.client = servers.start(self._build_generator(), self.directory / "client.out", pipes=True)
         text = (run(self.program, "--version").decode() if self.program
                 else next(self.target.glob(f"dependency/{self.artifact}-*.jar")).name)
         return re.search(r"\d+(\.\d+)+", text)[0]
@@ -125,6 +119,17 @@ class Cluster:
         return rows
 
     # --- For subclasses to override ---------------------------------------------------------------
+
+    def _build_generator(self):
+        """Downloads the system's libraries, and compiles its generator. Returns the command that runs it."""
+        shutil.rmtree(self.target, ignore_errors=True)
+        run("mvn", "--batch-mode", "--quiet", "--file", SOURCES / "pom.xml", "--activate-profiles", self.profile,
+            f"-Dkho.target={self.target}", "dependency:copy-dependencies")
+        run("javac", "-proc:none", "-d", self.target, "-cp", self.class_path, "-sourcepath", SOURCES,
+            SOURCES / "Load.java", SOURCES / f"{self.store}.java")
+        records = self.directory / "records"
+        records.write_bytes(run(self.bin_dir / "dump_records"))
+        return self._java("Load", records, self.store)
 
     def _start_servers(self):
         """Starts the servers in the directory `data`, and sets `replicas` and `at`."""

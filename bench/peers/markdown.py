@@ -1,23 +1,15 @@
 """Writes the results as Markdown, for the terminal, README.md and bench/README.md."""
 
+import json
 import textwrap
 
-from results import BUSY_COMPILER_CORES, COLD_MARK, NOISE_FACTOR, capitalise, factor, number, origin
+from results import (COLD_MARK, NOISE_FACTOR, PUBLISHED, Results, capitalise, enumeration, factor, gaps, is_cold, number,
+                     origin, peer_name, rounds_of)
+from script import ROOT
 from systems import CASES, KILLS, PROMOTION_NOTE
 
 BEGIN = "<!-- bench/compare --update-docs writes the text from here to the next comment. -->\n"
 END = "<!-- End of the results of bench/compare. -->\n"
-
-# The cases of matched.py that README.md shows, with their titles and peers.
-BRIEF_CASES = {
-    "put.single": ("Single puts, 64 in flight", "PostgreSQL, which needs 64 connections"),
-    "get.single": ("Single gets from memory, 64 in flight", "PostgreSQL, which needs 64 connections"),
-    "put": ("Puts, in batches of 64", "PostgreSQL"),
-    "get": ("Gets from memory, in batches of 32", "PostgreSQL"),
-    "get.uncached": ("Gets beyond the cache, in batches of 4", "PostgreSQL"),
-    "append": ("Bulk events with `append`, one per record", "BookKeeper"),
-    "append.packed": ("Bulk events with `append`, 1,024 per record", "BookKeeper"),
-}
 
 # README.md gives these reasons if kho loses the case.
 LOSS_REASONS = {
@@ -51,12 +43,8 @@ def _table(results):
     return _grid(lines)
 
 
-def _is_cold(row):
-    return row["compiler_cores"] > BUSY_COMPILER_CORES
-
-
 def _rates(row):
-    return number(row["kho"]), number(row["peer"]) + COLD_MARK * _is_cold(row)
+    return number(row["kho"]), number(row["peer"]) + COLD_MARK * is_cold(row)
 
 
 def _verdict(name, row):
@@ -64,33 +52,36 @@ def _verdict(name, row):
     if ratio <= 1 / NOISE_FACTOR:
         reason = f": {LOSS_REASONS[name]}" if name in LOSS_REASONS else ""
         return f"**{1 / ratio:.1f}× slower**{reason}"
-    if _is_cold(row):
+    if is_cold(row):
         return "–"
     return f"{ratio:.1f}× faster" if ratio >= NOISE_FACTOR else "about as fast"
 
 
 def brief(results, matched):
-    """Returns the text for README.md. `matched` is the content of matched.json."""
-    lines = [["Records per second", "Peer", "kho", "The peer", "Result for kho"], ["---", "---", "---:", "---:", "---"]]
-    for name, labels in BRIEF_CASES.items():
-        row = matched["cases"].get(name)
-        lines.append([*labels, *_rates(row), _verdict(name, row)] if row else [*labels, "–", "–", "not measured"])
+    """Returns the text for README.md. All its figures are from `matched`, the content of matched.json."""
+    lines = [["Records per second", "kho", "Peer", "The peer's set-up", "Result for kho"],
+             ["---", "---:", "---:", "---", "---"]]
+    lines += [[row["title"], *_rates(row), f"{peer_name(row)}: {row['setup']}", _verdict(name, row)]
+              for name, row in matched["cases"].items()]
+    processor = matched["machine"].split(",")[0]
     return "\n".join([
-        _wrap("On equal terms, kho and a peer have the same calls in flight, keep three copies of 300-byte records, and sync "
-              "before they acknowledge. kho has TLS, audit and encryption, PostgreSQL has TLS, and BookKeeper has none."),
+        _wrap("`bench/compare --matched` gives kho and a peer the same calls in flight, with 300-byte records. Both keep three "
+              "copies, and sync before they acknowledge. kho has TLS, audit and encryption, and BookKeeper has none. PostgreSQL "
+              "has TLS, a transaction per call, and [the fastest set-up that we found](bench/README.md#on-equal-terms)."),
         _grid(lines),
-        _wrap("In the chart, each store gets the calls that suit it best, and only \"kho, production\" is secured.")
-        + f"{results.faster_peers()}\n"
-        + "![Bar charts of puts, conditional puts, gets and the pause after a crash, for kho and other stores]"
-          "(bench/report/summary.svg)\n"])
+        "![Bar charts of the rates in the table](bench/report/matched.svg)\n",
+        _wrap(f"These are {rounds_of(matched)}, at commit {matched['commit']}, with all processes on {processor}.{gaps(matched)} "
+              f"[A separate run](bench/README.md#other-systems) has more peers. {results.faster_peers()}")])
 
 
 def matched_table(matched):
-    """Returns all cases of matched.json, for the terminal and bench/README.md."""
-    lines = [["In flight", "Peer", "kho", "The peer", "Ratio in each round"], ["---", "---", "---:", "---:", "---"]]
-    lines += [[row["title"], row["peer_label"], *_rates(row), ", ".join(map(factor, row["ratios"]))]
-              for row in matched["cases"].values()]
-    return "\n".join([_grid(lines), _wrap(f"Rates are in records per second. {origin(matched)}")])
+    """Returns the details of matched.json, for the terminal and bench/README.md."""
+    lines = [["In flight", "kho", "Peer", "The peer's set-up", "Set-ups tried", "Ratio in each round"],
+             ["---", "---:", "---:", "---", "---:", "---"]]
+    lines += [[row["title"], *_rates(row), f"{peer_name(row)}: {row['setup']}", str(len(row["probes"])),
+               ", ".join(map(factor, row["ratios"]))] for row in matched["cases"].values()]
+    peers = enumeration([f"{label} (version {version})" for label, version in matched["versions"].items()])
+    return "\n".join([_grid(lines), _wrap(f"Rates are in records per second. kho is compared with {peers}. {origin(matched)}")])
 
 
 def table(results):
@@ -112,7 +103,7 @@ def full(results):
     return "\n".join(parts)
 
 
-def replace_blocks(path, *texts):
+def _replace_blocks(path, *texts):
     """Replaces the text between each pair of comments in a file."""
     done, rest = "", path.read_text(encoding="utf-8")
     for text in texts:
@@ -122,3 +113,11 @@ def replace_blocks(path, *texts):
             raise RuntimeError(f"{path} has no place for the results; add these lines:\n{BEGIN}{END}")
         done += f"{before}{BEGIN}{text}{END}"
     path.write_text(done + rest, encoding="utf-8")
+
+
+def update_guides():
+    """Writes the published figures into README.md and bench/README.md."""
+    report, matched = (json.loads((PUBLISHED / name).read_bytes()) for name in ("report.json", "matched.json"))
+    results = Results(report)
+    _replace_blocks(ROOT / "README.md", brief(results, matched))
+    _replace_blocks(ROOT / "bench" / "README.md", matched_table(matched), table(results))

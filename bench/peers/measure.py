@@ -3,6 +3,7 @@
 kho gets new nodes for each run, and cluster.py says what the peers keep. A run that fails or does
 not end in time raises RuntimeError."""
 
+import argparse
 import contextlib
 import datetime
 import json
@@ -16,7 +17,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from results import BUSY_COMPILER_CORES
+from results import BUSY_COMPILER_CORES, PUBLISHED
 from script import ROOT, run
 from systems import KILLS, SATURATED
 
@@ -55,6 +56,30 @@ def describe_machine(work):
     file_system = output_of("findmnt", "--noheadings", "--output", "FSTYPE", "--target", work)
     return (f"{os.cpu_count()} cores of {cpu[1] if cpu else platform.machine()}, {memory_gib:.0f} GiB of memory, "
             f"{file_system}, {platform.freedesktop_os_release()['PRETTY_NAME']}, Linux {platform.release()}")
+
+
+def new_parser(command):
+    """Returns a parser with the options that run.py and matched.py share. bench/compare describes them."""
+    parser = argparse.ArgumentParser(prog=command, usage="see bench/compare --help", add_help=False)
+    parser.add_argument("bin", type=os.path.abspath)
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--seconds", type=float, default=2)
+    parser.add_argument("--jvm-warmup", type=float)
+    parser.add_argument("--out", type=Path)
+    parser.add_argument("--from", type=Path, dest="saved")
+    parser.add_argument("--update-docs", action="store_true")
+    parser.add_argument("--json", action="store_true")
+    parser.set_defaults(warmup=0.5)
+    return parser
+
+
+def settle_options(parser, options):
+    """Checks those options, and chooses the report's directory. Only --update-docs replaces the published figures."""
+    if options.rounds < 1 or options.seconds <= 0:
+        parser.error("--rounds and --seconds must be above 0")
+    if options.update_docs and options.out and options.out.resolve() != PUBLISHED:
+        parser.error("the guides link to bench/report, so --update-docs cannot be used with --out")
+    options.out = options.out or (PUBLISHED if options.update_docs else Path(options.bin).parent / "report")
 
 
 def new_report(options, work):
@@ -136,10 +161,10 @@ class Bench:
         self._warm_up(system, loads, window, end)
         return version
 
-    def run(self, system, case, settings):
-        """Measures one candidate of a case, and returns its rows by name."""
+    def run(self, system, case, settings, seconds=None):
+        """Measures one candidate of a case, by default for the length of a round. Returns its rows by name."""
         options = self.options
-        seconds = options.saturated_seconds if case == SATURATED else options.seconds
+        seconds = seconds or (options.saturated_seconds if case == SATURATED else options.seconds)
         kill = case.partition(".")[2] if case in KILLS else None
         stays_cold = kill or options.jvm_warmup == 0
         for _ in range(ATTEMPTS_MAX):

@@ -93,8 +93,8 @@ def _limits(results):
         "than the memory are not compared.",
         "A node is killed with SIGKILL, so its connections close at once. If a machine loses its power or its network, "
         "a system that waits for it must time out first. Pauses of a few milliseconds are within the noise of the disk.",
-        "kho's client is in C, and the peers' clients are in Java. A client takes CPU time from its servers, so the "
-        "figures show the two separately.",
+        "The clients of kho and PostgreSQL are in C, and the others are in Java. A client takes CPU time from its servers, "
+        "so the figures show the two separately.",
         "A write counts as durable when the system's sync has returned. A virtual machine cannot see what its host "
         "does after that.",
         "A client waits for its acknowledgements before it writes more. The latencies are therefore those of a "

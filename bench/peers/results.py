@@ -7,7 +7,10 @@ figure is the median of such a list, for the settings with the highest median ra
 import itertools
 import statistics
 
+from script import ROOT
 from systems import CASES, CONDITIONAL, KILL_REPLICA, KILLS, PLAIN, PRODUCTION, SATURATED, SYSTEMS
+
+PUBLISHED = ROOT / "bench" / "report"  # the figures that the guides show
 
 # The generators' rows that a report keeps. Latencies and CPU times per record are in microseconds.
 # `disk` and `memory.per_record` are bytes per record and copy.
@@ -48,16 +51,36 @@ def enumeration(words):
     return " and ".join(filter(None, [", ".join(words[:-1]), *words[-1:]]))
 
 
-def origin(report):
-    """Returns sentences that say how a report was measured, and what it lacks."""
+def rounds_of(report):
+    """Returns words such as "the medians of 3 rounds of 2 s"."""
     rounds = "from one round" if report["rounds"] == 1 else f"the medians of {report['rounds']} rounds"
-    text = (f"The figures are {rounds}, measured on {report['date']} with kho at commit {report['commit']}. "
-            f"All servers and the client shared one machine: {report['machine']}.")
-    if report.get("unfinished"):
-        text += " The run was interrupted, so some rounds are missing."
+    return f"{rounds} of {report['seconds']:g} s"
+
+
+def gaps(report):
+    """Returns sentences that say what a report lacks, each after a space."""
+    text = " The run was interrupted, so some rounds are missing." if report.get("unfinished") else ""
     if report.get("failures"):
         text += f" Some rounds are missing, because these steps failed: {'; '.join(report['failures'])}."
     return text
+
+
+def origin(report):
+    """Returns sentences that say how a report was measured, and what it lacks."""
+    longer = report.get("saturated_seconds", 0) > report["seconds"]
+    rounds = rounds_of(report) + (f", or of {report['saturated_seconds']:g} s when saturated" if longer else "")
+    return (f"The figures are {rounds}, measured on {report['date']} with kho at commit {report['commit']}. "
+            f"All servers and the client shared one machine: {report['machine']}.{gaps(report)}")
+
+
+def peer_name(row):
+    """Returns the name of the peer in a case of matched.json."""
+    return row["peer_label"].split()[0]
+
+
+def is_cold(row):
+    """Returns whether the peer's JVMs were still compiling in a case of matched.json."""
+    return row["compiler_cores"] > BUSY_COMPILER_CORES
 
 
 class Results:

@@ -8,56 +8,39 @@ them alike. The cases that kill a node come after all others, because they leave
 is saved after every run. If a system fails, the others go on, the report says so, and the exit code is 1.
 """
 
-import argparse
 import contextlib
 import json
 import os
 import shutil
-from pathlib import Path
 
 import chart
 import markdown
 import page
-from measure import Bench, new_report, progress, raise_failures, save, to_json
+from measure import Bench, new_parser, new_report, progress, raise_failures, save, settle_options, to_json
 from results import ROWS, Results, number
-from script import ROOT, ignore_configuration, run_main, scratch_directory, selection
+from script import ignore_configuration, run_main, scratch_directory, selection
 from systems import CASES, KILLS, SYSTEMS
 
 SATURATED_SECONDS_MIN = 5  # Kafka's rate varies widely between shorter windows.
 
 
 def parse_options():
-    parser = argparse.ArgumentParser(prog="bench/compare", usage="see bench/compare --help", add_help=False)
-    parser.add_argument("bin", type=os.path.abspath)
-    parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--seconds", type=float, default=2)
+    parser = new_parser("bench/compare")
     parser.add_argument("--only", type=selection(SYSTEMS), default=list(SYSTEMS))
     parser.add_argument("--cases", type=selection(CASES), default=list(CASES))
-    parser.add_argument("--jvm-warmup", type=float)
     parser.add_argument("--quick", action="store_true")
-    parser.add_argument("--out", type=Path, default=ROOT / "bench" / "report")
-    parser.add_argument("--from", type=Path, dest="saved")
-    parser.add_argument("--update-docs", action="store_true")
-    parser.add_argument("--json", action="store_true")
     options = parser.parse_args()
     if options.quick:
-        options.rounds, options.jvm_warmup = 1, 0
+        options.rounds, options.jvm_warmup, options.warmup = 1, 0, 0.2
         options.seconds = 0.9  # A slow disk may stall for more than 0.3 s.
-    if options.rounds < 1 or options.seconds <= 0:
-        parser.error("--rounds and --seconds must be above 0")
-    if options.update_docs and options.out.resolve() != ROOT / "bench" / "report":
-        parser.error("the guides link to bench/report, so --update-docs cannot be used with --out")
-    options.matched = (options.saved.parent if options.saved else options.out) / "matched.json"
-    if options.update_docs and not options.matched.exists():
-        parser.error(f"--update-docs needs {options.matched}; run bench/compare --matched first")
-    options.warmup = 0.2 if options.quick else 0.5
+    settle_options(parser, options)
     options.saturated_seconds = max(options.seconds, 0 if options.quick else SATURATED_SECONDS_MIN)
     return options
 
 
 def skip_reason(system):
     """Returns the reason why a system must be skipped, or None."""
-    needed = ("javac", "mvn", system.cluster.program or "java") if system.is_peer else ()
+    needed = (*system.cluster.generator_tools, system.cluster.program or "java") if system.is_peer else ()
     return next((f"{program} is not installed" for program in needed if not shutil.which(program)), None)
 
 
@@ -114,20 +97,13 @@ def measure_all(options):
     return {**report, "unfinished": False}
 
 
-def update_docs(options, results):
-    matched = json.loads(options.matched.read_bytes())
-    save(matched, options.out / "matched.json")
-    markdown.replace_blocks(ROOT / "README.md", markdown.brief(results, matched))
-    markdown.replace_blocks(ROOT / "bench" / "README.md", markdown.matched_table(matched), markdown.table(results))
-
-
 def publish(options, report):
     save(report, options.out / "report.json")
     results = Results(report)
     (options.out / "index.html").write_text(page.render(results), encoding="utf-8")
     (options.out / "summary.svg").write_text(chart.summary(results), encoding="utf-8")
     if options.update_docs:
-        update_docs(options, results)
+        markdown.update_guides()
     print(to_json(report) if options.json else markdown.full(results), end="", flush=True)
     progress(f"report written to {options.out / 'index.html'}")
 

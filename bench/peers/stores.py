@@ -17,7 +17,7 @@ from script import run
 class PostgreSQL(Cluster):
     """A primary, which is the first replica, and two standbys."""
 
-    profile, store, program = "postgresql", "PostgresStore", "postgres"
+    profile, program, generator_tools = "postgresql", "postgres", ("postgresql_load",)
     data_files = "server?/base/*/*"
     SSL_MODE = "disable"
     SETTINGS = {
@@ -32,7 +32,13 @@ class PostgreSQL(Cluster):
         "max_wal_size": "8GB",
         "checkpoint_timeout": "1d",
         "enable_seqscan": "off",  # A new table has no statistics.
+        "plan_cache_mode": "force_generic_plan",  # Otherwise each query of few keys would be planned again.
         "jit": "off",
+        # A run of kho ends before its compaction starts, so PostgreSQL does not vacuum or keep statistics for that.
+        "autovacuum": "off",
+        "track_counts": "off",
+        "track_activities": "off",
+        "update_process_title": "off",
         # Failover and suspension.
         "wal_retrieve_retry_interval": "10ms",
         "wal_sender_timeout": 0,
@@ -52,6 +58,12 @@ class PostgreSQL(Cluster):
         if os.geteuid() == 0:
             nobody = pwd.getpwnam("nobody")
             self.account = {"user": nobody.pw_uid, "group": nobody.pw_gid, "extra_groups": []}
+
+    def _build_generator(self):
+        generator = self.bin_dir / "postgresql_load"
+        if not generator.exists():
+            raise RuntimeError(f"{generator} was not built, because libpq 14 or later is missing; install libpq-dev")
+        return [generator]
 
     def _start_servers(self):
         if self.account:
@@ -129,15 +141,14 @@ class SecuredPostgreSQL(PostgreSQL):
     """The client and the standbys require TLS. Unlike kho, the servers neither audit nor encrypt their files."""
 
     SSL_MODE = "require"
-    # Without a generic plan, each query of few keys would be planned again.
-    SETTINGS = {**PostgreSQL.SETTINGS, "ssl": "on", "plan_cache_mode": "force_generic_plan"}
+    SETTINGS = {**PostgreSQL.SETTINGS, "ssl": "on"}
 
 
 class UncachedPostgreSQL(SecuredPostgreSQL):
     """Like a node of kho, the primary caches only in its own memory: its tables are evicted from the page cache."""
 
     MEMORY_MIB, EVICTION_SECONDS = 192, 0.05
-    SETTINGS = {**SecuredPostgreSQL.SETTINGS, "shared_buffers": f"{MEMORY_MIB}MB"}
+    SETTINGS = {**SecuredPostgreSQL.SETTINGS, "shared_buffers": f"{MEMORY_MIB}MB", "effective_io_concurrency": 16}
 
     def measure(self, *arguments):
         ended = threading.Event()

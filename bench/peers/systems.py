@@ -58,9 +58,10 @@ def shape(inflight, batch=1):
 
 
 def _store_cases(shapes_of_64, saturated=None, kills=()):
-    """Returns the cases of a peer that reads by key. The first shape with 64 records is used in all cases."""
-    return {"put.1": [shape(1)], "put.64": shapes_of_64, CONDITIONAL: [f"{shapes_of_64[0]} --conditional yes"],
-            "get.64": [f"{shapes_of_64[0]} --records {READ_RECORDS}"],
+    """Returns the cases of a peer that reads by key. Each shape with 64 records is a candidate in each such case."""
+    return {"put.1": [shape(1)], "put.64": shapes_of_64,
+            CONDITIONAL: [f"{calls} --conditional yes" for calls in shapes_of_64],
+            "get.64": [f"{calls} --records {READ_RECORDS}" for calls in shapes_of_64],
             **({SATURATED: [saturated]} if saturated else {}), **{case: [shape(1)] for case in kills}}
 
 
@@ -96,19 +97,20 @@ _NO_POLLING = "The peer sleeps between requests. kho's nodes poll briefly, to lo
 _COMMON_ADVANTAGES = {"disk put.1": _NO_PADDING, "cpu put.1": _NO_POLLING}
 _ONE_SERVER_READS = {f"{measure} get.64": _ONE_SERVER for measure in ("rate", "p99", "cpu")}
 
+# These also prime PostgreSQL, because they create the WAL files that later runs reuse.
+_BULK_INSERTS = f"{shape(4, 1024)} --arrays yes"
+
 _POSTGRESQL = System(
     "postgresql", "PostgreSQL", "#009e73", "2 of 3",
     "A commit waits until the primary and either of two standbys have synced the WAL (synchronous_standby_names = "
     "'ANY 1 (…)'). Gets query only the primary. PostgreSQL has no failover of its own: if the primary dies, writes "
     "stop until an admin or a further program promotes a standby.",
-    "Statements are prepared. A put is an INSERT with ON CONFLICT DO UPDATE, and a conditional put has DO NOTHING. "
-    "With 64 in flight, puts are measured as 64 transactions on their own connections, and as one transaction of "
-    "64 rows, which is far faster but needs an application that collects its requests. Conditional puts use that "
-    "form too, and gets are two queries of 32 keys. Larger batches are pipelined. The keys ascend, which is the "
-    "best case for a B-tree. No checkpoint falls into a run.",
-    {**_store_cases([shape(1, 64), shape(64)], shape(4, 1024), KILLS),
-     "get.64": [f"{shape(2, 32)} --records {READ_RECORDS}"]},
-    PostgreSQL, 30, shape(16), {KILL_REPLICA: "standby", KILL_LEADER: "primary*"},
+    "The client is libpq, and statements are prepared. A put is an INSERT with ON CONFLICT DO UPDATE, and a conditional "
+    "put has DO NOTHING. With 64 in flight, the records travel in one or two transactions, which is far faster than a "
+    "transaction each, but needs an application that collects its requests. bench/compare --matched measures "
+    "independent calls. The keys ascend, which is the best case for a B-tree. No checkpoint falls into a run.",
+    _store_cases([f"{calls} --arrays yes" for calls in (shape(1, 64), shape(2, 32))], _BULK_INSERTS, KILLS),
+    PostgreSQL, 30, _BULK_INSERTS, {KILL_REPLICA: "standby", KILL_LEADER: "primary*"},
     {**_COMMON_ADVANTAGES, **_ONE_SERVER_READS})
 
 _CASSANDRA = System(
@@ -138,7 +140,7 @@ _REDIS = System(
     "which in Redis 7.0 has synced too, although the documentation does not promise it. Gets query only the "
     "primary. A failover can lose acknowledged writes, so no node is killed.",
     "Commands are pipelined, as libkho combines calls. Each pipeline of SETs ends with one WAIT.",
-    _store_cases([shape(2, 32)]),
+    _store_cases([shape(1, 64), shape(2, 32), shape(4, 16)]),
     Redis, 9, shape(64), advantages={**_COMMON_ADVANTAGES, **_ONE_SERVER_READS})
 
 # --- Replicated logs ------------------------------------------------------------------------------

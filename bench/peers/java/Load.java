@@ -13,9 +13,10 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
 
 /**
- * The load generator for all peers: Load RECORDS_FILE STORE_CLASS. It writes to a new store in a
- * closed loop. Then it counts the stored records, and reads back a sample. One process does many
- * runs, so that its code stays compiled. For each run, cluster.py and this program exchange these lines:
+ * The load generator for all peers but PostgreSQL: Load RECORDS_FILE STORE_CLASS. It writes to a new
+ * store in a closed loop. Then it counts the stored records, and reads back a sample. One process
+ * does many runs, so that its code stays compiled. For each run, cluster.py and this program exchange
+ * these lines:
  *
  * <pre>
  *   in:  --NAME VALUE ...   at (the servers), seconds, warmup, inflight, batch, ...
@@ -101,7 +102,6 @@ final class Load {
     }
 
     private void run(Options options, PrintStream out) throws Exception {
-        nextNumber.set(readRecords > 0 ? store.preload(readRecords) : 0);
         while (nextNumber.get() < readRecords) {
             idleSlots.acquire();
             write(nextNumber.getAndAdd(batch), idleSlots::release);

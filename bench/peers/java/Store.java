@@ -14,11 +14,6 @@ interface Store {
     /** Starts to write an entry whose first record has the number `first`. */
     void write(long first, Callback callback);
 
-    /** Writes up to `count` first records if the store has a faster way for that, and returns their number. */
-    default long preload(long count) {
-        return 0;
-    }
-
     /** Starts to read and check a batch of random records among the first `count`. A log cannot do this. */
     default void readRandom(long count, Callback callback) {
         throw new UnsupportedOperationException("this store cannot read by key");

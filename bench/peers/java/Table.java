@@ -49,14 +49,10 @@ abstract class Table implements Store {
         return made;
     }
 
-    CompletableFuture<?> putRange(long first, long end) {
-        Batch entry = generate(LongStream.range(first, end));
-        return put(entry.keys, entry.values);
-    }
-
     @Override
     public void write(long first, Callback callback) {
-        putRange(first, first + batch).whenComplete((result, error) -> callback.completed(first / batch, error));
+        Batch entry = generate(LongStream.range(first, first + batch));
+        put(entry.keys, entry.values).whenComplete((result, error) -> callback.completed(first / batch, error));
     }
 
     @Override

@@ -1,4 +1,5 @@
-"""The report of bench/compare draws its table, its bars and the peers' wins from the figures."""
+"""The report of bench/compare draws its table, its bars and the peers' wins from the figures. The guides
+show exactly the published figures."""
 
 import json
 import re
@@ -51,24 +52,50 @@ def test_table_uses_the_best_median(report):
     assert "| 2.00 ms | 200 ms\\* |" in text, "the table has the pauses: %s" % text
 
 
-def test_guides_get_the_matched_figures_and_claim_no_win_over_a_cold_peer(report):
+@pytest.fixture
+def tree():
+    """Returns a copy of the files that --update-docs reads and writes."""
     tree = Path(path("tree"))
     for directory in "bench", "tests/lib":
         shutil.copytree(Path(ROOT, directory), tree / directory)
     shutil.copy(Path(ROOT, "README.md"), tree)
-    saved = report[1] / "report.json"
-    cases = {name: {"title": name, "peer_label": "a", "kho": 200, "peer": rate, "compiler_cores": cores, "ratios": [200 / rate]}
-             for name, rate, cores in [("put.single", 25, 0), ("get.single", 400, 0), ("put", 100, 0), ("get", 210, 0),
-                                       ("append", 600, 0), ("append.packed", 100, 0.5)]}
-    saved.with_name("matched.json").write_text(json.dumps({**json.loads(saved.read_bytes()), "cases": cases}))
-    run(str(tree / "bench/compare"), "--from", str(saved), "--update-docs")
-    readme, guide = ((tree / name).read_text(encoding="utf-8") for name in ("README.md", "bench/README.md"))
-    assert re.findall(r"\| (?:PostgreSQL|BookKeeper) \| (.*) \|", readme) == [
-        "200 | 100 | 2.0× faster", "200 | 210 | about as fast", "– | – | not measured",
-        "200 | 600 | **3.0× slower**: kho indexes each event", "200 | 100 (still compiling) | –"]
-    assert re.findall(r"\| Single .* 64 connections \| (.*) \|", readme) == [
-        "200 | 25.0 | 8.0× faster", "200 | 400 | **2.0× slower**"]
-    assert guide.index("| append | a | 200 | 600 | 0.33× |") < guide.index("### Other systems") < guide.index("| Kafka 1 |")
+    return tree
+
+
+def update_docs(tree):
+    """Returns README.md and bench/README.md, as the tree's matched.json makes them."""
+    run(str(tree / "bench/compare"), "--matched", "--from", str(tree / "bench/report/matched.json"), "--update-docs")
+    return [(tree / name).read_text(encoding="utf-8") for name in ("README.md", "bench/README.md")]
+
+
+def read_chart(file):
+    """Returns a chart's texts, and the widths of its bars relative to the widest. Its bytes vary with gnuplot's version."""
+    image = ElementTree.parse(file)
+    texts = "|".join("".join(text.itertext()).strip() for text in image.iterfind(".//{*}text"))
+    edges = [[float(point.split(",")[0]) for point in bar.get("points").split()] for bar in image.iterfind(".//{*}polygon")]
+    widths = [max(xs) - min(xs) for xs in edges]
+    return texts, [width / max(widths) for width in widths]
+
+
+def test_guides_get_the_matched_figures_and_claim_no_win_over_a_cold_peer(tree):
+    cases = {name: {"title": name, "peer_label": "PostgreSQL with TLS", "setup": "2 connections", "probes": {"a": 1, "b": 2},
+                    "kho": 200, "peer": rate, "compiler_cores": cores, "ratios": [200 / rate]}
+             for name, rate, cores in [("put", 25, 0), ("get.single", 400, 0), ("get", 210, 0), ("append", 600, 0),
+                                       ("append.packed", 100, 0.5)]}
+    (tree / "bench/report/matched.json").write_text(json.dumps({
+        "date": "2026-01-01", "commit": "c0ffee", "machine": "an abacus, wood", "rounds": 5, "seconds": 7,
+        "versions": {"PostgreSQL with TLS": "1"}, "cases": cases}))
+    readme, guide = update_docs(tree)
+
+    assert re.findall(r"\| (.*) \| PostgreSQL: 2 connections \| (.*) \|", readme) == [
+        ("put | 200 | 25.0", "8.0× faster"), ("get.single | 200 | 400", "**2.0× slower**"), ("get | 200 | 210", "about as fast"),
+        ("append | 200 | 600", "**3.0× slower**: kho indexes each event"), ("append.packed | 200 | 100 (still compiling)", "–")]
+    assert "5 rounds of 7 s, at commit c0ffee, with all processes on an abacus." in " ".join(readme.split())
+    assert guide.index("| append | 200 | 600 | PostgreSQL: 2 connections | 2 | 0.33× |") < guide.index("### Other systems")
+
+    texts, widths = read_chart(tree / "bench/report/matched.svg")
+    assert texts.startswith("kho|PostgreSQL|put|records per second|200|25.0|kho|PostgreSQL|get.single|"), texts
+    assert widths[:4] == pytest.approx([1, 0.125, 0.5, 1], abs=0.002)
 
 
 def test_page_opens_with_the_stores_and_names_its_origin(page):
@@ -80,13 +107,10 @@ def test_page_opens_with_the_stores_and_names_its_origin(page):
 
 
 def test_bars_of_the_summary_are_linear_and_carry_their_values(report):
-    image = ElementTree.parse(report[1] / "summary.svg")
-    texts = "|".join("".join(text.itertext()) for text in image.iterfind(".//{*}text"))
+    texts, widths = read_chart(report[1] / "summary.svg")
     assert re.search(r"kho, production\|kho, no TLS\|PostgreSQL\|Puts[^|]*\|[^|]*\|300\|400\|100\|", texts), texts
     assert re.search(r"kho, production\|PostgreSQL, standby\|PostgreSQL, primary\*\|.*\|4.00\|2.00\|200$", texts), texts
-    edges = [[float(point.split(",")[0]) for point in bar.get("points").split()] for bar in image.iterfind(".//{*}polygon")]
-    widths = [max(xs) - min(xs) for xs in edges]
-    assert [width / max(widths) for width in widths] == pytest.approx([0.75, 1, 0.25, 0.5, 1, 0.75, 0.02, 0.01, 1], abs=0.002)
+    assert widths == pytest.approx([0.75, 1, 0.25, 0.5, 1, 0.75, 0.02, 0.01, 1], abs=0.002)
 
 
 def test_only_better_peers_are_listed_with_the_reason(page):

@@ -1,6 +1,6 @@
 """bench/compare runs all its cases on kho and PostgreSQL, writes a report with a result for each, and
 leaves no processes or files behind. It fails if Redis loses records or returns other bytes. The tests
-are skipped without these servers or Maven."""
+are skipped without these servers, libpq or Maven."""
 
 import glob
 import json
@@ -16,24 +16,23 @@ from harness import BIN, ROOT, Program, path
 
 REDIS = shutil.which("redis-server")
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(
-    not (REDIS and shutil.which("mvn") and glob.glob("/usr/lib/postgresql/*/bin/initdb")),
+    not (REDIS and shutil.which("mvn") and glob.glob("/usr/lib/postgresql/*/bin/initdb") and shutil.which("pg_config")),
     reason="a peer is missing; run tests/lib/install-deps --compare")]
 
 
 @pytest.fixture(scope="session", autouse=True)
 def downloaded():
-    """Maven may download the clients. The scope makes it run before this file leaves the machine's network."""
+    """Maven may download the client. The scope makes it run before this file leaves the machine's network."""
     with tempfile.TemporaryDirectory() as target:
-        for peer in "postgresql", "redis":
-            subprocess.run(["mvn", "--batch-mode", "--quiet", "--file", ROOT + "/bench/peers/java/pom.xml",
-                            "--activate-profiles", peer, "-Dkho.target=" + target, "dependency:copy-dependencies"], check=True)
+        subprocess.run(["mvn", "--batch-mode", "--quiet", "--file", ROOT + "/bench/peers/java/pom.xml",
+                        "--activate-profiles", "redis", "-Dkho.target=" + target, "dependency:copy-dependencies"], check=True)
 
 
 def compare(*args, matched=False, expect=0, **environment):
     # PostgreSQL's user cannot enter the test's own directory.
     with tempfile.TemporaryDirectory(dir="/var/tmp") as scratch:
         os.chmod(scratch, 0o711)
-        mode = ["--matched", "--rounds", "1", "--jvm-warmup", "0"] if matched else ["--quick"]
+        mode = ["--matched", "--rounds", "1", "--seconds", "1", "--jvm-warmup", "0"] if matched else ["--quick"]
         result = Program(ROOT + "/bench/compare", "--no-install", "--build", os.path.dirname(BIN), *mode,
                          "--out", path("report"), *args,
                          environment=dict(environment, TMPDIR=scratch)).wait(expect, within=280)
@@ -95,3 +94,10 @@ def test_matched_run_overwrites_and_reads_over_tls():
     assert cases == json.loads(Path(path("report", "matched.json")).read_bytes())["cases"]
     assert list(cases) == ["overwrite", "get"]
     assert all(row["ratios"] == [row["kho"] / row["peer"]] and row["kho"] > 0 for row in cases.values()), str(cases)
+
+    assert [len(row["probes"]) for row in cases.values()] == [2, 6]
+    for row in cases.values():
+        finalists = list(row["probes"])[:2]
+        assert list(row["probes"].values()) == sorted(row["probes"].values(), reverse=True)
+        assert list(row["rounds"]) == ["kho", *finalists]
+        assert [row["peer"]] == row["rounds"][row["options"]] == max(row["rounds"][options] for options in finalists)

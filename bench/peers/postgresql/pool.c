@@ -1,0 +1,321 @@
+/* pool.c: drives libpq's pipeline mode with epoll.
+ *
+ * A connection's calls form a ring, and complete in order. When its socket is readable, the pool
+ * takes all responses that have arrived, and then sends as many new calls together. */
+#include "bench/peers/postgresql/pool.h"
+
+#include <err.h>
+#include <errno.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/epoll.h>
+#include <unistd.h>
+
+#include <internal/base/clock.h>
+
+#include "bench/util/rng.h"
+
+enum { EVENTS_MAX = 64, WAIT_MS = 10, RECONNECT_DELAY_US = 2000 };
+
+/* The names of the prepared statements. Those that control transactions are also their texts. */
+static const char CALL[] = "call", BEGIN[] = "BEGIN", COMMIT[] = "COMMIT",
+                  CHAIN[] = "COMMIT AND CHAIN";
+
+struct call {
+    double began; /* by seconds_now() */
+    uint64_t numbers[STATEMENT_BATCH_MAX];
+};
+
+struct connection {
+    PGconn *session;
+    struct call *calls; /* a ring of pool.depth calls */
+    /* These count the calls since the pool was created, and completed <= sent <= started. */
+    uint64_t started, sent, completed;
+};
+
+struct pool {
+    struct pool_options options;
+    size_t depth; /* calls in flight per connection */
+    struct connection *connections;
+    int epoll;
+    struct rng rng;
+    uint64_t started_records;
+    bool draining;
+    bool has_unsent; /* A connection may have calls to send, although epoll will not report it. */
+    struct histogram *latencies; /* borrowed during pool_run() and pool_drain() */
+};
+
+static void *allocate(size_t count, size_t size)
+{
+    void *memory = calloc(count, size);
+    if (memory == NULL)
+        errx(1, "out of memory");
+    return memory;
+}
+
+static struct call *call_at(const struct pool *pool, struct connection *connection, uint64_t index)
+{
+    return &connection->calls[index % pool->depth];
+}
+
+/* --- Connecting ------------------------------------------------------------------------------- */
+
+static bool prepare(PGconn *session, const char *name, const char *text)
+{
+    PGresult *result = PQprepare(session, name, text, 0, NULL);
+    bool prepared = PQresultStatus(result) == PGRES_COMMAND_OK;
+    PQclear(result);
+    return prepared;
+}
+
+static bool try_to_connect(struct pool *pool, struct connection *connection)
+{
+    PGconn *session = connection->session = PQconnectdb(pool->options.uri);
+    char *text = statement_text(&pool->options.statement);
+    bool ready = PQstatus(session) == CONNECTION_OK && prepare(session, CALL, text) &&
+                 prepare(session, BEGIN, BEGIN) && prepare(session, CHAIN, CHAIN) &&
+                 prepare(session, COMMIT, COMMIT) && PQenterPipelineMode(session) == 1;
+    free(text);
+    if (!ready)
+        return false;
+
+    struct epoll_event event = {.events = EPOLLIN, .data.ptr = connection};
+    if (epoll_ctl(pool->epoll, EPOLL_CTL_ADD, PQsocket(session), &event) != 0)
+        err(1, "cannot watch a connection");
+    return true;
+}
+
+/* Replaces a connection that has failed, if the options allow that. Its calls become unsent. */
+static void reconnect(struct pool *pool, struct connection *connection)
+{
+    if (!pool->options.retry)
+        errx(1, "a connection has failed: %s", PQerrorMessage(connection->session));
+
+    do {
+        PQfinish(connection->session);
+        usleep(RECONNECT_DELAY_US);
+    } while (!try_to_connect(pool, connection));
+    connection->sent = connection->completed;
+}
+
+/* --- Sending ---------------------------------------------------------------------------------- */
+
+static void start_calls(struct pool *pool, struct connection *connection)
+{
+    const struct pool_options *options = &pool->options;
+    while (!pool->draining && connection->started - connection->completed < pool->depth) {
+        struct call *call = call_at(pool, connection, connection->started++);
+        call->began = seconds_now();
+        for (size_t i = 0; i < options->statement.batch; i++, pool->started_records++) {
+            call->numbers[i] = options->statement.kind == STATEMENT_GET
+                                   ? rng_below(&pool->rng, options->records)
+                                   : pool->started_records % options->records;
+        }
+    }
+}
+
+static bool send_next_call(struct pool *pool, struct connection *connection)
+{
+    const struct call *call = call_at(pool, connection, connection->sent++);
+    return statement_send(&pool->options.statement, connection->session, CALL, call->numbers);
+}
+
+static bool send_command(PGconn *session, const char *name)
+{
+    return PQsendQueryPrepared(session, name, 0, NULL, NULL, NULL, 0) == 1;
+}
+
+static bool send_chained(struct pool *pool, struct connection *connection)
+{
+    bool sending = send_command(connection->session, BEGIN);
+    while (sending && connection->sent < connection->started) {
+        const char *ending = connection->sent + 1 < connection->started ? CHAIN : COMMIT;
+        sending = send_next_call(pool, connection) && send_command(connection->session, ending);
+    }
+    return sending && PQpipelineSync(connection->session) == 1;
+}
+
+static void set_cork(PGconn *session, int corked)
+{
+    setsockopt(PQsocket(session), IPPROTO_TCP, TCP_CORK, &corked, sizeof corked);
+}
+
+/* Before version 17, libpq writes to the socket at each Sync. The cork makes one packet of those
+ * writes, so that the client takes as little CPU time from the servers as it can. */
+static bool send_synced(struct pool *pool, struct connection *connection)
+{
+    bool sending = true, several = connection->started - connection->sent > 1;
+    if (several)
+        set_cork(connection->session, 1);
+
+    while (sending && connection->sent < connection->started)
+        sending = send_next_call(pool, connection) && PQpipelineSync(connection->session) == 1;
+
+    if (several)
+        set_cork(connection->session, 0);
+    return sending;
+}
+
+/* Starts and sends as many calls as the connection has room for. Returns false if it has failed. */
+static bool send_calls(struct pool *pool, struct connection *connection)
+{
+    start_calls(pool, connection);
+    if (connection->sent == connection->started)
+        return true;
+    return pool->options.chain ? send_chained(pool, connection) : send_synced(pool, connection);
+}
+
+/* --- Receiving -------------------------------------------------------------------------------- */
+
+/* Handles a result, which belongs to the oldest call. Returns false if it reports an error. */
+static bool take_result(struct pool *pool, struct connection *connection, PGresult *result)
+{
+    const struct statement *statement = &pool->options.statement;
+    const struct call *call = call_at(pool, connection, connection->completed);
+    bool committed = false;
+
+    switch (PQresultStatus(result)) {
+    case PGRES_TUPLES_OK:
+        statement_check_rows(statement->values, result, call->numbers, statement->batch);
+        break;
+    case PGRES_COMMAND_OK:
+        committed = strcmp(PQcmdStatus(result), COMMIT) == 0;
+        break;
+    case PGRES_PIPELINE_SYNC:
+        committed = !pool->options.chain;
+        break;
+    default:
+        return false;
+    }
+
+    if (committed) {
+        histogram_add(pool->latencies, (uint64_t)((seconds_now() - call->began) * 1e6), 1);
+        connection->completed++;
+    }
+    return true;
+}
+
+/* Handles the results in libpq's buffer. Returns their number, or -1 after an error. */
+static int take_results(struct pool *pool, struct connection *connection)
+{
+    int count = 0;
+    while (connection->completed < connection->sent && !PQisBusy(connection->session)) {
+        if (PQstatus(connection->session) != CONNECTION_OK)
+            return -1;
+
+        PGresult *result = PQgetResult(connection->session); /* NULL follows each statement. */
+        bool succeeded = result == NULL || take_result(pool, connection, result);
+        PQclear(result);
+        if (!succeeded)
+            return -1;
+        count++;
+    }
+    return count;
+}
+
+/* Takes all responses that have arrived. Returns false if the connection has failed. */
+static bool receive(struct pool *pool, struct connection *connection)
+{
+    /* Each read returns at most one TLS record. */
+    int count;
+    do {
+        if (PQconsumeInput(connection->session) != 1)
+            return false;
+        count = take_results(pool, connection);
+    } while (count > 0 && connection->completed < connection->sent);
+    return count >= 0;
+}
+
+/* --- The loop --------------------------------------------------------------------------------- */
+
+static void refill(struct pool *pool, struct connection *connection)
+{
+    /* While libpq waits to write, it also reads. The calls that complete in this way are replaced
+     * in the loop's next turn, so that one connection cannot keep the thread to itself. */
+    int count = send_calls(pool, connection) ? take_results(pool, connection) : -1;
+    if (count < 0)
+        reconnect(pool, connection);
+    if (count != 0)
+        pool->has_unsent = true;
+}
+
+static void serve_connections(struct pool *pool)
+{
+    if (pool->has_unsent) {
+        pool->has_unsent = false;
+        for (size_t i = 0; i < pool->options.connections; i++)
+            refill(pool, &pool->connections[i]);
+    }
+
+    struct epoll_event events[EVENTS_MAX];
+    int count = epoll_wait(pool->epoll, events, EVENTS_MAX, pool->has_unsent ? 0 : WAIT_MS);
+    if (count < 0 && errno != EINTR)
+        err(1, "cannot wait for responses");
+
+    for (int i = 0; i < count; i++) {
+        struct connection *connection = events[i].data.ptr;
+        if (!receive(pool, connection))
+            reconnect(pool, connection);
+        refill(pool, connection);
+    }
+}
+
+struct pool *pool_create(const struct pool_options *options)
+{
+    struct pool *pool = allocate(1, sizeof *pool);
+    pool->options = *options;
+    pool->has_unsent = true;
+    pool->depth = options->inflight / options->connections;
+    pool->connections = allocate(options->connections, sizeof *pool->connections);
+
+    /* A table can serve several runs, which must not ask for the same records in the same order. */
+    pool->rng = rng_from_seed((uint64_t)(seconds_now() * 1e6));
+
+    pool->epoll = epoll_create1(EPOLL_CLOEXEC);
+    if (pool->epoll < 0)
+        err(1, "cannot create an epoll instance");
+
+    for (size_t i = 0; i < options->connections; i++) {
+        struct connection *connection = &pool->connections[i];
+        connection->calls = allocate(pool->depth, sizeof *connection->calls);
+        if (!try_to_connect(pool, connection))
+            reconnect(pool, connection);
+    }
+    return pool;
+}
+
+void pool_destroy(struct pool *pool)
+{
+    for (size_t i = 0; i < pool->options.connections; i++) {
+        PQfinish(pool->connections[i].session);
+        free(pool->connections[i].calls);
+    }
+    close(pool->epoll);
+    free(pool->connections);
+    free(pool);
+}
+
+void pool_run(struct pool *pool, double seconds, struct histogram *latencies)
+{
+    double end = seconds_now() + seconds;
+    pool->latencies = latencies;
+    while (seconds_now() < end)
+        serve_connections(pool);
+}
+
+void pool_drain(struct pool *pool, struct histogram *latencies)
+{
+    pool->latencies = latencies;
+    pool->draining = true;
+    for (size_t i = 0; i < pool->options.connections; i++) {
+        while (pool->connections[i].completed < pool->connections[i].started)
+            serve_connections(pool);
+    }
+}
+
+uint64_t pool_started_records(const struct pool *pool)
+{
+    return pool->started_records;
+}

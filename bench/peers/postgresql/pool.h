@@ -1,0 +1,38 @@
+/* pool.h: keeps calls in flight on a pool of connections to PostgreSQL, in a closed loop.
+ *
+ * Each call is a transaction of its own, and completes when that has committed. If there are more
+ * calls than connections, each connection pipelines its share. Like kho-bench, the pool needs only
+ * one thread. Any failure ends the program with a message and the exit code 1. */
+#ifndef KHO_BENCH_PEERS_POSTGRESQL_POOL_H
+#define KHO_BENCH_PEERS_POSTGRESQL_POOL_H
+
+#include "bench/peers/postgresql/statement.h"
+#include "bench/util/histogram.h"
+
+struct pool_options {
+    const char *uri; /* of the primary, with the settings of its sessions; borrowed */
+    struct statement statement;
+    size_t connections;
+    size_t inflight;  /* a multiple of `connections` */
+    uint64_t records; /* Gets choose at random among this many. Puts write them in a cycle. */
+    /* Calls that are sent together end with COMMIT AND CHAIN instead of a Sync message each. The
+     * server then sends their responses together too. */
+    bool chain;
+    bool retry; /* A connection that fails is opened again, and repeats its calls. */
+};
+
+struct pool;
+
+/* Opens the connections, and prepares the statements. The table must exist. */
+struct pool *pool_create(const struct pool_options *options);
+void pool_destroy(struct pool *pool);
+
+/* Keeps the calls in flight for this long, and adds the latency of each completed call to the
+ * histogram, in microseconds. A repeated call counts from its first attempt. */
+void pool_run(struct pool *pool, double seconds, struct histogram *latencies);
+/* Does the same without starting further calls, until all have completed. */
+void pool_drain(struct pool *pool, struct histogram *latencies);
+/* Returns the number of records in all calls that have started. */
+uint64_t pool_started_records(const struct pool *pool);
+
+#endif
