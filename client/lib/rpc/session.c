@@ -10,12 +10,13 @@
  * and the session reconnects after the backoff. The session also breaks if the peer is not the
  * map's node, because it has another incarnation or cluster, or its durable sequence has decreased
  * (R2). It is retried too, because an operator may fix the problem. If either side refuses the
- * other's certificate (trust.h), the session retries only at the longest backoff. */
+ * other's certificate (trust.h), the session retries only rarely (refusal.h). */
 #include "client/lib/rpc/session.h"
 
 #include "client/lib/base/send_buffer.h"
 #include "client/lib/rpc/cause.h"
 #include "client/lib/rpc/hooks.h"
+#include "client/lib/rpc/refusal.h"
 #include "client/lib/rpc/rollback.h"
 #include "client/lib/rpc/trust.h"
 
@@ -226,6 +227,11 @@ static void session_connect(struct client *client, struct session *session, stru
     if (session->parked)
         return;
 
+    if (!refusal_take_turn(client, session, now)) {
+        session_backoff(client, session, now);
+        return;
+    }
+
     if (session_overloaded(session))
         /* The node was overloaded, not silent, so the backoff that has just ended does not count
          * towards declaring it unreachable. */
@@ -260,6 +266,8 @@ static void session_shorten_other_backoffs(struct client *client, struct kho_now
             continue;
 
         activity_note(client, session);
+        if (session->endpoint != NULL)
+            refusal_skip_pause(session->endpoint);
         session->backoff_ns = SESSION_BACKOFF_MIN;
         session->retry_ns =
             kho_min(session->retry_ns,
@@ -461,6 +469,7 @@ static bool session_up(struct client *client, struct session *session, struct kh
         session->error = 0;
         session->endpoint->observed.reconnects += session->was_up;
         session->was_up = true;
+        refusal_end(client, session->endpoint, now);
     }
     if (session->endpoint->adhoc)
         return false;

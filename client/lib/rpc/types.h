@@ -9,6 +9,7 @@
  *   session.c, clock_skew.c    own a session's state and its transitions; compare the clocks
  *   request.c                  owns the queued requests, and those in flight
  *   reachability.c, trust.c    report whether a node responds, and whether it is accepted
+ *   refusal.c                  limits the attempts to connect after a refused certificate
  *   cause.c, relocation.c      explain errors; remember where nodes were found
  *   activity.h                 tracks the sessions that a step must visit */
 #ifndef KHO_CLIENT_LIB_RPC_TYPES_H
@@ -96,7 +97,11 @@ struct endpoint {
     uint32_t shards;
     bool other_zone;                   /* the client has a zone, and the node is not in it */
     struct node_observations observed; /* passed on to the endpoint that replaces this one */
-    struct session *sessions[];        /* one per shard; NULL until needed */
+    /* When refused sessions first and last tried to connect again, or 0 (refusal.h). */
+    struct endpoint_refusal {
+        uint64_t since_ns, attempt_ns;
+    } refusal;
+    struct session *sessions[]; /* one per shard; NULL until needed */
 };
 
 enum session_state {
