@@ -38,8 +38,13 @@ enum {
     ADDRESSES_MAX = 8,
     CONNS_MAX = 1 << 20,
     ATTEMPT_DELAY_NS = 250000000, /* the Connection Attempt Delay of RFC 8305 */
-    LOOP_HANDLES = 4,             /* the timer and the prepare, check and idle hooks */
-    SLOW_POLL_NS = 50000000,      /* handling a poll for longer than this postpones the tick */
+    /* How long connections wait for a lookup before they use the host's earlier addresses, as in
+     * RFC 8767. The wait is short if the host has responded on a connection that is still open,
+     * because it has then hardly moved. */
+    STALE_AFTER_NS = 1000000000,
+    STALE_IN_USE_AFTER_NS = 50000000,
+    LOOP_HANDLES = 4,        /* the timer and the prepare, check and idle hooks */
+    SLOW_POLL_NS = 50000000, /* handling a poll for longer than this postpones the tick */
     TICKS_DEFERRED_MAX = 3,
     /* The most calls of net_round() in one step. Further work waits for the next step, which
      * follows a non-blocking poll. */
@@ -61,14 +66,15 @@ struct sock {
 
 /* The lookup of a host name. It may outlast the core's connect timeout, because each dead name
  * server costs 5 s. It is therefore independent of any connection: a retry waits for the same
- * lookup or uses its result. A result older than LOOKUP_TTL_NS is kept, and is used if no name
- * server responds to the next lookup. */
+ * lookup or uses its result. A result older than LOOKUP_TTL_NS is kept, and is used if the next
+ * lookup is slow, or if no name server responds to it. */
 struct lookup {
     uv_getaddrinfo_t request;
     struct net *net;
-    struct queue link;                                /* in net->lookups */
-    struct queue waiting;                             /* connections, linked by lookup_link */
-    uint64_t ended_ns;                                /* 0 while the lookup is running */
+    struct queue link;    /* in net->lookups */
+    struct queue waiting; /* connections, linked by lookup_link */
+    uint64_t ended_ns;    /* 0 while the lookup is running */
+    uint64_t stale_ns;    /* from when the running lookup is not awaited; UINT64_MAX for never */
     struct sockaddr_storage addresses[ADDRESSES_MAX]; /* without a port */
     unsigned address_count;
     unsigned first; /* the address to try first, modulo address_count */
@@ -535,10 +541,45 @@ static int lookup_error(int status)
     }
 }
 
+/* Lets the waiting connections go on with the lookup's addresses, or fail with `error`. */
+static void lookup_release(struct lookup *lookup, int error)
+{
+    struct queue *link;
+    while ((link = queue_pop(&lookup->waiting)) != NULL)
+        conn_resolved(KHO_CONTAINER_OF(link, struct conn, lookup_link), error);
+}
+
+/* Releases the connections that have waited long enough, and sets net->stale_ns again. */
+static void lookups_release_overdue(struct net *net, struct kho_now now)
+{
+    net->stale_ns = UINT64_MAX;
+    QUEUE_FOREACH (link, &net->lookups) {
+        struct lookup *lookup = KHO_CONTAINER_OF(link, struct lookup, link);
+        if (now.mono_ns >= lookup->stale_ns)
+            lookup_release(lookup, KHO_ERESOLVER);
+        else if (!queue_empty(&lookup->waiting))
+            net->stale_ns = kho_min(net->stale_ns, lookup->stale_ns);
+    }
+}
+
+/* Returns `stale_ns` for a lookup that starts now. */
+static uint64_t lookup_stale_at(const struct lookup *lookup)
+{
+    const struct net *net = lookup->net;
+    if (lookup->address_count == 0)
+        return UINT64_MAX;
+
+    bool in_use = false;
+    for (uint32_t i = 0; i < net->conn_capacity && !in_use; i++) {
+        const struct conn *conn = net->conns[i];
+        in_use = conn != NULL && conn->lookup == lookup && conn->received_data && !conn->broken;
+    }
+    return os_now().mono_ns + (in_use ? STALE_IN_USE_AFTER_NS : STALE_AFTER_NS);
+}
+
 static void on_lookup(uv_getaddrinfo_t *request, int status, struct addrinfo *info)
 {
     struct lookup *lookup = request->data;
-    struct queue *link;
     int error = lookup_error(status);
     lookup->net->unreleased_count--;
     lookup->ended_ns = os_now().mono_ns;
@@ -549,8 +590,7 @@ static void on_lookup(uv_getaddrinfo_t *request, int status, struct addrinfo *in
         lookup_store_addresses(lookup, status == 0 ? info : NULL);
     uv_freeaddrinfo(info);
 
-    while ((link = queue_pop(&lookup->waiting)) != NULL)
-        conn_resolved(KHO_CONTAINER_OF(link, struct conn, lookup_link), error);
+    lookup_release(lookup, error);
     if (lookup->net->closing)
         lookup_free(lookup);
 }
@@ -602,6 +642,7 @@ static void conn_look_up(struct conn *conn, const char *host)
             return;
         }
         lookup->ended_ns = 0;
+        lookup->stale_ns = lookup_stale_at(lookup);
         net->unreleased_count++;
     }
 
@@ -609,6 +650,7 @@ static void conn_look_up(struct conn *conn, const char *host)
      * downtime. */
     conn->connect->attempt_ns = UINT64_MAX;
     queue_push(&lookup->waiting, &conn->lookup_link);
+    net->stale_ns = kho_min(net->stale_ns, lookup->stale_ns);
 }
 
 /* --- Ops ------------------------------------------------------------------------------------- */
@@ -740,7 +782,7 @@ static uint64_t net_next_attempt_ns(const struct net *net)
 static void net_set_timer(struct net *net)
 {
     uint64_t deadline = net->core->deadline(net->owner);
-    deadline = kho_min(deadline, net_next_attempt_ns(net));
+    deadline = kho_min(deadline, kho_min(net_next_attempt_ns(net), net->stale_ns));
     if (deadline == UINT64_MAX) {
         uv_timer_stop(&net->timer);
         net->timer_ms = 0;
@@ -781,6 +823,8 @@ static void net_round(struct net *net, bool after_poll)
 {
     struct queue ended, *link;
     struct kho_now now = os_now();
+    if (net->stale_ns <= now.mono_ns)
+        lookups_release_overdue(net, now);
     while (net_next_attempt_ns(net) <= now.mono_ns)
         conn_try_next_address(KHO_CONTAINER_OF(net->racing.next, struct conn, racing));
 
@@ -871,6 +915,7 @@ int net_init(struct net *net, uv_loop_t *loop, const struct kho_heap *heap,
 {
     *net = (struct net){.loop = loop, .heap = *heap, .core = core, .owner = owner};
     net->closed_owner = owner;
+    net->stale_ns = UINT64_MAX;
     queue_init(&net->unsent);
     queue_init(&net->ended);
     queue_init(&net->lookups);

@@ -41,10 +41,11 @@ struct net {
 
     struct conn **conns; /* indexed by handle; NULL if the handle is unused */
     uint32_t conn_capacity;
-    struct queue unsent;     /* connections with queued sends that were not tried yet */
-    struct queue ended;      /* completed ops that are not reported yet */
-    struct queue lookups;    /* the DNS lookups, one per host name */
-    struct queue racing;     /* connections that have more addresses to try, by attempt_ns */
+    struct queue unsent;  /* connections with queued sends that were not tried yet */
+    struct queue ended;   /* completed ops that are not reported yet */
+    struct queue lookups; /* the DNS lookups, one per host name */
+    struct queue racing;  /* connections that have more addresses to try, by attempt_ns */
+    uint64_t stale_ns;    /* when a connection next stops waiting for its lookup, or UINT64_MAX */
     size_t unreleased_count; /* sockets and lookups that libuv has not released yet */
     uint8_t *buffer;         /* the receive buffer that all connections share */
 

@@ -13,6 +13,7 @@
 #include <netdb.h>
 #include <netinet/in.h>
 #include <pthread.h>
+#include <stdatomic.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -197,6 +198,7 @@ static void peer_stop(struct peer *peer)
 /* --- A replacement for libc's resolver, which a test can delay or fail ------------------------ */
 
 static unsigned lookup_ms;
+static atomic_bool lookups_hang;
 static int lookup_failure; /* if not 0, the result of every lookup */
 
 __attribute__((visibility("default"))) int getaddrinfo(const char *name, const char *service,
@@ -207,6 +209,8 @@ __attribute__((visibility("default"))) int getaddrinfo(const char *name, const c
     void *symbol = dlsym(RTLD_NEXT, "getaddrinfo");
     memcpy(&resolve, &symbol, sizeof resolve);
     usleep(lookup_ms * 1000);
+    while (lookups_hang)
+        usleep(1000);
     if (lookup_failure != 0)
         return lookup_failure;
     if (strcmp(name, "two.test") == 0) {
@@ -386,6 +390,52 @@ static void resolver_outage(void **state)
     }
 }
 
+/* Connects to a new peer, and returns for how long the driver meant to wait for the lookup. */
+static uint64_t connect_by_name(int32_t conn, const char *host, struct peer *peer)
+{
+    peer_start(peer, UINT64_MAX);
+    struct client_op *op = queue_connect(conn, host, peer->port);
+    uv_run(&loop, UV_RUN_NOWAIT);
+    bool waits = core.ended[op - core.ops] == 0 && op->attempt_ns == UINT64_MAX;
+    uint64_t wait_ns = waits ? net.stale_ns - kho_min(net.stale_ns, os_now().mono_ns) : 0;
+
+    run_until_ended(op);
+    assert_int_equal(op->result, 0);
+    return wait_ns;
+}
+
+/* While lookups hang, a connection uses the host's expired addresses. It waits at most 50 ms for
+ * new ones if the host has responded on another open connection, and otherwise a second. */
+static void hanging_lookup(void **state)
+{
+    struct peer in_use = {.delay_ms = 0}, other = {.delay_ms = 0};
+    (void)state;
+    connect_by_name(0, "localhost", &in_use);
+    queue_send(0, chunk, 1);
+    while (core.received == 0)
+        uv_run(&loop, UV_RUN_ONCE);
+
+    connect_by_name(1, "two.test", &other);
+    run_until_ended(queue_op(CLIENT_OP_CLOSE, 1));
+    peer_stop(&other);
+
+    usleep(5100000);
+    lookups_hang = true;
+    assert_in_range(connect_by_name(1, "localhost", &other), 0, 50000000);
+    run_until_ended(queue_op(CLIENT_OP_CLOSE, 1));
+    peer_stop(&other);
+
+    uint64_t began_ns = os_now().mono_ns;
+    connect_by_name(1, "two.test", &other);
+    assert_true(os_now().mono_ns - began_ns >= 1000000000);
+    lookups_hang = false;
+
+    run_until_ended(queue_op(CLIENT_OP_CLOSE, 1));
+    run_until_ended(queue_op(CLIENT_OP_CLOSE, 0));
+    peer_stop(&other);
+    peer_stop(&in_use);
+}
+
 /* A connect to a closed port fails. The handle is free afterwards, and closing it is not an
  * error. */
 static void refused(void **state)
@@ -536,6 +586,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(silent_first_address, setup, teardown),
         cmocka_unit_test_setup_teardown(lookup_fails, setup, teardown),
         cmocka_unit_test_setup_teardown(resolver_outage, setup, teardown),
+        cmocka_unit_test_setup_teardown(hanging_lookup, setup, teardown),
         cmocka_unit_test_setup_teardown(refused, setup, teardown),
         cmocka_unit_test_setup_teardown(peer_dies, setup, teardown),
         cmocka_unit_test_setup_teardown(close_cancels, setup, teardown),
