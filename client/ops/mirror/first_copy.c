@@ -21,7 +21,8 @@ struct first_copy {
     struct kho_collection_info source;
     uint32_t to_id;
     size_t joined_max;
-    atomic_uint saves_done; /* the value of `saves_wanted` that the stored state includes */
+    struct audit_pacer pacer; /* the mirror's thread polls it */
+    atomic_uint saves_done;   /* the value of `saves_wanted` that the stored state includes */
 
     /* The lanes' lock guards these members. */
     unsigned saves_wanted;
@@ -95,6 +96,7 @@ static int write_page(struct copy_lane *own)
     copy.records = records;
 
     own->used = &own->target;
+    audit_pacer_count(&own->job->pacer, copy.count);
     copy_start(&copy);
     while (!copy_poll(&copy, POLL_MS))
         if (!lane_proceeds(own->lane))
@@ -122,9 +124,14 @@ static void publish_page(struct copy_lane *own)
         uv_sleep(WAIT_MS);
 }
 
-/* Returns 1 if a page was copied, 0 if none has arrived yet, or an error. */
+/* Returns 1 if a page was copied, 0 if none has arrived or may be written yet, or an error. */
 static int copy_page(struct copy_lane *own)
 {
+    if (!audit_pacer_allows(&own->job->pacer)) {
+        uv_sleep(AUDIT_PACER_POLL_MS);
+        return 0;
+    }
+
     /* A page whose write has failed is still here, and is written again. */
     int rc =
         own->page.completion.feed_cursor != NULL ? 1 : pages_next(&own->pages, POLL_MS, &own->page);
@@ -268,6 +275,7 @@ static int start(struct track *track)
     job->source.name = memcpy(job->from, track->records.from, sizeof job->from);
     memcpy(job->to, track->records.to, sizeof job->to);
     memcpy(job->cursors, state->lane_cursors, sizeof job->cursors);
+    audit_pacer_init(&job->pacer, audit_pace_of(source));
 
     lanes_start(&job->lanes, &job->error);
     return 0;
@@ -328,6 +336,8 @@ int first_copy_step(struct track *track)
         return 0;
     }
 
+    (void)audit_pacer_poll(&job->pacer, mirror->target.remote.connection,
+                           mirror->options->observer);
     bool ended = lanes_poll(&job->lanes, true);
     int rc = collect(job);
     if (!ended)

@@ -309,6 +309,12 @@ void stream_open(struct mirror *mirror, struct stream *stream,
     stream->to_id = to_id;
     stream->pages_read = 0;
 
+    /* A complete copy falls behind its source while it waits, so it waits as late as it can. */
+    enum audit_pace pace = audit_pace_of(to);
+    if (pace == AUDIT_PACE_BULK && to != NULL && to->state != KHO_COLLECTION_FILLING)
+        pace = AUDIT_PACE_URGENT;
+    audit_pacer_init(&stream->pacer, pace);
+
     /* `from->name` points into a policy that the next refresh frees. */
     struct kho_collection_info source = *from;
     source.name = stream->from;
@@ -345,6 +351,12 @@ int stream_read(struct track *track, struct stream *stream,
         if (rc != 0)
             return rc;
 
+        if (!audit_pacer_poll(&stream->pacer, mirror->target.remote.connection,
+                              mirror->options->observer)) {
+            uv_sleep(AUDIT_PACER_POLL_MS);
+            return 0;
+        }
+
         /* A page whose write has failed temporarily is still here, and is written again. */
         rc = page->completion.feed_cursor != NULL ? 1 : pages_next(&stream->pages, POLL_MS, page);
 
@@ -363,6 +375,7 @@ int stream_read(struct track *track, struct stream *stream,
             if (copy_is_transient(rc))
                 return rc;
             rc = rc == 0 ? page->completion.done != 0 : rc;
+            audit_pacer_count(&stream->pacer, page->completion.count);
             pages_release(&stream->pages, page);
 
             /* Return early once, so that the caller can hand a large first copy to lanes. */

@@ -5,6 +5,7 @@
 #ifndef KHO_CLIENT_OPS_MIRROR_SESSION_H
 #define KHO_CLIENT_OPS_MIRROR_SESSION_H
 
+#include "client/ops/cluster/audit_pacer.h"
 #include "client/ops/copy/pages.h"
 #include "client/ops/erasure/ledger_view.h"
 #include "client/ops/mirror/mirror.h"
@@ -32,7 +33,8 @@ struct stream {
     /* A page whose write has failed temporarily, or zero. It is kept, because a feed that resumes
      * from its cursor may repeat a whole pass of a scan. */
     struct page unwritten;
-    uint64_t pages_read; /* since the stream was opened */
+    uint64_t pages_read;      /* since the stream was opened */
+    struct audit_pacer pacer; /* for the writes to the target */
 };
 
 /* stream_read() returns after this many pages, because lanes are then worth their connections. */
@@ -138,7 +140,8 @@ void stream_open(struct mirror *mirror, struct stream *stream,
 /* A closed stream is allowed. */
 void stream_close(struct stream *stream);
 /* Passes the next pages to `handle`, for about a second. Returns 1 at the end of a round, 0 before
- * it, or an error. It closes the stream unless that can continue without missing a page. */
+ * it or while the target's audit collector is behind, or an error. It closes the stream unless that
+ * can continue without missing a page. */
 int stream_read(struct track *track, struct stream *stream,
                 int (*handle)(struct track *track, const struct page *page));
 /* Writes a page to the stream's collection in the target, without what `ledger` suppresses. Returns

@@ -29,6 +29,7 @@
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
+#include "client/ops/cluster/audit_pacer.h"
 #include "client/ops/cluster/topology.h"
 #include "client/ops/format/format_json_text.h"
 #include "client/ops/format/format_reader.h"
@@ -73,6 +74,7 @@ struct import {
     int file_flags; /* the input's flags before libuv changed them */
     uv_poll_t poll;
     uv_timer_t throttle;
+    struct audit_pacer pacer;
 };
 
 static void advance(struct import *im);
@@ -510,6 +512,7 @@ static bool add_to_batch(struct import *im)
     slot->may_replace = im->options->replace || may_replace;
 
     im->throttled_records++;
+    audit_pacer_count(&im->pacer, 1);
     if (batch_full(im->current))
         send_current(im);
     return true;
@@ -675,7 +678,7 @@ static void advance(struct import *im)
     ops_progress(im->options->observer, &progress);
 
     while (!im->stopping && !im->polling && !im->finished && has_room_for_batch(im)) {
-        if (!rate_allows_record(im)) {
+        if (!audit_pacer_allows(&im->pacer) || !rate_allows_record(im)) {
             uv_timer_start(&im->throttle, throttle_cb, THROTTLE_MS, 0);
             break;
         }
@@ -756,11 +759,17 @@ static void store_records(struct import *im)
     im->begun = im->throttle_begun = seconds_now();
     uv_timer_init(&connection->loop, &im->throttle);
     im->throttle.data = im;
+    audit_pacer_init(&im->pacer,
+                     audit_pace_of(connection_collection(connection, im->options->collection)));
     open_source(im);
     connection_on_interrupt(connection, interrupted_cb, im);
 
     advance(im);
     while (!im->finished) {
+        (void)audit_pacer_poll(&im->pacer, connection, im->options->observer);
+        if (im->finished)
+            break;
+
         /* A batch that waits for the ledger has no call in flight, so nothing might wake the
          * loop. */
         uv_run(&connection->loop, im->unchecked != NULL ? UV_RUN_NOWAIT : UV_RUN_ONCE);

@@ -13,6 +13,7 @@
 
 #include "client/object/key.h"
 #include "client/ops/base/memory.h"
+#include "client/ops/cluster/audit_pacer.h"
 #include "client/ops/cluster/lanes.h"
 #include "client/ops/cluster/topology.h"
 #include "client/ops/copy/copy.h"
@@ -34,6 +35,7 @@ struct load {
     size_t blocks_wanted;          /* how many blocks in flight the size of the cluster calls for */
     struct ledger replaced; /* suppresses the objects that a later point replaces or deletes */
     struct lanes lanes;
+    struct audit_pacer pacer; /* the supervisor polls it */
 
     /* Only the supervisor uses these. */
     double checkpoint_s; /* when the next checkpoint is due */
@@ -159,6 +161,19 @@ static int slots_finish(struct loader *loader, bool all, struct ops_error *error
                               loader->load->item->chain.point.collection, ops_strerror(rc));
 }
 
+/* Waits while the audit collector is behind. The blocks in flight end first, because they could not
+ * be repeated after a long wait. */
+static int await_collector(struct loader *loader, struct ops_error *error)
+{
+    int rc = 0;
+    while (rc == 0 && !audit_pacer_allows(&loader->load->pacer)) {
+        rc = slots_finish(loader, true, error);
+        if (rc == 0 && !audit_pacer_allows(&loader->load->pacer))
+            uv_sleep(AUDIT_PACER_POLL_MS);
+    }
+    return rc;
+}
+
 static void leave_out_suppressed(struct loader *loader, struct point_block *block)
 {
     const struct load *load = loader->load;
@@ -182,6 +197,7 @@ static void slot_start(struct loader *loader, struct slot *slot)
                                .count = slot->block.count,
                                .read_s = slot->copy.read_s};
     copy_start(&slot->copy);
+    audit_pacer_count(&loader->load->pacer, slot->block.count);
     loader->sent++;
     loader->bytes += slot->block.raw.len;
     loader->progress.records += slot->block.count;
@@ -193,6 +209,8 @@ static int copy_blocks(struct loader *loader, struct ops_error *error)
     for (;;) {
         struct slot *slot = &loader->slots[loader->sent % BLOCKS_MAX];
         int rc = slots_finish(loader, false, error);
+        if (rc == 0)
+            rc = await_collector(loader, error);
         if (rc != 0 || (rc = slot_take(loader, slot, error)) <= 0)
             return rc != 0 ? rc : slots_finish(loader, true, error);
         loader->progress.done += slot->block.count;
@@ -261,6 +279,9 @@ static bool proceed_cb(void *arg)
     const struct restore_position copied = load->item->copied;
     if (load->journal_error.status != 0 || !load->plan->options->proceed())
         return false;
+
+    (void)audit_pacer_poll(&load->pacer, load->plan->remote.connection,
+                           load->plan->options->observer);
     if (copy_now_s() < load->checkpoint_s)
         return true;
 
@@ -307,6 +328,7 @@ static int run_lanes(struct load *load, struct ops_error *error)
                                  .observer = load->plan->options->observer,
                                  .progress = progress};
 
+    audit_pacer_init(&load->pacer, audit_pace_of(&load->item->settings));
     int rc = lanes_run(&load->lanes, error);
 
     /* proceed_cb() can only cancel, so a failure of the journal is reported here. */

@@ -1,0 +1,144 @@
+/* audit_pacer.c: see audit_pacer.h. A query allows a step of records that is small compared with
+ * the smallest log. The next query is due after half of that step, so that the job need not pause
+ * for it.
+ *
+ * Failure: a query that fails allows another step, because the job's own calls report an outage. */
+#include "client/ops/cluster/audit_pacer.h"
+
+#include <internal/base/base.h>
+#include <internal/base/clock.h>
+
+#include "client/ops/cluster/node_conditions.h"
+#include "client/ops/cluster/topology.h"
+
+enum {
+    STEP_MIN = 4096,
+    STEP_WITHOUT_AUDITOR = 1 << 20,
+    /* A step has one record per this many bytes of a node's log. A write adds about 40 bytes, so a
+     * step takes 2 % of the log, even if that node stores all records. */
+    LOG_BYTES_PER_STEP_RECORD = 2048,
+    QUERY_DEADLINE_MS = 2000,
+    WAITING_QUERY_MS = 250,   /* the interval between queries while the job waits */
+    WRITING_QUERY_MS = 10000, /* the longest one while it writes, because others fill the log too */
+    WARNING_INTERVAL_MS = 300000
+};
+
+/* The result of a query. */
+struct backlog {
+    struct waited_status waited;
+    uint64_t percent; /* of the fullest log */
+    struct kho_map_node node;
+    uint64_t limit_bytes; /* of the smallest log; UINT64_MAX if no node has responded */
+};
+
+enum audit_pace audit_pace_of(const struct kho_collection_info *collection)
+{
+    return collection != NULL && collection->unaudited ? AUDIT_PACE_NONE : AUDIT_PACE_BULK;
+}
+
+void audit_pacer_init(struct audit_pacer *pacer, enum audit_pace pace)
+{
+    *pacer = (struct audit_pacer){.pace = pace,
+                                  .allowed = pace == AUDIT_PACE_NONE ? UINT64_MAX : 2 * STEP_MIN,
+                                  .step = 2 * STEP_MIN};
+}
+
+void audit_pacer_count(struct audit_pacer *pacer, uint64_t records)
+{
+    pacer->written += records;
+}
+
+bool audit_pacer_allows(const struct audit_pacer *pacer)
+{
+    return pacer->written < pacer->allowed;
+}
+
+/* Returns how much of the log of the node's fullest shard a collector could free. The statistic
+ * audit_percent also counts the entries for a removed auditor, which stay for weeks. */
+static uint64_t backlog_percent(const struct kho_node_status *node, unsigned shards)
+{
+    uint64_t shard_limit_bytes = node_stat(node, STAT_audit_limit_bytes) / shards;
+    return kho_min(node_stat(node, STAT_audit_percent),
+                   stat_percent(node_stat(node, STAT_audit_backlog_bytes), shard_limit_bytes));
+}
+
+static void status_cb(struct kho *client, int status, const struct kho_node_status *nodes,
+                      size_t count, void *arg)
+{
+    struct backlog *backlog = arg;
+    for (size_t i = 0; status == 0 && i < count; i++) {
+        struct kho_map_node entry;
+        uint64_t limit_bytes = node_stat(&nodes[i], STAT_audit_limit_bytes);
+        if (limit_bytes == 0 || !topology_find(client, nodes[i].name, &entry))
+            continue;
+        backlog->limit_bytes = kho_min(backlog->limit_bytes, limit_bytes);
+
+        uint64_t percent = backlog_percent(&nodes[i], entry.shards);
+        if (percent > backlog->percent) {
+            backlog->percent = percent;
+            backlog->node = entry;
+        }
+    }
+    waited_status_cb(client, status, &backlog->waited);
+}
+
+static bool has_auditor(const struct connection *connection)
+{
+    struct kho_map map;
+    return topology_map(connection->client, &map) && kho_map_auditor_count(&map) > 0;
+}
+
+static bool query_is_due(const struct audit_pacer *pacer)
+{
+    uint64_t records = pacer->written - pacer->queried_records;
+    if (pacer->allowed == UINT64_MAX)
+        return false;
+    if (pacer->allowed == 0)
+        return clock_ms() - pacer->queried_ms >= WAITING_QUERY_MS;
+    return records >= pacer->step / 2 ||
+           (records >= STEP_MIN && clock_ms() - pacer->queried_ms >= WRITING_QUERY_MS);
+}
+
+static void warn_of_wait(struct audit_pacer *pacer, const struct backlog *backlog,
+                         const struct ops_observer *observer)
+{
+    if (clock_ms() < pacer->warning_due_ms)
+        return;
+    pacer->warning_due_ms = clock_ms() + WARNING_INTERVAL_MS;
+    ops_warn(observer,
+             "waiting for the audit collector, whose backlog takes %u %% of the audit log of node "
+             "%s; if the work does not continue, check the collector with 'kho status'",
+             (unsigned)backlog->percent, backlog->node.name);
+}
+
+bool audit_pacer_poll(struct audit_pacer *pacer, struct connection *connection,
+                      const struct ops_observer *observer)
+{
+    struct backlog backlog = {.limit_bytes = UINT64_MAX};
+    if (!query_is_due(pacer))
+        return audit_pacer_allows(pacer);
+
+    /* An auditor may be added during a long job, so the pacer keeps looking for one. */
+    int rc = 0;
+    if (has_auditor(connection)) {
+        rc = kho_status(connection->client, QUERY_DEADLINE_MS, status_cb, &backlog);
+        rc = connection_await(connection, rc, &backlog.waited);
+    } else {
+        pacer->step = STEP_WITHOUT_AUDITOR;
+    }
+    pacer->queried_records = pacer->written;
+    pacer->queried_ms = clock_ms();
+
+    if (backlog.limit_bytes != UINT64_MAX)
+        pacer->step = kho_max(backlog.limit_bytes / LOG_BYTES_PER_STEP_RECORD, STEP_MIN);
+
+    if (rc == KHO_EDENIED) {
+        pacer->allowed = UINT64_MAX;
+    } else if (backlog.percent < pacer->pace) {
+        pacer->allowed = pacer->queried_records + pacer->step;
+    } else {
+        pacer->allowed = 0;
+        warn_of_wait(pacer, &backlog, observer);
+    }
+    return audit_pacer_allows(pacer);
+}
