@@ -265,10 +265,9 @@ int shard_manifest_key_id(const uint8_t *bytes, size_t len, struct kho_id *ret_i
     return store_manifest_key_id(bytes, len, ret_id);
 }
 
-void shard_report_tls(struct shard *shard, uint64_t handshakes_failed, bool certificate_rejected)
+void shard_report_tls(struct shard *shard, const struct shard_tls_stats *stats)
 {
-    shard->server.handshakes_failed = handshakes_failed;
-    shard->server.certificate_rejected = certificate_rejected;
+    shard->server.tls = *stats;
 }
 
 bool shard_file_lost(struct shard *shard, struct file_name name)

@@ -100,7 +100,7 @@ void shard_set_keyring(struct shard *shard, const struct keyring *keyring);
 int shard_manifest_key_id(const uint8_t *bytes, size_t len, struct kho_id *ret_id);
 /* Sets the statistics that only the driver knows. They describe the whole node, and clients add up
  * the values of all shards, so the driver calls this for only one shard. */
-void shard_report_tls(struct shard *shard, uint64_t handshakes_failed, bool certificate_rejected);
+void shard_report_tls(struct shard *shard, const struct shard_tls_stats *stats);
 /* Tells a serving shard that another program has deleted, truncated or replaced a file. The shard
  * writes what it still has to new files, for which the driver must keep repeating the call. Returns
  * false if the shard does not need the file, or has nothing of it to save. */

@@ -79,6 +79,12 @@ struct shard_tuning {
     uint64_t audit_bytes_max, erasure_period_ms;
 };
 
+/* The statistics of TLS, which only the driver knows; see <internal/base/stats.h>. */
+struct shard_tls_stats {
+    uint64_t handshakes_failed;
+    bool handshakes_behind, certificate_rejected;
+};
+
 /* Sets every option to its default. */
 void shard_options_init(struct shard_options *options);
 /* Returns true if every option is within its range. */

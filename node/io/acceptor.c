@@ -3,7 +3,7 @@
  * This file owns the accept request and the sockets whose HELLO is incomplete. It receives exactly
  * the 64 bytes of the HELLO, so that all later bytes go to the shard. The HELLO names a shard. The
  * socket then becomes a connection of this shard, or is passed to the mailbox of the other shard.
- * A socket whose first byte is that of TLS goes to the handshake thread instead (tls_handshake.c).
+ * A socket whose first byte is that of TLS goes to a handshake thread instead (tls_handshake.c).
  *
  * The cost of hostile clients is bounded. At most HANDSHAKES_MAX sockets wait for a HELLO, each for
  * ten seconds. At that limit a new socket replaces the oldest, so that silent clients cannot lock
@@ -247,7 +247,7 @@ static void hello_finish(struct handshake *handshake)
     sockets_adopt(acceptor->sockets, &arrival);
 }
 
-/* Passes a socket that speaks TLS to the handshake thread. A node without a certificate responds
+/* Passes a socket that speaks TLS to a handshake thread. A node without a certificate responds
  * with a plain HELLO, which a TLS client recognises by its first byte. */
 static void hello_divert_tls(struct handshake *handshake)
 {
@@ -293,8 +293,12 @@ static void accept_arm(struct acceptor *acceptor)
 
 void acceptor_start(struct acceptor *acceptor)
 {
-    if (!acceptor->stopped)
-        accept_arm(acceptor);
+    if (acceptor->stopped)
+        return;
+
+    if (acceptor->options.handshaker != NULL)
+        tls_handshake_expect_clients(acceptor->options.handshaker, acceptor->now.mono_ns);
+    accept_arm(acceptor);
 }
 
 /* Accepts further connections from the listen queue. With only one accept per step, a busy shard

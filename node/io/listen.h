@@ -37,7 +37,7 @@ struct listen_peer {
     };
 };
 
-/* Limits the log lines about one kind of refusal. It starts zeroed, and belongs to one thread. */
+/* Limits the log lines about one kind of refusal. It starts zeroed, and is not thread-safe. */
 struct listen_log {
     uint64_t refused; /* refusals since the last line */
     uint64_t next_ns; /* the earliest time for the next line */

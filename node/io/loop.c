@@ -261,9 +261,19 @@ static void stop_begin(struct driver *driver)
     shard_stop(driver->shard, driver->now);
 }
 
+static void tls_report(const struct driver *driver)
+{
+    const struct loop_options *options = driver->options;
+    const struct shard_tls_stats stats = {
+        .handshakes_failed = mailbox_failed_handshakes(options->mailboxes),
+        .handshakes_behind =
+            tls_handshake_is_behind(options->acceptor.handshaker, driver->now.mono_ns),
+        .certificate_rejected = mailbox_certificate_rejected(options->mailboxes)};
+    shard_report_tls(driver->shard, &stats);
+}
+
 static void inputs_feed(struct driver *driver)
 {
-    const struct mailboxes *mailboxes = driver->options->mailboxes;
     struct queue ended, *link;
 
     /* Only TLS sockets have timers. The statistics of TLS describe the whole node, so only one
@@ -271,8 +281,7 @@ static void inputs_feed(struct driver *driver)
     if (driver->credentials != NULL) {
         sockets_tick(driver->sockets);
         if (driver->options->shard.shard == 0)
-            shard_report_tls(driver->shard, mailbox_failed_handshakes(mailboxes),
-                             mailbox_certificate_rejected(mailboxes));
+            tls_report(driver);
     }
 
     /* Receiving reads the clock again, and the shard's time must not go back after that. */

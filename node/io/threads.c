@@ -4,7 +4,7 @@
  * for signals and for state changes. When all shards have recovered, it starts listening, commands
  * shard 0 to accept, and logs that the node is serving. The first SIGTERM or SIGINT stops all
  * shards cleanly. A second one exits immediately, like a crash. SIGHUP reloads the configuration.
- * A node with a certificate has one more thread (tls_handshake.c), and the calling thread keeps its
+ * A node with a certificate has further threads (tls_handshake.c), and the calling thread keeps its
  * credentials current. The master keys are reloaded by a short-lived thread, because their source
  * may take long to respond.
  *
@@ -343,12 +343,12 @@ static enum loop_exit node_run(struct node *node)
     uint32_t started = 0;
     struct mailbox_summary summary;
 
-    /* The handshake thread starts first, because each shard's acceptor gets a pointer to it. */
+    /* The handshake threads start first, because each shard's acceptor gets a pointer to them. */
     if (node->options->credentials != NULL) {
         mailbox_publish_credentials(node->mailboxes, node->options->credentials);
         int code = tls_handshake_create(node->mailboxes, &node->handshaker);
         if (code != 0) {
-            logger_write(LEVEL_ERROR, "cannot start the thread for TLS handshakes: %s",
+            logger_write(LEVEL_ERROR, "cannot start the threads for TLS handshakes: %s",
                          strerror(-code));
             return LOOP_FAILED;
         }

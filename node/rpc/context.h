@@ -142,9 +142,8 @@ struct server {
     uint64_t evictions, refusals, limit_log_ns;
     uint64_t reclaim_log_ns; /* when the next line about reclaimed memory may be written */
 
-    uint64_t handshakes_failed; /* set by shard_report_tls(), as is certificate_rejected */
-    bool certificate_rejected;
-    uint32_t files_lost; /* set by shard_report_files_lost() */
+    struct shard_tls_stats tls; /* set by shard_report_tls() */
+    uint32_t files_lost;        /* set by shard_report_files_lost() */
 
     uint64_t access_epoch; /* the epoch of the map that access_apply_map() has applied */
     bool frame_denied;     /* a denial has been counted for the current frame */

@@ -162,7 +162,7 @@ stage_newcomer() { tests/lib/newcomer; }
 
 stage_features() {
     build_release
-    run_pytest "$release" 'not (quick or slow or alone or year)'
+    run_pytest "$release" 'not (quick or slow or year)'
 }
 
 stage_upgrade() {
@@ -201,8 +201,7 @@ stage_tsan() {
 
 stage_system_long() {
     build_release
-    run_pytest "$release" 'unsanitized and slow and not alone'
-    KHO_BIN=$release/bin tests/system/run tests/system -m alone
+    run_pytest "$release" 'unsanitized and slow'
 }
 
 stage_year() {
@@ -218,8 +217,7 @@ stage_asan_system() {
 stage_posix() {
     build_release
     export KHO_IO_ENGINE=posix
-    run_pytest "$release" 'not alone' tests/system/node tests/system/security/{attack,node_tls}_test.py
-    KHO_BIN=$release/bin tests/system/run tests/system/node -m alone
+    run_pytest "$release" '' tests/system/node tests/system/security/{attack,node_tls}_test.py
 }
 
 stage_asan_simulator() {

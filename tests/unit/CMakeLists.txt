@@ -32,7 +32,7 @@ target_link_libraries(kho_test_driver PUBLIC kho_client_core kho_security PkgCon
 foreach(name net etcd_json named_options map_view preview_memory)
   target_link_libraries(unit_${name}_test PRIVATE kho_test_driver)
 endforeach()
-foreach(name io_engine disk capacity)
+foreach(name io_engine disk capacity tls_handshake)
   target_link_libraries(unit_${name}_test PRIVATE kho_node_driver)
 endforeach()
 target_link_libraries(unit_resources_test PRIVATE kho_program)
@@ -57,7 +57,7 @@ foreach(name api completion_queue queue_backpressure)
   target_link_libraries(unit_${name}_test PRIVATE kho_static PkgConfig::UV Threads::Threads)
 endforeach()
 set_property(TEST unit.api_test unit.completion_queue_test unit.queue_backpressure_test
-  unit.io_engine_test unit.lanes_test APPEND PROPERTY LABELS threads)
+  unit.io_engine_test unit.lanes_test unit.tls_handshake_test APPEND PROPERTY LABELS threads)
 # These tests have deadlines on the real clock, so the quick tier leaves them out.
 set_property(TEST unit.api_test unit.completion_queue_test unit.queue_backpressure_test
   unit.net_test APPEND PROPERTY LABELS realtime)
@@ -83,6 +83,9 @@ target_compile_definitions(unit_wire_vectors_test PRIVATE
 
 # This test has a clock of its own.
 target_link_options(unit_peers_test PRIVATE LINKER:--wrap=clock_gettime)
+
+# This test chooses the number of CPUs.
+target_link_options(unit_tls_handshake_test PRIVATE LINKER:--wrap=resources_get)
 
 # This test counts the scans of the index.
 target_link_options(unit_reader_test PRIVATE LINKER:--wrap=index_scan)

@@ -26,14 +26,15 @@ static json_t *answer_json(const struct stop_check *check)
     json_t *nodes = json_array();
     for (size_t i = 0; i < check->count; i++)
         json_array_append_new(nodes, json_string(check->names[i]));
-    return json_pack(
-        "{s:b, s:o, s:b, s:i, s:i, s:i, s:i, s:b, s:s?, s:s?, s:s?}", "ok_to_stop", check->ok,
-        "nodes", nodes, "includes_authority", stop_check_names(check, check->snapshot->authority),
-        "partitions", (int)report->partitions, "partitions_lost",
-        (int)report->partitions_lost_if_stopped, "partitions_unavailable",
-        (int)report->partitions_unavailable, "partitions_single_copy",
-        (int)report->partitions_single_if_stopped, "probed", check->probed, "not_committing",
-        check->unproven, "files_lost", check->files_lost, "slow_disks", check->slow);
+    return json_pack("{s:b, s:o, s:b, s:i, s:i, s:i, s:i, s:b, s:s?, s:s?, s:s?, s:s?}",
+                     "ok_to_stop", check->ok, "nodes", nodes, "includes_authority",
+                     stop_check_names(check, check->snapshot->authority), "partitions",
+                     (int)report->partitions, "partitions_lost",
+                     (int)report->partitions_lost_if_stopped, "partitions_unavailable",
+                     (int)report->partitions_unavailable, "partitions_single_copy",
+                     (int)report->partitions_single_if_stopped, "probed", check->probed,
+                     "not_committing", check->unproven, "files_lost", check->files_lost,
+                     "slow_disks", check->slow, "handshakes_behind", check->connecting);
 }
 
 /* Prints that the nodes may stop, or the first reason why they must not. Returns an exit code. */
@@ -56,6 +57,12 @@ static int report_answer(const struct args *args, const struct stop_check *check
                      "wait, or move the files back; to give up its copy, run 'kho repair' and add "
                      "--accept-lost-files",
                      names, check->files_lost);
+    else if (check->connecting != NULL)
+        report_error(
+            KHO_EUNAVAILABLE,
+            "do not stop %s: clients are still connecting to %s, so their calls could fail; "
+            "repeat the check, or add --no-probe to accept that",
+            names, check->connecting);
     else if (check->unproven != NULL)
         report_error(KHO_EUNAVAILABLE,
                      "do not stop %s: a test write was not committed by %s; check the disk and the "
@@ -130,7 +137,7 @@ static int ok_to_stop_run(const struct args *args)
 
 static const struct option_spec ok_to_stop_options[] = {
     MACHINE_OPTION,
-    {"no-probe", NULL, "Do not write test records; rely on what the nodes report."},
+    {"no-probe", NULL, "Do not write test records, or wait for clients to reconnect."},
     {"accept-lost-files", NULL, "Allow a node that has lost files, and may not start again."},
     {NULL, NULL, NULL},
 };
@@ -142,7 +149,8 @@ const struct command command_node_ok_to_stop = {
     .details = "The exit code is 0 if all records would remain readable and writable with all the "
                "named nodes stopped, and 3 otherwise. Nodes that are already down, damaged or full "
                "are taken into account. The remaining nodes must also commit a test write before "
-               "the deadline. A node whose disk is far slower than the others does not count.\n\n"
+               "the deadline. A node whose disk is far slower than the others does not count. "
+               "After a restart of one of them, the check waits for its clients to reconnect.\n\n"
                "The answer describes this moment and reserves nothing, so two admins who ask at "
                "the same time can both get a yes.",
     .examples = "kho node ok-to-stop b && sudo systemctl restart kho-node@b\n"

@@ -4,12 +4,16 @@
 
 #include <stdlib.h>
 
+#include <internal/base/base.h>
+
 #include "client/ops/base/text.h"
 #include "client/ops/health/probe.h"
 #include "client/ops/health/slow_disk.h"
 #include "client/ops/health/survey.h"
 
 enum { POLL_MS = 100 };
+/* A node that has just started expects its clients for 3 s, even if it has none. */
+enum { HANDSHAKES_WAIT_MIN_MS = 5000 };
 
 bool stop_check_names(const struct stop_check *check, const struct snapshot_node *node)
 {
@@ -19,12 +23,14 @@ bool stop_check_names(const struct stop_check *check, const struct snapshot_node
     return false;
 }
 
-/* Surveys the cluster as if the named nodes and those in `unproven` and `slow` were stopping. */
+/* Surveys the cluster as if the named nodes and those in the check's lists were stopping. */
 static int query(const struct stop_check *check, struct snapshot **ret_snapshot)
 {
     char *stopping = NULL;
     for (size_t i = 0; i < check->count; i++)
         name_list_add(&stopping, check->names[i]);
+    if (check->connecting != NULL)
+        name_list_add(&stopping, check->connecting);
     if (check->unproven != NULL)
         name_list_add(&stopping, check->unproven);
     if (check->slow != NULL)
@@ -42,6 +48,65 @@ static bool keeps_quorums(const struct snapshot *snapshot)
            snapshot->availability.partitions_unavailable == 0;
 }
 
+/* Surveys the cluster as if the nodes in *list, one of the check's lists, were stopping too. Clears
+ * the list if the quorums do not need those nodes. */
+static int keep_if_needed(struct stop_check *check, char **list)
+{
+    struct snapshot *without = NULL;
+    if (*list == NULL)
+        return 0;
+
+    int rc = query(check, &without);
+    if (rc == 0 && keeps_quorums(without)) {
+        free(*list);
+        *list = NULL;
+    }
+    snapshot_destroy(without);
+    return rc;
+}
+
+/* Replaces the check's survey with a new one, and clears the lists. */
+static int query_again(struct stop_check *check)
+{
+    stop_check_fini(check);
+    return query(check, &check->snapshot);
+}
+
+/* Returns true if a named node responds. Otherwise no client depends on them anyway. */
+static bool stops_responder(const struct stop_check *check)
+{
+    LIST_EACH (node, check->snapshot->nodes)
+        if (stop_check_names(check, node) && node->status == 0)
+            return true;
+    return false;
+}
+
+/* Waits until the clients are connected to the remaining nodes, or until the deadline. A restarted
+ * node responds to this check long before thousands of clients have completed their handshakes with
+ * it. Lists in check->connecting the nodes that stay behind, if the quorums need them. */
+static int await_handshakes(struct stop_check *check)
+{
+    struct connection *connection = check->connection;
+    uint64_t until_ms =
+        uv_now(&connection->loop) + kho_max(connection->deadline_ms, HANDSHAKES_WAIT_MIN_MS);
+
+    while (keeps_quorums(check->snapshot) && stops_responder(check)) {
+        LIST_EACH (node, check->snapshot->nodes)
+            if (node->stats[STAT_handshakes_behind] != 0 && !stop_check_names(check, node))
+                name_list_add(&check->connecting, node->name);
+
+        int rc = keep_if_needed(check, &check->connecting);
+        if (rc != 0 || check->connecting == NULL || uv_now(&connection->loop) >= until_ms)
+            return rc;
+
+        connection_sleep(connection, POLL_MS);
+        rc = query_again(check);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
+}
+
 /* Returns how many writes the node counts as successful, which means that they are durable. */
 static uint64_t writes_committed(const struct snapshot_node *node)
 {
@@ -54,14 +119,10 @@ static uint64_t writes_committed(const struct snapshot_node *node)
  * those nodes, or if kho_flush() has confirmed that all replicas have the test write. */
 static int find_unproven(struct stop_check *check, const struct snapshot *before)
 {
-    struct snapshot *latest = NULL, *without = NULL;
-
-    /* This frees the previous poll's survey, and clears the list that query() would include. */
-    stop_check_fini(check);
-    int rc = query(check, &latest);
+    struct snapshot *without = NULL;
+    int rc = query_again(check);
     if (rc != 0)
         return rc;
-    check->snapshot = latest;
 
     LIST_EACH (node, check->snapshot->nodes)
         if (!stop_check_names(check, node) && node->health.can_write &&
@@ -129,21 +190,11 @@ static bool stops_writer(const struct stop_check *check)
 /* Lists in check->slow the remaining nodes with slow disks, if the quorums need them. */
 static int find_slow(struct stop_check *check)
 {
-    struct snapshot *without = NULL;
     slow_disks_find(check->connection, check->snapshot);
     LIST_EACH (node, check->snapshot->nodes)
         if (node->disk_slow && !stop_check_names(check, node))
             name_list_add(&check->slow, node->name);
-    if (check->slow == NULL)
-        return 0;
-
-    int rc = query(check, &without);
-    if (rc == 0 && keeps_quorums(without)) {
-        free(check->slow);
-        check->slow = NULL;
-    }
-    snapshot_destroy(without);
-    return rc;
+    return keep_if_needed(check, &check->slow);
 }
 
 /* Returns true if the reserved collection exists, or if the map can be changed to create it. */
@@ -166,9 +217,13 @@ int stop_check_run(struct stop_check *check, struct connection *connection,
         if (!topology_has_node(connection->client, names[i]))
             return ops_no_node(error, names[i]);
 
+    if (rc == 0 && options.probe)
+        rc = await_handshakes(check);
+
     /* A node can respond to queries while its disk hangs or is slow. Only a write shows that the
      * remaining nodes can form the quorums. */
-    check->probed = rc == 0 && options.probe && keeps_quorums(check->snapshot) && can_probe(check);
+    check->probed = rc == 0 && options.probe && check->connecting == NULL &&
+                    keeps_quorums(check->snapshot) && can_probe(check);
     if (check->probed)
         rc = prove_writes(check);
     bool proven = check->probed && !check->probe_failed && check->unproven == NULL;
@@ -185,15 +240,16 @@ int stop_check_run(struct stop_check *check, struct connection *connection,
     }
 
     check->ok = keeps_quorums(check->snapshot) && check->unproven == NULL && !check->probe_failed &&
-                check->files_lost == NULL && check->slow == NULL;
+                check->files_lost == NULL && check->slow == NULL && check->connecting == NULL;
     return 0;
 }
 
 void stop_check_fini(struct stop_check *check)
 {
     snapshot_destroy(check->snapshot);
+    free(check->connecting);
     free(check->unproven);
     free(check->slow);
     check->snapshot = NULL;
-    check->unproven = check->slow = NULL;
+    check->connecting = check->unproven = check->slow = NULL;
 }

@@ -14,6 +14,7 @@ struct stop_check {
     bool probed, probe_failed;
     char *unproven;         /* the needed nodes that did not commit the probe, as "a,b", or NULL */
     char *slow;             /* the same for the needed nodes with slow disks (slow_disk.h) */
+    char *connecting;       /* the same for the needed nodes whose clients are still connecting */
     const char *files_lost; /* a named node that must first save its records, or NULL */
     const char *const *names; /* borrowed from the caller of stop_check_run() */
     size_t count;
@@ -23,7 +24,7 @@ struct stop_check {
 };
 
 struct stop_check_options {
-    bool probe;             /* the other nodes must also commit a test write */
+    bool probe;             /* the other nodes must have their clients, and commit a test write */
     bool accept_lost_files; /* the named nodes may lose the records of files that were removed */
 };
 

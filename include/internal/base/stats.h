@@ -97,7 +97,8 @@
     X(quota_percent, "the most that a shard uses of its share of a collection's quota")            \
     X(quota_collection,                                                                            \
       "the id of the collection that uses the most of a shard's share of its quota")               \
-    X(purge_overdue, "1 if a tombstone should have been purged weeks ago")
+    X(purge_overdue, "1 if a tombstone should have been purged weeks ago")                         \
+    X(handshakes_behind, "1 if clients wait for TLS handshakes, or may not have reconnected yet")
 
 enum wire_stat {
 #define KHO_STAT_ENUM(name, sentence) STAT_##name,

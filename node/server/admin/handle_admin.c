@@ -47,8 +47,9 @@ void handle_status_stats(const struct server *server, uint64_t *stats)
     stats[STAT_connections] = server->shared.open_count;
     stats[STAT_epoch] = map != NULL ? map->epoch : 0;
     stats[STAT_requests_refused] = server->refused_count;
-    stats[STAT_handshakes_failed] = server->handshakes_failed;
-    stats[STAT_certificate_rejected] = server->certificate_rejected;
+    stats[STAT_handshakes_failed] = server->tls.handshakes_failed;
+    stats[STAT_handshakes_behind] = server->tls.handshakes_behind;
+    stats[STAT_certificate_rejected] = server->tls.certificate_rejected;
     stats[STAT_promises_given] = server->promises_given;
     stats[STAT_promises_refused] = server->promises_refused;
     stats[STAT_writes_outbid] = server->writes_outbid;

@@ -1,16 +1,18 @@
 """A node with the default options serves 2,000 clients at once. A node with the least memory and
 few connections serves a burst of large values from more clients than it has connections.
-Secured nodes serve a burst of new clients, even on a busy machine."""
+Secured nodes serve a burst of new clients, even on a busy machine, and ok-to-stop waits for that."""
 
 import contextlib
 import os
 import re
 import signal
+import socket
+import subprocess
 import time
 
 import pytest
 
-from harness import BIN, NODE, Program, raise_file_limit, run
+from harness import BIN, KHO, NODE, Program, raise_file_limit, run, wait_for
 
 
 @pytest.fixture
@@ -52,13 +54,51 @@ def test_default_options_serve_thousands_of_clients(clusters, opts, secure, burs
 
 
 @pytest.mark.unsanitized
-@pytest.mark.alone
-def test_500_secured_clients_connect_at_once(clusters, settings):
-    """The setting `deadline_ms` is each call's deadline."""
+@pytest.mark.slow
+def test_500_secured_clients_connect_at_once(clusters):
+    """Every client is served in the end. `bench/jobs handshakes` measures how long that takes."""
     limit = raise_file_limit()
     if limit < 8192:
         pytest.skip("the limit of open files is only %d" % limit)
-    start_crowd(clusters.loopback(), 500, 300, settings(deadline_ms=10000).deadline_ms).wait(within=240)
+    start_crowd(clusters.loopback(), 500, 300, 200000).wait(within=480)
+
+
+def test_ok_to_stop_waits_until_clients_have_reconnected(clusters):
+    members = clusters.loopback()
+    a, b, _ = members
+    a.stop()
+    a.start()
+    assert members.kho("node", "ok-to-stop", "b", "--json").json()["handshakes_behind"] is None
+    assert members.status()["a"]["stats"]["uptime_ms"] >= 3000, "the clients' longest pause has passed"
+
+    def check_during_backlog(*args):
+        """These clients never continue their handshakes. There are more than the node starts at a time."""
+        with contextlib.ExitStack() as clients:
+            def add_clients():
+                for _ in range(40):
+                    client = socket.create_connection(("127.0.0.1", a.port), 20, ("127.0.0.2", 0))
+                    clients.enter_context(client).sendall(b"\x16")
+
+            add_clients()
+            wait_for("the backlog", lambda: members.status()["a"]["stats"]["handshakes_behind"] == 1)
+            check = Program(KHO, "--cluster", members.cluster, "node", "ok-to-stop", *args, "--deadline", "5s", "--json")
+
+            # The node drops a client after 10 s.
+            for _ in range(15):
+                with contextlib.suppress(subprocess.TimeoutExpired):
+                    check.process.wait(4)
+                    break
+                add_clients()
+            return check.wait(expect=None)
+
+    refusal = check_during_backlog("b")
+    assert (refusal.code, refusal.json()["handshakes_behind"]) == (3, "a")
+    assert b"clients are still connecting to a" in refusal.err
+    assert check_during_backlog("a").code == 0, "the quorums do not need the node that stops"
+    assert check_during_backlog("b", "--no-probe").code == 0
+
+    b.stop()
+    assert check_during_backlog("b").code == 0, "no client depends on a node that is down"
 
 
 @pytest.mark.unsanitized
