@@ -11,6 +11,8 @@ import pytest
 
 from harness import ROOT, path, run
 
+GUIDES = ("README.md", "bench/README.md")
+
 
 def rounds(*rates, disk=100, pause_ms=1):
     rows = {row: [100] * 3 for row in ("p50", "p99", "cpu.nodes", "cpu.client")}
@@ -65,7 +67,7 @@ def tree():
 def update_docs(tree):
     """Returns README.md and bench/README.md, as the tree's matched.json makes them."""
     run(str(tree / "bench/compare"), "--matched", "--from", str(tree / "bench/report/matched.json"), "--update-docs")
-    return [(tree / name).read_text(encoding="utf-8") for name in ("README.md", "bench/README.md")]
+    return [(tree / name).read_text(encoding="utf-8") for name in GUIDES]
 
 
 def read_chart(file):
@@ -75,6 +77,16 @@ def read_chart(file):
     edges = [[float(point.split(",")[0]) for point in bar.get("points").split()] for bar in image.iterfind(".//{*}polygon")]
     widths = [max(xs) - min(xs) for xs in edges]
     return texts, [width / max(widths) for width in widths]
+
+
+def test_guides_and_chart_are_made_from_the_published_figures(tree):
+    chart = "bench/report/matched.svg"
+    (tree / chart).unlink()
+    remedy = "run bench/compare --matched --from bench/report/matched.json --update-docs"
+    assert update_docs(tree) == [Path(ROOT, name).read_text(encoding="utf-8") for name in GUIDES], remedy
+
+    texts, widths = read_chart(tree / chart)
+    assert read_chart(Path(ROOT, chart)) == (texts, pytest.approx(widths, abs=0.002)), remedy
 
 
 def test_guides_get_the_matched_figures_and_claim_no_win_over_a_cold_peer(tree):
