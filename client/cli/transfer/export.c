@@ -16,11 +16,13 @@ static void print_totals(const struct args *args, const struct export_counts *co
 {
     struct small_text count, size;
     if (args_flag(args, "json") && to_file)
-        print_json_result(
-            json_pack("{s:I, s:I, s:I, s:I, s:I}", "records", (json_int_t)counts->records, "bytes",
-                      (json_int_t)counts->bytes, "invalid", (json_int_t)counts->invalid, "failed",
-                      (json_int_t)counts->failed, "other_keys", (json_int_t)counts->other_keys),
-            false);
+        print_json_result(json_pack("{s:I, s:I, s:I, s:I, s:I, s:I}", "records",
+                                    (json_int_t)counts->records, "bytes", (json_int_t)counts->bytes,
+                                    "invalid", (json_int_t)counts->invalid, "failed",
+                                    (json_int_t)counts->failed, "other_keys",
+                                    (json_int_t)counts->other_keys, "other_layouts",
+                                    (json_int_t)counts->other_layouts),
+                          false);
     else if (to_file)
         printf("%s record%s, %s\n", human_count(counts->records, &count), plural(counts->records),
                human_bytes(counts->bytes, &size));
@@ -37,6 +39,10 @@ static void print_totals(const struct args *args, const struct export_counts *co
         report_message("%s record%s will get another key when this is imported, because the key "
                        "field (--key) differs from the stored key",
                        human_count(counts->other_keys, &count), plural(counts->other_keys));
+    if (counts->other_layouts > 0)
+        report_message("%s row%s of earlier imports had another layout, so an import of this file "
+                       "may refuse them; for an exact copy, use --format records",
+                       human_count(counts->other_layouts, &count), plural(counts->other_layouts));
 }
 
 static int export_command(const struct args *args)

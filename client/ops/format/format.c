@@ -463,9 +463,11 @@ enum format_fit format_fit(struct splitter *s, const struct format_record *recor
         return FORMAT_INVALID;
     splitter_end(s);
 
+    /* A stanza without the key's field is intact, and an import reads it with another --key. */
     struct format_record got;
     if (splitter_next(s, &got) != 1)
-        return FORMAT_INVALID;
+        return s->keyless_len > 0 && s->keyless_len == record->value_len ? FORMAT_OTHER_KEY
+                                                                         : FORMAT_INVALID;
     if (!kho_bytes_equal(got.value, got.value_len, record->value, record->value_len))
         return FORMAT_INVALID;
     if (s->options.format == &format_lines)

@@ -130,6 +130,7 @@ struct splitter_options {
     bool force_header;      /* csv: the first row is the header, even if it looks like a record */
     struct csv_dialect csv; /* what is known in advance; the rest is detected */
     size_t value_max;       /* the size limit of a value; 0: 16 MiB */
+    bool checks_export;     /* the input is one stored value, which must not be corrected */
 };
 
 enum splitter_stage {
@@ -195,6 +196,8 @@ struct splitter {
     /* csv: how many rows look like several rows that stray quotes have joined. */
     uint64_t joined_rows;
     uint64_t first_joined_line;
+    uint64_t joined_lines; /* csv: how many lines those rows have together */
+    size_t keyless_len;    /* deb822: the length of the last stanza if it only lacks a key field */
     struct json_scan json;
     enum json_position json_position;
     struct json_member json_members[2 + KEY_FIELDS_MAX]; /* those of an envelope, then the key's */

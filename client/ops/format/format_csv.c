@@ -18,6 +18,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include <internal/base/base.h>
 #include <kho/error.h>
 
 enum { SAMPLE_MAX = 64 << 10 };
@@ -625,13 +626,45 @@ static bool header_resembles_record(struct splitter *s, const struct format_reco
     return formatted || (numbers > 0 && !labels);
 }
 
+static size_t byte_order_mark_len(const struct format_record *row)
+{
+    return row->value_len > 3 && memcmp(row->value, "\xEF\xBB\xBF", 3) == 0 ? 3 : 0;
+}
+
+/* Returns the number of a row's lines if most of them look like rows of their own, and otherwise 0.
+ * `columns` is the number of columns that the row has, or that the table has if that is less.
+ *
+ * In TSV, two stray quotes have most likely joined such lines. With other delimiters, the row may
+ * also be valid, for example if a field holds a postal address with commas and line breaks. */
+static size_t count_joined_lines(const struct splitter *s, const struct format_record *row,
+                                 size_t columns)
+{
+    const uint8_t *end = row->value + row->value_len;
+    size_t lines = 0, row_like = 0;
+    if (format_find_line_end(row->value, end) == end)
+        return 0;
+
+    for (const uint8_t *at = row->value; at < end; lines++) {
+        size_t found = 1;
+        for (; at < end && !format_is_line_end(*at); at++)
+            found += *at == s->csv.delimiter;
+        while (at < end && format_is_line_end(*at))
+            at++;
+
+        /* A short row counts too, except in the first and the last line. Those have a part of the
+         * columns even in a valid row. */
+        bool is_inner = lines > 0 && at < end;
+        row_like += found >= columns || (is_inner && found > 1 && 2 * found >= columns);
+    }
+    return 2 * row_like > lines ? lines : 0;
+}
+
 /* Returns true if a row repeats the header, as it does where files were concatenated. In a file
  * with one column, such a row may well be a record. */
 static bool repeats_header(const struct splitter *s, const struct format_record *row)
 {
-    size_t mark = row->value_len > 3 && memcmp(row->value, "\xEF\xBB\xBF", 3) == 0 ? 3 : 0;
-    return s->header != NULL && s->csv.columns > 1 && row->value_len - mark == s->header_len &&
-           memcmp(row->value + mark, s->header, s->header_len) == 0;
+    return s->header != NULL && s->csv.columns > 1 && row->value_len == s->header_len &&
+           memcmp(row->value, s->header, s->header_len) == 0;
 }
 
 static int read_header(struct splitter *s, const struct format_record *row)
@@ -650,6 +683,12 @@ static int read_header(struct splitter *s, const struct format_record *row)
                              "\"%.60s\"; give --no-header to store it, or --header to skip it",
                              s->key);
 
+    /* The rows that a stray quote has joined with the header would not be stored at all. */
+    if (!s->options.force_header && count_joined_lines(s, row, (size_t)columns) > 0)
+        return splitter_fail(s, row->line, -EINVAL,
+                             "quotes join several rows into the header; give --no-quotes, or "
+                             "--header if it really is one row");
+
     s->csv.columns = (size_t)columns;
     s->header = malloc(row->value_len);
     if (s->header == NULL) {
@@ -661,26 +700,6 @@ static int read_header(struct splitter *s, const struct format_record *row)
     return 0;
 }
 
-/* Returns true if a row spans several lines that would each be a complete row. In TSV, two stray
- * quotes have most likely joined them. With other delimiters, the row may also be valid, for
- * example if a field holds a postal address with commas and line breaks. */
-static bool joins_rows(const struct splitter *s, const struct format_record *row)
-{
-    const uint8_t *end = row->value + row->value_len;
-    if (s->csv.columns < 2 || format_find_line_end(row->value, end) == end)
-        return false;
-    for (const uint8_t *at = row->value; at < end;) {
-        size_t columns = 1;
-        for (; at < end && !format_is_line_end(*at); at++)
-            columns += *at == s->csv.delimiter;
-        if (columns != s->csv.columns)
-            return false;
-        while (at < end && format_is_line_end(*at))
-            at++;
-    }
-    return true;
-}
-
 static int csv_key(struct splitter *s, struct format_record *record)
 {
     if (!s->header_done) {
@@ -690,6 +709,11 @@ static int csv_key(struct splitter *s, struct format_record *record)
         if (choose_key_columns(s, NULL, record->line) < 0)
             return -EINVAL;
     }
+
+    /* Where files were concatenated, a byte order mark would become a part of the next key. */
+    size_t mark_len = s->options.checks_export ? 0 : byte_order_mark_len(record);
+    record->value += mark_len;
+    record->value_len -= mark_len;
 
     if (repeats_header(s, record)) {
         s->repeated_headers++;
@@ -725,13 +749,16 @@ static int csv_key(struct splitter *s, struct format_record *record)
 
     /* Two stray quotes turn the rows between them into one field. That is an error in TSV, which is
      * rarely quoted. In CSV it may be intended, so it is only counted. */
-    bool joined = !s->csv.allow_ragged && joins_rows(s, record);
-    if (joined && s->csv.delimiter == '\t')
+    size_t joined = count_joined_lines(s, record, kho_min((size_t)columns, s->csv.columns));
+    bool refuses_joined = s->csv.delimiter == '\t' && columns > 1 && !s->csv.allow_ragged &&
+                          !s->options.checks_export;
+    if (joined > 0 && refuses_joined)
         return splitter_fail(s, record->line, KHO_EMALFORMED,
                              "quotes join several complete rows into the one that begins here; "
                              "give --no-quotes, or --accept-ragged if it really is one row");
-    if (joined && s->joined_rows++ == 0)
+    if (joined > 0 && s->joined_rows++ == 0)
         s->first_joined_line = record->line;
+    s->joined_lines += joined;
     s->short_rows += (size_t)columns < s->csv.columns;
 
     int rc = 1;

@@ -103,6 +103,7 @@ static int add_key_field(struct splitter *s, struct format_record *record, size_
         }
     }
 
+    s->keyless_len = found == 0 ? record->value_len : 0;
     if (found == 0)
         return splitter_fail(
             s, record->line, KHO_EMALFORMED,

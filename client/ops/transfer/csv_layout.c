@@ -5,7 +5,7 @@
  *        0      1 version, 2
  *        1      1 delimiter
  *        2      1 flags: 1 no quotes, 2 ragged rows are allowed, 4 "sep=" line,
- *                 8 imports had different columns, 16 keys are trimmed
+ *                 8 imports had different layouts, 16 keys are trimmed
  *        3      1 reserved, 0
  *        4      4 number of columns
  *        8      4 n, the length of the key's template
@@ -161,8 +161,10 @@ void csv_layout_save(struct connection *connection, const char *collection,
     merged.dialect.allow_ragged |= old.dialect.allow_ragged;
 
     /* Remember if the files have differed, so that an export can warn that its header may not fit
-     * all rows. */
-    merged.mixed = old.mixed || (old.dialect.delimiter != 0 && !same_shape);
+     * all rows, and does not omit those that only another layout can parse. */
+    bool same_rows = same_shape && old.dialect.no_quotes == merged.dialect.no_quotes &&
+                     strcmp(old.key, merged.key) == 0;
+    merged.mixed = old.mixed || (old.dialect.delimiter != 0 && !same_rows);
     if (old.header != NULL && (merged.header == NULL || merged.header_len != old.header_len ||
                                memcmp(merged.header, old.header, old.header_len) != 0)) {
         struct key_text text;

@@ -17,7 +17,7 @@ struct csv_layout {
     char key[KEY_TEMPLATE_SIZE]; /* as from key_template_by_columns(); empty if unknown */
     uint8_t *header;             /* without its line end; NULL if the file had none */
     size_t header_len;
-    bool mixed; /* an earlier import into the collection had other columns */
+    bool mixed; /* an earlier import into the collection had other columns, quoting or keys */
 };
 
 /* Reads the layout of a collection, which is all zeros if there is none or the call fails. The

@@ -154,6 +154,19 @@ static void omit_record(struct export_lane *own, const struct kho_result *result
     report_record(own, result, cause);
 }
 
+/* Returns true if a value may be one row in some dialect: any line ends lie between quotes. */
+static bool may_be_row(const struct format_record *record)
+{
+    const uint8_t *end = record->value + record->value_len;
+    if (record->value_len == 0 || format_find_line_end(record->value, end) == end)
+        return record->value_len > 0;
+
+    const uint8_t *first = memchr(record->value, '"', record->value_len);
+    const uint8_t *last = memrchr(record->value, '"', record->value_len);
+    return first != last && format_find_line_end(record->value, first) == first &&
+           format_find_line_end(last, end) == end;
+}
+
 static void export_record(struct export_lane *own, const struct kho_result *result)
 {
     const struct exporting *ex = own->ex;
@@ -182,13 +195,17 @@ static void export_record(struct export_lane *own, const struct kho_result *resu
                      record.value_len <= KHO_VALUE_MAX - 2 * KEY_TEXT_MAX;
 
     /* A JSON object may happen to parse as a CSV row, but its key column is then wrong. */
-    if (json && format_is_csv(ex->format) && (*record.value == '{' || *record.value == '['))
-        fit = FORMAT_INVALID;
-    if (fit == FORMAT_INVALID && !enveloped) {
+    bool json_as_row =
+        json && format_is_csv(ex->format) && (*record.value == '{' || *record.value == '[');
+
+    /* Only the layout of the last import is known, and it must not disqualify the earlier rows. */
+    bool of_other_layout = fit == FORMAT_INVALID && ex->layout.mixed && may_be_row(&record);
+    if (json_as_row || (fit == FORMAT_INVALID && !enveloped && !of_other_layout)) {
         omit_record(own, result, json);
         return;
     }
     own->counts.other_keys += fit == FORMAT_OTHER_KEY && !enveloped;
+    own->counts.other_layouts += of_other_layout;
 
     /* A lane cannot know which record will be the array's first, so each gets a comma. write_page()
      * replaces the first one. */
@@ -242,6 +259,7 @@ static int write_page(struct exporting *ex, struct export_lane *own)
     ex->counts.failed += own->counts.failed;
     ex->counts.enveloped += own->counts.enveloped;
     ex->counts.other_keys += own->counts.other_keys;
+    ex->counts.other_layouts += own->counts.other_layouts;
     own->counts = (struct export_counts){0};
     own->len = 0;
 
@@ -518,8 +536,9 @@ static int prepare_csv(struct exporting *ex, struct splitter_options *validator,
     if (layout->mixed && ex->header_due && header == NULL)
         ops_warn(
             ex->options->observer,
-            "warning: %s was imported from files with different columns, so the header of the last "
-            "file may be wrong for older rows; check them, and give --columns ROW or --no-header",
+            "warning: %s was imported from files with different columns, quoting or keys, so the "
+            "header of the last file may be wrong for older rows; check them, and give --columns "
+            "ROW or --no-header",
             collection);
     return 0;
 }
@@ -533,7 +552,8 @@ int export_run(struct connection *connection, const struct export_options *optio
     ex.validation =
         (struct splitter_options){.format = ex.format == &format_json ? &format_jsonl : ex.format,
                                   .key_field = options->key_field,
-                                  .no_header = true};
+                                  .no_header = true,
+                                  .checks_export = true};
 
     if (connection_has_objects(connection, options->collection))
         return ops_fail(error, OPS_EUSAGE,

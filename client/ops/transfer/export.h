@@ -31,6 +31,7 @@ struct export_counts {
     uint64_t failed;         /* records omitted because they could not be read */
     uint64_t enveloped;      /* JSON values that were written in an envelope with their key */
     uint64_t other_keys;     /* records that an import would store under a different key */
+    uint64_t other_layouts;  /* CSV rows that do not fit the layout of the last import */
 };
 
 /* Returns 0 if the output was kept. If records were omitted, that output is FILE.part, not FILE.

@@ -8,8 +8,9 @@
  * Duplicate keys: for a regular file, a first pass (the look-ahead) finds the last record of each
  * key. With input that can be read only once, such as a pipe, a record replaces an earlier one with
  * the same key in the current batch. If the earlier one may be in flight, the record waits until
- * all batches have completed. Unless duplicates are allowed, each replaced record is reported, and
- * the import continues.
+ * all batches have completed. It may then replace what the import itself has stored, but any other
+ * record only as the options allow. Unless duplicates are allowed, each replaced record is
+ * reported, and the import continues.
  *
  * Failure: an invalid record is reported and skipped. An error that would affect
  * the next records too, such as an unavailable or full cluster, stops the reading. The batches in
@@ -45,6 +46,8 @@ struct import {
     struct encrypted_reader *decrypter; /* NULL without a master key */
     struct format_reader reader;
     uint64_t size; /* the input's size in bytes; 0 if it is unknown */
+    /* Each key has the number of its last record. In input that is read only once, a key whose
+     * record this import has stored has that value's fingerprint instead. */
     struct key_set key_set;
     bool looked_ahead;
     uint64_t expected;           /* number of records found by the look-ahead */
@@ -142,11 +145,23 @@ static void report_survivor(struct import *im, const struct batch *batch, const 
     im->options->failed(im->options->arg, &failure);
 }
 
+/* Remembers the value that the import has stored under a slot's key, because a duplicate may still
+ * follow. That is not needed if any record may be replaced. */
+static void note_own_value(struct import *im, const struct batch *batch, const struct slot *slot)
+{
+    if (im->looked_ahead || im->options->replace || im->options->store_all)
+        return;
+    uint64_t own = slot->state == SLOT_STORED ? batch_fingerprint(batch, slot) : slot->own;
+    if (own != 0)
+        key_set_insert(&im->key_set, batch->bytes + slot->key, slot->key_len)->number = own;
+}
+
 static void batch_finish(struct batch *batch)
 {
     struct import *im = batch->owner;
     for (size_t i = 0; i < batch->count; i++) {
         const struct slot *slot = &batch->slots[i];
+        note_own_value(im, batch, slot);
         switch (slot->state) {
         case SLOT_STORED:
             im->counts.stored++;
@@ -399,9 +414,9 @@ static void count_duplicate(struct import *im, const char *other)
     im->options->failed(im->options->arg, &failure);
 }
 
-/* Marks the record with the same key in the current batch as replaced. Returns true if that record
- * was allowed to replace a different one in the collection. */
-static bool replace_in_current(struct import *im)
+/* Marks the record with the same key in the current batch as replaced. Returns the `own` of its
+ * slot. */
+static uint64_t replace_in_current(struct import *im)
 {
     for (size_t i = im->current->count; i > 0; i--) {
         struct slot *slot = &im->current->slots[i - 1];
@@ -409,16 +424,16 @@ static bool replace_in_current(struct import *im)
                     memcmp(im->current->bytes + slot->key, im->record.key, slot->key_len) == 0;
         if (same) {
             slot->state = SLOT_REPEATED;
-            return slot->may_replace;
+            return slot->own;
         }
     }
-    return false;
+    return 0;
 }
 
 /* Checks the current record for a duplicate key. Returns 1 to import it, 0 to skip it, or -1 if it
  * must wait for the batches in flight. For a duplicate in input that is read only once,
- * *ret_may_replace says whether it may replace a different record in the collection. */
-static int resolve_duplicate(struct import *im, bool *ret_may_replace)
+ * *ret_own gets the fingerprint of any value that the import has stored under its key. */
+static int resolve_duplicate(struct import *im, uint64_t *ret_own)
 {
     /* The look-ahead has found as many keys as records, so there are no duplicates. */
     if (im->looked_ahead && im->key_set.count == im->expected)
@@ -434,15 +449,16 @@ static int resolve_duplicate(struct import *im, bool *ret_may_replace)
         return 0;
     }
 
-    if (entry->number != UINT64_MAX) {
+    if (batch_is_fingerprint(entry->number)) {
+        *ret_own = entry->number;
+        count_duplicate(im, "an earlier");
+    } else if (entry->number != UINT64_MAX) {
         /* The earlier record must not overtake this one, so wait if it may still be in flight. */
         bool in_current = im->current != NULL && entry->number >= im->current->first;
         if (!in_current && im->in_flight > 0)
             return -1;
 
-        /* After an earlier batch, the collection's record comes from this input. The current batch
-         * has not been compared with the collection yet, so it proves nothing. */
-        *ret_may_replace = in_current ? replace_in_current(im) : true;
+        *ret_own = in_current ? replace_in_current(im) : 0;
         count_duplicate(im, "an earlier");
     }
     entry->number = im->number;
@@ -482,11 +498,11 @@ static bool add_to_batch(struct import *im)
     bool erased = im->options->guard != NULL &&
                   guard_knows_erased(im->options->guard, im->record.key, im->record.key_len,
                                      (struct kho_version){0});
-    bool may_replace = false;
+    uint64_t own = 0;
 
     /* An erased record is never written, so its duplicates do not matter. It still joins a batch,
      * whose stat shows whether the collection has kept its value. */
-    int decision = erased ? 1 : resolve_duplicate(im, &may_replace);
+    int decision = erased ? 1 : resolve_duplicate(im, &own);
     if (decision < 0) {
         im->waits_for_batches = true;
         send_current(im);
@@ -509,7 +525,8 @@ static bool add_to_batch(struct import *im)
     struct slot *slot = &im->current->slots[im->current->count - 1];
     slot->erased = erased;
     im->current->has_erased |= erased;
-    slot->may_replace = im->options->replace || may_replace;
+    slot->may_replace = im->options->replace;
+    slot->own = own;
 
     im->throttled_records++;
     audit_pacer_count(&im->pacer, 1);
@@ -798,19 +815,20 @@ static void report_notes(const struct import *im)
 {
     const struct splitter *s = &im->reader.splitter;
     const char *source = s->options.source;
-    struct small_text count;
+    struct small_text count, lines;
     if (s->short_rows > 0 && !s->csv.allow_ragged)
         ops_warn(im->options->observer,
                  "%s: note: %s %s fewer columns than the first; each row is a record of its own",
                  source, human_count(s->short_rows, &count),
                  s->short_rows == 1 ? "row has" : "rows have");
     if (s->joined_rows > 0)
-        ops_warn(
-            im->options->observer,
-            "%s:%llu: note: in %s row%s, starting here, a quoted field spans lines that look like "
-            "complete rows; if its quotes are ordinary characters, give --no-quotes",
-            source, (unsigned long long)s->first_joined_line, human_count(s->joined_rows, &count),
-            plural(s->joined_rows));
+        ops_warn(im->options->observer,
+                 "%s:%llu: note: starting here, quotes join %s lines that look like rows into %s "
+                 "record%s; "
+                 "if the quotes are ordinary characters, give --no-quotes",
+                 source, (unsigned long long)s->first_joined_line,
+                 human_count(s->joined_lines, &lines), human_count(s->joined_rows, &count),
+                 plural(s->joined_rows));
     if (s->repeated_headers > 0)
         ops_warn(im->options->observer, "%s: note: skipped %s repeated header row%s", source,
                  human_count(s->repeated_headers, &count), plural(s->repeated_headers));

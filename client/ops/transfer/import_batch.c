@@ -66,6 +66,19 @@ bool batch_full(const struct batch *batch)
     return batch->count == batch->capacity || batch->used >= BATCH_BYTES_MAX;
 }
 
+/* `hash` is that of a value, as in struct kho_result. */
+static uint64_t fingerprint_of(const uint8_t *hash)
+{
+    return UINT64_C(1) << 63 | kho_load64(hash) >> 2;
+}
+
+uint64_t batch_fingerprint(const struct batch *batch, const struct slot *slot)
+{
+    XXH128_canonical_t hash;
+    XXH128_canonicalFromHash(&hash, XXH3_128bits(batch->bytes + slot->value, slot->value_len));
+    return fingerprint_of(hash.digest);
+}
+
 size_t batch_collect_waiting(struct batch *batch)
 {
     batch->item_count = 0;
@@ -88,10 +101,17 @@ size_t batch_collect_waiting(struct batch *batch)
             .expires_s = batch_writes(batch) ? slot->expires_s : 0, /* must be 0 in a read */
         };
 
+        /* Where records are only created, the import's own earlier value counts as absent. */
+        struct kho_item *item = &batch->items[batch->item_count - 1];
+        if (item->condition == KHO_IF_ABSENT && slot->own_version.counter != 0) {
+            item->condition = KHO_IF_VERSION;
+            item->version = slot->own_version;
+        }
+
         /* A retry with a token needs no condition, because it only completes the earlier write or
          * finds its verdict (R8). */
         if (batch->guarded && batch->checked && batch_writes(batch) && !slot->has_token)
-            guard_condition(&slot->guarded, &batch->items[batch->item_count - 1]);
+            guard_condition(&slot->guarded, item);
     }
     return batch->item_count;
 }
@@ -137,13 +157,16 @@ void batch_apply_read_results(struct batch *batch, const struct kho_result *resu
         batch->found_keys |= status == 0;
         guard_observe(&slot->guarded, &results[i]);
 
+        bool is_own = status == 0 && fingerprint_of(results[i].hash) == slot->own;
+        slot->own_version = is_own ? results[i].version : (struct kho_version){0};
+
         /* An equal hash could be forged, so a record is skipped as equal only after a get. */
-        if (status == 0 && batch->if_absent) {
+        if (status == 0 && batch->if_absent && !is_own) {
             slot->state = SLOT_SKIPPED;
         } else if (status == 0 && !batch->store_all && results[i].expires_s == slot->expires_s &&
                    same_value(batch, slot, &results[i])) {
             slot->state = batch->step == BATCH_GET ? SLOT_SKIPPED : SLOT_SAME_HASH;
-        } else if (status == 0 && !slot->may_replace && !batch->store_all) {
+        } else if (status == 0 && !slot->may_replace && !is_own && !batch->store_all) {
             slot->state = SLOT_FAILED;
             slot->status = KHO_ECHANGED;
         }

@@ -41,6 +41,10 @@ struct slot {
     enum slot_state state;
     int status;
     bool may_replace; /* the record may replace a different one */
+    /* The fingerprint of the value that an earlier record of the input has stored under the key, or
+     * 0. That value may always be replaced, because the last record of a key counts. */
+    uint64_t own;
+    struct kho_version own_version; /* zero unless the latest look-up has found that value */
     struct guard_key guarded;
     struct kho_version stored; /* the version of its put, in SLOT_STORED */
     bool erased;               /* it gets only a stat */
@@ -79,6 +83,14 @@ void batch_destroy(struct batch *batch);
 void batch_add(struct batch *batch, const struct format_record *record, uint64_t number);
 bool batch_full(const struct batch *batch);
 
+/* Returns the *fingerprint* of a slot's value: 62 bits of its hash, below the bits 1 and 0. It thus
+ * differs from 0, from UINT64_MAX and from the number of any record. */
+uint64_t batch_fingerprint(const struct batch *batch, const struct slot *slot);
+static inline bool batch_is_fingerprint(uint64_t number)
+{
+    return number >> 62 == 2;
+}
+
 static inline bool batch_writes(const struct batch *batch)
 {
     return batch->step == BATCH_CREATE || batch->step == BATCH_PUT;
@@ -88,7 +100,7 @@ static inline bool batch_writes(const struct batch *batch)
 size_t batch_collect_waiting(struct batch *batch);
 /* Applies the results of a stat or a get, and selects the next step. A record that the cluster
  * already has with the same value is marked SLOT_SKIPPED, and is not written. One that it has with
- * another value fails with KHO_ECHANGED, unless `may_replace` is set. */
+ * another value fails with KHO_ECHANGED, unless `may_replace` or `own` allows replacing it. */
 void batch_apply_read_results(struct batch *batch, const struct kho_result *results, size_t count);
 /* Applies the results of a put, and selects the next step. A write that is in doubt waits for a
  * retry with its token, and is repeated only if that finds that it was not applied. There are up to

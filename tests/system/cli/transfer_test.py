@@ -69,7 +69,7 @@ def test_dry_run_needs_no_cluster_shows_the_first_keys_and_finds_duplicates(numb
 
 
 @pytest.mark.parametrize("name, content, text", [
-    ("joined.csv", b'id,d\na,"5 disk\nb,4 disk"\n', "joined.csv:2: note: in 1 row,"),
+    ("joined.csv", b'id,d\na,"5 disk\nb,4 disk"\n', "joined.csv:2: note: starting here, quotes join 2 lines"),
     ("both.csv", b"id,d\na,x\nid,d\nb,y\n", "skipped 1 repeated header row"),
     ("reply.json", b'{"id":"r","data":[{"id":1},{"id":2}]}', "the whole file is one record"),
 ], ids=without_contents)

@@ -143,6 +143,53 @@ static void test_csv_notes(void **state)
     expect(&format_csv, NULL, "word\nword\n", "word@2=word|");
 }
 
+/* Returns the number of lines that the splitter finds joined by quotes. */
+static uint64_t joined_lines(const char *file, struct splitter_options options)
+{
+    static struct transcript transcript;
+    struct splitter s;
+    memset(&transcript, 0, sizeof transcript);
+    options.format = &format_csv;
+    splitter_init(&s, &options);
+    feed(&s, &transcript, file, strlen(file));
+    uint64_t lines = s.joined_lines;
+    splitter_fini(&s);
+    return lines;
+}
+
+/* Joined rows are noticed whatever their shape, and an ordinary field with line breaks is not. */
+static void test_csv_joined_rows(void **state)
+{
+    const struct splitter_options plain = {.source = "f"};
+    const struct splitter_options ragged = {.source = "f", .csv.allow_ragged = true};
+    const struct splitter_options headless = {.no_header = true, .csv.delimiter = ','};
+    const struct splitter_options single = {.csv.delimiter = CSV_NO_DELIMITER};
+    (void)state;
+
+    assert_int_equal(joined_lines("a,b,c\nk,\"x,1\nl\nm,y,1\nn,z\",1\n", plain), 4);
+    assert_int_equal(joined_lines("a,b,c\nk,\"x\nl,y\nm,z\"\n", plain), 3);
+    assert_int_equal(joined_lines("a,b,c,d\nk,\"x,1,1\nl,y\nm,y,1\nn,z\",1,1\n", plain), 4);
+    assert_int_equal(joined_lines("a,b\nk,\"x,\nl,y,,\nm,z\",\n", ragged), 3);
+    assert_int_equal(joined_lines("k,\"x\nl,y\nm,z\"\n", headless), 3);
+    assert_int_equal(joined_lines("a\n\"k\nl\nm\"\n", single), 3);
+
+    assert_int_equal(joined_lines("a,b,c\nk,\"12 Le Loi\nHue\",1\n", plain), 0);
+    assert_int_equal(joined_lines("a,b,c\nk,1,\"one\ntwo\nthree\"\n", plain), 0);
+
+    expect(&format_csv, NULL, "a,\"b\nk,x\nl,y\"\nm,z\n",
+           "!f:1: quotes join several rows into the header; give --no-quotes, or --header if it "
+           "really is one row|");
+}
+
+/* The byte order mark of a concatenated file is no part of the next key. */
+static void test_csv_inner_byte_order_mark(void **state)
+{
+    static const char file[] = "k,x\n\xEF\xBB\xBFl,y\n";
+    struct splitter_options options = {.format = &format_csv, .source = "f", .no_header = true};
+    (void)state;
+    expect_with(&options, file, strlen(file), "k@1=k,x|l@2=l,y|");
+}
+
 /* If the key column's name matches the header only after surrounding spaces are removed, the spaces
  * around the keys are removed too. */
 static void test_csv_padded_names(void **state)
@@ -221,11 +268,17 @@ static void test_csv_refusals(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_csv_dialects),       cmocka_unit_test(test_csv_unclear),
-        cmocka_unit_test(test_csv_missing_header), cmocka_unit_test(test_csv_unknown_delimiter),
-        cmocka_unit_test(test_csv_notes),          cmocka_unit_test(test_csv_padded_names),
-        cmocka_unit_test(test_csv_other_text),     cmocka_unit_test(test_csv),
+        cmocka_unit_test(test_csv_dialects),
+        cmocka_unit_test(test_csv_unclear),
+        cmocka_unit_test(test_csv_missing_header),
+        cmocka_unit_test(test_csv_unknown_delimiter),
+        cmocka_unit_test(test_csv_notes),
+        cmocka_unit_test(test_csv_padded_names),
+        cmocka_unit_test(test_csv_other_text),
+        cmocka_unit_test(test_csv),
         cmocka_unit_test(test_csv_refusals),
+        cmocka_unit_test(test_csv_joined_rows),
+        cmocka_unit_test(test_csv_inner_byte_order_mark),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
