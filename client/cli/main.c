@@ -245,7 +245,7 @@ static int run_command(struct args *args, int argc, char **argv, int at)
         print_command(command);
         return EXIT_OK;
     }
-    if (!args_check_words(args, command))
+    if (!args_check_usage(args, command))
         return EXIT_USAGE;
     return config_load(args) ? command->run(args) : EXIT_USAGE;
 }
@@ -275,7 +275,8 @@ static int dispatch(struct args *args, int argc, char **argv)
         for (at++; at < argc && argv[at][0] == '-';)
             if (!args_parse_option(args, argc, argv, &at))
                 return EXIT_USAGE;
-        return print_version(args);
+        return at == argc ? print_version(args)
+                          : report_error(OPS_EUSAGE, "too many arguments: kho version");
     }
 
     int first = at;

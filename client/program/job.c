@@ -49,7 +49,7 @@ static bool options_read(struct job *job, struct args *ret_args)
 
     if (good && args_flag(line, "config"))
         good = config_read(ret_args, args_text(line, "config"), &format);
-    return good && args_check_words(ret_args, &job->type->command) && config_load(ret_args);
+    return good && args_check_usage(ret_args, &job->type->command) && config_load(ret_args);
 }
 
 /* Reads the options and applies them. If it fails, it has changed nothing but *ret_args. */

@@ -49,6 +49,27 @@ struct settings {
     char choice_path[PATH_MAX];        /* the file that sets `choice`; later files win */
 };
 
+/* Fails if the file that `args` has read sets both "cluster" and "dir". */
+static bool check_one_cluster_in_file(const struct args *args)
+{
+    const struct args_default *dir = args_default(args, "dir");
+    return dir == NULL || args_default(args, "cluster") == NULL ||
+           args_fail(args, "%s and 'cluster' both choose the cluster; keep only one of them",
+                     dir->source);
+}
+
+/* Fails if --dir follows --cluster. --cluster has priority, so a user's --dir would not override
+ * the production cluster that a wrapper script names. */
+static bool check_dir_has_effect(const struct args *args)
+{
+    bool dir_is_last = false;
+    for (size_t i = 0; i < args->given_count; i++)
+        if (config_is_listed(cluster_choices, args->given[i].spec->name))
+            dir_is_last = strcmp(args->given[i].spec->name, "dir") == 0;
+    return !dir_is_last || !args_given(args, "cluster") ||
+           args_fail(args, "--dir cannot override an earlier --cluster; give one of them");
+}
+
 /* Adds a file's options to `settings`, where they replace those of earlier files. */
 static bool read_file(struct settings *settings, const char *path, bool required)
 {
@@ -68,7 +89,7 @@ static bool read_file(struct settings *settings, const char *path, bool required
     if (!required && access(path, F_OK) != 0)
         return true;
 
-    bool good = config_read(&file, path, &format);
+    bool good = config_read(&file, path, &format) && check_one_cluster_in_file(&file);
     for (size_t i = 0; good && i < file.default_count; i++)
         good = args_set_default(values, file.defaults[i].name, file.defaults[i].text,
                                 file.defaults[i].source);
@@ -110,6 +131,10 @@ static bool choose_cluster(struct args *args, const struct args_default *choice,
                            bool is_local_command)
 {
     const char *seeds = args_environment("KHO_CLUSTER");
+    /* The command line also overrides the cluster in a job's own file. */
+    const struct args_default *in_file = args_default(args, "cluster");
+    if (in_file != NULL && args_given(args, "dir"))
+        return args_set_default(args, "cluster", NULL, "--dir");
     if (args_flag(args, "cluster") || args_flag(args, "dir"))
         return true;
     if (seeds != NULL && !is_local_command)
@@ -130,7 +155,8 @@ static bool apply(struct args *args, const struct settings *settings)
 {
     const struct args_default *choice = settings->choice;
     bool is_local_command = strncmp(args->command->words, "local ", 6) == 0;
-    if (!choose_cluster(args, choice, is_local_command))
+    if (!check_one_cluster_in_file(args) || (!is_local_command && !check_dir_has_effect(args)) ||
+        !choose_cluster(args, choice, is_local_command))
         return false;
 
     /* A local cluster has its own etcd and CA. It must not use those of another cluster. */

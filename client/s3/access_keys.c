@@ -10,6 +10,7 @@
 #include <openssl/rand.h>
 
 #include <internal/base/base.h>
+#include <internal/program/lines.h>
 #include <internal/program/logger.h>
 
 #include "client/ops/base/directory.h"
@@ -18,7 +19,7 @@
 #include "client/ops/base/text.h"
 
 #define NAME_RULE "1 to 64 of A-Z, a-z, 0-9, '.', '_', '@' and '-'"
-#define SPACE     " \t\r\n"
+#define SPACE     " \t"
 
 enum { RANDOM_BYTES = 20 };
 
@@ -106,16 +107,16 @@ static int read_keys(FILE *file, const char *path, struct access_keys *keys,
                         "%s', or give its Kubernetes volume the defaultMode 0440",
                         path, status.st_mode & 0777, shell_word(path).text);
 
-    char *line = NULL;
+    struct line_reader lines = {.in = file};
     int rc = 0;
-    for (size_t size, number = 1; getline(&line, &size, file) >= 0; number++) {
-        const char *problem = parse_line(line, keys);
+    while (line_reader_next(&lines)) {
+        const char *problem = lines.has_nul ? LINE_HAS_NUL : parse_line(lines.text, keys);
         if (problem != NULL && rc == 0)
-            rc = ops_fail(error, OPS_EUSAGE, "%s, line %zu: %s", path, number, problem);
+            rc = ops_fail(error, OPS_EUSAGE, "%s, line %d: %s", path, lines.number, problem);
     }
-    if (ferror(file))
+    if (!feof(file))
         rc = ops_fail(error, OPS_EUSAGE, "%s: %s", path, strerror(errno));
-    free(line);
+    line_reader_fini(&lines);
 
     if (keys->count > 0)
         qsort(keys->keys, keys->count, sizeof *keys->keys, compare);

@@ -14,7 +14,7 @@ static int add_key(const struct args *args)
 {
     struct access_key key;
     struct ops_error error;
-    if (!args_check_words(args, args->command))
+    if (!args_check_usage(args, args->command))
         return EXIT_USAGE;
 
     if (access_keys_add(args->words[0], args->words[1], args_text(args, "buckets"),

@@ -266,7 +266,9 @@ const struct job_type backup_job = {
              "the job raises an alarm, and keeps the chains from before until 'kho backup "
              "release'. With --listen, it serves its alarms to Prometheus at /metrics.",
          .examples = "kho-agent backup /srv/backup --key-file backup.keys --interval 1h",
-         .options = job_options},
+         .options = job_options,
+         .rules = OPTION_RULES({"https-cert", OPTION_REQUIRES, "listen"},
+                               {"https-key", OPTION_REQUIRES, "listen"})},
     .state_size = sizeof(struct driver),
     .reloadable = (const char *const[]){"interval", "full-every", "verify-every", "retention",
                                         "alarm-threshold", NULL},

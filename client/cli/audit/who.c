@@ -11,9 +11,11 @@
 #include "client/cli/audit/words.h"
 #include "client/cli/common/commands.h"
 #include "client/cli/common/input.h"
+#include "client/cli/common/named_keys.h"
 #include "client/cli/output/print.h"
 #include "client/ops/audit/archive/search.h"
 #include "client/ops/base/escape.h"
+#include "client/ops/base/key_form.h"
 
 enum { GAPS_SHOWN_MAX = 5 };
 
@@ -235,30 +237,24 @@ static void result_print(const struct search *search)
 
 /* Adds the key or the group of the command line to the search, in one collection. Returns an exit
  * code. */
-static int target_add(struct search *search, const struct args *args, const char *collection)
+static int target_add(struct search *search, const struct args *args, const char *collection,
+                      const struct named_keys *keys)
 {
     bool group = args_flag(args, "group");
-    const char *argument = args->words[2];
+    const struct kho_item *key = &keys->items[0];
     uint8_t uuid[UUID_SIZE];
-    struct input key;
     if (args_flag(args, "html") && strncmp(collection, "kho.", strlen("kho.")) == 0)
         return report_error(OPS_EUSAGE,
                             "a citizen's page must not name the internal collection %s; give the "
                             "collection that it belongs to",
                             collection);
 
-    int code = input_key(args, argument, &key);
-    if (code != EXIT_OK)
-        return code;
-    int status = search_add(search, collection, (struct crypto_bytes){key.bytes, key.len}, group);
-    input_fini(&key);
+    int status =
+        search_add(search, collection, (struct crypto_bytes){key->key, key->key_len}, group);
 
-    /* Also search for the UUID as text: the record's key may be the text or the 16 bytes. */
-    if (status == 0 && !args_flag(args, "literal") && !args_flag(args, "escaped") &&
-        uuid_parse(argument, uuid))
-        status =
-            search_add(search, collection,
-                       (struct crypto_bytes){(const uint8_t *)argument, strlen(argument)}, group);
+    /* The record's key may be the text of a UUID or its 16 bytes. */
+    if (status == 0 && keys->uuids && key_binary_form(key->key, key->key_len, -1, uuid))
+        status = search_add(search, collection, (struct crypto_bytes){uuid, sizeof uuid}, group);
 
     if (status == -EINVAL)
         return report_error(status,
@@ -276,9 +272,11 @@ static int target_add(struct search *search, const struct args *args, const char
 static int targets_add(struct search *search, const struct args *args)
 {
     char *names = abort_if_null(strdup(args->words[1]));
-    int code = EXIT_OK;
+    struct named_keys keys = {.count = 0};
+    int code = named_keys_read(&keys, args, 2);
     for (char *rest = names; rest != NULL && code == EXIT_OK;)
-        code = target_add(search, args, strsep(&rest, ","));
+        code = target_add(search, args, strsep(&rest, ","), &keys);
+    named_keys_fini(&keys);
     free(names);
     return code;
 }
@@ -351,9 +349,6 @@ static int search_command(const struct args *args, bool events)
 
 static int who_run(const struct args *args)
 {
-    if (args_flag(args, "html") ? args_flag(args, "json") : args_flag(args, "lang"))
-        return report_error(OPS_EUSAGE,
-                            "--lang needs --html, which cannot be combined with --json");
     if (language_of(args) == LANGUAGES)
         return report_error(OPS_EUSAGE, "--lang takes vi or en, not '%s'", args_text(args, "lang"));
     return search_command(args, false);
@@ -400,6 +395,7 @@ const struct command command_audit_who = {
     .examples = "kho audit who /var/lib/kho-audit people 001099012345/id\n"
                 "kho audit who audit people,scans --group 001099012345 --html >page.html",
     .options = who_options,
+    .rules = OPTION_RULES({"lang", OPTION_REQUIRES, "html"}, {"html", OPTION_EXCLUDES, "json"}),
     .run = who_run,
 };
 

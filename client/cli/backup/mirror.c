@@ -1,23 +1,27 @@
 /* mirror.c: the commands that bring a mirror up to date, or end it. */
+#include <internal/base/clock.h>
+
 #include "client/cli/common/commands.h"
 #include "client/cli/common/connect.h"
 #include "client/cli/common/input.h"
 #include "client/cli/output/print.h"
 #include "client/cli/output/progress.h"
 #include "client/cli/security/plan_print.h"
+#include "client/ops/base/time_text.h"
 #include "client/ops/mirror/promote.h"
 #include "client/program/jobs/mirror_job.h"
 
 static void promotion_print(FILE *out, const struct promotion *promotion)
 {
     const struct policy_source *origin = &promotion->origin;
-    struct small_text time;
+    struct time_text time;
+    uint64_t now_ms = wall_clock_ms();
     for (size_t i = 0; i < promotion->copy_count; i++)
         fprintf(out, "%s has the source's writes up to %s\n", promotion->copies[i].name,
-                clock_time(promotion->copies[i].claim.state.copied_until_ms, true, &time));
+                time_with_age(promotion->copies[i].claim.state.copied_until_ms, now_ms, &time));
     if (origin->signer.name[0] != '\0')
         fprintf(out, "the source's policy was signed by %s at %s\n", origin->signer.name,
-                clock_time(origin->signed_ms, true, &time));
+                time_with_age(origin->signed_ms, now_ms, &time));
     plan_print(out, &promotion->plan);
     fflush(out);
 }
@@ -99,8 +103,7 @@ static int end_mirror(const struct args *args)
     struct target target;
     struct remote remote;
     struct ops_error error;
-    if (args_flag(args, "accept-grants") && args_flag(args, "no-rules"))
-        return report_error(OPS_EUSAGE, "give either --accept-grants or --no-rules");
+
     if (promoting && !certs_role_check(args, "certs", ROLES_ADMIN))
         return EXIT_DENIED;
 
@@ -163,6 +166,7 @@ const struct command command_mirror_promote = {
                "one change of the map.",
     .examples = "kho mirror promote people --accept-grants --plan --cluster 10.1.0.1:7700",
     .options = promote_options,
+    .rules = OPTION_RULES({"accept-grants", OPTION_EXCLUDES, "no-rules"}),
     .run = end_mirror,
 };
 

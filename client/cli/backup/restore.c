@@ -4,8 +4,10 @@
 #include "client/cli/common/commands.h"
 #include "client/cli/common/connect.h"
 #include "client/cli/common/input.h"
+#include "client/cli/common/named_keys.h"
 #include "client/cli/output/print.h"
 #include "client/cli/output/progress.h"
+#include "client/ops/base/time_text.h"
 #include "client/ops/cluster/collection.h"
 #include "client/program/key_options.h"
 #include <internal/base/clock.h>
@@ -16,14 +18,16 @@ static bool confirm_take_over(const struct args *args, const struct restore_plan
     struct collection_size size = collection_measure(plan->remote.connection, item->name);
     uint64_t at_ms =
         plan->options->at_ms != 0 ? plan->options->at_ms : item->chain.point.started_ms;
-    struct small_text count, date;
+    struct small_text count;
+    struct time_text date;
     if (item->unsaved_since_ms != 0)
         at_ms = item->unsaved_since_ms;
     return confirm(args,
                    "%s would go back to %s and lose all later writes; its %s%s record%s (including "
                    "tombstones) would be moved to the trash and deleted in 7 days",
-                   item->name, zoned_time(at_ms, &date), human_count(size.records, &count),
-                   size.partial ? " or more" : "", plural(size.records));
+                   item->name, time_with_age(at_ms, wall_clock_ms(), &date),
+                   human_count(size.records, &count), size.partial ? " or more" : "",
+                   plural(size.records));
 }
 
 static bool replaces_collection(const struct restore_plan *plan)
@@ -109,32 +113,14 @@ static int carry_out(const struct args *args, struct restore_plan *plan, struct 
     return code;
 }
 
-/* The keys that the user has named. Each item owns its key. */
-struct named_keys {
-    struct kho_item *items;
-    size_t count;
-};
-
-static int add_key(const struct args *args, const char *text, void *arg)
-{
-    struct named_keys *named = arg;
-    struct input key;
-    int code = input_key(args, text, &key);
-    if (code != EXIT_OK)
-        return code;
-    *ARRAY_PUSH(named->items, named->count) =
-        (struct kho_item){.key = ops_copy(key.bytes, key.len), .key_len = key.len};
-    input_fini(&key);
-    return EXIT_OK;
-}
-
 static int plan_and_restore(const struct args *args, const struct restore_options *options,
-                            const struct kho_item *wanted, size_t wanted_count)
+                            const struct named_keys *named)
 {
     struct restore_plan plan;
     struct restore_keys keys = {.plan = &plan,
-                                .wanted = wanted,
-                                .wanted_count = wanted_count,
+                                .wanted = named->items,
+                                .wanted_count = named->count,
+                                .uuids = named->uuids,
                                 .groups = args_flag(args, "group")};
     struct ops_error error;
     struct target target;
@@ -179,10 +165,6 @@ static bool options_suit(const struct args *args)
             return args_fail(args, "--%s %s", scopes[i].name, scopes[i].purpose);
 
     bool by_point = args_flag(args, "distrust-erasures-after");
-    if (by_point && args_flag(args, "trust-until"))
-        return args_fail(args, "give either --trust-until or --distrust-erasures-after");
-    if (args_flag(args, "at") && args_flag(args, "point"))
-        return args_fail(args, "give either --at or --point");
     if ((by_point || args_flag(args, "trust-until")) && args_flag(args, "as"))
         return args_fail(
             args, "a copy shares its original's erasures, so it cannot distrust them; omit --as");
@@ -227,16 +209,14 @@ static int restore_command(const struct args *args)
         return report_failure(&error);
 
     struct named_keys named = {.count = 0};
-    int code = input_keys(args, 2, add_key, &named);
+    int code = named_keys_read(&named, args, 2);
     if (code == EXIT_OK && options.keys_only && named.count == 0)
         code = report_error(OPS_EUSAGE, "--keys-from: %s has no keys, so nothing was restored",
                             args_text(args, "keys-from"));
     if (code == EXIT_OK)
-        code = plan_and_restore(args, &options, named.items, named.count);
+        code = plan_and_restore(args, &options, &named);
 
-    for (size_t i = 0; i < named.count; i++)
-        free((void *)named.items[i].key);
-    free(named.items);
+    named_keys_fini(&named);
     return code;
 }
 
@@ -299,5 +279,7 @@ const struct command command_restore = {
                 "kho restore /srv/backup people --point 12 --as people-monday\n"
                 "kho restore /srv/backup people --group 001099012345",
     .options = restore_options,
+    .rules = OPTION_RULES({"at", OPTION_EXCLUDES, "point"},
+                          {"trust-until", OPTION_EXCLUDES, "distrust-erasures-after"}),
     .run = restore_command,
 };

@@ -3,8 +3,11 @@
 
 #include <inttypes.h>
 
+#include <internal/base/clock.h>
+
 #include "client/cli/output/print.h"
 #include "client/cli/security/plan_print.h"
+#include "client/ops/base/time_text.h"
 
 /* An action's stable name, its explanation, and the status that it causes. */
 struct wording {
@@ -38,6 +41,11 @@ static const struct wording key_wordings[] = {
     [KEY_EXPIRED] = {"expired", "its retention or expiry time has passed", KHO_ENOTFOUND},
     [KEY_CHANGED] = {"changed", "it was written meanwhile; run the command again", KHO_ECHANGED}};
 
+static const char *plan_time(uint64_t at_ms, struct time_text *text)
+{
+    return time_with_age(at_ms, wall_clock_ms(), text);
+}
+
 /* The backups cannot tell which key was stolen, because a thief can revoke keys too. */
 static const char *stolen_key_warning(const struct restore_plan *plan)
 {
@@ -54,6 +62,7 @@ static void print_item(FILE *out, const struct restore_plan *plan, const struct 
 {
     const struct point *point = &item->chain.point;
     struct small_text text;
+    struct time_text time;
     fprintf(out, "%-8s %s: %s", item_wordings[item->action].name, item->name,
             item_wordings[item->action].text);
 
@@ -61,7 +70,7 @@ static void print_item(FILE *out, const struct restore_plan *plan, const struct 
      * only in part. */
     if (item->action == RESTORE_COPY)
         fprintf(out, "%spoint %u of %s, from %s", item->chain.before_ms != 0 ? "up to " : "",
-                point->number, point->collection, clock_time(point->started_ms, true, &text));
+                point->number, point->collection, plan_time(point->started_ms, &time));
     fputc('\n', out);
 
     if (item->replaced[0] != '\0')
@@ -87,13 +96,13 @@ static void print_item(FILE *out, const struct restore_plan *plan, const struct 
 static void print_key(FILE *out, const struct restored_key *key)
 {
     struct key_text name;
-    struct small_text live, saved;
+    struct time_text live, saved;
     fprintf(out, "%-9s %s: %s", key_wordings[key->action].name,
             key_escape(key->saved.key, key->saved.key_len, &name), key_wordings[key->action].text);
     if (key->action == KEY_OVERWRITE)
         fprintf(out, "%" PRIu64 " bytes from %s replace %" PRIu64 " bytes from %s", key->saved_size,
-                version_time(key->saved.version, &saved), key->live_size,
-                version_time(key->live_version, &live));
+                plan_time(object_version_ms(key->saved.version), &saved), key->live_size,
+                plan_time(object_version_ms(key->live_version), &live));
     fputc('\n', out);
 }
 
@@ -120,12 +129,13 @@ static bool trusts_robbed_ca(const struct restore_plan *plan)
 
 static void print_distrust(FILE *out, const struct restore_plan *plan)
 {
-    struct small_text date, kept, ignored;
+    struct small_text kept, ignored;
+    struct time_text date;
     json_t *revoked = later_revocations_json(plan);
     if (plan->options->trust_until_ms != 0)
         fprintf(out, "The restore ignores %zu point%s that had not ended before %s.\n",
                 plan->inventory.later.count, plural(plan->inventory.later.count),
-                zoned_time(plan->options->trust_until_ms, &date));
+                plan_time(plan->options->trust_until_ms, &date));
 
     for (size_t i = 0; i < json_array_size(revoked); i++)
         fprintf(out,
@@ -145,7 +155,7 @@ static void print_distrust(FILE *out, const struct restore_plan *plan)
                 "Repeat every genuine erasure since %s, and then run 'kho collection reopen %s'.\n",
                 item->name, human_count(item->ledger.count, &kept),
                 human_count(item->later_erasures, &ignored), plural(item->later_erasures),
-                plan->trusted_ms != 0 ? zoned_time(plan->trusted_ms, &date)
+                plan->trusted_ms != 0 ? plan_time(plan->trusted_ms, &date)
                                       : "the collection was created",
                 item->name);
     }
@@ -154,7 +164,8 @@ static void print_distrust(FILE *out, const struct restore_plan *plan)
 void restore_print_plan(FILE *out, const struct restore_plan *plan, const struct restore_keys *keys)
 {
     const struct policy_source *source = plan->inventory.signed_by;
-    struct small_text date, count;
+    struct small_text count;
+    struct time_text date;
 
     /* The restore of one collection shows the policy only if it brings new rules, such as
      * grants. */
@@ -165,11 +176,11 @@ void restore_print_plan(FILE *out, const struct restore_plan *plan, const struct
                 "This is not a snapshot across keys: a state that was replaced between two points "
                 "is not saved.\n"
                 "Erased records stay erased, even if their erasure came after that time.\n",
-                zoned_time(plan->options->at_ms, &date));
+                plan_time(plan->options->at_ms, &date));
 
     if (shows_policy && source != NULL)
         fprintf(out, "The admin %s signed the backup's newest policy on %s.\n", source->signer.name,
-                clock_time(source->signed_ms, true, &date));
+                plan_time(source->signed_ms, &date));
 
     /* A directory can have the backups of several clusters, with one head each. Head 0 is the
      * target cluster. */
@@ -177,7 +188,7 @@ void restore_print_plan(FILE *out, const struct restore_plan *plan, const struct
         const struct policy_source *earlier = plan->inventory.heads[h].source;
         if (earlier != source)
             fprintf(out, "The admin %s signed the last policy of an earlier cluster on %s.\n",
-                    earlier->signer.name, clock_time(earlier->signed_ms, true, &date));
+                    earlier->signer.name, plan_time(earlier->signed_ms, &date));
     }
     if (shows_policy)
         plan_print(out, &plan->policy);

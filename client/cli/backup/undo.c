@@ -8,6 +8,7 @@
 #include "client/cli/common/input.h"
 #include "client/cli/output/print.h"
 #include "client/cli/output/progress.h"
+#include "client/ops/base/time_text.h"
 #include "client/ops/undo/undo.h"
 #include "client/program/key_options.h"
 
@@ -94,12 +95,15 @@ static void reversal_print(const struct target *target, const struct undo_option
 static void summary_print(const struct target *target, const struct undo_options *options,
                           const struct output *output)
 {
-    struct small_text count, since, until;
+    struct small_text count;
+    struct time_text since, until;
+    uint64_t now_ms = wall_clock_ms();
     fprintf(output->text, "%s: %s changed %s key%s from %s to %s.\n",
             options->plan ? "Plan" : "Result",
             options->writer != NULL ? options->writer : "all writers",
             human_count(output->total, &count), plural(output->total),
-            zoned_time(options->since_ms, &since), zoned_time(options->until_ms, &until));
+            time_with_age(options->since_ms, now_ms, &since),
+            time_with_age(options->until_ms, now_ms, &until));
     for (int i = UNDO_REVERTED; i < UNDO_OUTCOMES; i++)
         if (output->counts[i] > 0)
             fprintf(output->text, "%11s  %-10s  %s\n", human_count(output->counts[i], &count),
@@ -157,8 +161,7 @@ static bool selection_parse(const struct args *args, struct undo_options *option
     bool by_admin = args_flag(args, "admin");
     options->writer = args_text(args, by_admin ? "admin" : "service");
     options->role = by_admin ? KHO_ROLE_ADMIN : KHO_ROLE_SERVICE;
-    if (by_admin && args_flag(args, "service"))
-        return args_fail(args, "give either --service or --admin");
+
     if (options->writer != NULL && options->archive == NULL)
         return args_fail(args, "only the audit archive knows the writers; add --archive DIR");
 
@@ -252,5 +255,6 @@ const struct command command_undo = {
     .examples = "kho undo /srv/backup people --since 14:05 --service tax --archive /srv/audit\n"
                 "kho undo /srv/backup people --since 14:05 --until 14:20 --plan",
     .options = undo_options,
+    .rules = OPTION_RULES({"service", OPTION_EXCLUDES, "admin"}),
     .run = undo_command,
 };

@@ -63,8 +63,6 @@ static int set_authority_run(const struct args *args)
     bool to_etcd = strcmp(args->words[0], "etcd") == 0;
     const char *node = to_etcd ? NULL : args->words[0];
     int code;
-    if (args_flag(args, "lost") && !args_flag(args, "force"))
-        return report_error(OPS_EUSAGE, "--lost requires --force");
 
     struct connection *connection = connection_open_admin(args, &code);
     if (connection == NULL)
@@ -113,5 +111,6 @@ const struct command command_cluster_set_authority = {
                 "kho cluster set-authority etcd --etcd http://10.0.0.9:2379\n"
                 "kho cluster set-authority b --force",
     .options = set_authority_options,
+    .rules = OPTION_RULES({"lost", OPTION_REQUIRES, "force"}),
     .run = set_authority_run,
 };

@@ -9,7 +9,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 
 #include <internal/base/base.h>
@@ -18,6 +17,7 @@
 #include <internal/program/signals.h>
 
 #include "client/cli/output/print.h"
+#include "client/ops/base/time_text.h"
 #include "client/ops/cluster/reserved.h"
 
 /* Reads a file until it ends, or has proved too long for a record. Returns 0 or an exit code. */
@@ -85,80 +85,6 @@ int input_value(const char *argument, struct input *ret_input)
     return rc;
 }
 
-int input_key(const struct args *args, const char *argument, struct input *ret_input)
-{
-    uint8_t uuid[UUID_SIZE];
-    bool literal = args_flag(args, "literal"), escaped = args_flag(args, "escaped");
-    if (literal && escaped)
-        return report_error(OPS_EUSAGE,
-                            "--literal and --escaped contradict each other; give one of them");
-
-    /* Without either option, a UUID stands for its 16 bytes, and any other text for itself. */
-    if (literal || (!escaped && !uuid_parse(argument, uuid))) {
-        *ret_input = (struct input){.bytes = argument, .len = strlen(argument)};
-    } else {
-        uint8_t *bytes = abort_if_null(malloc(KHO_KEY_MAX));
-
-        /* key_unescape() also converts a UUID to its 16 bytes. */
-        int len = key_unescape(argument, bytes, KHO_KEY_MAX);
-        if (len == -EINVAL) {
-            report_message(
-                "invalid key '%s': with --escaped, each '%%' must be followed by two hex digits",
-                argument);
-            free(bytes);
-            return EXIT_USAGE;
-        }
-
-        /* A key that did not fit gets a length that the check below refuses. */
-        *ret_input = (struct input){
-            .bytes = bytes, .len = len < 0 ? (size_t)KHO_KEY_MAX + 1 : (size_t)len, .owned = bytes};
-    }
-
-    if (ret_input->len > 0 && ret_input->len <= KHO_KEY_MAX)
-        return 0;
-    report_error(KHO_EKEYSIZE, "%s; this key is %s", kho_strerror(KHO_EKEYSIZE),
-                 ret_input->len == 0 ? "empty" : "longer");
-    input_fini(ret_input);
-    return EXIT_USAGE;
-}
-
-static int read_key_file(const struct args *args, const char *path, input_key_fn visit, void *arg)
-{
-    FILE *in = strcmp(path, "-") == 0 ? stdin : fopen(path, "re");
-    if (in == NULL)
-        return report_error(-errno, "cannot open %s: %s", path, strerror(errno));
-
-    char *line = NULL;
-    size_t capacity = 0;
-    int code = EXIT_OK;
-    for (ssize_t len; code == EXIT_OK && (len = getline(&line, &capacity, in)) > 0;) {
-        len -= line[len - 1] == '\n';
-        len -= len > 0 && line[len - 1] == '\r';
-        line[len] = '\0';
-        if (strlen(line) != (size_t)len)
-            code = report_error(
-                OPS_EUSAGE, "%s contains a zero byte; write it as %%00, and add --escaped", path);
-        else if (len > 0)
-            code = visit(args, line, arg);
-    }
-    if (code == EXIT_OK && ferror(in))
-        code = report_error(-errno, "cannot read %s: %s", path, strerror(errno));
-
-    free(line);
-    if (in != stdin)
-        fclose(in);
-    return code;
-}
-
-int input_keys(const struct args *args, size_t first, input_key_fn visit, void *arg)
-{
-    const char *path = args_text(args, "keys-from");
-    int code = path != NULL ? read_key_file(args, path, visit, arg) : EXIT_OK;
-    for (size_t i = first; i < args->word_count && code == EXIT_OK; i++)
-        code = visit(args, args->words[i], arg);
-    return code;
-}
-
 void input_fini(struct input *input)
 {
     free(input->owned);
@@ -168,60 +94,8 @@ void input_fini(struct input *input)
     input->unfinished = false;
 }
 
-/* Parses a time in the format of strptime(), and any fraction and zone after it. `unit_ms` is the
- * length of the format's last field. Returns false if the text has another format, or the time does
- * not exist. */
-static bool time_parse(const char *text, const char *format, uint64_t unit_ms, unsigned flags,
-                       uint64_t *ret_ms)
-{
-    const time_t now = (time_t)(wall_clock_ms() / 1000);
-    struct tm fields, zone = {0};
-    uint64_t fraction_ms = 0;
-
-    /* A time without a date means today. */
-    localtime_r(&now, &fields);
-    fields = (struct tm){.tm_year = fields.tm_year,
-                         .tm_mon = fields.tm_mon,
-                         .tm_mday = fields.tm_mday,
-                         .tm_isdst = -1};
-
-    const char *end = strptime(text, format, &fields);
-
-    /* Only seconds can have a fraction. Each digit is worth a tenth of the previous one, so
-     * `unit_ms` becomes 0 beyond the milliseconds. */
-    if (end != NULL && *end == '.' && unit_ms == 1000)
-        for (end++; *end >= '0' && *end <= '9'; end++) {
-            unit_ms /= 10;
-            fraction_ms += unit_ms * (uint64_t)(*end - '0');
-        }
-
-    /* Whatever follows must be a zone. A text that did not match is refused below. */
-    bool local = end == NULL || *end == '\0';
-    if (!local)
-        end = strptime(end, strcmp(end, " UTC") == 0 ? " UTC" : " %z", &zone);
-
-    /* The conversion would turn February 30 into March, and move an hour that summer time skips.
-     * Such a time is refused. */
-    const struct tm given = fields;
-    time_t seconds = local ? mktime(&fields) : timegm(&fields) - zone.tm_gmtoff;
-    if (end == NULL || *end != '\0' || seconds < 0 || fields.tm_mday != given.tm_mday ||
-        fields.tm_hour != given.tm_hour)
-        return false;
-
-    /* As the end of a period, a day or a minute is included up to its last millisecond. */
-    bool last = (flags & INPUT_TIME_LAST) != 0 && unit_ms > 0;
-    *ret_ms = (uint64_t)seconds * 1000 + fraction_ms + (last ? unit_ms - 1 : 0);
-    return true;
-}
-
 bool input_time(const struct args *args, const char *name, unsigned flags, uint64_t *ret_ms)
 {
-    static const struct {
-        const char *format;
-        uint32_t unit_ms;
-    } forms[] = {{"%F", 86400000}, {"%F %R", 60000}, {"%FT%R", 60000}, {"%R", 60000},
-                 {"%F %T", 1000},  {"%FT%T", 1000},  {"%T", 1000}};
-
     const char *text = args_text(args, name);
     uint64_t ago_ms, now_ms = wall_clock_ms();
     if (text == NULL)
@@ -238,13 +112,18 @@ bool input_time(const struct args *args, const char *name, unsigned flags, uint6
                          zoned_time(*ret_ms / 1000 * 1000, &time));
     }
 
-    for (size_t i = 0; i < KHO_COUNT_OF(forms); i++)
-        if (time_parse(text, forms[i].format, forms[i].unit_ms, flags, ret_ms))
-            return true;
-    return args_fail(args,
-                     "--%s takes a time such as 2026-01-31 or '2026-01-31 12:00', which is local "
-                     "unless UTC or a zone such as +07:00 follows, not '%s'",
-                     name, text);
+    struct time_span span;
+    int rc = time_text_parse(text, DEFAULT_ZONE_LOCAL, now_ms, &span);
+    if (rc == -EINVAL)
+        return args_fail(args,
+                         "--%s takes a time such as 2026-01-31 or '2026-01-31 12:00', which is "
+                         "local unless UTC or a zone such as +07:00 follows, not '%s'",
+                         name, text);
+    if (rc != 0)
+        return args_fail(args, "--%s '%s' %s", name, text, time_text_problem(rc));
+
+    *ret_ms = (flags & INPUT_TIME_LAST) != 0 ? span.last_ms : span.first_ms;
+    return true;
 }
 
 bool input_past_time(const struct args *args, const char *name, uint64_t *ret_ms)

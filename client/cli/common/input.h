@@ -1,5 +1,5 @@
-/* input.h: reads keys and values from an argument, a file or standard input, and asks for
- * confirmation. */
+/* input.h: reads values from an argument, a file or standard input, reads times, and asks for
+ * confirmation. named_keys.h reads keys. */
 #ifndef KHO_CLIENT_CLI_COMMON_INPUT_H
 #define KHO_CLIENT_CLI_COMMON_INPUT_H
 
@@ -23,27 +23,15 @@ struct input {
 int input_value(const char *argument, struct input *ret_input);
 /* Returns 0 if the value fits into a record, or else an exit code after printing an error. */
 int input_check_size(const struct input *value);
-/* Parses a key argument. A UUID stands for its 16 bytes, unless --literal is given. With --escaped,
- * %XX stands for one byte. Returns 0, or an exit code after printing an error.
- *
- * For a UUID argument, put_get_del.c first looks up the text form in the collection. If a
- * record has that text as its key, the command uses the text instead of the 16 bytes. */
-int input_key(const struct args *args, const char *argument, struct input *ret_input);
 void input_fini(struct input *input);
-
-/* Receives a key as the user has written it. `text` is borrowed. Returns like input_keys(). */
-typedef int (*input_key_fn)(const struct args *args, const char *text, void *arg);
-/* Passes each line of the file in --keys-from that is not empty to `visit`, and then the arguments
- * from the index `first` on. Returns 0, or an exit code after printing an error. */
-int input_keys(const struct args *args, size_t first, input_key_fn visit, void *arg);
 
 enum {
     INPUT_TIME_AGE = 1, /* allow an age such as "2h", which moves if the command is repeated */
     INPUT_TIME_LAST = 2 /* a day, a minute or a second means its last millisecond */
 };
-/* Parses option `name`, if it is given, into milliseconds since 1970. It is a date, a time of
- * today, or both, as in "2026-01-31 14:05:00.250 +07:00" or in RFC 3339. Without a zone, it is
- * local. With INPUT_TIME_AGE, it may also be an age. Returns false after printing an error. */
+/* Parses option `name`, if it is given, into milliseconds since 1970. It has a form of time_text.h,
+ * and is local unless it names a zone. With INPUT_TIME_AGE, it may also be an age. Returns false
+ * after printing an error. */
 bool input_time(const struct args *args, const char *name, unsigned flags, uint64_t *ret_ms);
 /* Does the same, but refuses the future, which is probably meant in another zone or on another day.
  * A given time is never 0. */

@@ -1,41 +1,14 @@
 /* erase.c: `kho erase`, which reads all keys before ops/erasure deletes anything. */
 #include <stdlib.h>
-#include <string.h>
 
 #include "client/cli/common/commands.h"
 #include "client/cli/common/connect.h"
-#include "client/cli/common/input.h"
+#include "client/cli/common/named_keys.h"
 #include "client/cli/erasure/receipt_report.h"
 #include "client/cli/output/print.h"
 #include "client/cli/output/progress.h"
 #include "client/ops/base/escape.h"
 #include "client/ops/erasure/erase.h"
-
-/* Adds one key to the erasure. By default, a UUID is added as text, and erase_keys() also adds its
- * 16 bytes. */
-static int add_key(const struct args *args, const char *text, void *arg)
-{
-    struct erase *erase = arg;
-    struct input key;
-    int code = input_key(args, text, &key);
-    if (code != EXIT_OK)
-        return code;
-    if (args_flag(args, "escaped"))
-        erase_add_key(erase, key.bytes, key.len);
-    else
-        erase_add_key(erase, text, strlen(text));
-    input_fini(&key);
-    return EXIT_OK;
-}
-
-static int add_keys(const struct args *args, struct erase *erase)
-{
-    int code = input_keys(args, 1, add_key, erase);
-    if (code == EXIT_OK && erase->count == 0)
-        return report_error(OPS_EUSAGE, "there is nothing to erase; give keys as arguments, or in "
-                                        "a file with --keys-from");
-    return code;
-}
 
 /* Prints the command that tracks the erasure, with the user's options that select the cluster. */
 static void print_next_command(const struct args *args, size_t key_count)
@@ -53,11 +26,11 @@ static void stored_cb(const char *path, const struct kho_receipt *receipt, void 
     receipt_report_add(report, path, receipt);
 }
 
-static int erase_connected(const struct args *args, struct erase *erase)
+static int erase_connected(const struct args *args, struct erase *erase, bool uuids)
 {
     struct receipt_report *report = erase->arg;
     struct ops_error error;
-    bool uuids = !args_flag(args, "literal") && !args_flag(args, "escaped");
+
     receipt_report_init(report, args);
     int status = erase_keys(erase, args_flag(args, "group"), uuids, &error);
     receipt_report_fini(report);
@@ -79,14 +52,22 @@ static int erase_run(const struct args *args)
     if (erase.directory == NULL)
         return report_error(OPS_EUSAGE, "name the directory for the receipt with --receipt DIR");
 
-    int code = add_keys(args, &erase);
+    struct named_keys keys = {.count = 0};
+    int code = named_keys_read(&keys, args, 1);
+    if (code == EXIT_OK && keys.count == 0)
+        code = report_error(OPS_EUSAGE, "there is nothing to erase; give keys as arguments, or in "
+                                        "a file with --keys-from");
+    for (size_t i = 0; i < keys.count; i++)
+        erase_add_key(&erase, keys.items[i].key, keys.items[i].key_len);
+
     if (code == EXIT_OK)
         erase.connection = connection_open(args, &code);
     if (erase.connection != NULL)
-        code = erase_connected(args, &erase);
+        code = erase_connected(args, &erase, keys.uuids);
 
     connection_close(erase.connection);
     erase_fini(&erase);
+    named_keys_fini(&keys);
     return code;
 }
 

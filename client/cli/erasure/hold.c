@@ -5,6 +5,7 @@
 #include "client/cli/common/commands.h"
 #include "client/cli/common/connect.h"
 #include "client/cli/common/input.h"
+#include "client/cli/common/named_keys.h"
 #include "client/cli/output/print.h"
 #include "client/cli/output/progress.h"
 #include "client/cli/output/table.h"
@@ -85,37 +86,23 @@ static int add_connected(const struct args *args, const struct hold_options *opt
 
 static int add_run(const struct args *args)
 {
-    size_t count = args->word_count - 2;
-    bool escaped = args_flag(args, "escaped");
-    if (args_flag(args, "group") && count == 0)
+    if (args_flag(args, "group") && args->word_count == 2)
         return report_error(OPS_EUSAGE, "--group needs a key; to hold all records, omit --group");
 
-    /* There may be no keys, and calloc() may return NULL for a size of 0. */
-    struct input *inputs = abort_if_null(calloc(count + 1, sizeof *inputs));
-    struct kho_item *keys = abort_if_null(calloc(count + 1, sizeof *keys));
-    int code = EXIT_OK;
-    for (size_t i = 0; i < count && code == EXIT_OK; i++) {
-        const char *word = args->words[i + 2];
-        code = input_key(args, word, &inputs[i]);
-        /* By default, a UUID is passed as text, because hold_add() looks for both of its forms. */
-        keys[i] = (struct kho_item){.key = escaped ? inputs[i].bytes : word,
-                                    .key_len = escaped ? inputs[i].len : strlen(word)};
-    }
+    struct named_keys keys = {.count = 0};
+    int code = named_keys_read(&keys, args, 2);
 
     const struct hold_options options = {.case_id = args->words[0],
                                          .collection = args->words[1],
-                                         .keys = keys,
-                                         .key_count = count,
+                                         .keys = keys.items,
+                                         .key_count = keys.count,
                                          .groups = args_flag(args, "group"),
-                                         .uuids = !escaped && !args_flag(args, "literal"),
+                                         .uuids = keys.uuids,
                                          .observer = &terminal_observer};
     if (code == EXIT_OK)
         code = add_connected(args, &options);
 
-    for (size_t i = 0; i < count; i++)
-        input_fini(&inputs[i]);
-    free(inputs);
-    free(keys);
+    named_keys_fini(&keys);
     return code;
 }
 

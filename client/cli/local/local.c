@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include <internal/base/resources.h>
+#include <internal/base/units.h>
 
 #include "client/cli/common/commands.h"
 #include "client/cli/common/input.h"
@@ -209,13 +210,31 @@ static int create_directory(const struct args *args, struct local *local)
     return local_save(local, &error) == 0 ? 0 : report_local(&error);
 }
 
-/* Rejects options that contradict the node count, the shard count or the security of an existing
- * cluster. Returns 0 or an exit code. */
+/* Returns false after printing an error if the option differs from `saved`, its size in an existing
+ * cluster. */
+static bool size_is_unchanged(const struct args *args, const char *name, const char *saved)
+{
+    uint64_t wanted = 0, present = 0;
+    if (!args_flag(args, name))
+        return true;
+    if (!args_size(args, name, &wanted))
+        return false;
+    return (units_parse_size(saved, &present) && wanted == present) ||
+           args_fail(args,
+                     "the cluster in %s was created with --%s %s; omit that option, or choose a "
+                     "new directory with --dir",
+                     local_dir_option(args), name, saved);
+}
+
+/* Rejects options that contradict the settings of an existing cluster. Returns 0 or an exit code.
+ */
 static int check_directory(const struct args *args, const struct local *local)
 {
     uint64_t shards = local->shards, nodes = local->count;
     if (!args_number(args, "shards", 1, LOCAL_SHARDS_MAX, &shards) ||
-        !args_number(args, "nodes", 1, LOCAL_NODES_MAX, &nodes))
+        !args_number(args, "nodes", 1, LOCAL_NODES_MAX, &nodes) ||
+        !size_is_unchanged(args, "memory", local->memory) ||
+        !size_is_unchanged(args, "segment-size", local->segment_size))
         return EXIT_USAGE;
 
     if (wants_secure(args) && !local->secure)

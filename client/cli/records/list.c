@@ -8,18 +8,20 @@
 
 #include "client/cli/common/commands.h"
 #include "client/cli/common/connect.h"
-#include "client/cli/common/input.h"
+#include "client/cli/common/named_keys.h"
 #include "client/cli/output/print.h"
 #include "client/cli/output/record_json.h"
 #include "client/object/list.h"
+#include "client/ops/base/key_form.h"
 #include "client/ops/base/memory.h"
 
 enum { PAGE_RECORDS = 1000, PAGE_HEADS = 256 };
 
 struct listing {
     const struct args *args;
-    struct input group; /* the value of --group; `bytes` is NULL to list the whole collection */
-    struct input start, end;
+    struct named_keys keys;  /* owns the group's name and the bounds of `range` */
+    struct kho_item group;   /* its key is NULL to list the whole collection */
+    uint8_t uuid[UUID_SIZE]; /* what `group` may point to */
     bool ordered;
     struct kho_range range;
     uint8_t last_key[KHO_KEY_MAX]; /* what range.after points to */
@@ -81,9 +83,9 @@ static int request_page(struct listing *listing, const struct connection *connec
     const char *collection = listing->args->words[0];
     size_t limit =
         listing->records_left < PAGE_RECORDS ? (size_t)listing->records_left : PAGE_RECORDS;
-    if (listing->group.bytes != NULL)
-        return kho_list_group(connection->client, collection, listing->group.bytes,
-                              listing->group.len, listing->ordered ? &listing->range : NULL,
+    if (listing->group.key != NULL)
+        return kho_list_group(connection->client, collection, listing->group.key,
+                              listing->group.key_len, listing->ordered ? &listing->range : NULL,
                               &listing->cursor, limit, 0, connection->deadline_ms, page_cb, listing,
                               NULL);
     return kho_list(connection->client, collection, &listing->cursor, limit, 0,
@@ -109,7 +111,7 @@ static int name_compare(const void *a, const void *b, void *range)
 static int names_find(struct listing *listing, struct object_store *store)
 {
     struct object_listing found = {.store = store,
-                                   .group = {listing->group.bytes, listing->group.len},
+                                   .group = {listing->group.key, listing->group.key_len},
                                    .range = listing->range};
     int count = 0;
     while (listing->name_count < listing->records_left &&
@@ -183,45 +185,78 @@ static void list_objects(struct listing *listing, struct connection *connection)
     print_set_denial(rc == KHO_EDENIED ? store.detail : NULL);
     kho_queue_destroy(queue);
     listing->status = rc < 0 ? rc : 0;
-    listing->ended = true;
     listing->ordered = false; /* --unordered is no remedy for a failure. */
 }
 
 /* --- The command ------------------------------------------------------------------------------ */
 
-/* Parses a key, if it is given. Returns 0, or an exit code after printing an error. A group is the
- * prefix of longer keys, so a UUID is converted to its 16 bytes only if the keys are given in
- * escaped form. */
-static int parse_key(const struct args *args, const char *text, struct input *ret_key)
+/* Parses a key, which may be NULL or empty here. Returns 0, or an exit code after printing an
+ * error. */
+static int parse_key(struct listing *listing, const char *text, struct kho_item *ret_key)
 {
-    if (text != NULL && args_flag(args, "escaped"))
-        return input_key(args, text, ret_key);
-    *ret_key = (struct input){.bytes = text, .len = text != NULL ? strlen(text) : 0};
-    return 0;
+    struct named_keys *keys = &listing->keys;
+    *ret_key = (struct kho_item){.key = text};
+    if (text == NULL || *text == '\0')
+        return 0;
+
+    int code = named_keys_add(keys, listing->args, text);
+    if (code == 0)
+        *ret_key = keys->items[keys->count - 1];
+    return code;
 }
 
 /* Parses --group and its range. Returns 0, or an exit code after printing an error. */
 static int parse_group(struct listing *listing)
 {
     const struct args *args = listing->args;
-    int code = parse_key(args, args->words[1], &listing->group);
+    struct kho_item start = {.key = NULL}, end = {.key = NULL};
+    int code = parse_key(listing, args->words[1], &listing->group);
     if (code == 0)
-        code = parse_key(args, args_text(args, "start"), &listing->start);
+        code = parse_key(listing, args_text(args, "start"), &start);
     if (code == 0)
-        code = parse_key(args, args_text(args, "end"), &listing->end);
-    listing->range = (struct kho_range){.start = listing->start.bytes,
-                                        .start_len = listing->start.len,
-                                        .end = listing->end.bytes,
-                                        .end_len = listing->end.len,
+        code = parse_key(listing, args_text(args, "end"), &end);
+
+    listing->range = (struct kho_range){.start = start.key,
+                                        .start_len = start.key_len,
+                                        .end = end.key,
+                                        .end_len = end.key_len,
                                         .reverse = args_flag(args, "reverse")};
     return code;
 }
 
+/* Prints the pages of the collection or the group, until the listing has ended or failed. */
+static void list_records(struct listing *listing, struct connection *connection)
+{
+    while (!listing->ended) {
+        listing->status =
+            connection_await(connection, request_page(listing, connection), &listing->page);
+        if (listing->status != 0 || !print_flush())
+            break;
+    }
+}
+
+/* If the group is named by a UUID, also lists the group of its 16 bytes, as an erasure would. */
+static void list_binary_group(struct listing *listing, struct connection *connection)
+{
+    const struct kho_collection_info *collection =
+        connection_collection(connection, listing->args->words[0]);
+    if (listing->status != 0 || listing->records_left == 0 || !listing->keys.uuids ||
+        collection == NULL ||
+        !key_binary_form(listing->group.key, listing->group.key_len, collection->separator,
+                         listing->uuid))
+        return;
+
+    listing->group = (struct kho_item){.key = listing->uuid, .key_len = sizeof listing->uuid};
+    listing->cursor = (struct kho_cursor){0};
+    listing->range.after = NULL;
+    listing->range.after_len = 0;
+    listing->ended = false;
+    list_records(listing, connection);
+}
+
 static void listing_fini(struct listing *listing)
 {
-    input_fini(&listing->group);
-    input_fini(&listing->start);
-    input_fini(&listing->end);
+    named_keys_fini(&listing->keys);
     for (size_t i = 0; i < listing->name_count; i++)
         free((void *)listing->names[i].key);
     free(listing->names);
@@ -255,14 +290,11 @@ static int ls_run(const struct args *args)
         return code;
     }
 
-    /* list_objects() ends the listing, so the loop runs only for records. */
-    if (connection_has_objects(connection, args->words[0]))
+    if (connection_has_objects(connection, args->words[0])) {
         list_objects(&listing, connection);
-    while (!listing.ended) {
-        listing.status =
-            connection_await(connection, request_page(&listing, connection), &listing.page);
-        if (listing.status != 0 || !print_flush())
-            break;
+    } else {
+        list_records(&listing, connection);
+        list_binary_group(&listing, connection);
     }
 
     if (listing.status != 0) {

@@ -15,12 +15,14 @@
 #include "client/cli/common/commands.h"
 #include "client/cli/common/connect.h"
 #include "client/cli/common/input.h"
+#include "client/cli/common/named_keys.h"
 #include "client/cli/output/print.h"
 #include "client/cli/output/record_json.h"
 #include "client/cli/records/object_transfer.h"
 #include "client/object/head.h"
 #include "client/object/store.h"
 #include "client/ops/base/atomic_file.h"
+#include "client/ops/base/key_form.h"
 
 typedef int (*records_call)(struct kho *client, const char *collection,
                             const struct kho_item *items, size_t count, uint32_t deadline_ms,
@@ -39,6 +41,7 @@ struct request {
     bool writes;               /* the command is put, del or append */
     bool reads_values;         /* the command is get */
     bool several_keys;         /* the command has more than one key */
+    bool uuids;                /* as in struct named_keys */
     bool text_key;             /* an argument in UUID form turned out to name a text key */
     bool generates_key;        /* an append without --key */
     uint64_t failed;           /* the number of failed writes */
@@ -220,17 +223,17 @@ static void key_lookup_cb(struct kho *client, const struct kho_result *results, 
     lookup->waited.done = true;
 }
 
-/* If `argument` has the form of a UUID and a record has that text as its key, makes the text the
- * key of `item`. Returns 0, or an exit code after printing an error. */
+/* If the key of `item` is the text of a UUID, replaces it by the 16 bytes, unless a record has that
+ * text as its key. The item must own its key. Returns 0, or an exit code after printing an error.
+ */
 static int resolve_key(struct connection *connection, struct request *request, const char *argument,
                        struct kho_item *item)
 {
     uint8_t bytes[UUID_SIZE];
-    if (args_flag(request->args, "literal") || args_flag(request->args, "escaped") ||
-        !uuid_parse(argument, bytes))
+    if (!request->uuids || !key_binary_form(item->key, item->key_len, -1, bytes))
         return 0;
 
-    const struct kho_item both[] = {{.key = argument, .key_len = strlen(argument)},
+    const struct kho_item both[] = {{.key = item->key, .key_len = item->key_len},
                                     {.key = bytes, .key_len = sizeof bytes}};
     struct key_lookup lookup = {0};
     int rc = kho_stat(connection->client, request->collection, both, 2, connection->deadline_ms,
@@ -246,16 +249,17 @@ static int resolve_key(struct connection *connection, struct request *request, c
         return exit_code_for_status(rc);
     }
 
-    if (!lookup.text_exists)
+    if (!lookup.text_exists) {
+        memcpy((void *)item->key, bytes, sizeof bytes);
+        item->key_len = sizeof bytes;
         return 0;
+    }
     if (lookup.bytes_status == 0)
         return report_error(OPS_EUSAGE,
                             "%s/%s names two records; add --literal for the one whose key is this "
                             "text, or --escaped for the one whose key is the 16 bytes",
                             request->collection, argument);
 
-    item->key = argument;
-    item->key_len = strlen(argument);
     request->text_key = true;
     return 0;
 }
@@ -301,11 +305,10 @@ static int confirm_empty_value(struct connection *connection, const struct reque
     return confirmed ? 0 : EXIT_USAGE;
 }
 
-/* Makes `argument` the name of an object, even if it has the form of a UUID. An escaped argument
- * stays as it was decoded. The function also refuses what only records allow. Returns 0, or an exit
- * code after printing an error. */
-static int resolve_name(const struct request *request, records_call call, const char *argument,
-                        struct kho_item *item)
+/* Checks the name of an object, which stays text even if it has the form of a UUID. The function
+ * also refuses what only records allow. Returns 0, or an exit code after printing an error. */
+static int check_name(const struct request *request, records_call call, const char *argument,
+                      const struct kho_item *item)
 {
     if (call == kho_append)
         return report_error(OPS_EUSAGE, "%s holds objects, which need a name; use 'kho put'",
@@ -313,10 +316,7 @@ static int resolve_name(const struct request *request, records_call call, const 
     if (call == kho_put && item->token != NULL)
         return report_error(OPS_EUSAGE, "%s holds objects, whose puts have no token; omit --token",
                             request->collection);
-    if (!args_flag(request->args, "escaped")) {
-        item->key = argument;
-        item->key_len = strlen(argument);
-    }
+
     if (object_key_is_head(item->key, item->key_len))
         return 0;
     return report_error(KHO_EOBJECTNAME, "%s/%s: %s", request->collection, argument,
@@ -334,7 +334,7 @@ static int prepare_items(struct connection *connection, struct request *request,
     int code = request->value != NULL && !request->objects ? input_check_size(request->value) : 0;
     for (size_t i = 0; code == 0 && i < count; i++) {
         if (request->objects)
-            code = resolve_name(request, call, arguments[i], &items[i]);
+            code = check_name(request, call, arguments[i], &items[i]);
         else if (call != kho_append)
             code = resolve_key(connection, request, arguments[i], &items[i]);
     }
@@ -391,9 +391,7 @@ static bool parse_condition(const struct args *args, struct kho_item *item)
 {
     const char *version = args_text(args, "if-version");
     bool absent = args_flag(args, "if-absent");
-    if (version != NULL && absent)
-        return args_fail(args,
-                         "--if-version and --if-absent contradict each other; give one of them");
+
     if (version != NULL && !version_parse(version, &item->version))
         return args_fail(args, "--if-version takes a version as 'kho stat' prints it, not '%s'",
                          version);
@@ -427,12 +425,11 @@ static bool parse_write_options(const struct args *args, struct kho_token *token
 static int run_for_keys(const struct args *args, records_call call,
                         void (*print)(struct request *, const struct kho_result *), bool writes)
 {
-    size_t count = args->word_count - 1, parsed = 0;
+    size_t count = args->word_count - 1;
     if (count > KHO_BATCH_MAX)
         return report_error(OPS_EUSAGE, "too many keys; the limit is %u", KHO_BATCH_MAX);
 
-    struct input *keys = abort_if_null(calloc(count, sizeof *keys));
-    struct kho_item *items = abort_if_null(calloc(count, sizeof *items));
+    struct named_keys keys = {.count = 0};
     struct kho_token token;
     struct kho_item common = {0};
     int code = parse_write_options(args, &token, &common) ? 0 : EXIT_USAGE;
@@ -442,51 +439,54 @@ static int run_for_keys(const struct args *args, records_call call,
         code = EXIT_USAGE;
     }
 
-    for (; code == 0 && parsed < count; parsed++) {
-        code = input_key(args, args->words[1 + parsed], &keys[parsed]);
-        items[parsed] = common;
-        items[parsed].key = keys[parsed].bytes;
-        items[parsed].key_len = keys[parsed].len;
+    if (code == 0)
+        code = named_keys_read(&keys, args, 1);
+    for (size_t i = 0; i < keys.count; i++) {
+        common.key = keys.items[i].key;
+        common.key_len = keys.items[i].key_len;
+        keys.items[i] = common;
     }
 
     struct request request = {.args = args,
                               .collection = args->words[0],
                               .print = print,
                               .writes = writes,
-                              .several_keys = count > 1};
+                              .several_keys = count > 1,
+                              .uuids = keys.uuids};
     if (code == 0)
-        code = send_request(&request, call, items, count);
+        code = send_request(&request, call, keys.items, count);
 
-    for (size_t i = 0; i < parsed; i++)
-        input_fini(&keys[i]);
-    free(keys);
-    free(items);
+    named_keys_fini(&keys);
     return code;
 }
 
 static int put_run(const struct args *args)
 {
-    struct input key, value;
+    struct named_keys keys = {.count = 0};
+    struct input value;
     struct kho_token token;
     struct kho_item item = {0};
     if (!parse_write_options(args, &token, &item))
         return EXIT_USAGE;
 
-    int code = input_key(args, args->words[1], &key);
-    if (code != 0)
-        return code;
-    code = input_value(args->words[2], &value);
+    int code = named_keys_add(&keys, args, args->words[1]);
+    if (code == 0)
+        code = input_value(args->words[2], &value);
+
     if (code == 0) {
-        item.key = key.bytes;
-        item.key_len = key.len;
+        item.key = keys.items[0].key;
+        item.key_len = keys.items[0].key_len;
         item.value = value.bytes;
         item.value_len = value.len;
-        struct request request = {
-            .args = args, .collection = args->words[0], .value = &value, .writes = true};
+        struct request request = {.args = args,
+                                  .collection = args->words[0],
+                                  .value = &value,
+                                  .writes = true,
+                                  .uuids = keys.uuids};
         code = send_request(&request, kho_put, &item, 1);
         input_fini(&value);
     }
-    input_fini(&key);
+    named_keys_fini(&keys);
     return code;
 }
 
@@ -543,24 +543,23 @@ static int stat_run(const struct args *args)
 
 static int get_run(const struct args *args)
 {
-    struct input key;
+    struct named_keys keys = {.count = 0};
     const char *file =
         args->word_count > 2 && strcmp(args->words[2], "-") != 0 ? args->words[2] : NULL;
     if (file != NULL && !confirm_overwrite(args, file))
         return EXIT_USAGE;
 
-    int code = input_key(args, args->words[1], &key);
-    if (code != 0)
-        return code;
+    int code = named_keys_add(&keys, args, args->words[1]);
 
     struct request request = {.args = args,
                               .collection = args->words[0],
                               .file = file,
                               .print = print_value,
-                              .reads_values = true};
-    struct kho_item item = {.key = key.bytes, .key_len = key.len};
-    code = send_request(&request, kho_get, &item, 1);
-    input_fini(&key);
+                              .reads_values = true,
+                              .uuids = keys.uuids};
+    if (code == 0)
+        code = send_request(&request, kho_get, keys.items, 1);
+    named_keys_fini(&keys);
     return code;
 }
 
@@ -643,6 +642,7 @@ const struct command command_put = {
                 "date | kho put notes today -\n"
                 "kho put permits 17 granted --if-version 1876543210987654321-1a2b3c4d",
     .options = put_options,
+    .rules = OPTION_RULES({"if-version", OPTION_EXCLUDES, "if-absent"}),
     .run = put_run,
 };
 const struct command command_get = {
@@ -677,6 +677,7 @@ const struct command command_del = {
                "the key does not exist.\n\n" CONDITION_RULE KEY_RULE,
     .examples = "kho del notes greeting today",
     .options = del_options,
+    .rules = OPTION_RULES({"if-version", OPTION_EXCLUDES, "if-absent"}),
     .run = del_run,
 };
 const struct command command_append = {

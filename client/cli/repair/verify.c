@@ -5,6 +5,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include <internal/base/address.h>
+
 #include "client/cli/common/commands.h"
 #include "client/cli/common/connect.h"
 #include "client/cli/output/print.h"
@@ -16,8 +18,6 @@
 #include "client/ops/erasure/forgery.h"
 #include "client/ops/policy/document.h"
 #include "client/ops/repair/verify.h"
-
-#include <internal/base/address.h>
 
 /* --- The results of --deep -------------------------------------------------------------------- */
 
@@ -356,8 +356,7 @@ static int verify_run(const struct args *args)
     const char *collection = args->word_count > 0 ? args->words[0] : NULL;
     struct kho_verify_deep_options options = {.collection = collection};
     int code;
-    if (args_text(args, "max-rate") != NULL && !args_flag(args, "deep"))
-        return report_error(OPS_EUSAGE, "--max-rate requires --deep");
+
     if (!parse_max_rate(args, &options.bytes_per_second))
         return EXIT_USAGE;
 
@@ -441,6 +440,8 @@ const struct command command_verify = {
                 "kho verify notes --json\n"
                 "kho verify --deep --max-rate 200M",
     .options = verify_options,
+    .rules =
+        OPTION_RULES({"max-rate", OPTION_REQUIRES, "deep"}, {"lanes", OPTION_REQUIRES, "deep"}),
     .run = verify_run,
     .needs_all_nodes = true,
 };

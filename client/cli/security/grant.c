@@ -1,6 +1,7 @@
 /* grant.c: `kho grant` and `kho limit`, which say what a service may do, and how fast.
  *
  * The syntax of the arguments is checked before the cluster is contacted. */
+#include <errno.h>
 #include <string.h>
 #include <time.h>
 
@@ -9,6 +10,7 @@
 
 #include "client/cli/output/print.h"
 #include "client/cli/security/policy_print.h"
+#include "client/ops/base/time_text.h"
 #include "client/ops/policy/document.h"
 
 /* --- Arguments -------------------------------------------------------------------------------- */
@@ -40,47 +42,23 @@ static bool parse_purpose(const struct args *args, char ret_purpose[KHO_PURPOSE_
     return true;
 }
 
-/* Returns true if `text` matches the pattern `form`, in which a 9 stands for any digit. */
-static bool has_form(const char *text, const char *form)
-{
-    for (; *form != '\0'; text++, form++) {
-        if (*form == '9' ? *text < '0' || *text > '9' : *text != *form)
-            return false;
-    }
-    return *text == '\0';
-}
-
-/* Converts a local time or a date to Unix seconds. A date stands for the end of that day. Returns
- * false if the calendar has no such date or time. */
-static bool local_time_s(const char *text, bool is_date, int64_t *ret_time_s)
-{
-    struct tm given = {.tm_isdst = -1};
-    const char *end = strptime(text, is_date ? "%Y-%m-%d" : "%Y-%m-%d %H:%M:%S", &given);
-    struct tm normal = given;
-    /* Detect a date such as February 30, which timegm() moves into the next month. */
-    (void)timegm(&normal);
-    if (end == NULL || *end != '\0' || normal.tm_mday != given.tm_mday)
-        return false;
-    given.tm_mday += is_date ? 1 : 0;
-    *ret_time_s = mktime(&given);
-    return true;
-}
-
-/* Parses --until: a local date or time, or a duration with a unit. Returns false after printing an
- * error. */
+/* Parses --until: a date or a time (time_text.h), or a duration with a unit. Returns false after
+ * printing an error. */
 static bool parse_until(const char *text, uint64_t *ret_until_s)
 {
     int64_t now_s = time(NULL), until_s = 0;
     uint64_t period_ms;
     const char *problem = NULL;
-    bool has_unit = text[strspn(text, "0123456789")] != '\0';
-    bool is_date = has_form(text, "9999-99-99");
-    if (is_date || has_form(text, "9999-99-99 99:99:99")) {
-        if (!local_time_s(text, is_date, &until_s))
-            problem = "does not exist in the calendar; the order is year, month, day";
+    struct time_span span;
+
+    int rc = time_text_parse(text, DEFAULT_ZONE_LOCAL, (uint64_t)now_s * 1000, &span);
+    if (rc == 0) {
+        until_s = (int64_t)time_span_until_s(span);
+    } else if (rc != -EINVAL) {
+        problem = time_text_problem(rc);
     } else if (units_is_ambiguous_period(text)) {
         problem = UNITS_AMBIGUOUS_PERIOD;
-    } else if (has_unit && units_parse_duration(text, &period_ms)) {
+    } else if (units_parse_duration(text, &period_ms)) {
         until_s = now_s + (int64_t)(period_ms / 1000);
     } else {
         problem = "is neither a date nor a duration; write it like 2030-12-31, '2030-12-31 "
@@ -295,8 +273,8 @@ static int limit_set_run(const struct args *args)
 static const struct option_spec grant_add_options[] = {
     {"purpose", "TEXT", "Why the service gets access: up to 48 characters, without spaces."},
     {"until", "DATE|TIME",
-     "The last day of the grant, or its end as '2030-12-31 18:00:00', both in local time; or its "
-     "duration, such as 90d."},
+     "The last day of the grant, or its end as '2030-12-31 18:00', both in local time unless a "
+     "zone follows; or its duration, such as 90d."},
     {NULL, NULL, NULL},
 };
 

@@ -77,8 +77,6 @@ static int export_run(const struct args *args)
     int code;
     if (args_given(args, "from"))
         return export_saved(args, args_text(args, "from"));
-    if (args_given(args, "trust-until"))
-        return report_error(OPS_EUSAGE, "--trust-until is for a backup; name that with --from");
 
     struct connection *connection = connection_open_admin(args, &code);
     if (connection == NULL)
@@ -267,6 +265,9 @@ const struct command command_policy_export = {
                "revocations and holds. Its order is stable, so it can be kept in version control.",
     .examples = "kho policy export > policy.conf",
     .options = export_options,
+    .rules = OPTION_RULES(
+        {"trust-until", OPTION_REQUIRES, "from"}, {"key-file", OPTION_REQUIRES, "from"},
+        {"key-credential", OPTION_REQUIRES, "from"}, {"key-command", OPTION_REQUIRES, "from"}),
     .run = export_run,
 };
 

@@ -9,6 +9,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <internal/program/lines.h>
+
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"
 
@@ -53,11 +55,10 @@ void policy_file_write(FILE *out, const struct kho_policy *policy)
 
 struct reader {
     struct policy_file *file;
-    FILE *in;
+    struct line_reader lines;
     struct kho_collection_info *collection; /* that of the current section, or NULL */
     bool ended;
-    int line;
-    int status; /* 0, or the error in `line` */
+    int status; /* 0, or the error in the current line */
     struct ops_error *error;
 };
 
@@ -76,7 +77,7 @@ static int line_add(struct reader *reader, const struct policy_entry *entry)
     if (first != 0)
         return ops_fail(reader->error, OPS_EUSAGE, "this repeats line %d; keep only one of them",
                         first);
-    *ARRAY_PUSH(file->lines, file->line_count) = (struct policy_line){*entry, reader->line};
+    *ARRAY_PUSH(file->lines, file->line_count) = (struct policy_line){*entry, reader->lines.number};
     return 0;
 }
 
@@ -123,35 +124,30 @@ static int section_open(struct reader *reader, const char *line)
 static char *line_cb(char *to, int size, void *arg)
 {
     struct reader *reader = arg;
-    char *line = NULL;
-    size_t capacity = 0;
-    ssize_t len = reader->status == 0 ? getline(&line, &capacity, reader->in) : -1;
-    if (len >= 0) {
-        bool has_nul = strlen(line) != (size_t)len;
-        while (len > 0 && strchr(" \t\r\n", line[len - 1]) != NULL)
-            line[--len] = '\0';
+    if (reader->status != 0 || !line_reader_next(&reader->lines))
+        return NULL;
 
-        const char *start = line + strspn(line, " \t");
-        bool is_comment = *start == '\0' || *start == '#' || *start == ';';
-        reader->line++;
+    char *line = reader->lines.text + strspn(reader->lines.text, " \t");
+    size_t len = strlen(line);
+    while (len > 0 && strchr(" \t", line[len - 1]) != NULL)
+        line[--len] = '\0';
+    bool is_comment = *line == '\0' || *line == '#' || *line == ';';
 
-        /* inih gets an empty line for a comment or a heading, so that its line numbers stay
-         * right. */
-        snprintf(to, (size_t)size, "%s\n", is_comment || *start == '[' ? "" : start);
+    /* inih gets an empty line for a comment or a heading, so that its line numbers stay right. */
+    snprintf(to, (size_t)size, "%s\n", is_comment || *line == '[' ? "" : line);
 
-        /* inih's buffer must also have room for "\r\n" and a zero byte. */
-        if (has_nul || (!is_comment && strlen(start) + 3 > (size_t)size))
-            reader->status =
-                ops_fail(reader->error, OPS_EUSAGE,
-                         "this is not a line of text with at most %d characters", size - 3);
-        else if (!is_comment && reader->ended)
-            reader->status = ops_fail(reader->error, OPS_EUSAGE, "this follows [end]; move it up");
-        else if (*start == '[')
-            reader->status = section_open(reader, start);
-    }
-
-    free(line);
-    return len >= 0 && reader->status == 0 ? to : NULL;
+    /* inih's buffer must also have room for "\r\n" and a zero byte. */
+    if (reader->lines.has_nul)
+        reader->status = ops_fail(reader->error, OPS_EUSAGE, LINE_HAS_NUL);
+    else if (!is_comment && len + 3 > (size_t)size)
+        reader->status =
+            ops_fail(reader->error, OPS_EUSAGE,
+                     "this is not a line of text with at most %d characters", size - 3);
+    else if (!is_comment && reader->ended)
+        reader->status = ops_fail(reader->error, OPS_EUSAGE, "this follows [end]; move it up");
+    else if (*line == '[')
+        reader->status = section_open(reader, line);
+    return reader->status == 0 ? to : NULL;
 }
 
 static int entry_cb(void *arg, const char *section, const char *word, const char *text)
@@ -168,21 +164,23 @@ static int entry_cb(void *arg, const char *section, const char *word, const char
 
 int policy_file_read(struct policy_file *file, FILE *in, const char *path, struct ops_error *error)
 {
-    struct reader reader = {.file = file, .in = in, .error = error};
+    struct reader reader = {.file = file, .lines.in = in, .error = error};
     *file = (struct policy_file){0};
     int line = ini_parse_stream(line_cb, &reader, entry_cb, &reader);
+    line_reader_fini(&reader.lines);
     if (ferror(in) || line < 0)
         return ops_fail(error, OPS_EUSAGE, "cannot read %s: %s", path, strerror(errno));
     if (line > 0)
         return ops_fail(error, OPS_EUSAGE, "%s, line %d: invalid syntax; write \"name = value\"",
                         path, line);
     if (reader.status != 0)
-        return ops_fail(error, reader.status, "%s, line %d: %s", path, reader.line, error->message);
+        return ops_fail(error, reader.status, "%s, line %d: %s", path, reader.lines.number,
+                        error->message);
     if (!reader.ended)
         return ops_fail(error, OPS_EUSAGE,
                         "%s, line %d: the file ends without [end], so it may be truncated; if it "
                         "is complete, add that line",
-                        path, reader.line + 1);
+                        path, reader.lines.number + 1);
     return 0;
 }
 

@@ -5,6 +5,8 @@
 #include <string.h>
 #include <strings.h>
 
+#include <internal/base/base.h>
+
 #include "client/cli/output/print.h"
 #include "client/cli/output/progress.h"
 #include "client/ops/base/memory.h"
@@ -26,6 +28,17 @@ static const struct format *guess_format(const char *file, bool has_delimiter)
     return has_delimiter && (format == NULL || format == &format_lines) ? &format_csv : format;
 }
 
+/* Returns an option of either command that is given although only CSV and TSV use it, or NULL. */
+static const char *unused_csv_option(const struct args *args, const struct format *format)
+{
+    static const char *const csv_options[] = {"delimiter", "header",  "no-header",
+                                              "no-quotes", "columns", "accept-ragged"};
+    for (size_t i = 0; !format_is_csv(format) && i < KHO_COUNT_OF(csv_options); i++)
+        if (args_flag(args, csv_options[i]))
+            return csv_options[i];
+    return NULL;
+}
+
 const struct format *transfer_format(const struct args *args, const char *file,
                                      uint8_t *ret_delimiter)
 {
@@ -44,6 +57,9 @@ const struct format *transfer_format(const struct args *args, const char *file,
     else if (format == NULL)
         report_message("cannot guess the format of '%s'; give --format, one of %s", file,
                        format_names());
+    else if (unused_csv_option(args, format) != NULL)
+        report_message("--%s applies only to csv and tsv, but the format is %s; check --format",
+                       unused_csv_option(args, format), format->name);
     else if (format->no_fields_reason != NULL && args_flag(args, "key"))
         report_message("--key %s: %s", args_text(args, "key"), format->no_fields_reason);
     else if (!key_template_parse(&key, args_text(args, "key")))

@@ -6,8 +6,9 @@
 #include "client/ops/base/error.h"
 #include "client/ops/format/format.h"
 
-/* Reads --format, or else guesses the format from the name of `file`. It also checks --key, and
- * reads --delimiter, for which it stores 0 by default. Returns NULL after printing an error. */
+/* Reads --format, or else guesses the format from the name of `file`. It refuses the options that
+ * this format would not use, checks --key, and reads --delimiter, for which it stores 0 by default.
+ * Returns NULL after printing an error. */
 const struct format *transfer_format(const struct args *args, const char *file,
                                      uint8_t *ret_delimiter);
 bool transfer_has_gzip_suffix(const char *file);

@@ -23,8 +23,6 @@
 /* Fills in the options that say how to parse the file. Returns false after printing an error. */
 static bool parse_format_options(const struct args *args, struct import_options *options)
 {
-    static const char *const csv_options[] = {"delimiter", "header", "no-header", "no-quotes",
-                                              "accept-ragged"};
     struct splitter_options *splitter = &options->splitter;
     splitter->source = args->words[1];
     splitter->format = transfer_format(args, splitter->source, &splitter->csv.delimiter);
@@ -40,14 +38,7 @@ static bool parse_format_options(const struct args *args, struct import_options 
     if (options->encoding != NULL && !format_reader_knows_encoding(options->encoding))
         return args_fail(args, "unknown encoding '%s': use a name from 'iconv -l', or binary",
                          options->encoding);
-    if (splitter->no_header && splitter->force_header)
-        return args_fail(args, "--header and --no-header contradict each other; give one of them");
-    for (size_t i = 0; i < sizeof csv_options / sizeof csv_options[0]; i++) {
-        if (args_text(args, csv_options[i]) != NULL && !format_is_csv(splitter->format))
-            return args_fail(
-                args, "--%s applies only to csv and tsv, but the format is %s; check --format",
-                csv_options[i], splitter->format->name);
-    }
+
     return true;
 }
 
@@ -263,9 +254,7 @@ static int import_command(const struct args *args)
     options.store_all = args_flag(args, "no-compare");
     options.replace = args_flag(args, "yes");
     options.if_absent = args_flag(args, "if-absent");
-    if (options.if_absent && (options.replace || options.store_all))
-        return report_error(OPS_EUSAGE,
-                            "--if-absent replaces no record, so omit --yes and --no-compare");
+
     options.drop_expiry = args_flag(args, "no-expiry");
     options.allow_duplicates = args_flag(args, "accept-duplicates");
     if (key_options_load(args, &options.keyring, &error) != 0)
@@ -336,5 +325,8 @@ const struct command command_import = {
                 "kho import people people.csv --key id --create\n"
                 "kho import notes notes.kho",
     .options = import_options_table,
+    .rules = OPTION_RULES({"header", OPTION_EXCLUDES, "no-header"},
+                          {"if-absent", OPTION_EXCLUDES, "yes"},
+                          {"if-absent", OPTION_EXCLUDES, "no-compare"}),
     .run = import_command,
 };

@@ -17,7 +17,8 @@ const char *bytes_escape(const void *bytes, size_t len, struct key_text *text)
     static const char digits[] = "0123456789ABCDEF";
     const uint8_t *at = bytes, *end = at + len;
     char *to = text->text, *to_end = text->text + sizeof text->text - 3;
-    bool printable = utf8_is_text(at, end);
+    /* A reader of lines would take a byte order mark for no part of the text. */
+    bool printable = utf8_is_text(at, end) && (len < 3 || memcmp(at, "\xEF\xBB\xBF", 3) != 0);
     for (; at < end && to < to_end; at++) {
         if (printable ? *at != '%' : is_unreserved_byte(*at) && !(at == bytes && *at == '-')) {
             *to++ = (char)*at;

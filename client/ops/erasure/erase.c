@@ -12,6 +12,7 @@
 
 #include "client/ops/base/directory.h"
 #include "client/ops/base/escape.h"
+#include "client/ops/base/key_form.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/cluster/trash.h"
@@ -37,17 +38,15 @@ void erase_fini(struct erase *erase)
 static void add_binary_uuids(struct erase *erase, int separator)
 {
     for (size_t i = 0, count = erase->count; i < count; i++) {
-        char *text = abort_if_null(strndup(erase->items[i].key, erase->items[i].key_len));
+        const struct kho_item item = erase->items[i];
         uint8_t uuid[UUID_SIZE];
-        bool is_uuid = uuid_parse(text, uuid);
-        if (is_uuid && separator >= 0 && memchr(uuid, separator, sizeof uuid) != NULL)
-            ops_warn(erase->observer,
-                     "%s is erased only as text, because its 16 bytes contain the separator "
-                     "and so are not a group",
-                     text);
-        else if (is_uuid)
+        if (key_binary_form(item.key, item.key_len, separator, uuid))
             erase_add_key(erase, uuid, sizeof uuid);
-        free(text);
+        else if (key_binary_form(item.key, item.key_len, -1, uuid))
+            ops_warn(erase->observer,
+                     "%.*s is erased only as text, because its 16 bytes contain the separator "
+                     "and so are not a group",
+                     (int)item.key_len, (const char *)item.key);
     }
 }
 

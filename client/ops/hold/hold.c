@@ -13,6 +13,7 @@
 #include <stdlib.h>
 
 #include "client/ops/base/escape.h"
+#include "client/ops/base/key_form.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/collection.h"
 #include "client/ops/cluster/topology.h"
@@ -95,15 +96,12 @@ static int find_key(struct adding *adding, const void *key, size_t key_len)
     return rc == 0 || rc == KHO_ENOTFOUND ? adding->found_count > before : rc;
 }
 
-/* Like find_key() for the 16 bytes of a UUID, if `item` is its text. If they contain the separator,
- * they would select another group. */
+/* Like find_key() for the 16 bytes of a UUID, if `item` is its text. */
 static int find_uuid(struct adding *adding, const struct kho_item *item)
 {
     uint8_t uuid[UUID_SIZE];
-    char *text = abort_if_null(strndup(item->key, item->key_len));
-    bool is_uuid = adding->options->uuids && uuid_parse(text, uuid);
-    free(text);
-    if (!is_uuid || (adding->options->groups && memchr(uuid, adding->source.separator, UUID_SIZE)))
+    int separator = adding->options->groups ? adding->source.separator : -1;
+    if (!adding->options->uuids || !key_binary_form(item->key, item->key_len, separator, uuid))
         return 0;
     return find_key(adding, uuid, sizeof uuid);
 }

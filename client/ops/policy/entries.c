@@ -11,6 +11,7 @@
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
+#include "client/ops/base/time_text.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/policy/policy.h"
 
@@ -46,14 +47,13 @@ static bool until_parse(const char *text, uint64_t *ret_until_s)
 {
     if (units_parse_count(text, ret_until_s))
         return *ret_until_s >= CALENDAR_END_S;
-    bool is_day = strchr(text, 'T') == NULL;
-    struct tm fields = {0};
-    const char *end = strptime(text, is_day ? FORM_DAY : FORM_TIME, &fields);
-    int day = fields.tm_mday;
-    time_t time_s = timegm(&fields) + (is_day ? DAY_S : 0);
-    *ret_until_s = (uint64_t)time_s;
-    /* timegm() moves a date such as February 30 into the next month. */
-    return end != NULL && *end == '\0' && fields.tm_mday == day && time_s > 0;
+    /* A file must mean the same on every machine and on every day. */
+    struct time_span span;
+    if (time_text_parse(text, DEFAULT_ZONE_UTC, 0, &span) != 0 || !span.has_date ||
+        span.first_ms % 1000 != 0)
+        return false;
+    *ret_until_s = time_span_until_s(span);
+    return *ret_until_s > 0;
 }
 
 /* --- The settings of a collection ------------------------------------------------------------- */

@@ -65,6 +65,36 @@ static bool is_global(const struct args *args, const struct option_spec *spec)
     return false;
 }
 
+bool args_is_table(const struct option_spec *spec)
+{
+    return spec->value != NULL && strchr(spec->value, '=') != NULL;
+}
+
+bool args_values_conflict(const struct args *args, const struct option_spec *spec,
+                          const char *earlier, const char *later)
+{
+    bool same = earlier != NULL && later != NULL ? strcmp(earlier, later) == 0 : earlier == later;
+    return !same && !is_global(args, spec) && !args_is_table(spec);
+}
+
+/* Returns true if a word of the command line is one of the options that `args` accepts. */
+static bool is_option(const struct args *args, const char *word)
+{
+    const char *similar;
+    char name[PRINT_COLUMNS];
+    if (strncmp(word, "--", 2) != 0)
+        return false;
+    snprintf(name, sizeof name, "%.*s", (int)strcspn(word + 2, "="), word + 2);
+    return args_spec_find(args, name, &similar) != NULL;
+}
+
+/* An empty value usually comes from an unset shell variable. Falling back to the default could then
+ * address the wrong cluster, or select every writer. */
+static bool refuse_empty(const struct args *args, const struct option_spec *spec)
+{
+    return args_fail(args, "--%s is empty; give a value or omit the option", spec->name);
+}
+
 bool args_parse_option(struct args *args, int argc, char **argv, int *at)
 {
     const char *arg = strcmp(argv[*at], "-h") == 0 ? "--help" : argv[*at];
@@ -87,15 +117,14 @@ bool args_parse_option(struct args *args, int argc, char **argv, int *at)
     if (spec->value == NULL && text != NULL)
         return args_fail(args, "--%s takes no value", name);
     if (spec->value != NULL && text == NULL) {
-        if (*at + 1 >= argc)
+        /* If a shell variable is unset, "--actor $WHO --plan" must not swallow --plan. */
+        if (*at + 1 >= argc || is_option(args, argv[*at + 1]))
             return args_fail(args, "--%s needs a value: --%s %s", name, name, spec->value);
         text = argv[++*at];
     }
 
-    /* An empty value usually comes from an unset shell variable. Falling back to the default could
-     * then address the wrong cluster. */
     if (spec->value != NULL && *text == '\0' && is_global(args, spec))
-        return args_fail(args, "--%s is empty; give a value or omit the option", name);
+        return refuse_empty(args, spec);
 
     if (args->given_count == ARGS_OPTIONS_MAX)
         return args_fail(args, "too many options; the limit is %d", ARGS_OPTIONS_MAX);
@@ -113,6 +142,28 @@ bool args_add_word(struct args *args, const char *word)
     words[args->word_count++] = word;
     words[args->word_count] = NULL;
     args->words = words;
+    return true;
+}
+
+/* Fails if the value of given option number `index` is empty, or conflicts with an earlier one. */
+static bool check_value(const struct args *args, size_t index)
+{
+    const struct option_spec *spec = args->given[index].spec;
+    const char *text = args->given[index].text;
+    if (spec->value == NULL)
+        return true;
+
+    /* As the bound of a range, the empty key is meaningful. */
+    if (*text == '\0' && strcmp(spec->value, "KEY") != 0)
+        return refuse_empty(args, spec);
+
+    /* The message omits the values, because a command or a URL may contain a secret. */
+    bool is_list = strchr(spec->value, ',') != NULL || strcmp(spec->value, "ADDRESSES") == 0;
+    for (size_t i = 0; i < index; i++)
+        if (args->given[i].spec == spec &&
+            args_values_conflict(args, spec, args->given[i].text, text))
+            return args_fail(args, "--%s is given twice, with different values; give it once%s",
+                             spec->name, is_list ? ", with commas between the values" : "");
     return true;
 }
 
@@ -137,10 +188,31 @@ bool args_parse_argv(struct args *args, int argc, char **argv, int at)
             at++;
         }
     }
+
+    for (size_t i = 0; i < args->given_count; i++)
+        if (!check_value(args, i))
+            return false;
     return true;
 }
 
-bool args_check_words(const struct args *args, const struct command *command)
+static bool check_rule(const struct args *args, const struct option_rule *rule)
+{
+    const char *similar;
+    KHO_ASSERT(args_spec_find(args, rule->option, &similar) != NULL);
+    KHO_ASSERT(args_spec_find(args, rule->other, &similar) != NULL);
+    if (!args_flag(args, rule->option))
+        return true;
+
+    const char *source = args_source(args, rule->option);
+    if (rule->relation == OPTION_REQUIRES)
+        return args_flag(args, rule->other) ||
+               args_fail(args, "%s requires --%s; give both or neither", source, rule->other);
+    return !args_flag(args, rule->other) ||
+           args_fail(args, "%s and --%s contradict each other; give one of them", source,
+                     rule->other);
+}
+
+bool args_check_usage(const struct args *args, const struct command *command)
 {
     const char *usage = command->arguments, *other_form = strstr(usage, " | ");
     size_t required = 0, listed = 0;
@@ -155,6 +227,11 @@ bool args_check_words(const struct args *args, const struct command *command)
     if (too_few || too_many)
         return args_fail(args, "too %s arguments: %s %s %s", too_few ? "few" : "many",
                          args->program->name, args->command->words, args->command->arguments);
+
+    const struct option_rule *rules = args->command->rules;
+    for (size_t i = 0; rules != NULL && rules[i].option != NULL; i++)
+        if (!check_rule(args, &rules[i]))
+            return false;
     return true;
 }
 

@@ -1,6 +1,11 @@
 /* args.h: the option parser of all programs. It parses the options and positional arguments
  * ("words") of one command. Options may appear anywhere. "--name VALUE" and "--name=VALUE" are
- * equivalent, and "--" ends the options. A function that fails calls args_fail(). */
+ * equivalent, and "--" ends the options. A function that fails calls args_fail().
+ *
+ * No option is accepted and then ignored. The parser refuses two different values for one option,
+ * and a command's rules name the combinations in which an option would have no effect. Redundancy
+ * is allowed: an option may be repeated with the same value, and a later global option overrides an
+ * earlier one, which a wrapper script may have given. */
 #ifndef KHO_INTERNAL_PROGRAM_ARGS_H
 #define KHO_INTERNAL_PROGRAM_ARGS_H
 
@@ -17,6 +22,20 @@ struct option_spec {
     const char *help;
 };
 
+enum option_relation {
+    OPTION_REQUIRES, /* the option has no effect without the other one */
+    OPTION_EXCLUDES  /* only one of the two could have its effect */
+};
+
+struct option_rule {
+    const char *option;
+    enum option_relation relation;
+    const char *other;
+};
+
+/* Makes a table of rules, and ends it with a zeroed entry. */
+#define OPTION_RULES(...) ((const struct option_rule[]){__VA_ARGS__, {.option = NULL}})
+
 struct command {
     const char *words; /* the name, such as "put" or "collection create" */
     /* The usage line, such as "COLLECTION [KEY...]", which also limits the number of arguments.
@@ -27,6 +46,7 @@ struct command {
     const char *details;
     const char *examples; /* command lines of up to 78 characters, separated by newlines, or NULL */
     const struct option_spec *options;   /* its own options, or NULL */
+    const struct option_rule *rules;     /* from OPTION_RULES(), or NULL */
     int (*run)(const struct args *args); /* prints any error and returns an exit code */
     /* A quorum is not enough for its result, so it waits for a slow node until --deadline. */
     bool needs_all_nodes;
@@ -72,12 +92,14 @@ bool args_fail(const struct args *args, const char *format, ...)
 
 /* Parses the option at argv[*at] and advances *at past it. args->command may still be NULL. */
 bool args_parse_option(struct args *args, int argc, char **argv, int *at);
-/* Parses all options and positional arguments from argv[at] on. `argv` must outlive `args`. */
+/* Parses all options and positional arguments from argv[at] on, and refuses an option that is empty
+ * or has two values. `argv` must outlive `args`. */
 bool args_parse_argv(struct args *args, int argc, char **argv, int at);
 /* Appends a positional argument. `word` is not copied, so it must outlive `args`. */
 bool args_add_word(struct args *args, const char *word);
-/* Fails if the number of positional arguments does not match the usage line of `command`. */
-bool args_check_words(const struct args *args, const struct command *command);
+/* Fails if the number of positional arguments does not match the usage line of `command`, or if the
+ * options break a rule of args->command. The options of a file must have been read. */
+bool args_check_usage(const struct args *args, const struct command *command);
 void args_fini(struct args *args);
 /* Returns true if argv contains `flag`, such as "--json". It works even if argv cannot be parsed,
  * so the flag can select the format of a usage error. */
@@ -89,6 +111,14 @@ const struct option_spec *args_spec_at(const struct args *args, size_t index);
  * name of a similar option or to NULL. */
 const struct option_spec *args_spec_find(const struct args *args, const char *name,
                                          const char **ret_similar);
+
+/* Returns true if the option is a table, whose value has the form NAME=VALUE in the help. The
+ * values of a repeated table add up. */
+bool args_is_table(const struct option_spec *spec);
+/* Returns true if giving `spec` the value `later` would silently discard its value `earlier`. Both
+ * are texts as args_text() returns them, so they may be NULL. */
+bool args_values_conflict(const struct args *args, const struct option_spec *spec,
+                          const char *earlier, const char *later);
 
 /* Sets the value that an option has if the command line omits it. `name` must be static, and `text`
  * and `source` are copied. It fails only if there is no memory. */

@@ -7,14 +7,20 @@
 #include <stdarg.h>
 
 #include <internal/base/base.h>
+#include <internal/program/lines.h>
+
+/* How the files of the playbooks begin, in every release. */
+#define PLAYBOOK_HEADING "# Ansible overwrites this file."
 
 struct reader {
     struct args *args;
     const struct config_format *format;
     const char *path;
-    FILE *file;
+    struct line_reader lines;
+    bool of_playbooks;                                /* the file begins with PLAYBOOK_HEADING */
+    const struct option_spec *seen[ARGS_OPTIONS_MAX]; /* the options that earlier lines have set */
+    size_t seen_count;
     int prefix_len; /* length of the directory name that was prepended to the first argument */
-    int line;
     int error_line; /* the line of the first error, or 0 */
     char cause[ARGS_ERROR_MAX / 2];
 };
@@ -34,11 +40,18 @@ __attribute__((format(printf, 2, 3))) static int refuse(struct reader *reader, c
     va_list list;
     if (reader->error_line != 0)
         return 0;
-    reader->error_line = reader->line;
+    reader->error_line = reader->lines.number;
     va_start(list, format);
     vsnprintf(reader->cause, sizeof reader->cause, format, list);
     va_end(list);
     return 0;
+}
+
+/* Returns true if the text is blank, or only a comment. */
+static bool is_comment(const char *text)
+{
+    text += strspn(text, " \t");
+    return *text == '\0' || *text == '#' || *text == ';';
 }
 
 /* Reads a line and strips its indentation, which inih would treat as a continuation of the previous
@@ -47,19 +60,24 @@ __attribute__((format(printf, 2, 3))) static int refuse(struct reader *reader, c
 static char *read_line(char *to, int size, void *arg)
 {
     struct reader *reader = arg;
-    char *line = NULL;
-    size_t capacity = 0;
-    bool good = getline(&line, &capacity, reader->file) >= 0;
-    if (good) {
-        const char *start = line + strspn(line, " \t");
-        int len = *start == '#' || *start == ';' ? 0 : (int)strcspn(start, "\r\n");
-        reader->line++;
-        good = snprintf(to, (size_t)size, "%.*s\n", len, start) < size - 1;
-        if (!good)
-            refuse(reader, "the line has more than %d characters; shorten it", size - 3);
-    }
-    free(line);
-    return good ? to : NULL;
+    if (!line_reader_next(&reader->lines))
+        return NULL;
+
+    const char *line = reader->lines.text + strspn(reader->lines.text, " \t");
+    if (reader->lines.number == 1)
+        reader->of_playbooks = strncmp(line, PLAYBOOK_HEADING, strlen(PLAYBOOK_HEADING)) == 0;
+    if (reader->lines.has_nul)
+        refuse(reader, LINE_HAS_NUL);
+
+    /* inih would ignore whatever follows the name of a section. */
+    const char *bracket = *line == '[' ? strchr(line, ']') : NULL;
+    if (bracket != NULL && !is_comment(bracket + 1))
+        refuse(reader, "text follows the name of the section; move it to a line of its own");
+
+    if (snprintf(to, (size_t)size, "%s\n", is_comment(line) ? "" : line) < size - 1)
+        return to;
+    refuse(reader, "the line has more than %d characters; shorten it", size - 3);
+    return NULL;
 }
 
 /* If `value` is relative to the config file's directory, returns the directory's length, else 0. */
@@ -84,6 +102,17 @@ static int add_arguments(struct reader *reader, const char *value)
     return 1;
 }
 
+/* Notes that the file sets an option. Returns true if one of its earlier lines has done so. */
+static bool note_option(struct reader *reader, const struct option_spec *spec)
+{
+    for (size_t i = 0; i < reader->seen_count; i++)
+        if (reader->seen[i] == spec)
+            return true;
+    KHO_ASSERT(reader->seen_count < KHO_COUNT_OF(reader->seen));
+    reader->seen[reader->seen_count++] = spec;
+    return false;
+}
+
 /* Makes a line's value the default of its option. Like an inih callback, it returns 0 on
  * failure. */
 static int set_option(struct reader *reader, const struct option_spec *spec, const char *value)
@@ -102,11 +131,18 @@ static int set_option(struct reader *reader, const struct option_spec *spec, con
         snprintf(path, sizeof path, "%.*s%s", path_prefix_len(reader, value), reader->path, value);
         value = path;
     }
-    snprintf(source, sizeof source, "%s, line %d: %s", reader->path, reader->line, spec->name);
+    snprintf(source, sizeof source, "%s, line %d: %s", reader->path, reader->lines.number,
+             spec->name);
+
+    const struct args_default *earlier =
+        note_option(reader, spec) ? args_default(reader->args, spec->name) : NULL;
+    if (earlier != NULL && !reader->of_playbooks &&
+        args_values_conflict(reader->args, spec, earlier->text, value))
+        return refuse(reader, "an earlier line gives '%s' another value; keep only one of them",
+                      spec->name);
 
     /* The lines of a table are joined, because it may not fit on one line (config.h). */
-    const struct args_default *earlier = args_default(reader->args, spec->name);
-    bool adds_up = earlier != NULL && spec->value != NULL && strchr(spec->value, '=') != NULL;
+    bool adds_up = earlier != NULL && args_is_table(spec);
     char *joined = NULL;
     if (adds_up && asprintf(&joined, "%s,%s", earlier->text, value) < 0)
         return refuse(reader, "out of memory");
@@ -151,15 +187,16 @@ static int setting_cb(void *arg, const char *section, const char *name, const ch
 
 bool config_read(struct args *args, const char *path, const struct config_format *format)
 {
-    struct reader reader = {
-        .args = args, .format = format, .path = path, .file = fopen(path, "re")};
-    int line = reader.file != NULL ? ini_parse_stream(read_line, &reader, setting_cb, &reader) : 0;
+    FILE *file = fopen(path, "re");
+    struct reader reader = {.args = args, .format = format, .path = path, .lines.in = file};
+    int line = file != NULL ? ini_parse_stream(read_line, &reader, setting_cb, &reader) : 0;
     int cause = errno;
+    line_reader_fini(&reader.lines);
 
     /* inih treats a read error like the end of the file, so only feof() tells them apart. */
-    bool complete = reader.file != NULL && feof(reader.file);
-    if (reader.file != NULL)
-        fclose(reader.file);
+    bool complete = file != NULL && feof(file);
+    if (file != NULL)
+        fclose(file);
 
     /* inih reports its first bad line. If no callback has refused that line, its syntax is
      * wrong. */

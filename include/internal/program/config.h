@@ -1,9 +1,13 @@
 /* config.h: reads the configuration files of all programs.
  *
  * A file has INI syntax: "name = value" lines, at the top level or in the program's section. The
- * names are those of the options without the dashes, and a flag takes yes or no. A later line
- * overrides an earlier one. A comment is a line that starts with "#" or ";", or the text after
- * " ;". An unknown name is an error, because a mistyped limit would otherwise be ignored.
+ * names are those of the options without the dashes, and a flag takes yes or no. A comment is a
+ * line that starts with "#" or ";", or the text after " ;". An unknown name is an error, because a
+ * mistyped limit would otherwise be ignored.
+ *
+ * As on the command line, two different values for one option are an error, except that a later
+ * global option overrides an earlier one. In a file that the playbooks have written, any later line
+ * does so, because they put the options of the inventory after their own.
  *
  * An option whose value has the form NAME=VALUE in the help is a table, which may not fit on one
  * line. Its lines do not override each other, but are joined with commas. */

@@ -490,6 +490,14 @@ static int read_principal(const struct credentials *verifier, const char *path,
     STACK_OF(X509) *chain = NULL;
     enter();
     int status = pem_read_certificates(path, &chain, ret_error);
+
+    /* Of several parties' certificates, the caller would act only on the first. */
+    for (int i = 1; status == 0 && verifier != NULL && i < sk_X509_num(chain); i++)
+        if (X509_check_ca(sk_X509_value(chain, i)) == 0)
+            status = pem_error(ret_error, KHO_ECERTFILES, path,
+                               "the file has several certificates that are not those of CAs; put "
+                               "each into a file of its own");
+
     if (status == 0 && verifier != NULL)
         status = check_issued(verifier, chain, path, ret_error);
     if (status != 0) {

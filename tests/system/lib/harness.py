@@ -298,6 +298,11 @@ class Manager:
         wait_for("watchdog notifications", lambda: self.count(b"WATCHDOG=1") >= goal, 90)
 
 
+def with_listen(options):
+    """Lets a node's options select a free port, unless they name an address."""
+    return options if "--listen" in options else ("--listen", "127.0.0.1:0", *options)
+
+
 class Node:
     """A standalone kho-node process that is not part of a local cluster."""
 
@@ -316,7 +321,7 @@ class Node:
         log_offset = len(self.log())
         with open(self.log_path, "ab") as log:
             self.process = subprocess.Popen(
-                [NODE, "run", self.data, "--listen", "127.0.0.1:0", *self.options],
+                [NODE, "run", self.data, *with_listen(self.options)],
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=self.environment)
         if serving:
             wait_for("'serving on' in the log of " + self.data,

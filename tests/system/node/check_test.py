@@ -9,7 +9,7 @@ import socket
 import pytest
 
 from disks import disk, enter_mount_namespace, freeze
-from harness import NODE, Node, Program, path, run, wait_for
+from harness import NODE, Node, Program, path, run, wait_for, with_listen
 
 NAMES = ["configuration", "address", "kernel", "io_engine", "directory", "ownership", "file_system",
          "disk_space", "direct_io", "sync_latency", "memory", "locked_memory", "open_files",
@@ -18,7 +18,7 @@ LISTEN = ("--listen", "127.0.0.1:0")
 
 
 def results(*args, expect=0, prefix=()):
-    document = run(*prefix, NODE, "check", *LISTEN, *args, "--json", expect=expect).json()
+    document = run(*prefix, NODE, "check", *with_listen(args), "--json", expect=expect).json()
     assert document["code"] == ("OK" if expect == 0 else "EFAILED"), "the code: %s" % document
     return {line["name"]: (line["result"], line["message"]) for line in document["checks"]}
 

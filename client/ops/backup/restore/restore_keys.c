@@ -16,6 +16,7 @@
 
 #include "client/object/commit.h"
 #include "client/ops/base/escape.h"
+#include "client/ops/base/key_form.h"
 #include "client/ops/base/memory.h"
 
 static struct restore_item *item_of(const struct restore_keys *keys)
@@ -32,9 +33,22 @@ struct selector {
     bool listed; /* the plan has a key that it selects */
 };
 
+/* The keys that one wanted key can name (key_form.h). */
+struct key_forms {
+    struct kho_item chosen; /* the key as it is written, unless the backup has only its `uuid` */
+    bool has_uuid;
+    uint8_t uuid[UUID_SIZE];
+};
+
+/* Returns the separator at which a wanted key ends, or -1. */
+static int group_separator(const struct restore_keys *keys)
+{
+    return keys->groups ? item_of(keys)->settings.separator : -1;
+}
+
 static struct selector selector_of(const struct restore_keys *keys, const void *key, size_t key_len)
 {
-    int separator = keys->groups ? item_of(keys)->settings.separator : -1;
+    int separator = group_separator(keys);
     const char *end = separator >= 0 ? memchr(key, separator, key_len) : NULL;
     return (struct selector){.bytes = key,
                              .len = end != NULL ? (size_t)(end - (const char *)key) : key_len};
@@ -49,10 +63,21 @@ static int selector_compare(const void *left, const void *right)
 static void selectors_init(struct restore_keys *keys)
 {
     KHO_ASSERT(keys->wanted_count > 0);
-    keys->selectors = abort_if_null(calloc(keys->wanted_count, sizeof *keys->selectors));
-    for (size_t i = 0; i < keys->wanted_count; i++)
-        keys->selectors[i] = selector_of(keys, keys->wanted[i].key, keys->wanted[i].key_len);
-    qsort(keys->selectors, keys->wanted_count, sizeof *keys->selectors, selector_compare);
+    keys->forms = abort_if_null(calloc(keys->wanted_count, sizeof *keys->forms));
+    for (size_t i = 0; i < keys->wanted_count; i++) {
+        const struct kho_item *wanted = &keys->wanted[i];
+        struct key_forms *forms = &keys->forms[i];
+        forms->chosen = *wanted;
+        forms->has_uuid = keys->uuids && key_binary_form(wanted->key, wanted->key_len,
+                                                         group_separator(keys), forms->uuid);
+
+        *ARRAY_PUSH(keys->selectors, keys->selector_count) =
+            selector_of(keys, wanted->key, wanted->key_len);
+        if (forms->has_uuid)
+            *ARRAY_PUSH(keys->selectors, keys->selector_count) =
+                selector_of(keys, forms->uuid, UUID_SIZE);
+    }
+    qsort(keys->selectors, keys->selector_count, sizeof *keys->selectors, selector_compare);
 }
 
 /* Returns the selector of a key, or NULL if the key is not wanted. */
@@ -60,7 +85,7 @@ static struct selector *selector_find(const struct restore_keys *keys, const voi
                                       size_t key_len)
 {
     const struct selector own = selector_of(keys, key, key_len);
-    return bsearch(&own, keys->selectors, keys->wanted_count, sizeof own, selector_compare);
+    return bsearch(&own, keys->selectors, keys->selector_count, sizeof own, selector_compare);
 }
 
 /* Returns false for the records of an object other than its head. */
@@ -120,16 +145,19 @@ static int read_wanted(struct restore_keys *keys, catalog_visit_fn visit, struct
     struct point_selection wanted = {.separator = item_of(keys)->settings.separator,
                                      .groups = keys->groups};
     struct point_chain chain = item_of(keys)->chain;
-    for (size_t i = 0; i < keys->wanted_count; i++)
+    for (size_t i = 0; i < keys->wanted_count; i++) {
         point_selection_add(&wanted, keys->wanted[i].key, keys->wanted[i].key_len);
+        if (keys->forms[i].has_uuid)
+            point_selection_add(&wanted, keys->forms[i].uuid, UUID_SIZE);
+    }
     chain.wanted = &wanted;
     int rc = catalog_read_chain(&chain, visit, keys, keys->plan->options->observer, error);
     point_selection_fini(&wanted);
     return rc;
 }
 
-/* Forgets the keys that the backup has as deleted, and lists each wanted key that has no record. */
-static void list_absent(struct restore_keys *keys)
+/* Forgets the keys that the backup has as deleted, and marks the selectors of the others. */
+static void forget_deleted(struct restore_keys *keys)
 {
     size_t kept = 0;
     for (size_t i = 0; i < keys->count; i++) {
@@ -149,9 +177,32 @@ static void list_absent(struct restore_keys *keys)
         free((void *)key.saved.value);
     }
     keys->count = kept;
+}
 
-    for (const struct kho_item *wanted = keys->wanted; wanted < keys->wanted + keys->wanted_count;
-         wanted++) {
+/* Chooses the form of each UUID that the backup has. Like a put, the restore refuses to guess
+ * between two records. */
+static int choose_forms(struct restore_keys *keys, struct ops_error *error)
+{
+    for (struct key_forms *forms = keys->forms; forms < keys->forms + keys->wanted_count; forms++) {
+        const struct kho_item text = forms->chosen;
+        if (!forms->has_uuid || !selector_find(keys, forms->uuid, UUID_SIZE)->listed)
+            continue;
+        if (selector_find(keys, text.key, text.key_len)->listed)
+            return ops_fail(error, OPS_EUSAGE,
+                            "%.*s names two %s in the backup; add --literal for the one with this "
+                            "text, or --escaped for the one with the 16 bytes",
+                            (int)text.key_len, (const char *)text.key,
+                            keys->groups ? "groups" : "records");
+        forms->chosen = (struct kho_item){.key = forms->uuid, .key_len = UUID_SIZE};
+    }
+    return 0;
+}
+
+/* Lists each wanted key that has no record in the backup. */
+static void list_absent(struct restore_keys *keys)
+{
+    for (size_t i = 0; i < keys->wanted_count; i++) {
+        const struct kho_item *wanted = &keys->forms[i].chosen;
         struct selector *selector = selector_find(keys, wanted->key, wanted->key_len);
         if (!selector->listed)
             key_add(keys, wanted->key, wanted->key_len, KEY_ABSENT);
@@ -348,7 +399,11 @@ int restore_keys_plan(struct restore_keys *keys, struct ops_error *error)
     keys->guard.collection = item->name;
     keys->guard.view.observer = keys->plan->options->observer;
 
+    forget_deleted(keys);
+    if (rc == 0)
+        rc = choose_forms(keys, error);
     list_absent(keys);
+
     if (rc == 0)
         rc = load_erasures(keys, error);
     if (rc == 0)
@@ -372,7 +427,7 @@ int restore_keys_plan(struct restore_keys *keys, struct ops_error *error)
     }
 
     for (size_t i = 0; rc == 0 && keys->groups && i < keys->wanted_count; i++)
-        rc = list_kept(keys, &keys->wanted[i], error);
+        rc = list_kept(keys, &keys->forms[i].chosen, error);
     return rc;
 }
 
@@ -547,6 +602,7 @@ void restore_keys_fini(struct restore_keys *keys)
         free((void *)keys->keys[i].saved.value);
     }
     free(keys->keys);
+    free(keys->forms);
     free(keys->selectors);
     key_set_fini(&keys->indexes);
     guard_fini(&keys->guard);

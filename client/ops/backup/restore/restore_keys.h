@@ -43,20 +43,24 @@ struct restore_keys {
     const struct kho_item *wanted;
     size_t wanted_count;
     bool groups; /* each wanted key selects its group, by the separator of the live collection */
+    bool uuids;  /* a wanted key that is the text of a UUID may also name its 16 bytes */
 
     struct restored_key *keys;
     size_t count;
 
     /* Private. */
-    struct selector *selectors; /* one per wanted key, sorted */
-    struct key_set indexes;     /* has the index of each element of `keys` */
+    struct key_forms *forms;    /* one per wanted key */
+    struct selector *selectors; /* one per form of a wanted key, sorted */
+    size_t selector_count;
+    struct key_set indexes; /* has the index of each element of `keys` */
     struct object_store store;
     struct guard guard;
     struct restored_key *uploading;
 };
 
 /* Reads the chain and the live records, and sets the action of each key. It changes nothing.
- * Returns 0, or an error of the catalog or the cluster. Call restore_keys_fini() in any case. */
+ * Returns 0, OPS_EUSAGE if the backup has records for both forms of a UUID, or an error of the
+ * catalog or the cluster. Call restore_keys_fini() in any case. */
 int restore_keys_plan(struct restore_keys *keys, struct ops_error *error);
 /* Writes each record if its key is still as planned, and otherwise updates its action. Returns 0 or
  * an error of the cluster. */

@@ -1,0 +1,131 @@
+/* named_keys.c: see named_keys.h. Whatever this file refuses can be written with --escaped. */
+#include "client/cli/common/named_keys.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <internal/program/args.h>
+#include <internal/program/lines.h>
+
+#include "client/cli/output/print.h"
+#include "client/ops/format/format.h"
+
+#define BYTE_ORDER_MARK "\xEF\xBB\xBF"
+#define NO_BREAK_SPACE  "\xC2\xA0"
+
+static bool begins_with(const char *text, const char *part)
+{
+    return strncmp(text, part, strlen(part)) == 0;
+}
+
+static bool ends_with(const char *text, const char *part)
+{
+    return strlen(text) >= strlen(part) && strcmp(text + strlen(text) - strlen(part), part) == 0;
+}
+
+int named_keys_add(struct named_keys *list, const struct args *args, const char *text)
+{
+    uint8_t unescaped[KHO_KEY_MAX];
+    bool literal = args_flag(args, "literal"), escaped = args_flag(args, "escaped");
+    if (literal && escaped)
+        return report_error(OPS_EUSAGE,
+                            "--literal and --escaped contradict each other; give one of them");
+
+    /* A shell passes these invisible characters on if it takes the arguments from a file. */
+    if (begins_with(text, BYTE_ORDER_MARK) || ends_with(text, "\r"))
+        return report_error(OPS_EUSAGE,
+                            "the key %s has a byte order mark or a carriage return; remove it, or "
+                            "write the key like this and add --escaped",
+                            bytes_escape(text, strlen(text), &(struct key_text){0}));
+
+    int len = escaped ? key_unescape(text, unescaped, sizeof unescaped)
+                      : (int)strnlen(text, KHO_KEY_MAX + 1);
+    if (len == -EINVAL)
+        return report_error(
+            OPS_EUSAGE,
+            "invalid key '%s': with --escaped, each '%%' must be followed by two hex digits", text);
+    if (len <= 0 || len > (int)KHO_KEY_MAX) {
+        report_error(KHO_EKEYSIZE, "%s; this key is %s", kho_strerror(KHO_EKEYSIZE),
+                     len == 0 ? "empty" : "longer");
+        return EXIT_USAGE;
+    }
+
+    const void *key = escaped ? (const void *)unescaped : text;
+    *ARRAY_PUSH(list->items, list->count) =
+        (struct kho_item){.key = ops_copy(key, (size_t)len), .key_len = (size_t)len};
+    list->uuids = !literal && !escaped;
+    return EXIT_OK;
+}
+
+/* Returns what is wrong with a line of a file of keys, or NULL. */
+static const char *line_problem(const char *line, bool escaped, bool is_table)
+{
+    if (!utf8_is_text((const uint8_t *)line, (const uint8_t *)line + strlen(line)))
+        return "has a tab, a control character or bytes that are not UTF-8";
+
+    /* kho prints the characters below as they are, and must accept its own lists. */
+    if (escaped)
+        return NULL;
+
+    if (begins_with(line, " ") || ends_with(line, " ") || begins_with(line, NO_BREAK_SPACE) ||
+        ends_with(line, NO_BREAK_SPACE))
+        return "begins or ends with a space";
+    if (begins_with(line, "\"") && ends_with(line, "\""))
+        return "is enclosed in quotes";
+    if (ends_with(line, ",") || ends_with(line, ";") || (is_table && strpbrk(line, ",;|") != NULL))
+        return "seems to have several columns";
+    return NULL;
+}
+
+static int add_lines(struct named_keys *list, const struct args *args, struct line_reader *lines,
+                     const char *path)
+{
+    bool escaped = args_flag(args, "escaped"), is_table = format_is_csv(format_guess(path));
+    while (line_reader_next(lines)) {
+        if (lines->has_nul)
+            return report_error(OPS_EUSAGE, "%s, line %d: " LINE_HAS_NUL, path, lines->number);
+
+        const char *problem = line_problem(lines->text, escaped, is_table);
+        if (problem != NULL)
+            return report_error(OPS_EUSAGE,
+                                "%s, line %d %s; leave only the key on each line, or write such a "
+                                "key as kho prints it and add --escaped",
+                                path, lines->number, problem);
+
+        int code = *lines->text != '\0' ? named_keys_add(list, args, lines->text) : EXIT_OK;
+        if (code != EXIT_OK)
+            return code;
+    }
+    return feof(lines->in) ? EXIT_OK
+                           : report_error(-errno, "cannot read %s: %s", path, strerror(errno));
+}
+
+static int add_file(struct named_keys *list, const struct args *args, const char *path)
+{
+    struct line_reader lines = {.in = strcmp(path, "-") == 0 ? stdin : fopen(path, "re")};
+    if (lines.in == NULL)
+        return report_error(-errno, "cannot open %s: %s", path, strerror(errno));
+
+    int code = add_lines(list, args, &lines, path);
+    line_reader_fini(&lines);
+    if (lines.in != stdin)
+        fclose(lines.in);
+    return code;
+}
+
+int named_keys_read(struct named_keys *list, const struct args *args, size_t first)
+{
+    const char *path = args_text(args, "keys-from");
+    int code = path != NULL ? add_file(list, args, path) : EXIT_OK;
+    for (size_t i = first; i < args->word_count && code == EXIT_OK; i++)
+        code = named_keys_add(list, args, args->words[i]);
+    return code;
+}
+
+void named_keys_fini(struct named_keys *list)
+{
+    for (size_t i = 0; i < list->count; i++)
+        free((void *)list->items[i].key);
+    free(list->items);
+}

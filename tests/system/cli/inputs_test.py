@@ -1,0 +1,253 @@
+"""Every option, argument and part of a file is used or refused, and means the same in every command."""
+
+import json
+import re
+import time
+from pathlib import Path
+
+import pytest
+
+from harness import AGENT, BIN, KHO, NODE, ROOT, path, run
+
+S3 = BIN + "/kho-s3"
+USAGE = 2
+MARK = b"\xef\xbb\xbf"
+UUID = "3f2b8c1e-7a4d-4e11-9c22-5d3f6e8a9b01"
+UUID_BYTES = "".join("%%%02X" % byte for byte in bytes.fromhex(UUID.replace("-", "")))
+NOWHERE = "--cluster", "127.0.0.1:1", "--deadline", "1ms"
+
+
+@pytest.fixture(scope="module")
+def cluster(clusters):
+    """Each test uses collections of its own."""
+    return clusters.local(None, service=False)
+
+
+def write(name, content):
+    Path(path(name)).write_bytes(content)
+    return name
+
+
+def refused(phrase, *args):
+    result = run(*args, expect=USAGE)
+    assert phrase in result.text, result
+
+
+def keys(cluster, collection, *options):
+    return sorted(cluster.kho("ls", collection, "--keys", *options).out.decode().splitlines())
+
+
+# --- Options -----------------------------------------------------------------------------------------
+
+@pytest.mark.parametrize("program, command, option", [
+    (KHO, "erase people --receipt r --keys-from monday --keys-from tuesday", "keys-from"),
+    (KHO, "grant rm tax people --purpose assessment --purpose=refund", "purpose"),
+    (KHO, "node add d h:1 --zone east e h:2 --zone west", "zone"),
+    (AGENT, "mirror --to h:1 --to h:2", "to"),
+    (S3, "add-key keys scanner --buckets scans --buckets photos", "buckets"),
+    (NODE, "run data --listen 127.0.0.1:1 --listen 127.0.0.1:2", "listen")])
+def test_two_values_for_one_option_are_refused(program, command, option):
+    refused("--%s is given twice, with different values" % option, program, *command.split())
+
+
+@pytest.mark.parametrize("program, command, phrase", [
+    (KHO, "restore backup people --actor --plan", "--actor needs a value"),
+    (KHO, "undo backup people --since 14:05 --archive audit --service=", "--service is empty"),
+    (KHO, "collection drop people --cluster 127.0.0.1:1 --dir trial", "--dir cannot override an earlier --cluster"),
+    (KHO, "restore backup people --at 14:05 --point 3", "--at and --point contradict each other"),
+    (KHO, "verify --lanes 2", "--lanes requires --deep"),
+    (KHO, "policy export --key-file keys", "--key-file requires --from"),
+    (KHO, "export people out.jsonl --columns id,name", "--columns applies only to csv and tsv"),
+    (KHO, "export people out.kho --no-header", "--no-header applies only to csv and tsv"),
+    (KHO, "import people in.jsonl --no-quotes", "--no-quotes applies only to csv and tsv"),
+    (KHO, "version 2", "too many arguments"),
+    (AGENT, "repair --standby h:1", "--standby requires --auto-replace"),
+    (AGENT, "backup dir --https-cert cert --https-key key", "--https-cert requires --listen")])
+def test_an_option_that_would_have_no_effect_is_refused(program, command, phrase):
+    refused(phrase, program, *command.split())
+
+
+def test_redundant_options_keep_working(cluster):
+    cluster.kho("collection", "create", "redundant", "--yes", "--yes", "--quota", "1G", "--quota=1G")
+    run(KHO, *NOWHERE, "--certs", "missing", "--purpose", "wrapper",
+        "grant", "add", "tax", "redundant", "read", "--purpose", "own", "--until", "2090-01-01T07:00+07:00",
+        "--cluster", cluster.seeds(), "--deadline", "10s", "--certs", cluster.admin)
+    grant, = cluster.kho("grant", "ls", "tax", "--json").json()["grants"]
+    assert (grant["purpose"], grant["until_s"]) == ("own", 3786912000)
+
+
+def test_a_local_cluster_refuses_sizes_that_it_would_not_apply(cluster):
+    for option in "--memory", "--segment-size":
+        refused("was created with " + option, KHO, "--dir", cluster.dir, "local", "up", option, "99M")
+    cluster.kho("local", "up", "--segment-size", "32768K")
+
+
+def test_a_revocation_refuses_a_file_with_several_parties(cluster):
+    both = b"".join(Path(cluster.issue("service", name), "cert.pem").read_bytes() for name in ("one", "two"))
+    result = cluster.kho("cert", "revoke", write("both.pem", both), expect=None)
+    assert result.code != 0 and "put each into a file of its own" in result.text, result
+    assert len(cluster.kho("cert", "revoke", cluster.ca + "/service/one", "--json").json()["revoked"]) == 1
+
+
+# --- Configuration files -----------------------------------------------------------------------------
+
+def node_configuration(content):
+    """Returns what `kho-node check` says about a configuration file."""
+    result = run(NODE, "check", "data", "--config-only", "--config", write("node.conf", content), "--json", expect=None)
+    return next(row for row in result.json()["checks"] if row["name"] == "configuration")
+
+
+@pytest.mark.parametrize("content, phrase", [
+    (b"memory = 1G\nmemory = 2G\n", "line 2: an earlier line gives 'memory' another value"),
+    (b"insecure = no\ninsecure = yes\n", "line 2: an earlier line gives 'insecure' another value"),
+    (b"[node] memory = 1G\n", "line 1: text follows the name of the section"),
+    (b"# A comment.\rmemroy = 1G\r", "line 2: unknown option 'memroy'"),
+    (b"memory = 1G\0memory = 2G\n", "line 1: this is not a line of text")])
+def test_no_part_of_a_configuration_file_is_ignored(content, phrase):
+    row = node_configuration(content)
+    assert row["result"] == "failure" and phrase in row["message"], row
+
+
+def test_redundant_lines_and_the_overrides_of_an_inventory_keep_working():
+    assert node_configuration(MARK + b"[node] ; mine\r\nmemory = 1G\r\nmemory = 1G")["result"] == "ok"
+    for name in "node", "job", "s3":
+        template = Path(ROOT, "node/dist/ansible/templates/kho-%s.conf.j2" % name)
+        heading = template.read_bytes().splitlines(keepends=True)[0]
+        assert node_configuration(heading + b"memory = 1\nmemory = 1G\n")["result"] == "ok"
+
+
+def test_a_job_chooses_its_cluster_like_a_command():
+    job = AGENT, "repair", "--config", "job.conf"
+    write("job.conf", b"cluster = 127.0.0.1:1\ndir = trial\n")
+    refused("line 2: dir and 'cluster' both choose the cluster", *job)
+    write("job.conf", b"cluster = 127.0.0.1:1\n")
+    refused("trial holds no local cluster", *job, "--dir", "trial")
+
+
+# --- Keys --------------------------------------------------------------------------------------------
+
+def test_an_erasure_covers_every_key_of_a_list_from_a_spreadsheet(cluster):
+    cluster.kho("import", "listed", "-", "--format", "jsonl", "--create",
+                stdin=b"".join(b'{"id":"00%d"}\n' % n for n in range(1, 8)) + b'{"id":"' + MARK + b'007"}\n')
+    erase = "erase", "listed", "--receipt", "receipts", "--keys-from"
+    cluster.kho(*erase, write("keys.csv", MARK + b"001\r\n002\r\n\r\n" + MARK + b"003\r004\r005"))
+    assert keys(cluster, "listed") == ["%EF%BB%BF007", "006", "007"]
+
+    cluster.kho(*erase, "-", "--escaped", stdin=b"%EF%BB%BF007\n")
+    assert keys(cluster, "listed") == ["006", "007"]
+
+
+@pytest.mark.parametrize("line, phrase", [
+    (b'"002"', "is enclosed in quotes"), (b"002 ", "begins or ends with a space"),
+    (b"002\xc2\xa0", "begins or ends with a space"), (b"002;Lan", "seems to have several columns"),
+    (b"002\tLan", "has a tab"), (b"L\xea", "not UTF-8"), ("002".encode("utf-16-le"), "save the file as UTF-8")])
+def test_a_list_with_more_than_keys_is_refused(line, phrase):
+    write("keys.csv", b"001\n" + line + b"\n")
+    for command in ("erase", "people", "--receipt", "receipts"), ("restore", "backup", "people"):
+        result = run(KHO, *NOWHERE, *command, "--keys-from", "keys.csv", expect=USAGE)
+        assert "keys.csv, line 2" in result.text and phrase in result.text, result
+
+
+def test_an_argument_with_the_invisible_characters_of_a_file_is_refused():
+    for key, shown in ("\ufeff001", "%EF%BB%BF001"), ("001\r", "001%0D"):
+        refused("the key %s has a byte order mark or a carriage return" % shown,
+                KHO, *NOWHERE, "erase", "people", key, "--receipt", "r")
+
+
+def test_a_uuid_names_the_same_records_in_a_restore_and_a_listing(cluster):
+    saved = [("text", UUID, "--literal", ()), ("text", UUID + "/name", "--literal", ("--group",)),
+             ("binary", UUID, "--escaped", ()), ("binary", UUID_BYTES + "/name", "--escaped", ("--group",)),
+             ("scans", UUID, "--literal", ())]
+    for name in "text", "binary", "both":
+        cluster.kho("collection", "create", name, "--separator", "/")
+    cluster.kho("collection", "create", "scans", "--objects")
+    for collection, key, form, _ in saved:
+        cluster.kho("put", collection, key, "good", form)
+    for form in "--literal", "--escaped":
+        cluster.kho("put", "both", UUID, "good", form)
+    cluster.kho("backup", "create", "backup", "text", "binary", "both", "scans", "--unencrypted")
+
+    for collection, key, form, selection in saved:
+        cluster.kho("put", collection, key, "bad", form)
+        cluster.kho("restore", "backup", collection, UUID, *selection, "--yes")
+        assert cluster.kho("get", collection, key, form).out == b"good"
+    assert [len(keys(cluster, name, "--group", UUID)) for name in ("text", "binary")] == [2, 2]
+
+    assert "names two records" in cluster.kho("restore", "backup", "both", UUID, "--yes", expect=USAGE).text
+    absent = cluster.kho("restore", "backup", "text", UUID.replace("3f", "00"), "--yes", "--json", expect=1).json()
+    assert [key["action"] for key in absent["keys"]] == ["absent"]
+
+
+# --- Times -------------------------------------------------------------------------------------------
+
+def test_a_plan_shows_each_time_in_the_local_zone_and_with_its_age(cluster):
+    cluster.kho("collection", "create", "timed")
+    cluster.kho("put", "timed", "lan", "good")
+    cluster.kho("backup", "create", "backup", "timed", "--unencrypted")
+    cluster.kho("put", "timed", "lan", "bad")
+
+    # The machine's date is always one day behind that of the given time, whose own day must not end meanwhile.
+    time.sleep(1.1 if (time.time() + 12 * 3600) % 86400 < 86400 - 30 else 31)
+    now = int(time.time())
+    given = time.strftime("%H:%M:%S +12:00", time.gmtime(now + 12 * 3600))
+    shown = time.strftime("%Y-%m-%d %H:%M:%S -12:00", time.gmtime(now - 12 * 3600))
+
+    for command in (("restore", "--at", given, "--take-over"), ("restore", "lan", "--at", given),
+                    ("undo", "--since", given, "--until", given)):
+        time.sleep(1 if command[0] == "undo" else 0)  # The second of --until must have passed.
+        plan = run(KHO, "--dir", cluster.dir, command[0], "backup", "timed", *command[1:], "--plan",
+                   environment={"TZ": "UTC+12"}).out.decode()
+        assert re.search(re.escape(shown) + r" \(\d+ seconds? ago\)", plan), plan
+        assert not re.search(r"\d\d:\d\d:\d\d(?!(\.\d+)? -12:00 \(\d+ \w+ (ago|from now)\))", plan), plan
+
+
+# --- Imports and exports -----------------------------------------------------------------------------
+
+def values(cluster, collection):
+    changes = map(json.loads, cluster.kho("feed", collection).out.splitlines())
+    return {change["key"]: change["value"] for change in changes}
+
+
+def test_an_import_reports_the_rows_that_stray_quotes_have_joined():
+    names = {100: '"Sao Mai', 900: 'pipe 5"'}
+    rows = "".join("k%d,%s%s\n" % (n, names.get(n, "name"), "" if n == 500 else ",x") for n in range(1, 1001))
+    for options in (), ("--accept-ragged",):
+        result = run(KHO, "import", "c", write("in.csv", ("id,name,note\n" + rows).encode()), "--plan", *options)
+        assert "in.csv:101: note: starting here, quotes join 801 lines that look like rows into 1 record" in result.text
+
+
+@pytest.mark.parametrize("source", ("in.csv", "-"))
+def test_a_pipe_and_a_file_treat_repeated_keys_alike(cluster, source):
+    """The rate limits a batch to 20 records, so that the rows of `far` and `kept` are in different batches."""
+    rows = ["far,old", "kept,old", "near,old", "near,new", *("r%d,x" % n for n in range(60)), "far,new", "kept,new"]
+    content = "\n".join(["id,v", *rows, ""]).encode()
+    write("in.csv", content)
+
+    def outcome(name, *options, expect=0):
+        name += source.strip(".csv")
+        cluster.kho("import", name, "-", "--format", "csv", "--create", stdin=b"id,v\nkept,old\n")
+        cluster.kho("import", name, source, "--format", "csv", "--accept-duplicates", "--rate", "1000", *options,
+                    stdin=content, expect=expect)
+        stored = values(cluster, name)
+        return [stored[key] for key in ("near", "far", "kept")]
+
+    assert outcome("absent", "--if-absent") == ["near,new", "far,new", "kept,old"]
+    assert outcome("replaced", "--yes") == ["near,new", "far,new", "kept,new"]
+    assert outcome("stopped", expect=USAGE)[2] == "kept,old"
+
+
+@pytest.mark.parametrize("name, format, first, second, row", [
+    ("narrower", "csv", (b"id,a,b\n1,x,y\n",), (b"id,a\n2,x\n",), b"1,x,y"),
+    ("quoting", "csv", (b'id,a\n1,"x\n', "--no-quotes"), (b"id,a\n2,x\n",), b'1,"x'),
+    ("detected", "tsv", (b'id\ta\n1\t"x\n3\ty\n',), (b"id\ta\n2\tx\n",), b'1\t"x'),
+    ("unquoted", "csv", (b'id,a\n1,"x\ny"\n',), (b"id,a\n2,x\n", "--no-quotes"), b'1,"x\ny"'),
+    ("delimiter", "csv", (b'id;a\n1;"x\ny"\n',), (b"id,a\n2,x\n",), b'1;"x\ny"'),
+    ("key", "csv", (b"id,a\n1,\n",), (b"id,a\n2,x\n", "--key", "a"), b"1,"),
+    ("field", "deb822", (b"Source: a\n", "--key", "Source"), (b"Package: b\n",), b"Source: a")])
+def test_an_export_has_the_records_of_every_earlier_import(cluster, name, format, first, second, row):
+    for content, *options in first, second:
+        cluster.kho("import", name, "-", "--format", format, "--create", *options, stdin=content)
+    counts = cluster.kho("export", name, "out." + format, "--json").json()
+    assert (counts["records"], counts["invalid"]) == (len(keys(cluster, name)), 0)
+    assert counts["other_keys"] + counts["other_layouts"] == 1, "the export says that one record does not fit"
+    assert row + b"\n" in Path(path("out." + format)).read_bytes()
