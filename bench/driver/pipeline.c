@@ -15,6 +15,9 @@
 
 #include <internal/base/base.h>
 
+#include "bench/util/interrupt.h"
+#include "bench/util/message.h"
+
 /* An open loop waits at most this long for its next call, so that it notices an earlier end. */
 enum { WAIT_MAX_NS = 100000000 };
 
@@ -79,6 +82,9 @@ static void start(struct pipeline *p, uint64_t began_ns)
     struct pipeline_call *call = p->idle;
     p->idle = call->next;
     call->began_ns = began_ns;
+    if (p->pacing.connection != NULL)
+        audit_pacer_count(&p->pacer, p->pacing.records_per_call);
+
     if (p->prepare(call))
         submit_or_wait(p, call);
     else
@@ -145,7 +151,7 @@ void pipeline_complete(struct pipeline_call *call, uint64_t now_ns)
             start_due(p, now_ns);
     } else if (now_ns >= end_of(p)) {
         p->stopping = true;
-    } else if (!p->stopping) {
+    } else if (!p->stopping && audit_pacer_allows(&p->pacer)) {
         start(p, now_ns);
     }
 }
@@ -183,12 +189,43 @@ static int run_open_loop(struct pipeline *p, uv_loop_t *loop)
     return error;
 }
 
+static void warning_cb(void *arg, const char *message)
+{
+    (void)arg;
+    warnx("%s", message);
+}
+
+/* Runs a closed loop until no more calls start. Slots stay idle while the pacer allows no call. */
+static void run_paced(struct pipeline *p, uv_loop_t *loop)
+{
+    static const struct ops_observer observer = {.warning = warning_cb};
+    struct connection *connection = p->pacing.connection;
+    audit_pacer_init(&p->pacer,
+                     audit_pace_of(connection_collection(connection, p->pacing.collection)));
+
+    while (!p->stopping) {
+        bool allowed = audit_pacer_poll(&p->pacer, connection, &observer);
+        while (!p->stopping && p->idle != NULL && audit_pacer_allows(&p->pacer))
+            start(p, uv_hrtime());
+
+        if (p->in_flight > 0 || p->waiting != NULL)
+            uv_run(loop, UV_RUN_ONCE);
+        else if (!allowed)
+            connection_sleep(connection, AUDIT_PACER_POLL_MS);
+        p->stopping |= !allowed && interrupt_requested();
+    }
+}
+
 int pipeline_run(struct pipeline *p, uv_loop_t *loop)
 {
     KHO_ASSERT(p->idle != NULL);
     p->waiting_end = &p->waiting;
+    audit_pacer_init(&p->pacer, AUDIT_PACE_NONE);
     if (p->calls_per_second > 0)
         return run_open_loop(p, loop);
+
+    if (p->pacing.connection != NULL)
+        run_paced(p, loop);
     while (!p->stopping && p->idle != NULL)
         start(p, uv_hrtime());
     run_until_done(p, loop);

@@ -13,6 +13,7 @@
 #include <kho/kho.h>
 
 #include "bench/data/arrivals.h"
+#include "client/ops/cluster/audit_pacer.h"
 
 enum { PIPELINE_SKIPPED = 1 };
 
@@ -25,6 +26,13 @@ struct pipeline_call {
     struct pipeline *pipeline;
     struct pipeline_call *next; /* the next slot in the idle list or the waiting list */
     uint64_t began_ns;          /* when the call started or, with a schedule, when it was due */
+};
+
+/* Makes a closed loop wait for the audit collector, as other bulk jobs do (audit_pacer.h). */
+struct pipeline_pacing {
+    struct connection *connection; /* that of the pipeline's client; NULL for no waiting */
+    const char *collection;
+    size_t records_per_call;
 };
 
 struct pipeline {
@@ -46,6 +54,7 @@ struct pipeline {
     double calls_per_second; /* 0: no schedule; each completion starts the next call */
     bool fixed_intervals;    /* an open loop uses equal intervals instead of Poisson arrivals */
     uint64_t seed;           /* seed of the Poisson arrivals */
+    struct pipeline_pacing pacing;
 
     /* Results. */
     int call_error;   /* the error of `submit` that ended the run, or 0 */
@@ -59,6 +68,7 @@ struct pipeline {
     uint64_t due_ns; /* scheduled start of the next call */
     bool armed;      /* the timer is set for the next call */
     int timer;
+    struct audit_pacer pacer;
 };
 
 /* Adds a slot before the run. The slot is borrowed until pipeline_run() returns. */

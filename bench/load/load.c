@@ -272,15 +272,17 @@ int load_run(struct kho *client, uv_loop_t *loop, struct workload *workload,
              const struct load_plan *plan, struct load_figures *figures)
 {
     struct load load = {.workload = workload, .figures = figures, .plan = plan};
-    load.pipeline = (struct pipeline){.client = client,
-                                      .owner = &load,
-                                      .prepare = call_prepare,
-                                      .submit = call_submit,
-                                      .missed = call_missed,
-                                      .end_ns = plan->window != NULL ? &plan->window->end_ns : NULL,
-                                      .calls_per_second = plan->calls_per_second,
-                                      .fixed_intervals = plan->fixed_intervals,
-                                      .seed = plan->seed};
+    load.pipeline =
+        (struct pipeline){.client = client,
+                          .owner = &load,
+                          .prepare = call_prepare,
+                          .submit = call_submit,
+                          .missed = call_missed,
+                          .end_ns = plan->window != NULL ? &plan->window->end_ns : NULL,
+                          .calls_per_second = plan->calls_per_second,
+                          .fixed_intervals = plan->fixed_intervals,
+                          .seed = plan->seed,
+                          .pacing = {plan->paced, workload->options->collection, plan->batch}};
     int error = calls_init(&load);
     if (error == 0)
         error = pipeline_run(&load.pipeline, loop);

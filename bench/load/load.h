@@ -65,6 +65,8 @@ struct load_plan {
     double calls_per_second;          /* 0: no schedule; a schedule needs a `window` */
     bool fixed_intervals;             /* an open loop uses equal intervals */
     uint64_t seed;                    /* seed of the start times */
+    struct connection
+        *paced; /* the client's connection if the phase waits for the audit collector */
 };
 
 /* Runs the workload's current phase until the phase or the window ends, and waits for all calls.

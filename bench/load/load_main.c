@@ -98,6 +98,9 @@ static int phase_run(struct client *c, enum work_phase phase)
     struct load_plan plan = {.batch = kho_max(1, kho_min(fitting / PHASE_CALLS, PHASE_BATCH))};
     /* A cluster of many shards needs as many records in flight as in the measurement. */
     plan.inflight = kho_max(PHASE_CALLS, kho_min(o->batch * o->inflight, fitting) / plan.batch);
+
+    /* The read-back is small, and must not keep a stopped run from its report. */
+    plan.paced = phase != PHASE_READBACK ? c->connection : NULL;
     workload_start_phase(&c->workload, phase);
     return load_run(c->connection->client, &c->connection->loop, &c->workload, &plan, c->figures);
 }

@@ -68,7 +68,7 @@ static int preload(struct churn_client *c)
                                     .batch = BATCH,
                                     .inflight = BATCHES};
     uint64_t began_ns = uv_hrtime();
-    int error = phase_run(c->connection->client, &c->connection->loop, &plan, &figures);
+    int error = phase_run(c->connection, &plan, &figures);
     if (error == 0 && figures.failed > 0)
         error = -EIO;
     if (error == 0)
@@ -207,7 +207,7 @@ static int read_back(struct churn_client *c)
                                     .record_max = VALUE_KEY,
                                     .batch = BATCH,
                                     .inflight = BATCHES};
-    int error = phase_run(c->connection->client, &c->connection->loop, &plan, &figures);
+    int error = phase_run(c->connection, &plan, &figures);
     c->shared->clients[c->index].read_back = figures.records;
     return error;
 }

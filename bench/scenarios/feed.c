@@ -111,15 +111,14 @@ static int run_batches(struct bench *b, records_call call, double *ret_rate)
                                     .batch = BATCH,
                                     .inflight = BATCHES};
 
-    struct connection *connection = b->writer.connection;
-    int error = phase_run(connection->client, &connection->loop, &plan, &figures);
+    int error = phase_run(b->writer.connection, &plan, &figures);
     if (error != 0)
         return error;
     if (figures.failed > 0 || interrupt_requested())
         return interrupt_requested() ? -EINTR : -EIO;
 
     *ret_rate = (double)figures.records / figures.seconds;
-    return connection_flush(connection);
+    return connection_flush(b->writer.connection);
 }
 
 /* --- The consumer ----------------------------------------------------------------------------- */

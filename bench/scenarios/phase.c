@@ -167,13 +167,14 @@ static void batches_free(struct run *run)
     free(run->batches);
 }
 
-int phase_run(struct kho *client, uv_loop_t *loop, const struct phase_plan *plan,
+int phase_run(struct connection *connection, const struct phase_plan *plan,
               struct phase_figures *ret_figures)
 {
-    struct run run = {.pipeline = {.client = client,
+    struct run run = {.pipeline = {.client = connection->client,
                                    .owner = &run,
                                    .prepare = batch_prepare,
-                                   .submit = batch_submit},
+                                   .submit = batch_submit,
+                                   .pacing = {connection, plan->collection, plan->batch}},
                       .plan = plan,
                       .figures = ret_figures,
                       .terminal = isatty(STDERR_FILENO) == 1};
@@ -181,7 +182,7 @@ int phase_run(struct kho *client, uv_loop_t *loop, const struct phase_plan *plan
     int error = batches_create(&run);
     if (error == 0) {
         run.began_ns = run.shown_ns = uv_hrtime();
-        error = pipeline_run(&run.pipeline, loop);
+        error = pipeline_run(&run.pipeline, &connection->loop);
         ret_figures->seconds = (double)(uv_hrtime() - run.began_ns) / 1e9;
         if (run.terminal)
             fprintf(stderr, "\r\033[K");

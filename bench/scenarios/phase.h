@@ -42,9 +42,10 @@ void phase_numbered_key(void *unused, uint64_t number, struct kho_item *item, ch
 void phase_numbered_record(const struct values *values, uint64_t number, uint32_t revision,
                            struct kho_item *item, char **at);
 
-/* Runs `plan` on the client's loop until all calls have completed. It stops early after a signal
- * (see interrupt.h). Returns 0, -ENOMEM, or the error of a call that the library has rejected. */
-int phase_run(struct kho *client, uv_loop_t *loop, const struct phase_plan *plan,
+/* Runs `plan` until all calls have completed. It waits for the audit collector if that is behind,
+ * and stops early after a signal (see interrupt.h). Returns 0, -ENOMEM, or the error of a call that
+ * the library has rejected. */
+int phase_run(struct connection *connection, const struct phase_plan *plan,
               struct phase_figures *ret_figures);
 
 #endif

@@ -95,7 +95,7 @@ const struct phase_figures *population_measure(struct population *p, struct phas
     plan.record_max = CITIZEN_NUMBER + CITIZEN_RECORD_MAX;
     plan.batch = p->batch;
     plan.inflight = p->inflight;
-    int error = phase_run(p->connection->client, &p->connection->loop, &plan, f);
+    int error = phase_run(p->connection, &plan, f);
     f->cpu_client = (double)(clock_cpu_ns() - client_ns) / 1e9;
     struct node_stats after = nodes_read(p);
     f->cpu_nodes =

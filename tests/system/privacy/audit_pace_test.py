@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from clusters import issue
-from harness import KHO, Program, path, run
+from harness import BIN, KHO, Program, path, run
 
 RECORDS = 40000  # Their entries exceed the whole log.
 WAITING = b"waiting for the audit collector"
@@ -95,3 +95,23 @@ def test_a_service_imports_although_it_may_not_query_the_backlog(site):
     result = run(KHO, "import", "records", "-", "--format", "jsonl", "--key", "id", "--json", "--cluster", site.cluster.cluster,
                  environment=site.cluster.as_service(), stdin=lines.encode())
     assert (result.json()["stored"], result.err) == (10000, b"")
+
+
+@pytest.mark.unsanitized
+def test_the_fill_of_a_benchmark_waits_for_the_collector(site):
+    def start():
+        return Program(os.path.join(BIN, "kho-bench"), "get", "--audit", "--records", str(RECORDS), "--seconds", "1",
+                       "--warmup", "0", "--rate", "10", "--batch", "1", "--cluster", site.cluster.cluster,
+                       "--certs", os.environ["KHO_CERTS"])
+
+    site.collect()
+    job = start()
+    await_waiting(job)
+    job.process.send_signal(signal.SIGINT)
+    job.wait(expect=1)
+
+    job = start()
+    while job.running():
+        site.collect()
+    job.wait()
+    assert site.cluster.status()["a"]["stats"]["audit_refusals"] == 0
