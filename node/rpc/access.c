@@ -417,8 +417,11 @@ static uint32_t rights_on_hold(const struct conn *conn, const struct map *map,
         lists_dataset_for(conn, map, hold->dataset, KHO_PURPOSE_MIRROR, now_s))
         rights |= KHO_RIGHTS_READING;
 
-    /* An eraser must check that no hold has its keys (R14.7). */
-    if ((rights_on_dataset(conn, map, hold->dataset, conn->purpose, now_s) & KHO_RIGHT_ERASE) != 0)
+    /* An eraser must check that no hold has its keys (R14.7), also in the copies that its erasure
+     * reaches (R14.13). */
+    uint32_t on_sources = rights_on_dataset(conn, map, hold->dataset, conn->purpose, now_s) |
+                          rights_on_relatives(conn, map, hold->dataset, RELATIVES_ORIGINALS, now_s);
+    if ((on_sources & KHO_RIGHT_ERASE) != 0)
         rights |= RIGHT_FIND_HELD;
     return rights;
 }

@@ -1,14 +1,17 @@
 /* erase_holds.c: refuses a new erasure if a legal hold preserves one of its records (R14.7).
  *
- * Each shard goes through the sealed holds of the data set. It probes the keys that it is a replica
- * of, or lists the groups. A quorum had each record when its hold was sealed, and none is ever
- * deleted. One replica with a record therefore proves that it is held, and a quorum without it
- * proves the opposite. No rewrite is needed, which the right `erase` would not allow.
+ * Each shard goes through the sealed holds of the data set and of its copies. It probes the keys
+ * that it is a replica of, or lists the groups. A quorum had each record when its hold was sealed,
+ * and none is ever deleted. One replica with a record therefore proves that it is held, and a
+ * quorum without it proves the opposite. No rewrite is needed, which the right `erase` would not
+ * allow.
  *
  * A shard that fails, or that may have lost a record, does not count towards a quorum. As in a
  * read, the probes of suspect shards suffice if all replicas have responded (R3). */
 #include "client/lib/erasure/erasure_call.h"
 #include "client/lib/erasure/hold_case.h"
+
+#include <internal/base/lineage.h>
 
 #include "client/lib/base/quorum.h"
 #include "client/lib/rpc/routing.h"
@@ -23,8 +26,9 @@ struct search {
 };
 
 /* Prepares the search of the collection at `index` in the map. It has no items unless that is a
- * sealed hold of the erasure's data set. If a take-over has changed the separator, the hold has
- * other groups than its source. The keys that the source has listed are then probed instead. */
+ * sealed hold of a data set that the erasure reaches. If a take-over has changed the separator, the
+ * hold has other groups than its source. The keys that the source has listed are then probed
+ * instead. */
 static struct search search_of(const struct client *client, const struct erasure_call *call,
                                uint32_t index)
 {
@@ -33,7 +37,8 @@ static struct search search_of(const struct client *client, const struct erasure
     struct search search = {0};
     map_find_collection(&client->map, claim->scheme.collection, &source);
     map_collection(&client->map, index, &search.hold);
-    if (!map_collection_is_sealed(&search.hold) || search.hold.dataset != source.dataset)
+    if (!map_collection_is_sealed(&search.hold) ||
+        !lineage_reaches(source.dataset, search.hold.dataset))
         return search;
 
     search.scheme = map_key_scheme(&client->map, search.hold.id);

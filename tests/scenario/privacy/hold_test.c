@@ -1,5 +1,7 @@
 /* hold_test.c: nodes protect the copy of a legal hold from services, admins and maps, and libkho
  * refuses to erase what it preserves (R14.7). Many requests are hand-made, as an attacker's are. */
+#include <internal/base/lineage.h>
+
 #include "tests/scenario/cas/cas_story.h"
 #include "tests/scenario/security/access_rig.h"
 
@@ -9,6 +11,7 @@ static struct story *s;
 static uint32_t hold; /* its id */
 static struct fake_crypto tax_keys;
 static struct sim_client *tax; /* the service "tax" */
+static bool of_copy;           /* the next hold is of a copy of the collection */
 static struct raw raw;         /* its connection to node 0 */
 
 static int state_set(enum kho_collection_state state)
@@ -26,12 +29,13 @@ static int hold_create(const char *name, int separator)
     struct call_result call = {0};
     struct map_collection source = {0};
     assert_true(map_find_collection(first_map(s->cluster), RECORDS, &source));
+    uint64_t dataset = of_copy ? lineage_copy_id(source.dataset, 2) : source.dataset;
     const struct kho_collection_info settings = {.name = name,
                                                  .separator = separator,
                                                  .unaudited = 1,
                                                  .kind = KHO_COLLECTION_HOLD,
                                                  .state = KHO_COLLECTION_FILLING,
-                                                 .dataset = source.dataset};
+                                                 .dataset = dataset};
     return wait_status(s->client, &call,
                        submit_collection_create_with(&call, s->client, &settings, 0));
 }
@@ -202,6 +206,14 @@ static void an_erasure_stops_at_a_held_record(void **state)
     hold_end();
 }
 
+/* The erasure of the original reaches a restored copy, so a hold of that stops it too. */
+static void a_hold_of_a_copy_stops_the_erasure_of_its_original(void **state)
+{
+    of_copy = true;
+    an_erasure_stops_at_a_held_record(state);
+    of_copy = false;
+}
+
 /* A take-over can give the source a separator that the hold lacks. */
 static void a_hold_without_groups_stops_the_erasure_of_a_group(void **state)
 {
@@ -318,6 +330,7 @@ int main(void)
         cmocka_unit_test(no_grant_lets_a_service_write),
         cmocka_unit_test(an_admin_only_repairs_a_sealed_hold),
         cmocka_unit_test(an_erasure_stops_at_a_held_record),
+        cmocka_unit_test(a_hold_of_a_copy_stops_the_erasure_of_its_original),
         cmocka_unit_test(a_hold_without_groups_stops_the_erasure_of_a_group),
         cmocka_unit_test(a_suspect_does_not_prove_that_a_key_is_not_held),
         cmocka_unit_test(only_a_release_ends_a_hold),
