@@ -232,6 +232,17 @@ static size_t omissions_print(const struct page *page)
             page, SAY(page, "Accesses were not logged", "Hệ thống không ghi nhật ký truy cập"),
             search->unaudited[i].from_ms, search->unaudited[i].until_ms);
 
+    for (size_t i = 0; i < search->ungrouped_count; i++) {
+        uint64_t gone_ms = search->ungrouped[i].known->gone_ms;
+        count += omission_print(
+            page,
+            SAY(page,
+                "Some of the data was not stored by identifier, so accesses to it may be missing",
+                "Một phần dữ liệu không được lưu theo mã tra cứu, nên có thể thiếu các lượt truy "
+                "cập"),
+            0, gone_ms != 0 ? gone_ms : UINT64_MAX);
+    }
+
     /* The nodes log a note when auditing changes. That reveals even a change whose map the
      * collector has missed, and which is therefore not among the periods above. */
     if (search->note_count > 0)

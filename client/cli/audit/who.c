@@ -93,6 +93,21 @@ static json_t *unaudited_json(const struct search *search)
     return list;
 }
 
+static json_t *ungrouped_json(const struct search *search)
+{
+    json_t *list = abort_if_null(json_array());
+    for (size_t i = 0; i < search->ungrouped_count; i++) {
+        const struct known_collection *known = search->ungrouped[i].known;
+        json_t *until =
+            known->gone_ms != 0 ? json_integer((json_int_t)known->gone_ms) : json_null();
+        json_t *json =
+            json_pack("{s:s, s:I, s:o}", "collection", search->ungrouped[i].given_name,
+                      "collection_id", (json_int_t)known->scheme.collection, "until_ms", until);
+        json_array_append_new(list, abort_if_null(json));
+    }
+    return list;
+}
+
 static void result_print_json(const struct search *search)
 {
     json_t *list = accesses_json(search, false, SECTION_DIRECT);
@@ -102,6 +117,7 @@ static void result_print_json(const struct search *search)
         json_object_set_new(json, "maintenance", accesses_json(search, false, SECTION_MAINTENANCE));
         json_object_set_new(json, "notes", accesses_json(search, true, SECTION_DIRECT));
         json_object_set_new(json, "unaudited", unaudited_json(search));
+        json_object_set_new(json, "ungrouped", ungrouped_json(search));
     }
     coverage_json(json, &search->head, search->gaps, search->gap_count);
     print_json_result(json, true);
@@ -213,6 +229,18 @@ static void unaudited_print(const struct search *search, const struct unaudited_
                   search_given_name(search, off->collection));
 }
 
+static void ungrouped_print(const struct ungrouped *one)
+{
+    struct small_text time;
+    char until[64] = "";
+    if (one->known->gone_ms != 0)
+        snprintf(until, sizeof until, " It was deleted by %s UTC.",
+                 utc_text(one->known->gone_ms, &time));
+    print_wrapped(stdout, 0, 2, "The collection %s with the id %" PRIu32 " has %s separator.%s",
+                  one->given_name, one->known->scheme.collection,
+                  one->known->has_groups ? "another" : "no", until);
+}
+
 static void result_print(const struct search *search)
 {
     if (search->access_count == 0)
@@ -231,6 +259,11 @@ static void result_print(const struct search *search)
         unaudited_print(search, &search->unaudited[i]);
     for (size_t i = 0; i < search->note_count; i++)
         event_print(search, &search->notes[i]);
+
+    if (search->ungrouped_count > 0)
+        puts("\nAccesses are missing where the group does not exist; search for each key there:");
+    for (size_t i = 0; i < search->ungrouped_count; i++)
+        ungrouped_print(&search->ungrouped[i]);
 }
 
 /* --- The commands ----------------------------------------------------------------------------- */
@@ -382,7 +415,8 @@ const struct command command_audit_who = {
     .details =
         "Searches the archive of 'kho audit collect', and needs neither a cluster nor a "
         "certificate. COLLECTIONS has current or former names, separated by commas. Their "
-        "predecessors and legal holds are searched too. Adjacent calls of the same service, "
+        "predecessors, copies and legal holds are searched too. Adjacent calls of the same "
+        "service, "
         "purpose and actor share a line, except in JSON. There are three lists:\n"
         "Direct\tThe call has named the key or its group, or has listed only a small range.\n"
         "Bulk\tThe call has covered much of the collection, but may still be aimed at the key.\n"

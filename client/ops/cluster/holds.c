@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "client/ops/base/memory.h"
-#include "client/ops/cluster/trash.h"
+#include "client/ops/identity/identity.h"
 
 struct hold *holds_list(const struct kho_cluster_info *info, const char *case_id, size_t *ret_count)
 {
@@ -22,7 +22,7 @@ struct hold *holds_list(const struct kho_cluster_info *info, const char *case_id
             continue;
 
         const struct kho_collection_info *source =
-            dataset_find(info->collections, info->collection_count, one->dataset, false);
+            identity_current(info->collections, info->collection_count, one->dataset);
         struct hold *hold = ARRAY_PUSH(holds, count);
         snprintf(hold->case_id, sizeof hold->case_id, "%s", id);
         snprintf(hold->copy, sizeof hold->copy, "%s", one->name);

@@ -7,19 +7,6 @@
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/topology.h"
 
-const struct kho_collection_info *dataset_find(const struct kho_collection_info *collections,
-                                               size_t count, uint64_t dataset, bool or_trashed)
-{
-    for (size_t i = 0; i < count; i++) {
-        const struct kho_collection_info *one = &collections[i];
-        if (one->dataset == dataset && one->kind == KHO_COLLECTION_ORDINARY &&
-            one->state != KHO_COLLECTION_FILLING &&
-            (or_trashed || one->state != KHO_COLLECTION_TRASHED))
-            return one;
-    }
-    return NULL;
-}
-
 static int newest_first(const void *left, const void *right)
 {
     const struct kho_map_collection *a = left, *b = right;

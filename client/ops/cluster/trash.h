@@ -1,4 +1,4 @@
-/* trash.h: looks up the collections of a data set, and those that were dropped or replaced. */
+/* trash.h: looks up the collections that were dropped or replaced. */
 #ifndef KHO_CLIENT_OPS_CLUSTER_TRASH_H
 #define KHO_CLIENT_OPS_CLUSTER_TRASH_H
 
@@ -12,11 +12,6 @@ struct trash {
     struct kho_map_collection *entries; /* the most recently dropped first; free() them */
     size_t count;
 };
-
-/* Returns a data set's ordinary collection that is in use or, with `or_trashed`, in the trash.
- * Returns NULL if none of the `count` collections is one. */
-const struct kho_collection_info *dataset_find(const struct kho_collection_info *collections,
-                                               size_t count, uint64_t dataset, bool or_trashed);
 
 /* Lists the trash of the client's map. If `name` is not NULL, it lists only the entries that have
  * this name (kho.trash.ID), or that had it before they were dropped. */

@@ -10,6 +10,7 @@
 
 #include "client/ops/cluster/trash.h"
 #include "client/ops/erasure/ledger.h"
+#include "client/ops/transfer/csv_layout.h"
 
 enum { COLLECTIONS_MAX = 1024 };
 /* The indexes of `datasets`: the collection's data set, and that of its new name or else 0. */
@@ -182,6 +183,8 @@ int rename_run(struct connection *connection, const struct rename *rename, struc
                         "the copy needs its own ledger of erasures, but the cluster already has "
                         "1,024 collections; first delete one with 'kho trash empty ENTRY'");
 
+    /* The calls below may replace the map, and with it `from`. */
+    const uint32_t id = from->id, replaced_id = connection_collection_id(connection, rename->to);
     struct ledger ledger = {.count = 0};
     int rc = check_erasures(&ledger, connection, datasets, rename, error);
 
@@ -193,6 +196,8 @@ int rename_run(struct connection *connection, const struct rename *rename, struc
         rc = switch_name(connection, rename, error);
     if (rc == 0)
         finish_switch(&ledger, connection, datasets, rename);
+    if (rc == 0 && replaced_id != 0)
+        csv_layout_inherit(connection, replaced_id, id, rename->observer);
 
     ledger_fini(&ledger);
     return rc;

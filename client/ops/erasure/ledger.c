@@ -18,8 +18,9 @@
 
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"
-#include "client/ops/cluster/trash.h"
+#include "client/ops/cluster/topology.h"
 #include "client/ops/erasure/receipt_call.h"
+#include "client/ops/identity/identity.h"
 #include "client/ops/policy/document.h"
 
 enum { BATCH_RECORDS = 1024 };
@@ -246,38 +247,10 @@ const struct kho_collection_info *ledger_find(const struct connection *connectio
     return find(connection, dataset, true, index);
 }
 
-/* Returns the data set of a dropped collection, or 0 if it is a copy, whose name starts afresh. */
-static uint64_t unless_copy(const struct kho_cluster_info *info, uint64_t dataset)
-{
-    for (size_t i = 0; i < info->collection_count; i++)
-        if (lineage_is_copy(dataset, info->collections[i].dataset))
-            return 0;
-    return dataset;
-}
-
 uint64_t ledger_dataset_of(const struct connection *connection, const char *name)
 {
-    const struct kho_collection_info *found = connection_collection(connection, name);
-    struct kho_cluster_info info = {0};
-    struct kho_map_collection dropped;
-    if (found != NULL)
-        return found->dataset;
-
-    /* A dropped collection passes its data set on with its name, unless another one continues it,
-     * or it is a copy whose original's data set is still in the map. */
-    kho_cluster(connection->client, &info);
-    if (trash_find(connection, name, &dropped) &&
-        dataset_find(info.collections, info.collection_count, dropped.dataset, false) == NULL)
-        return unless_copy(&info, dropped.dataset);
-
-    /* Once a collection has left the trash, only its ledger has the name. */
-    for (size_t i = info.collection_count; i-- > 0;) {
-        found = &info.collections[i];
-        if (ledger_is_orphan_of(found->name, name) &&
-            dataset_find(info.collections, info.collection_count, found->dataset, true) == NULL)
-            return unless_copy(&info, found->dataset);
-    }
-    return 0;
+    struct kho_map map;
+    return topology_map(connection->client, &map) ? identity_dataset_of(&map, name) : 0;
 }
 
 int ledger_check_name(const struct connection *connection, uint64_t dataset, const char *name,

@@ -86,7 +86,7 @@ size_t ledger_count_beyond(const struct ledger *ledger, const struct ledger *oth
  * kho_cluster(). */
 const struct kho_collection_info *ledger_find(const struct connection *connection, uint64_t dataset,
                                               size_t index);
-/* Returns the data set that has the name, or that a collection would continue under it, or 0. */
+/* Returns identity_dataset_of() for the client's map, or 0 if it has none. */
 uint64_t ledger_dataset_of(const struct connection *connection, const char *name);
 /* Checks whether a copy of the data set's records would stay within reach of its erasures under
  * this name. Returns 0 if so. Otherwise the name has an unrelated data set, which the copy would

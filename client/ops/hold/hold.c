@@ -20,6 +20,7 @@
 #include "client/ops/copy/copy.h"
 #include "client/ops/copy/pages.h"
 #include "client/ops/repair/room.h"
+#include "client/ops/transfer/csv_layout.h"
 
 enum { BATCH_KEYS = 256, BATCH_BYTES = 8 << 20, GROUP_PAGE = 1024 };
 
@@ -408,6 +409,11 @@ int hold_add(struct remote *remote, const struct hold_options *options,
         rc = create_copy(&adding, prefix);
     if (rc == 0)
         rc = fill_and_seal(&adding);
+
+    if (rc == 0)
+        csv_layout_inherit(connection, adding.source.id,
+                           connection_collection_id(connection, adding.result.copy),
+                           options->observer);
 
     /* The new hold replaces the incomplete copies of earlier attempts. Only those with this
      * cluster's prefix are deleted, because a restore or a mirror may be filling the others. */

@@ -316,32 +316,32 @@ static void want_auditors(struct promotion *promotion, const struct kho_policy *
     }
 }
 
-/* Adds the grants on kho.health, with which the jobs report. */
-static void want_reports(struct promotion *promotion, const struct kho_policy *target,
-                         const struct kho_policy *source)
+/* Adds the grants on a reserved collection, such as those with which the jobs report. */
+static void want_reserved(struct promotion *promotion, const struct kho_policy *target,
+                          const struct kho_policy *source, const char *name)
 {
-    const struct kho_collection_info *health = policy_collection(target, HEALTH_COLLECTION);
+    const struct kho_collection_info *reserved = policy_collection(target, name);
     struct kho_policy *wanted = &promotion->wanted;
-    if (health == NULL || promotion->options->without_rules)
+    if (reserved == NULL || promotion->options->without_rules)
         return;
 
-    policy_add_collection(wanted, health);
-    want_grants(promotion, target, HEALTH_COLLECTION, source, HEALTH_COLLECTION);
+    policy_add_collection(wanted, reserved);
+    want_grants(promotion, target, name, source, name);
 
     /* If the source's grants give a job of the target less than it has, it keeps its grant only
      * with `keeps_own`. */
     for (size_t i = 0; i < target->grant_count; i++) {
         const struct kho_grant *own = &target->grants[i].grant;
-        struct kho_grant *common = policy_grant(wanted, HEALTH_COLLECTION, own);
-        if (own->collection != health->id || !policy_grant_narrows(own, common))
+        struct kho_grant *common = policy_grant(wanted, name, own);
+        if (own->collection != reserved->id || !policy_grant_narrows(own, common))
             continue;
         if (!promotion->keeps_own) {
-            warn_of_grant(promotion, REMOVED, HEALTH_COLLECTION, own);
+            warn_of_grant(promotion, REMOVED, name, own);
         } else if (common != NULL) {
             *common = *own;
         } else {
             *ARRAY_PUSH(wanted->grants, wanted->grant_count) = target->grants[i];
-            warn_of_grant(promotion, KEPT, HEALTH_COLLECTION, own);
+            warn_of_grant(promotion, KEPT, name, own);
         }
     }
 }
@@ -411,7 +411,8 @@ int promotion_init(struct promotion *promotion, struct remote *remote,
     if (rc == 0) {
         want_cluster_wide(promotion, &target, &source);
         want_auditors(promotion, &target, &source);
-        want_reports(promotion, &target, &source);
+        want_reserved(promotion, &target, &source, HEALTH_COLLECTION);
+        want_reserved(promotion, &target, &source, LAYOUT_COLLECTION);
         adapt_grants(promotion);
 
         /* libuv caches the time while its loop is idle, and new timers would count from that. */

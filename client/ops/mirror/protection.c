@@ -14,6 +14,7 @@
 #include "client/ops/cluster/collection.h"
 #include "client/ops/cluster/trash.h"
 #include "client/ops/copy/copy.h"
+#include "client/ops/identity/identity.h"
 #include "client/ops/mirror/first_copy.h"
 #include "client/ops/policy/plan.h"
 #include "client/ops/policy/policy.h"
@@ -64,18 +65,14 @@ static const struct kho_grant *find_grant(const struct side *side,
 {
     const struct kho_collection_info *model = find_model(&side->policy, of);
     struct kho_map map;
-    struct kho_map_collection one, latest = {.trashed_s = 1}; /* outside the trash, it is 0 */
+    struct kho_map_collection dropped;
     if (model != NULL || of->kind == KHO_COLLECTION_HOLD ||
         kho_map_decode(side->map, side->map_len, &map) != 0)
         return model != NULL ? policy_grant(&side->policy, model->name, grant) : NULL;
 
-    for (uint32_t i = 0; i < map.collection_count; i++) {
-        kho_map_collection(&map, i, &one);
-        if (lineage_same_line(one.dataset, of->dataset) && one.kind == of->kind &&
-            one.trashed_s >= latest.trashed_s)
-            latest = one;
-    }
-    return policy_grant(&side->policy, latest.name, grant);
+    return identity_last_dropped(&map, of->dataset, &dropped)
+               ? policy_grant(&side->policy, dropped.name, grant)
+               : NULL;
 }
 
 /* Matches the settings and the withdrawals of the complete copy, or of a hold. In a take-over and

@@ -20,7 +20,9 @@
 
 #include "client/ops/cluster/collection.h"
 #include "client/ops/copy/copy.h"
+#include "client/ops/identity/identity.h"
 #include "client/ops/mirror/first_copy.h"
+#include "client/ops/mirror/layout.h"
 #include "client/ops/mirror/protection.h"
 
 /* The intervals at which the ledgers are read and applied. Applying them may list all keys. */
@@ -97,6 +99,16 @@ static int check_rights(struct track *track, const struct view *view)
                         "'kho restore --distrust-erasures-after' in the source too");
     if (view->owned || (view->current == NULL && view->named == NULL))
         return 0;
+
+    /* Not even a take-over may merge two data sets that the source keeps apart. */
+    const struct kho_collection_info *renamed =
+        view->current == NULL ? policy_current(&track->mirror->source.policy, view->named->dataset)
+                              : NULL;
+    if (renamed != NULL && renamed != view->source)
+        return ops_fail(track->mirror->error, KHO_ECOLLECTIONEXISTS,
+                        "the target's collection with this name is the one that the source has "
+                        "renamed to %s; mirror that too, or rename it in the target",
+                        renamed->name);
 
     /* The collection is not this mirror's copy. Only a take-over may replace it, and only from a
      * source that is in service. */
@@ -191,6 +203,48 @@ static int match_trash(struct track *track)
     return 0;
 }
 
+/* Returns a name that no collection of the source has. */
+static const char *aside_name(const struct track *track, char ret_name[COLLECTION_NAME_SIZE])
+{
+    snprintf(ret_name, COLLECTION_NAME_SIZE, "renamed-%016llx",
+             (unsigned long long)track->claim.dataset);
+    return ret_name;
+}
+
+/* Chooses the name under which the copy goes to the trash. The next collection with that name will
+ * continue its data set, and get its erasures. So a rename that the mirror has missed before the
+ * drop must be repeated first. */
+static void name_for_trash(const struct track *track, const char *present,
+                           char ret_name[COLLECTION_NAME_SIZE])
+{
+    const struct side *source = &track->mirror->source;
+    const uint64_t dataset = track->claim.dataset;
+    struct kho_map map;
+    struct kho_map_collection dropped;
+    snprintf(ret_name, COLLECTION_NAME_SIZE, "%s", present);
+    if (kho_map_decode(source->map, source->map_len, &map) != 0)
+        return;
+
+    if (identity_last_dropped(&map, dataset, &dropped)) {
+        bool is_free =
+            strcmp(dropped.former_name, present) == 0 ||
+            policy_collection(&track->mirror->target.policy, dropped.former_name) == NULL;
+        if (is_free)
+            snprintf(ret_name, COLLECTION_NAME_SIZE, "%s", dropped.former_name);
+        else
+            aside_name(track, ret_name);
+        return;
+    }
+
+    /* Once the collection has left the source's trash, only a ledger shows whether it had this
+     * name at the end. */
+    const struct kho_collection_info *member = policy_member(&source->policy, dataset);
+    if (member != NULL && lineage_is_root(dataset) &&
+        ledger_find(source->remote.connection, member->dataset, 0) != NULL &&
+        identity_dataset_of(&map, present) != member->dataset)
+        aside_name(track, ret_name);
+}
+
 /* Repeats a drop in the source. */
 static int match_drop(struct track *track, const struct view *view)
 {
@@ -209,6 +263,11 @@ static int match_drop(struct track *track, const struct view *view)
     if (view->current == NULL)
         return match_trash(track);
 
+    char name[COLLECTION_NAME_SIZE];
+    name_for_trash(track, view->current->name, name);
+    if (view->source == NULL && strcmp(name, view->current->name) != 0)
+        return rename_to(mirror, view->current->name, name, false);
+
     int rc = session_changed(
         mirror, collection_drop(session_target(mirror), view->current->name, false, NULL));
     if (rc == SESSION_AGAIN)
@@ -224,7 +283,7 @@ static int match_name(struct track *track, const struct view *view)
         return rename_to(track->mirror, view->current->name, track->name, false);
 
     /* If two copies have swapped their names, one must step aside first. */
-    snprintf(aside, sizeof aside, "renamed-%016llx", (unsigned long long)track->claim.dataset);
+    aside_name(track, aside);
     if (view->named->state == KHO_COLLECTION_MIRRORED && strcmp(view->current->name, aside) != 0)
         return rename_to(track->mirror, view->current->name, aside, false);
     return ops_fail(track->mirror->error, KHO_ECOLLECTIONEXISTS,
@@ -481,9 +540,13 @@ static int follow(struct track *track)
     if (track->claim.state.staging_id != 0) {
         track->staging_full = true;
         track->maps_serial = 0;
+        track->layout_due_s = 0;
         return 0;
     }
-    return erase(track, track->records.to);
+
+    rc = erase(track, track->records.to);
+    int copied = rc > 0 ? layout_copy(track) : 0;
+    return copied != 0 ? copied : rc;
 }
 
 /* Copies the ledgers of a collection that the source has dropped, and repeats the erasures in the

@@ -8,7 +8,7 @@
 #include <internal/proto/map_grants.h>
 
 #include "client/ops/base/memory.h"
-#include "client/ops/cluster/trash.h"
+#include "client/ops/identity/identity.h"
 
 int policy_from_map(const void *bytes, size_t len, struct kho_policy *ret_policy)
 {
@@ -98,7 +98,7 @@ const struct kho_collection_info *policy_current(const struct kho_policy *policy
     const struct kho_collection_info *member = policy_member(policy, dataset);
     if (member == NULL)
         return NULL;
-    return dataset_find(policy->collections, policy->collection_count, member->dataset, false);
+    return identity_current(policy->collections, policy->collection_count, member->dataset);
 }
 
 const struct kho_collection_info *policy_trashed(const struct kho_policy *policy, uint64_t dataset)

@@ -22,7 +22,7 @@
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"
 
-enum { VERSION = 2, FIXED_LEN = 12, KEY_MAX = 16 };
+enum { VERSION = 2, FIXED_LEN = 12 };
 enum { NO_QUOTES = 1, ALLOW_RAGGED = 2, SEP_LINE = 4, MIXED = 8, TRIM_KEY = 16 };
 
 struct layout_call {
@@ -87,15 +87,21 @@ static void result_cb(struct kho *client, const struct kho_result *results, size
     waited_status_cb(client, status, &call->waited);
 }
 
+struct kho_item csv_layout_item(uint32_t collection_id, char ret_key[CSV_LAYOUT_KEY_SIZE])
+{
+    int key_len = snprintf(ret_key, CSV_LAYOUT_KEY_SIZE, "csv/%u", collection_id);
+    return (struct kho_item){.key = ret_key, .key_len = (size_t)key_len};
+}
+
 /* Puts `value` as the layout of a collection or, if `value` is NULL, gets that layout. */
-static int call_and_wait(struct connection *connection, const char *collection,
+static int call_and_wait(struct connection *connection, uint32_t collection_id,
                          const uint8_t *value, size_t value_len, struct csv_layout *ret_layout)
 {
-    char key[KEY_MAX];
-    int key_len =
-        snprintf(key, sizeof key, "csv/%u", connection_collection_id(connection, collection));
-    struct kho_item item = {
-        .key = key, .key_len = (size_t)key_len, .value = value, .value_len = value_len};
+    char key[CSV_LAYOUT_KEY_SIZE];
+    struct kho_item item = csv_layout_item(collection_id, key);
+    item.value = value;
+    item.value_len = value_len;
+
     struct layout_call call = {.layout = ret_layout};
     int rc = (value != NULL ? kho_put : kho_get)(connection->client, LAYOUT_COLLECTION, &item, 1,
                                                  connection->deadline_ms, result_cb, &call, NULL);
@@ -108,7 +114,8 @@ int csv_layout_load(struct connection *connection, const char *collection,
     *ret_layout = (struct csv_layout){0};
     if (connection_collection_id(connection, LAYOUT_COLLECTION) == 0)
         return 0;
-    int rc = call_and_wait(connection, collection, NULL, 0, ret_layout);
+    int rc = call_and_wait(connection, connection_collection_id(connection, collection), NULL, 0,
+                           ret_layout);
     if (rc == 0 || rc == KHO_ENOTFOUND)
         return 0;
     return ops_fail(error, rc,
@@ -129,7 +136,7 @@ static const char *denial_remedy(const struct connection *connection)
 }
 
 /* Writes the layout of a collection to the cluster. Returns 0 or a negative error code. */
-static int store(struct connection *connection, const char *collection,
+static int store(struct connection *connection, uint32_t collection_id,
                  const struct csv_layout *layout)
 {
     int rc = connection_collection_id(connection, LAYOUT_COLLECTION) != 0
@@ -138,7 +145,7 @@ static int store(struct connection *connection, const char *collection,
     size_t len;
     uint8_t *value = encode(layout, &len);
     if (rc == 0)
-        rc = call_and_wait(connection, collection, value, len, NULL);
+        rc = call_and_wait(connection, collection_id, value, len, NULL);
     free(value);
     return rc;
 }
@@ -177,7 +184,7 @@ void csv_layout_save(struct connection *connection, const char *collection,
     }
 
     if (rc == 0)
-        rc = store(connection, collection, &merged);
+        rc = store(connection, connection_collection_id(connection, collection), &merged);
     if (rc != 0)
         ops_warn(
             observer,
@@ -186,4 +193,23 @@ void csv_layout_save(struct connection *connection, const char *collection,
             ": %s; run the import again later, or export with --columns",
             collection, rc == KHO_EDENIED ? denial_remedy(connection) : kho_strerror(rc));
     free(old.header);
+}
+
+void csv_layout_inherit(struct connection *connection, uint32_t from_id, uint32_t to_id,
+                        const struct ops_observer *observer)
+{
+    struct csv_layout layout = {0};
+    if (connection_collection_id(connection, LAYOUT_COLLECTION) == 0)
+        return;
+
+    int rc = call_and_wait(connection, to_id, NULL, 0, &layout);
+    if (rc == KHO_ENOTFOUND && (rc = call_and_wait(connection, from_id, NULL, 0, &layout)) == 0)
+        rc = store(connection, to_id, &layout);
+    free(layout.header);
+
+    if (rc != 0 && rc != KHO_ENOTFOUND)
+        ops_warn(observer,
+                 "warning: a CSV header in the collection " LAYOUT_COLLECTION
+                 " could not be passed on: %s; a CSV export may need --columns",
+                 kho_strerror(rc));
 }

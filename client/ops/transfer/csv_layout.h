@@ -4,7 +4,8 @@
  * This information is the collection's layout. It is not stored in the collection itself, where
  * applications would mistake it for one of their records. It is a record in the collection
  * "kho.imports", which the first such import creates. Its key is the collection's id, which
- * survives a rename and is never reused. */
+ * survives a rename and is never reused. Whoever fills a collection with the records of another, or
+ * lets it take over a name, therefore passes the layout on. No backup has it. */
 #ifndef KHO_CLIENT_OPS_TRANSFER_CSV_LAYOUT_H
 #define KHO_CLIENT_OPS_TRANSFER_CSV_LAYOUT_H
 
@@ -30,5 +31,14 @@ int csv_layout_load(struct connection *connection, const char *collection,
  * the same. A failure is only a warning, because the records are stored regardless. */
 void csv_layout_save(struct connection *connection, const char *collection,
                      const struct csv_layout *layout, const struct ops_observer *observer);
+
+/* Gives the collection `to_id` the layout of `from_id`, unless it has its own. The latter need no
+ * longer exist. A failure is only a warning, because an export says that the header is unknown. */
+void csv_layout_inherit(struct connection *connection, uint32_t from_id, uint32_t to_id,
+                        const struct ops_observer *observer);
+
+enum { CSV_LAYOUT_KEY_SIZE = 16 };
+/* Returns the item of a collection's layout in LAYOUT_COLLECTION. It points to `ret_key`. */
+struct kho_item csv_layout_item(uint32_t collection_id, char ret_key[CSV_LAYOUT_KEY_SIZE]);
 
 #endif

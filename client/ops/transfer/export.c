@@ -17,6 +17,7 @@
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/lanes.h"
+#include "client/ops/cluster/topology.h"
 #include "client/ops/format/format_json_text.h"
 
 enum { FILE_BUFFER = 256 << 10 /* holds a typical page of records */ };
@@ -484,6 +485,20 @@ static int parse_header(struct exporting *ex, const char *key_field, struct ops_
     return rc;
 }
 
+/* Returns true if the collection's records may come from another one, whose header it lacks. */
+static bool has_inherited(struct connection *connection, const char *collection)
+{
+    struct kho_map map;
+    bool has_map = topology_map(connection->client, &map);
+    for (uint32_t i = 0; has_map && i < map.collection_count; i++) {
+        struct kho_map_collection one;
+        kho_map_collection(&map, i, &one);
+        if (strcmp(one.name, collection) == 0)
+            return one.inherited;
+    }
+    return false;
+}
+
 /* Determines the CSV layout (delimiter, header and key column) to export. It starts from the layout
  * that an import has stored for the collection, and applies the export's options. It also fills in
  * `validator`, the options of the parser that checks each exported row. */
@@ -498,6 +513,15 @@ static int prepare_csv(struct exporting *ex, struct splitter_options *validator,
     /* If the options determine the header, the export can do without the stored layout. */
     if (rc != 0 && header == NULL && !ex->options->no_header)
         return rc;
+
+    if (layout->dialect.delimiter == 0 && header == NULL && !ex->options->no_header &&
+        has_inherited(ex->connection, collection))
+        ops_warn(
+            ex->options->observer,
+            "warning: the records of %s come from a restore, a mirror or a take-over, and this "
+            "cluster has no CSV header for them, so the columns are only numbered; name them "
+            "with --columns ROW",
+            collection);
 
     if (wanted == 0 && ex->format == &format_tsv)
         wanted = '\t';

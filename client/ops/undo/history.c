@@ -50,9 +50,8 @@ static struct key_state state_of(const struct kho_result *record)
 static const struct point *own_point(const struct history *history, size_t index)
 {
     const struct point *point = &history->inventory->points[index].header;
-    bool own = point->collection_id == history->settings.id &&
-               memcmp(point->cluster, history->remote->cluster, sizeof point->cluster) == 0;
-    return own ? point : NULL;
+    const struct identity own = identity_of(history->remote->cluster, history->settings.id);
+    return identity_equal(point_identity(point), own) ? point : NULL;
 }
 
 /* Works like own_point(), for the points after the base. */
@@ -94,7 +93,7 @@ static int base_find(struct history *history, struct ops_error *error)
 
     if (last != NULL) {
         /* If one of the next points is missing or unreadable, the base may have outdated states. */
-        int rc = catalog_chain_at(catalog, last->collection, history->options->since_ms,
+        int rc = catalog_chain_at(catalog, last, history->options->since_ms,
                                   &(struct point_chain){0}, error);
         return rc != 0 ? rc : catalog_chain(catalog, last, &history->base, error);
     }
@@ -645,6 +644,47 @@ int history_next_part(struct history *history, struct ops_error *error)
     return rc == 0 ? 1 : rc;
 }
 
+static bool is_named(const struct undo_options *options, const char *name)
+{
+    for (const char *const *one = options->names; *one != NULL; one++)
+        if (strcmp(*one, name) == 0)
+            return true;
+    return false;
+}
+
+/* Fails if another collection may have had the name in the period, and the undo would leave that
+ * out. The services have then written to it, and not to the one that has the name now. */
+static int name_check(const struct history *history, struct ops_error *error)
+{
+    const struct undo_options *options = history->options;
+    const struct inventory *inventory = history->inventory;
+    const char *name = history->settings.name;
+    struct sighting base = inventory_sighting(inventory, history->base.last);
+
+    /* The question is whether the collection already had its present name at the start. */
+    bool had_name = strcmp(base.name, name) == 0;
+    snprintf(base.name, sizeof base.name, "%s", name);
+    if (!had_name)
+        base.from_ms = base.until_ms = 0;
+
+    const struct sighting *rival =
+        timeline_rival(&inventory->timeline, &base, TIMELINE_NAME, options->since_ms);
+    const struct sighting *renamed =
+        rival != NULL ? timeline_displaced(&inventory->timeline, rival->dataset, name) : NULL;
+    if (renamed == NULL || renamed->state != KHO_COLLECTION_LIVE ||
+        is_named(options, renamed->name))
+        return 0;
+
+    ops_fail(error, OPS_EUSAGE,
+             "nothing was undone, because in the period the name %s may have belonged to the "
+             "collection that is now called %s",
+             name, renamed->name);
+    ops_detail(error, "to undo the writes to both collections, name both");
+    ops_detail(error, "to undo only those to the present %s, give a --since after it got that name",
+               name);
+    return OPS_EUSAGE;
+}
+
 int history_init(struct history *history, const char *name, struct ops_error *error)
 {
     const struct undo_options *options = history->options;
@@ -675,6 +715,8 @@ int history_init(struct history *history, const char *name, struct ops_error *er
     history->part_width = HASHES;
     history->bucket_count = options->memory_max / BYTES_PER_BUCKET + 1;
     rc = base_find(history, error);
+    if (rc == 0)
+        rc = name_check(history, error);
     history->lead_ms = lead_find(history);
 
     /* The archive is read from the base's cursor, and not from the period's start, because a write

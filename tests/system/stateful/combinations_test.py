@@ -190,6 +190,9 @@ def test_a_restore_by_time_saves_the_writes_since_the_last_point(clusters, autho
 REGRESSIONS = {
     "a hold whose release a failover has lost stays in both sites":
         "hold case people 2; mirror; release case; promote; mirror; promote; mirror; promote",
+    "a restore by time does not bring back what a take-over has discarded":
+        "back_up; write registry people 1/a; back_up; take_over people 1; write registry people 1/b; back_up;"
+        "take_over people t6; restore_keys people t6 1; lose; restore_cluster t6; restore_cluster t7",
     "an open client lists and scans a restored collection": "back_up; lose; restore_cluster",
     "a repeated restore ignores no change of its time":
         "back_up; write registry orders 1/a; back_up; restore_cluster t2; lose; restore_cluster t2; restore_cluster t2; restore_cluster",

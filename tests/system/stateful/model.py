@@ -72,6 +72,7 @@ class Collection:
     site: int = None
     saved_at: int = None
     changes: dict = None
+    turn: int = None  # for a backup point, how many times its name had got another collection
 
     def states(self):
         return {key: State(record.written, record) for key, record in self.records.items()}
@@ -209,6 +210,8 @@ class Backups:
 def saving_first(restore):
     """Lets a restore take the points that it needs. That saves only its own collection, so a backup follows it."""
     def step(model, name, point, *arguments):
+        if model.is_unsaved(name, point):
+            return USAGE
         count = model.points_taken(name, point, restore.__name__ == "take_over")
         if count == 0:
             return restore(model, name, point, *arguments)
@@ -231,6 +234,14 @@ class Model:
         for name in NAMES:
             records = {key: Record("first", 0) for key in KEYS}
             self.main.collections[name] = Collection(name, records, dict(SETTINGS), dict(GRANTS))
+        self.turns = {name: [] for name in NAMES}  # the step and the identity of each collection that has served it
+        self._note_turns()
+
+    def _note_turns(self):
+        for name, collection in self.main.collections.items():
+            identity = self.main.identity, collection.identity
+            if not self.turns[name] or self.turns[name][-1][1] != identity:
+                self.turns[name].append((self.now, identity))
 
     def take(self, step):
         self.now += 1
@@ -240,6 +251,7 @@ class Model:
             if site.down or any(one.settings["audit"] == "off" for one in site.collections.values()):
                 site.unlogged = self.now
         outcome = getattr(self, step[0])(*step[1:])
+        self._note_turns()
         writer = step[1] if step[0] in ("write", "delete", "erase") else ADMIN
         for one, records in before if step[0] != "undo" else ():
             one.log += [(key, State(self.now, one.records.get(key), writer)) for key in KEYS
@@ -356,23 +368,48 @@ class Model:
 
     def _add_point(self, name):
         points, point = self.backups.points.setdefault(name, []), deepcopy(self.main.collections[name])
-        point.site, point.saved_at = self.main.identity, self.now
+        self._note_turns()
+        point.site, point.saved_at, point.turn = self.main.identity, self.now, len(self.turns[name])
         is_incremental = points and (points[-1].site, points[-1].identity) == (point.site, point.identity)
         point.changes = dict(point.log[len(points[-1].log):]) if is_incremental else point.states()
         points.append(point)
         self.backups.writers[name] = self.main.identity
 
+    def _turns_around(self, name, time):
+        """Returns the turns of the name at the last point before a time, at that time, and at the next point or now."""
+        points, turns = self.backups.points[name], self.turns[name]
+        base, *later = points[sum(one.saved_at < time for one in points) - 1:]
+        return base.turn, sum(step < time for step, _ in turns), later[0].turn if later else len(turns)
+
+    def is_unsaved(self, name, point):
+        """Tells whether the collection that the services used at a time has not been saved between getting its name
+        and that time. An earlier point has the records of another collection, so the restore must be refused."""
+        if point[0] != "t":
+            return False
+        saved, then, _ = self._turns_around(name, int(point[1:]))
+        return saved != then
+
+    def is_evident(self, name, time):
+        """Tells whether the backups and the cluster show which collection had the name at a time. Otherwise a
+        restore may be refused although it could be right, or may lack any trace of a collection."""
+        saved, then, after = self._turns_around(name, time)
+        has_trace = name in self.main.collections or self.backups.points[name][-1].saved_at >= time
+        return saved == after or (saved + 1 == then == after and has_trace)
+
     def _saved(self, name, point):
-        """Returns the collection at a point, at the latest one, or with the last saved states before a time."""
+        """Returns the collection at a point, at the latest one, or with the last saved states before a time. Those
+        are of the collection that the services used then, from all of its points since it got the name."""
         points = self.backups.points[name]
         if point[0] != "t":
             return points[-1 if point == "latest" else int(point) - 1]
+
         time = int(point[1:])
-        base, *later = points[sum(one.saved_at < time for one in points) - 1:]
+        own = [one for one in points if one.turn == self._turns_around(name, time)[1]]
+        base = [one for one in own if one.saved_at < time][-1]
         states = base.states()
-        if later and (later[0].site, later[0].identity) == (base.site, base.identity):
-            base = later[0]
-            states |= {key: state for key, state in base.changes.items() if state.step < time}
+        for later in own:
+            if later.saved_at >= time:
+                states |= {key: state for key, state in later.changes.items() if state.step < time}
         return dataclasses.replace(base, records={key: state.record for key, state in states.items() if state.record})
 
     def back_up(self):
@@ -439,12 +476,16 @@ class Model:
 
     def restore(self, name, point):
         """Restores a collection that the cluster lacks."""
+        if self.is_unsaved(name, point):
+            return USAGE
         self._restore(name, point)
         return self.main.withdrawal() if self._adopt_revocations() else 0
 
     def points_taken(self, name, point, takes_over):
         """A restore by time that replaces records takes a point if the last is too old, and one before a take-over."""
         last = self.backups.points[name][-1]
+        if self.is_unsaved(name, point):
+            return 0
         if point[0] != "t" or (last.site, last.identity) != (self.main.identity, self.main.collections[name].identity):
             return 0
         return (last.saved_at < int(point[1:])) + takes_over
@@ -487,7 +528,11 @@ class Model:
         return self.main.withdrawal() if withdraws else 0
 
     def restore_cluster(self, time="latest"):
-        if any(name in policy.collections and not self.main.has_had(name) for name, policy in self.backups.policies.items()):
+        lacking = [name for name, policy in self.backups.policies.items()
+                   if name in policy.collections and not self.main.has_had(name)]
+        if any(self.is_unsaved(name, time) for name in lacking):
+            return USAGE
+        if lacking:
             self.main.restored_to = time
         elif time != self.main.restored_to:
             return USAGE

@@ -35,7 +35,8 @@ def times(model, name):
     points = model.backups.points[name]
     steps = {state.step + after for point in points for _, state in point.log for after in (0, 1)} | {model.now + 1}
     # The model does not know the tombstones of erasures, which matter once their entries are distrusted.
-    return ["t%d" % step for step in sorted(steps) if step > max(points[0].saved_at, model.distrusted_at)][-4:]
+    return ["t%d" % step for step in sorted(steps)
+            if step > max(points[0].saved_at, model.distrusted_at) and model.is_evident(name, step)][-4:]
 
 
 def undos(model):

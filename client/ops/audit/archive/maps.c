@@ -17,14 +17,27 @@ bool maps_have_key(const struct maps *maps, const struct kho_id *incarnation,
     return false;
 }
 
+/* Returns true if the collection's latest entry has its present name and data set. */
 static bool maps_have_collection(const struct maps *maps, const struct map_collection *collection)
 {
-    for (size_t i = 0; i < maps->collection_count; i++)
-        if (maps->collections[i].scheme.collection == collection->id &&
-            maps->collections[i].dataset == collection->dataset &&
-            strcmp(maps->collections[i].name, collection->name) == 0)
-            return true;
+    for (size_t i = maps->collection_count; i-- > 0;)
+        if (maps->collections[i].scheme.collection == collection->id)
+            return maps->collections[i].dataset == collection->dataset &&
+                   strcmp(maps->collections[i].name, collection->name) == 0;
     return false;
+}
+
+/* Notes the collections that have left the map. That alone is no reason to archive it. */
+static void departures_add(struct maps *maps, const struct map *map)
+{
+    for (size_t i = 0; i < maps->collection_count; i++) {
+        struct known_collection *known = &maps->collections[i];
+        if (known->gone_ms != 0 || map->epoch <= known->epoch ||
+            map_collection_by_id(map, known->scheme.collection) >= 0)
+            continue;
+
+        known->gone_ms = kho_max(kho_min(map->changed_ms, ARCHIVE_TIME_MAX_MS), 1);
+    }
 }
 
 static bool maps_have_id(const struct maps *maps, uint32_t id)
@@ -96,13 +109,17 @@ bool maps_add(struct maps *maps, const struct map *map)
         memcpy(known->name, collection.name, sizeof known->name);
         known->scheme = map_key_scheme(map, collection.id);
         known->dataset = collection.dataset;
+        known->epoch = map->epoch;
         known->kind = collection.kind;
+        known->state = collection.state;
         known->objects = collection.objects;
 
         /* Objects need a separator for their chunks' keys even without groups, and then use 0. */
         known->has_groups = collection.separator != KHO_NO_SEPARATOR &&
                             !(collection.objects && collection.separator == 0);
     }
+
+    departures_add(maps, map);
     return changed || maps->key_count + maps->collection_count > before;
 }
 

@@ -22,13 +22,15 @@ struct maps {
         struct kho_id incarnation, key_id;
     } * keys;
     size_t key_count;
-    /* A collection appears once for each name and data set that it has had, oldest first. */
+    /* A collection appears again whenever its name or its data set has changed, oldest first. */
     struct known_collection {
         char name[KHO_NAME_MAX + 1];
         struct key_scheme scheme;
         uint64_t dataset;
-        uint8_t kind;    /* enum kho_collection_kind */
-        bool has_groups; /* false also for objects with the default separator */
+        uint64_t epoch;      /* of the first map that showed it like this */
+        uint64_t gone_ms;    /* the time of the first map that no longer had it, or 0 */
+        uint8_t kind, state; /* in the map of `epoch`, as in struct kho_collection_info */
+        bool has_groups;     /* false also for objects with the default separator */
         bool objects;
     } * collections;
     size_t collection_count;

@@ -66,7 +66,22 @@ int search_open(struct search *search, const char *dir)
     int status = archive_read_head(dir, NULL, &search->head, NULL);
     if (status == 0 && archive_head_is_outdated(dir, &search->head, NULL) != 0)
         search->damaged_volumes++;
-    return status == 0 ? archive_read_maps(dir, &search->head, NULL, &search->maps) : status;
+    if (status == 0)
+        status = archive_read_maps(dir, &search->head, NULL, &search->maps);
+
+    /* An archive has one cluster, so the epochs order its sightings, and they need no times. */
+    for (size_t i = 0; i < search->maps.collection_count; i++) {
+        const struct known_collection *known = &search->maps.collections[i];
+        struct sighting sighting = {
+            .collection = identity_of(search->head.cluster.bytes, known->scheme.collection),
+            .kind = known->kind,
+            .state = known->state,
+            .dataset = known->dataset,
+            .epoch = known->epoch};
+        memcpy(sighting.name, known->name, sizeof sighting.name);
+        timeline_add(&search->timeline, &sighting);
+    }
+    return status;
 }
 
 static struct search_target target_make(const struct known_collection *known,
@@ -102,20 +117,30 @@ static void witnesses_choose(struct search *search, uint32_t partitions)
     }
 }
 
-/* Returns true if the collection has shared a data set with one that has had this name. */
-static bool is_related(const struct maps *maps, const struct known_collection *collection,
-                       const char *name)
+/* Returns the name through which the search for `name` covers a sighted collection, or NULL if it
+ * does not. A copy, and a data set that has passed the name on to another, keep their own names, so
+ * that their accesses are not attributed to the collection that has the name now. */
+static const char *covered_as(const struct timeline *timeline, const struct sighting *other,
+                              const char *name)
 {
-    const struct known_collection *all = maps->collections, *end = all + maps->collection_count;
-    for (const struct known_collection *named = all; named < end; named++) {
-        if (strcmp(named->name, name) != 0)
+    const char *covered = NULL;
+    for (size_t i = 0; i < timeline->count; i++) {
+        const struct sighting *named = &timeline->sightings[i];
+        enum kinship kinship =
+            strcmp(named->name, name) == 0 ? timeline_kinship(timeline, named, other) : KIN_NONE;
+        if (kinship == KIN_NONE)
             continue;
-        for (const struct known_collection *same = all; same < end; same++)
-            if (same->scheme.collection == named->scheme.collection &&
-                same->dataset == collection->dataset)
-                return collection == named || collection->kind != KHO_COLLECTION_LEDGER;
+
+        const struct sighting *own = NULL;
+        if (kinship == KIN_COPY)
+            own = timeline_last_of(timeline, other->dataset);
+        else if (named->kind == KHO_COLLECTION_ORDINARY)
+            own = timeline_displaced(timeline, named->dataset, name);
+        if (own == NULL)
+            return name;
+        covered = own->name;
     }
-    return false;
+    return covered;
 }
 
 /* Adds a name to search->names, and returns that copy of it. A map must have the name. */
@@ -131,14 +156,51 @@ static const char *name_add(struct search *search, const char *name)
     return known->name;
 }
 
+/* Returns the separator that defines the groups of a name: that of the last collection that has had
+ * the name and any groups. Returns KHO_NO_SEPARATOR if there is none. */
+static uint16_t separator_of(const struct maps *maps, const char *name)
+{
+    for (size_t i = maps->collection_count; i-- > 0;)
+        if (maps->collections[i].has_groups && strcmp(maps->collections[i].name, name) == 0)
+            return maps->collections[i].scheme.separator;
+    return KHO_NO_SEPARATOR;
+}
+
+/* Notes a collection whose keys of a group the search cannot find, because the log has only their
+ * hashes. */
+static void ungrouped_add(struct search *search, const struct known_collection *known,
+                          const char *name)
+{
+    uint64_t from_ms = kho_max(search->period.from_ms, search->head.expired_ms);
+    if (known->gone_ms != 0 && known->gone_ms < from_ms)
+        return;
+
+    for (size_t i = 0; i < search->ungrouped_count; i++)
+        if (search->ungrouped[i].known->scheme.collection == known->scheme.collection)
+            return;
+    *ARRAY_PUSH(search->ungrouped, search->ungrouped_count) =
+        (struct ungrouped){.known = known, .given_name = name_add(search, name)};
+}
+
 int search_add(struct search *search, const char *collection, struct crypto_bytes key, bool group)
 {
+    const uint16_t separator = separator_of(&search->maps, collection);
     int status = KHO_ENOCOLLECTION;
     size_t first = search->target_count;
     for (size_t i = 0; i < search->maps.collection_count; i++) {
         const struct known_collection *known = &search->maps.collections[i];
-        if (!is_related(&search->maps, known, collection))
+        const char *name =
+            covered_as(&search->timeline, &search->timeline.sightings[i], collection);
+        if (name == NULL)
             continue;
+
+        /* A citizen's page lists the names, and a copy may be named after a case. */
+        if (name != collection && search_reveals_case(search, name))
+            name = collection;
+
+        bool differs = separator != KHO_NO_SEPARATOR && known->scheme.separator != separator;
+        if (group && (!known->has_groups || differs))
+            ungrouped_add(search, known, name);
         if (group && !known->has_groups) {
             /* The lack of groups is an error only if no related collection has any. */
             status = status == 0 ? 0 : -EINVAL;
@@ -157,10 +219,10 @@ int search_add(struct search *search, const char *collection, struct crypto_byte
             *ARRAY_PUSH(search->targets, search->target_count) = target_make(known, key, group);
         struct search_target *target = &search->targets[at];
 
-        /* Prefer the name that the caller has given, and otherwise the latest one. */
-        if (target->known == NULL || strcmp(target->known->name, collection) != 0)
+        /* Prefer the name through which it is searched, and otherwise the latest one. */
+        if (target->known == NULL || strcmp(target->known->name, name) != 0)
             target->known = known;
-        target->given_name = name_add(search, collection);
+        target->given_name = name_add(search, name);
 
         /* A range that includes the key may be listed under its partition, or may span several. */
         search->wanted[target->partition] = search->wanted[BUCKET_WIDE] = true;
@@ -207,6 +269,12 @@ void search_omit_holds(struct search *search)
         if (!is_hold(search, search->accesses[i].collection))
             search->accesses[kept++] = search->accesses[i];
     search->access_count = kept;
+
+    kept = 0;
+    for (size_t i = 0; i < search->ungrouped_count; i++)
+        if (search->ungrouped[i].known->kind != KHO_COLLECTION_HOLD)
+            search->ungrouped[kept++] = search->ungrouped[i];
+    search->ungrouped_count = kept;
 }
 
 /* Returns true if both bytes are digits, or both are parts of letters. */
@@ -845,10 +913,12 @@ void search_fini(struct search *search)
 {
     checkpoint_fini(&search->head);
     maps_fini(&search->maps);
+    timeline_fini(&search->timeline);
     free(search->accesses);
     free(search->routines.accesses);
     free(search->notes);
     free(search->unaudited);
+    free(search->ungrouped);
     free(search->gaps);
     free(search->names);
     free(search->targets);

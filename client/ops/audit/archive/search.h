@@ -6,14 +6,17 @@
 #include "client/ops/audit/archive/access.h"
 #include "client/ops/audit/archive/chain.h"
 #include "client/ops/audit/archive/part_index.h"
+#include "client/ops/identity/identity.h"
 
 struct search {
-    /* The caller may change these after search_open(). */
+    /* The caller may change these after search_open(), and before search_add(). */
     struct period period;
     bool events; /* find the events too */
 
     /* The results. */
-    const char **names; /* the collections that search_add() was given, each once */
+    /* The names that search_add() was given, and those of the other data sets that it has added:
+     * copies, and renamed collections that have had such a name. Each appears once. */
+    const char **names;
     size_t name_count;
     struct checkpoint head;
     struct access *accesses; /* merged, and sorted by time */
@@ -24,6 +27,13 @@ struct search {
     /* Periods without auditing that overlap `period`. The archive keeps these forever. */
     struct unaudited_period *unaudited;
     size_t unaudited_count;
+    /* The collections in which a group's keys cannot be found, because they have no separator or
+     * another one. Those that the archived maps show as gone before the period are omitted. */
+    struct ungrouped {
+        const struct known_collection *known;
+        const char *given_name;
+    } * ungrouped;
+    size_t ungrouped_count;
     struct gap *gaps; /* the gaps that overlap the period */
     size_t gap_count;
     uint32_t damaged_volumes; /* the number of volumes that are missing or partly unreadable */
@@ -32,6 +42,7 @@ struct search {
     /* Private. */
     const char *dir;
     struct maps maps;
+    struct timeline timeline; /* parallel to maps.collections */
     struct audit_key witnesses[ACCESS_WITNESSES];
     struct search_target *targets;
     size_t target_count;
@@ -47,18 +58,18 @@ struct search {
 /* Reads the head and the maps. `dir` is borrowed. Returns 0, -errno, KHO_ECHECKSUM, KHO_EVERSION,
  * KHO_EFEATURE or KHO_EUNSIGNED. Call search_fini() in any case. */
 int search_open(struct search *search, const char *dir);
-/* Adds a key, or the group of a key, in every collection that has ever had this name, and in all
- * others of their data sets: predecessors, successors and holds. Returns 0,
- * KHO_ENOCOLLECTION, or -EINVAL for a group if none of those collections has groups. */
+/* Adds a key, or the group of a key, in every collection that has ever had this name, and in their
+ * predecessors, successors, copies and holds. Returns 0, KHO_ENOCOLLECTION, or -EINVAL for a group
+ * if none of those collections has groups. */
 int search_add(struct search *search, const char *collection, struct crypto_bytes key, bool group);
 /* Fills in the results. Call it once. */
 void search_run(struct search *search);
-/* Returns what the archive knows of a searched collection, under the name that was given to
- * search_add() if it has had that. Returns NULL for KHO_ALL. */
+/* Returns what the archive knows of a searched collection, under its search_given_name()
+ * if it has had that. Returns NULL for KHO_ALL. */
 const struct known_collection *search_collection(const struct search *search, uint32_t id);
 /* Returns the one of `names` through which a collection is searched, or NULL for KHO_ALL. */
 const char *search_given_name(const struct search *search, uint32_t id);
-/* Removes the accesses to legal holds from the results. */
+/* Removes the legal holds and their accesses from the results. */
 void search_omit_holds(struct search *search);
 /* Returns true if a whole word or number of the text is the case id of a hold in the archive. */
 bool search_reveals_case(const struct search *search, const char *text);

@@ -11,6 +11,8 @@
 #include <fcntl.h>
 #include <unistd.h>
 
+#include <internal/base/lineage.h>
+
 #include "client/ops/backup/check/census_file.h"
 #include "client/ops/backup/check/loss_check.h"
 #include "client/ops/backup/repository/alarm.h"
@@ -31,7 +33,7 @@ struct check {
     struct kho_policy policy; /* that of the latest point of the policy, or else empty */
     struct kho_policy newer;  /* that of the point of the policy that was last examined */
     struct ledger kept;       /* the entries in the points of one ledger that stay */
-    bool *alarmed; /* NULL, or for each entry of the catalog, whether an alarm keeps it */
+    bool *stays; /* NULL, or for each entry of the catalog, whether an alarm or a rename keeps it */
     bool canceled;
     bool any_failed; /* the verification of some point has failed */
     struct ops_error
@@ -124,7 +126,7 @@ static void note_obstacle(struct check *check, int status, const struct ops_erro
         check->backup->failed(check->backup->arg, failure);
 }
 
-/* Sets check->alarmed. If a job uses the directory, all points are first checked for losses, so
+/* Sets check->stays. If a job uses the directory, all points are first checked for losses, so
  * that pruning never overtakes an alarm. After a failure, every point is kept. */
 static void consult_alarms(struct check *check)
 {
@@ -138,11 +140,11 @@ static void consult_alarms(struct check *check)
         rc = alarms_list(catalog->dir, &alarms, &failure);
     note_obstacle(check, rc, &failure);
 
-    check->alarmed = abort_if_null(calloc(catalog->count, sizeof *check->alarmed));
+    check->stays = abort_if_null(calloc(catalog->count, sizeof *check->stays));
     for (size_t i = 0; i < catalog->count; i++)
-        check->alarmed[i] = rc != 0;
+        check->stays[i] = rc != 0;
     for (size_t i = 0; i < alarms.count && proceed_cb(check); i++)
-        alarm_mark_kept(&alarms.items[i], catalog, check->alarmed);
+        alarm_mark_kept(&alarms.items[i], catalog, check->stays);
 
     if (alarms.count > 0)
         ops_warn(check->backup->observer,
@@ -155,7 +157,7 @@ static void consult_alarms(struct check *check)
 static bool remove_points(struct check *check, const char *const *paths, size_t count)
 {
     /* Pruning was requested, and the alarms have been consulted. */
-    KHO_ASSERT(check->options->keep_s != 0 && check->alarmed != NULL);
+    KHO_ASSERT(check->options->keep_s != 0 && check->stays != NULL);
     struct ops_error failure;
     size_t removed = 0;
     int locks[2];
@@ -187,8 +189,8 @@ static bool remove_points(struct check *check, const char *const *paths, size_t 
     return rc == 0;
 }
 
-/* Removes the points from `first` up to `kept`, except those that are still necessary or that an
- * alarm keeps. `kept` is a full point with the header `point`, or the end of the points of a
+/* Removes the points from `first` up to `kept`, except those that are still necessary or that
+ * check->stays marks. `kept` is a full point with the header `point`, or the end of the points of a
  * dropped or renamed collection. It overwrites point->cluster. */
 static void prune(struct check *check, const struct catalog_entry *first,
                   const struct catalog_entry *kept, struct point *point)
@@ -197,12 +199,10 @@ static void prune(struct check *check, const struct catalog_entry *first,
     const char *batch[REMOVAL_BATCH] = {NULL};
     size_t count = 0;
     bool chain_stays = false;
-    KHO_ASSERT(check->options->keep_s != 0 && !check->options->headers_only);
+    KHO_ASSERT(check->options->keep_s != 0 && !check->options->headers_only &&
+               check->stays != NULL);
     KHO_ASSERT(first < kept && strcmp(first->collection, kept[-1].collection) == 0);
     KHO_ASSERT(kept - 1 == catalog_find(&check->catalog, first->collection, 0) || kept->full);
-
-    if (check->alarmed == NULL)
-        consult_alarms(check);
 
     /* An old point of a ledger is necessary if it adds an entry to the points that stay. If the
      * full point cannot be read, nothing is removed. */
@@ -221,7 +221,7 @@ static void prune(struct check *check, const struct catalog_entry *first,
 
         /* A point that stays needs all earlier points of its chain. */
         chain_stays |= necessary != 0;
-        chain_stays |= check->alarmed[entry - check->catalog.entries];
+        chain_stays |= check->stays[entry - check->catalog.entries];
         if (!chain_stays)
             batch[count++] = entry->path;
         chain_stays &= !entry->full;
@@ -379,15 +379,10 @@ static int check_point(struct check *check, const struct catalog_entry *entry,
     return rc != 0 || check->options->headers_only ? rc : point_check_run(&files, error);
 }
 
-/* Returns true if the collection of `last` was renamed, and has an intact full point under another
- * name that is `keep_s` old. The check of that name reports any damage. */
-static bool is_long_renamed(struct check *check, const struct point *last)
+/* Returns true if the collection of `last` has an intact full point under another name that is
+ * `keep_s` old. The check of that name reports any damage. */
+static bool has_old_point_elsewhere(struct check *check, const struct point *last)
 {
-    /* The latest policy must be known, and must no longer have this name. */
-    if (last->kind != KHO_COLLECTION_ORDINARY || check->policy.collection_count == 0 ||
-        policy_collection(&check->policy, last->collection) != NULL)
-        return false;
-
     for (size_t i = check->catalog.count; i-- > 0 && proceed_cb(check);) {
         const struct catalog_entry *entry = &check->catalog.entries[i];
         struct ops_error failure;
@@ -402,6 +397,43 @@ static bool is_long_renamed(struct check *check, const struct point *last)
             return true;
     }
     return false;
+}
+
+/* Returns true if the latest policy has the point's data set under another name. */
+static bool is_renamed(const struct check *check, const struct point *point)
+{
+    const struct kho_collection_info *current = policy_current(&check->policy, point->dataset);
+    return point->kind == KHO_COLLECTION_ORDINARY && current != NULL &&
+           strcmp(current->name, point->collection) != 0;
+}
+
+/* Returns true if the collection of `last` was renamed, and no longer needs these points. */
+static bool is_long_renamed(struct check *check, const struct point *last)
+{
+    /* The latest policy must be known, and must no longer have this name for the collection. */
+    if (last->kind != KHO_COLLECTION_ORDINARY || check->policy.collection_count == 0 ||
+        (policy_collection(&check->policy, last->collection) != NULL && !is_renamed(check, last)))
+        return false;
+    return has_old_point_elsewhere(check, last);
+}
+
+/* Marks the last chain of each renamed collection among the points of a name before `end`, unless
+ * the collection has old enough points under its new name. The points of another collection that
+ * has got the name are no substitute. */
+static void keep_renamed(struct check *check, const struct catalog_entry *first,
+                         const struct catalog_entry *end)
+{
+    for (const struct catalog_entry *entry = first; entry + 1 < end; entry++) {
+        struct point point, next;
+        if (!entry[1].full || catalog_header(entry, &point, NULL) != 0 ||
+            !is_renamed(check, &point))
+            continue;
+
+        bool is_last = catalog_header(entry + 1, &next, NULL) != 0 ||
+                       !lineage_same_line(next.dataset, point.dataset);
+        if (is_last && !has_old_point_elsewhere(check, &point))
+            check->stays[entry - check->catalog.entries] = true;
+    }
 }
 
 void check_notify_job(const char *dir, const struct catalog_entry *entry, int status,
@@ -494,8 +526,15 @@ static void check_collection(struct check *check, const struct catalog_entry *fi
      * collections. Otherwise, the newest full point that is old enough stays, with all later
      * points. */
     bool is_of_rules = point.collection_id == 0 || point.kind == KHO_COLLECTION_LEDGER;
-    if (restorable && prunes && !is_of_rules &&
-        (is_long_gone(check, &point) || is_long_renamed(check, &point)))
+    bool is_over = restorable && prunes && !is_of_rules &&
+                   (is_long_gone(check, &point) || is_long_renamed(check, &point));
+    if (is_over || kept != first) {
+        if (check->stays == NULL)
+            consult_alarms(check);
+        keep_renamed(check, first, first + count);
+    }
+
+    if (is_over)
         prune(check, first, first + count, &point);
     else if (kept != first)
         prune(check, first, kept, &kept_point);
@@ -568,7 +607,7 @@ int check_backups(const struct check_options *options, struct ops_error *error)
     if (check.journal != NULL)
         fclose(check.journal);
     free(check.verified);
-    free(check.alarmed);
+    free(check.stays);
     policy_fini(&check.policy);
     catalog_fini(&check.orphans);
     catalog_fini(&check.catalog);

@@ -30,7 +30,6 @@
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/lanes.h"
 #include "client/ops/cluster/reserved.h"
-#include "client/ops/cluster/trash.h"
 #include "client/ops/cluster/unused_copy.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/health/directory_watch.h"
@@ -661,8 +660,7 @@ static int back_up_kind(struct backup *backup, enum kho_collection_kind kind,
         /* A ledger outlives its collection, and no service can be granted access to it then. A job
          * stops trying once the collection has also left the trash. */
         bool orphaned = kind == KHO_COLLECTION_LEDGER &&
-                        dataset_find(backup->policy.collections, backup->policy.collection_count,
-                                     collection->dataset, false) == NULL;
+                        policy_current(&backup->policy, collection->dataset) == NULL;
         if (orphaned && backup->options->every_ms != 0 &&
             policy_trashed(&backup->policy, collection->dataset) == NULL)
             continue;

@@ -811,32 +811,13 @@ static int chain_extend(const struct catalog *catalog, struct point_chain *chain
     return 1;
 }
 
-int catalog_chain_at(const struct catalog *catalog, const char *collection, uint64_t before_ms,
-                     struct point_chain *ret_chain, struct ops_error *error)
+int catalog_chain_at(const struct catalog *catalog, const struct catalog_entry *base,
+                     uint64_t before_ms, struct point_chain *ret_chain, struct ops_error *error)
 {
-    const struct catalog_entry *latest = catalog_find(catalog, collection, 0), *entry = latest;
+    const struct catalog_entry *latest = catalog_find(catalog, base->collection, 0);
     struct point_chain chain;
-    struct point point;
-    struct small_text time;
-    int rc = 0;
-
-    /* Go back to the last point that had ended by then. A point that cannot be read matters only if
-     * the chain is extended to it, or if no earlier one is left. */
-    while (entry != NULL &&
-           ((rc = catalog_header(entry, &point, error)) != 0 || point.ended_ms >= before_ms))
-        entry = entry > catalog->entries && strcmp(entry[-1].collection, collection) == 0
-                    ? entry - 1
-                    : NULL;
-    if (entry == NULL && rc == 0) {
-        ops_fail(error, KHO_ENOCOLLECTION, "%s holds no backup of %s from before %s", catalog->dir,
-                 collection, zoned_time(before_ms, &time));
-        if (latest != NULL)
-            ops_detail(error, "give a time after %s, or the name that the collection had then",
-                       zoned_time(point.ended_ms, &time));
-        return KHO_ENOCOLLECTION;
-    }
-
-    if (rc != 0 || (rc = catalog_chain(catalog, entry, &chain, error)) != 0)
+    int rc = catalog_chain(catalog, base, &chain, error);
+    if (rc != 0)
         return rc;
     chain.before_ms = before_ms;
 

@@ -162,12 +162,12 @@ struct point_chain {
  * not read their blocks. */
 int catalog_chain(const struct catalog *catalog, const struct catalog_entry *last,
                   struct point_chain *ret_chain, struct ops_error *error);
-/* Finds the points that have each key's last saved state from before a time. They are the chain of
- * the last point that ended before it, and the following points until one has all earlier writes.
- * Those may include a full point, which cannot stand alone: it lacks the states that were replaced
- * before it read them. Fails with KHO_ENOCOLLECTION if no point had ended by then. */
-int catalog_chain_at(const struct catalog *catalog, const char *collection, uint64_t before_ms,
-                     struct point_chain *ret_chain, struct ops_error *error);
+/* Finds the points that have each key's last saved state from before a time. `base` is the last
+ * point that ended before it. They are its chain, and the following points of its name and its
+ * collection until one has all earlier writes. Those may include a full point, which cannot stand
+ * alone: it lacks the states that were replaced before it read them. */
+int catalog_chain_at(const struct catalog *catalog, const struct catalog_entry *base,
+                     uint64_t before_ms, struct point_chain *ret_chain, struct ops_error *error);
 /* Reads and verifies each point, the oldest first, and passes its blocks to `visit`. It applies
  * catalog_check_encrypted() and point_block_keep_before(). */
 int catalog_read_chain(const struct point_chain *chain, catalog_visit_fn visit, void *arg,

@@ -178,6 +178,7 @@ void inventory_fini(struct inventory *inventory)
     free(inventory->sources);
     free(inventory->points);
     policy_fini(&inventory->newest);
+    timeline_fini(&inventory->timeline);
     catalog_fini(&inventory->later);
     catalog_fini(&inventory->catalog);
 }
@@ -280,22 +281,69 @@ static int choose(struct inventory *inventory, struct connection *connection, bo
     return 0;
 }
 
+struct sighting inventory_sighting(const struct inventory *inventory,
+                                   const struct catalog_entry *entry)
+{
+    const struct inventory_point *point = inventory_point(inventory, entry);
+    struct sighting sighting = {.collection = point_identity(&point->header),
+                                .kind = point->header.kind,
+                                .state = KHO_COLLECTION_LIVE,
+                                .saved = true,
+                                .dataset = point->header.dataset,
+                                .epoch = point->epoch,
+                                .seen_ms = point->header.ended_ms,
+                                .from_ms = point->header.ended_ms,
+                                .until_ms = point->header.ended_ms};
+    snprintf(sighting.name, sizeof sighting.name, "%s", entry->collection);
+    return sighting;
+}
+
+/* Fills the timeline. It needs no verified signatures, because it decides no access, and the
+ * headers of the points have none either. */
+static int read_timeline(struct inventory *inventory, const struct kho_map *target,
+                         struct ops_error *error)
+{
+    uint64_t *epochs = abort_if_null(calloc(inventory->source_count + 1, sizeof *epochs));
+    int rc = 0;
+    for (size_t i = 0; i < inventory->source_count; i++) {
+        struct kho_map saved;
+        if (kho_map_decode(inventory->sources[i].bytes, inventory->sources[i].len, &saved) != 0)
+            continue;
+
+        /* An unknown feature may change what the policies and the records mean. */
+        if (!features_known(&saved.additions))
+            rc = ops_fail(error, KHO_EFEATURE, "cannot use the backup: %s",
+                          ops_strerror(KHO_EFEATURE));
+        epochs[i] = saved.epoch;
+        timeline_add_map(&inventory->timeline, &saved, false);
+    }
+    timeline_add_map(&inventory->timeline, target, true);
+
+    /* The id of the collection is 0 if a point has only a policy, or cannot be read. */
+    for (size_t i = 0; i < inventory->catalog.count; i++) {
+        struct inventory_point *point = &inventory->points[i];
+        point->epoch = epochs[point->source];
+        const struct sighting sighting =
+            inventory_sighting(inventory, &inventory->catalog.entries[i]);
+        if (point->header.collection_id != 0 && point->header.kind == KHO_COLLECTION_ORDINARY)
+            timeline_add(&inventory->timeline, &sighting);
+    }
+
+    free(epochs);
+    return rc;
+}
+
 int inventory_judge(struct inventory *inventory, struct connection *connection, bool without_rules,
                     struct ops_error *error)
 {
-    /* An unknown feature may change what the policies and the records mean. */
-    for (size_t i = 0; i < inventory->source_count; i++) {
-        struct kho_map saved;
-        if (kho_map_decode(inventory->sources[i].bytes, inventory->sources[i].len, &saved) == 0 &&
-            !features_known(&saved.additions))
-            return ops_fail(error, KHO_EFEATURE, "cannot use the backup: %s",
-                            ops_strerror(KHO_EFEATURE));
-    }
+    const struct kho_map map = policy_map(connection);
+    int rc = read_timeline(inventory, &map, error);
+    if (rc != 0)
+        return rc;
 
     /* The target is the first head. choose() then marks the saved maps that it cannot accept. */
-    const struct kho_map map = policy_map(connection);
     add_head(inventory, map.cluster, policy_of_cluster(connection), NULL);
-    int rc = choose(inventory, connection, rules_counts(&map).level != KHO_SECURITY_OFF, error);
+    rc = choose(inventory, connection, rules_counts(&map).level != KHO_SECURITY_OFF, error);
     /* A cluster that has written the backup has a newer policy of its own. */
     if (rc == KHO_EUNSIGNED && !without_rules && !has_written(inventory, map.cluster, 0)) {
         ops_detail(error, "restore into a secured cluster with the backup's CA, or add "

@@ -14,6 +14,7 @@ struct inventory_point {
     struct point header; /* its `id` is 0 if the point cannot be read */
     size_t source;       /* the index in `sources` of its map, or of one with the same policy */
     uint64_t map_hash;   /* of its own map */
+    uint64_t epoch;      /* of `source`; inventory_judge() sets it */
 };
 
 struct inventory_head {
@@ -35,6 +36,7 @@ struct inventory {
     size_t head_count;
     const struct policy_source *signed_by; /* the newest map whose signature is verified, or NULL */
     struct kho_policy newest;              /* its policy, with all known revocations; or empty */
+    struct timeline timeline;              /* of all points and maps, with the target's */
 };
 
 /* Reads the headers of all points. A point that cannot be read is a warning, unless it is the
@@ -55,6 +57,9 @@ void inventory_fini(struct inventory *inventory);
  * target itself has written to the directory. */
 int inventory_judge(struct inventory *inventory, struct connection *connection, bool without_rules,
                     struct ops_error *error);
+/* Returns what a readable point shows of its collection. */
+struct sighting inventory_sighting(const struct inventory *inventory,
+                                   const struct catalog_entry *entry);
 /* Returns the head that says what has become of a data set, or NULL. That is the newest one whose
  * cluster has had the data set. A cluster that has never had it has not dropped it either. */
 const struct inventory_head *inventory_decider(const struct inventory *inventory, uint64_t dataset);

@@ -48,10 +48,14 @@ static uint64_t block_checksum(const struct point *point, uint64_t offset, const
     return XXH3_64bits_withSeed(block + 8, len - 8, point_file_id(point) + offset);
 }
 
+struct identity point_identity(const struct point *point)
+{
+    return identity_of(point->cluster, point->collection_id);
+}
+
 bool point_same_collection(const struct point *a, const struct point *b)
 {
-    return a->collection_id == b->collection_id &&
-           memcmp(a->cluster, b->cluster, sizeof a->cluster) == 0;
+    return identity_equal(point_identity(a), point_identity(b));
 }
 
 bool point_follows(const struct point *point, const struct point *previous)

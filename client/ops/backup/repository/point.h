@@ -65,6 +65,7 @@
 #include <kho/feed.h>
 
 #include "client/ops/copy/collection_name.h"
+#include "client/ops/identity/identity.h"
 
 enum { POINT_HEADER = 256, POINT_BLOCK_HEADER = 16, POINT_BLOCK_RECORDS = 1024 };
 
@@ -85,6 +86,8 @@ struct point {
     uint32_t key_id;
 };
 
+/* Returns the identity of the point's collection. */
+struct identity point_identity(const struct point *point);
 /* Returns true if both points are from one collection of one cluster, under whichever names. */
 bool point_same_collection(const struct point *a, const struct point *b);
 /* Returns a number that distinguishes the file with this header from all others. */

@@ -38,6 +38,7 @@ static int plan_cluster(struct restore_plan *plan, struct ops_error *error)
     for (struct restore_item *item = plan->items; item < plan->items + plan->item_count; item++) {
         uint64_t dataset = item->settings.dataset;
         const struct catalog_entry *last = inventory_latest(inventory, dataset);
+        last = last != NULL ? last : item->chain.last; /* it may have joined the data set since */
         if (last == NULL || item->settings.kind != KHO_COLLECTION_ORDINARY)
             continue;
         if (inventory_decider(inventory, dataset) == &inventory->heads[0] &&
@@ -58,7 +59,12 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
     const struct inventory *inventory = &plan->inventory;
     const struct kho_policy *target = &inventory->heads[0].policy;
     struct restore_item *item = &plan->items[0];
-    item->trusted = catalog_find(&inventory->catalog, options->collection, options->trusted_point);
+    if (options->trusted_point != 0)
+        item->trusted =
+            catalog_find(&inventory->catalog, options->collection, options->trusted_point);
+    else if ((item->trusted = inventory_latest(inventory, item->settings.dataset)) == NULL)
+        item->trusted = inventory_latest(inventory, item->chain.point.dataset);
+
     if (item->trusted == NULL || inventory_point(inventory, item->trusted)->header.id == 0)
         return ops_fail(error, KHO_ENOCOLLECTION,
                         "%s holds no readable point %u of %s; see 'kho backup ls'", options->dir,

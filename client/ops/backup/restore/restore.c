@@ -18,6 +18,7 @@
 #include "client/ops/backup/restore/repetition.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/copy/copy.h"
+#include "client/ops/transfer/csv_layout.h"
 
 static bool is_whole(const struct restore_plan *plan)
 {
@@ -207,6 +208,24 @@ static int apply_later_erasures(struct restore_plan *plan, struct restore_item *
     return rc;
 }
 
+/* No backup has the CSV header. The cluster may still have that of the saved collection, and
+ * otherwise that of the replaced one is kept. */
+static void keep_layout(struct restore_plan *plan, const struct restore_item *item)
+{
+    const struct kho_collection_info *replaced =
+        policy_collection(&plan->inventory.heads[0].policy, item->name);
+    const struct point *point = &item->chain.point;
+    struct connection *connection = plan->remote.connection;
+    if (item->action != RESTORE_COPY)
+        return;
+
+    if (memcmp(point->cluster, plan->remote.cluster, sizeof point->cluster) == 0)
+        csv_layout_inherit(connection, point->collection_id, item->settings.id,
+                           plan->options->observer);
+    if (item->replaced[0] != '\0' && replaced != NULL)
+        csv_layout_inherit(connection, replaced->id, item->settings.id, plan->options->observer);
+}
+
 /* The switch stands even if this fails, so a failure is only a warning. */
 static int after_switch(struct restore_plan *plan, struct restore_item *item,
                         struct ops_error *error)
@@ -225,6 +244,8 @@ static int after_switch(struct restore_plan *plan, struct restore_item *item,
         ops_warn(plan->options->observer,
                  "warning: %s is restored, but repeat any erasure that ran during this command: %s",
                  item->name, error->message);
+
+    keep_layout(plan, item);
     return 0;
 }
 
@@ -271,8 +292,7 @@ static void save_replaced(struct restore_plan *plan, const struct restore_item *
     if (options->at_ms == 0 || options->trust_until_ms != 0 || last == NULL)
         return;
     const struct point *point = &inventory_point(&plan->inventory, last)->header;
-    if (id != point->collection_id ||
-        memcmp(point->cluster, plan->remote.cluster, sizeof point->cluster) != 0)
+    if (!identity_equal(point_identity(point), identity_of(plan->remote.cluster, id)))
         return;
 
     if (backup_for_recovery(&plan->remote.connection->target, options->dir,

@@ -15,6 +15,7 @@
 #include <internal/base/clock.h>
 
 #include "client/object/commit.h"
+#include "client/ops/backup/restore/erasures.h"
 #include "client/ops/base/escape.h"
 #include "client/ops/base/key_form.h"
 #include "client/ops/base/memory.h"
@@ -353,7 +354,7 @@ static int load_erasures(struct restore_keys *keys, struct ops_error *error)
         ledger_filter_add(&filter, keys->keys[i].saved.key, keys->keys[i].saved.key_len);
 
     struct ledger saved = {.filter = &filter};
-    int rc = restore_plan_load_erasures(keys->plan, &saved, error);
+    int rc = erasures_load_for_keys(keys->plan, &saved, error);
     ledger_add_all(&keys->guard.view.found, &saved);
 
     ledger_fini(&saved);

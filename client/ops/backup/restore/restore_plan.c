@@ -17,8 +17,10 @@
 
 #include "client/ops/backup/create/backup.h"
 #include "client/ops/backup/restore/distrust.h"
+#include "client/ops/backup/restore/erasures.h"
 #include "client/ops/backup/restore/repetition.h"
 #include "client/ops/backup/restore/restore_room.h"
+#include "client/ops/backup/restore/selection.h"
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
@@ -26,7 +28,6 @@
 #include "client/ops/cluster/rules.h"
 #include "client/ops/cluster/unused_copy.h"
 #include "client/ops/copy/copy.h"
-#include "client/ops/erasure/forgery.h"
 #include "client/ops/policy/policy.h"
 
 static const struct inventory_head *target_head(const struct restore_plan *plan)
@@ -172,23 +173,14 @@ static const struct policy_source *source_of(const struct restore_plan *plan,
     return &plan->inventory.sources[inventory_point(&plan->inventory, entry)->source];
 }
 
-/* Finds the item's chain, and the settings that its collection had in the last point of that. A
- * hold is always restored in its newest state. */
-static int item_set_chain(const struct restore_plan *plan, struct restore_item *item,
-                          const struct catalog_entry *last, struct ops_error *error)
+/* Notes what the item's chain lacks, and the settings that its collection had in the last point. */
+static int item_note_chain(const struct restore_plan *plan, struct restore_item *item,
+                           struct ops_error *error)
 {
-    const struct catalog *catalog = &plan->inventory.catalog;
-    uint64_t at_ms = item->settings.kind == KHO_COLLECTION_HOLD ? 0 : plan->options->at_ms;
-    int rc = at_ms != 0 ? catalog_chain_at(catalog, last->collection, at_ms, &item->chain, error)
-                        : catalog_chain(catalog, last, &item->chain, error);
-    if (rc != 0)
-        return rc;
-
+    const struct catalog_entry *last = item->chain.last;
     uint64_t saved_ms = kho_feed_cursor_time_ms(&item->chain.point.to);
-    item->unsaved_since_ms = saved_ms < at_ms ? saved_ms : 0;
+    item->unsaved_since_ms = saved_ms < item->chain.before_ms ? saved_ms : 0;
 
-    /* In a restore by time, the chain may end before the point that the caller has given. */
-    last = item->chain.last;
     const struct policy_source *source = source_of(plan, last);
     struct kho_policy own = {0};
     (void)policy_from_map(source->bytes, source->len, &own); /* if it fails, `own` stays empty */
@@ -228,11 +220,6 @@ static void item_want(struct restore_plan *plan, struct restore_item *item, bool
     policy_add_collection(&plan->wanted, &wanted);
 }
 
-static bool lacks_backup(const struct restore_item *item)
-{
-    return item->action == RESTORE_MISSING || item->action == RESTORE_UNUSED;
-}
-
 static enum restore_action action_without_backup(const struct restore_plan *plan,
                                                  const struct inventory_head *head,
                                                  const struct kho_collection_info *listed)
@@ -258,13 +245,10 @@ static int plan_listed(struct restore_plan *plan, const struct inventory_head *h
     const struct kho_collection_info *existing = in_target(plan, listed->name);
     bool is_hold = listed->kind == KHO_COLLECTION_HOLD;
     bool resumes = in_target(plan, RESTORE_JOURNAL) != NULL;
-    const struct catalog_entry *last =
-        is_hold ? catalog_find(&plan->inventory.catalog, listed->name, 0)
-                : inventory_latest_before(&plan->inventory, listed->dataset, plan->options->at_ms);
 
     /* Of two clusters that have used the name, the newer one counts if it has backed it up. */
     struct restore_item *item = item_find(plan, listed->name);
-    if (item != NULL && !lacks_backup(item))
+    if (item != NULL && !restore_lacks_backup(item))
         return 0;
     item = item != NULL ? item : item_add(plan, listed->name);
     item->settings = *listed;
@@ -273,14 +257,19 @@ static int plan_listed(struct restore_plan *plan, const struct inventory_head *h
 
     /* A collection that has the name is left alone, unless it is an unfinished copy of a hold or of
      * the restore that this one continues. */
-    if (existing != NULL && (collection_in_use(existing) || !(resumes || is_hold)))
+    if (existing != NULL && (collection_in_use(existing) || !(resumes || is_hold))) {
         item->action = is_hold ? RESTORE_EXISTS : RESTORE_TAKEN;
-    else if (last == NULL)
-        item->action = action_without_backup(plan, head, listed);
-    else
-        item->action = RESTORE_COPY;
+        return 0;
+    }
 
-    int rc = item->action == RESTORE_COPY ? item_set_chain(plan, item, last, error) : 0;
+    int rc = selection_of_listed(&plan->inventory, head, listed, plan->options->at_ms, &item->chain,
+                                 error);
+    if (rc != 0)
+        return rc;
+
+    const struct catalog_entry *last = item->chain.last;
+    item->action = last != NULL ? RESTORE_COPY : action_without_backup(plan, head, listed);
+    rc = last != NULL ? item_note_chain(plan, item, error) : 0;
     if (rc == 0 && item->action == RESTORE_COPY && existing != NULL && resumes)
         rc = restore_journal_read(plan, item, existing->id, error);
 
@@ -424,24 +413,43 @@ static int plan_cluster(struct restore_plan *plan, struct ops_error *error)
 static int find_chain(struct restore_plan *plan, struct ops_error *error)
 {
     const struct restore_options *options = plan->options;
-    const struct catalog_entry *last =
-        catalog_find(&plan->inventory.catalog, options->collection, options->point);
-    if (last == NULL)
-        return ops_fail(error, KHO_ENOCOLLECTION,
-                        "%s holds no %s of %s; 'kho backup ls %s' lists its points", options->dir,
-                        options->trust_until_ms != 0 ? "such trusted point"
-                        : options->point != 0        ? "such point"
-                                                     : "backup",
-                        options->collection, shell_word(options->dir).text);
+    struct restore_item *item = item_add(plan, options->name);
+    const struct point *point = &item->chain.point;
+    int rc = selection_of_name(&plan->inventory, options->collection, options->point,
+                               options->at_ms, &item->chain, error);
+    if (rc == 0)
+        rc = item_note_chain(plan, item, error);
 
-    int rc = item_set_chain(plan, item_add(plan, options->name), last, error);
-    const struct point *point = &plan->items[0].chain.point;
     if (rc == 0 && (point->kind != KHO_COLLECTION_ORDINARY || point->collection_id == 0))
         return ops_fail(error, OPS_EUSAGE,
                         "%s is restored only with its collection or the whole cluster; name the "
                         "collection, or none",
                         options->collection);
     return rc;
+}
+
+/* Fails if the records would go under the name that their collection has passed on to another. */
+static int check_displaced(const struct restore_plan *plan, struct ops_error *error)
+{
+    const struct restore_options *options = plan->options;
+    const struct point_chain *chain = &plan->items[0].chain;
+    const struct sighting *renamed =
+        timeline_displaced(&plan->inventory.timeline, chain->point.dataset, options->name);
+    uint64_t named = ledger_dataset_of(plan->remote.connection, options->name);
+    if (strcmp(options->name, options->collection) != 0 || renamed == NULL || named == 0 ||
+        lineage_same_family(named, selection_dataset(&plan->inventory, chain)))
+        return 0;
+
+    ops_fail(error, OPS_EUSAGE,
+             "nothing was restored, because point %u of %s is of the collection that was renamed "
+             "to %s, and another collection has got the name %s",
+             chain->point.number, chain->point.collection, renamed->name, options->name);
+    ops_detail(error, "to restore into the renamed collection, add '--as %s'", renamed->name);
+    ops_detail(error,
+               "to replace the present %s, restore a copy with --as, and rename it with "
+               "--take-over",
+               options->name);
+    return OPS_EUSAGE;
 }
 
 /* Checks that the name can be given to the restored collection, or can take single records. */
@@ -455,6 +463,9 @@ static int check_name(const struct restore_plan *plan, struct ops_error *error)
                         "finish that, or choose another name with --as",
                         options->name);
 
+    if (check_displaced(plan, error) != 0)
+        return error->status;
+
     /* Objects cannot go into a collection of records, or the reverse. */
     const struct kho_collection_info *saved = &plan->items[0].saved;
     if (existing != NULL && saved->id != 0 && existing->objects != saved->objects)
@@ -466,8 +477,8 @@ static int check_name(const struct restore_plan *plan, struct ops_error *error)
     if (strcmp(options->name, options->collection) != 0 && !options->keys_only &&
         (existing == NULL || options->take_over) &&
         ledger_check_name(plan->remote.connection,
-                          inventory_current(&plan->inventory, plan->items[0].chain.point.dataset),
-                          options->name, options->observer, error) < 0)
+                          selection_dataset(&plan->inventory, &plan->items[0].chain), options->name,
+                          options->observer, error) < 0)
         return error->status;
 
     if (options->keys_only)
@@ -495,6 +506,23 @@ static int plan_dropped(struct restore_plan *plan, struct restore_item *item,
     return 0;
 }
 
+/* Returns the collection that has a data set's latest settings in a head's policy, or NULL. */
+static const struct kho_collection_info *
+ruler_of(const struct restore_plan *plan, const struct inventory_head *head, uint64_t dataset)
+{
+    const struct kho_collection_info *current = policy_current(&head->policy, dataset);
+    struct kho_map map = policy_map(plan->remote.connection);
+    struct kho_map_collection dropped;
+    if (current != NULL)
+        return current;
+
+    if (head->source != NULL && kho_map_decode(head->source->bytes, head->source->len, &map) != 0)
+        return NULL;
+    return identity_last_dropped(&map, dataset, &dropped)
+               ? policy_collection(&head->policy, dropped.name)
+               : NULL;
+}
+
 /* Plans the restore of a single collection, whose chain find_chain() has put into the first
  * item. */
 static int plan_collection(struct restore_plan *plan, struct ops_error *error)
@@ -509,18 +537,15 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
         return 0;
     }
 
-    /* The name's rules are those of the data set that has had the name last. */
-    const struct catalog_entry *last = catalog_find(&inventory->catalog, options->collection, 0);
-    uint64_t dataset = inventory_point(inventory, last)->header.dataset;
-
-    /* If the latest point names no data set, the restored point supplies it. */
-    dataset = inventory_current(inventory, dataset != 0 ? dataset : item->chain.point.dataset);
+    uint64_t dataset = selection_dataset(inventory, &item->chain);
     const struct inventory_head *head = inventory_decider(inventory, dataset);
-    const struct kho_collection_info *listed = NULL;
-    if (head != NULL && (listed = policy_current(&head->policy, dataset)) == NULL)
-        listed = policy_trashed(&head->policy, dataset);
+    const struct kho_collection_info *listed = head != NULL ? ruler_of(plan, head, dataset) : NULL;
 
-    bool is_copy = strcmp(options->name, options->collection) != 0;
+    /* Under the name that it has today, a renamed collection is no copy of itself. */
+    bool is_renamed = listed != NULL && collection_in_use(listed) &&
+                      strcmp(listed->name, options->collection) != 0;
+    bool has_present_name = is_renamed && strcmp(listed->name, options->name) == 0;
+    bool is_copy = strcmp(options->name, options->collection) != 0 && !has_present_name;
     bool adopts = !is_copy && head != NULL && head != target_head(plan);
     int rc = 0;
     remote_staging_name(options->name, item->filled);
@@ -549,8 +574,7 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
         item->settings.expiry = existing->expiry;
     }
 
-    if (listed != NULL && collection_in_use(listed) &&
-        strcmp(listed->name, options->collection) != 0)
+    if (is_renamed && !has_present_name)
         ops_warn(options->observer, "warning: %s was renamed to %s, which may have later points",
                  options->collection, listed->name);
     if (adopts && existing != NULL && inventory->signed_by != NULL)
@@ -574,233 +598,6 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
     return rc;
 }
 
-/* --- Ledgers ---------------------------------------------------------------------------------- */
-
-static void note_dataset(uint64_t **datasets, size_t *count, uint64_t dataset)
-{
-    bool known = dataset == 0;
-    for (size_t i = 0; i < *count; i++)
-        known |= (*datasets)[i] == dataset;
-    if (!known)
-        *ARRAY_PUSH(*datasets, *count) = dataset;
-}
-
-/* Notes the data sets of the name and of the collection that `point` is from. A collection that
- * takes over another name joins that name's data set, and its later erasures are recorded there. */
-static void note_related(const struct inventory *inventory, const struct point *point,
-                         uint64_t **datasets, size_t *count)
-{
-    for (size_t i = 0; i < inventory->catalog.count; i++) {
-        const struct point *other = &inventory->points[i].header;
-        if (strcmp(other->collection, point->collection) == 0 ||
-            point_same_collection(other, point))
-            note_dataset(datasets, count, inventory_current(inventory, other->dataset));
-    }
-    for (size_t h = 0; h < inventory->head_count; h++) {
-        const struct inventory_head *head = &inventory->heads[h];
-        for (size_t i = 0; i < head->policy.collection_count; i++)
-            if (head->policy.collections[i].id == point->collection_id &&
-                memcmp(head->cluster, point->cluster, sizeof head->cluster) == 0)
-                note_dataset(datasets, count, head->policy.collections[i].dataset);
-    }
-}
-
-/* Returns true if the item's ledger omits those that the target has for this data set. */
-static bool omits(const struct restore_item *item, uint64_t dataset)
-{
-    return item->ledger_partial && lineage_reaches(dataset, item->settings.dataset);
-}
-
-static int load_saved(struct restore_plan *plan, struct restore_item *item, uint64_t dataset,
-                      struct ledger *ledger, struct ops_error *error)
-{
-    return item->trusted != NULL ? distrust_load_ledger(plan, item, dataset, ledger, error)
-                                 : inventory_load_ledger(&plan->inventory, dataset, ledger, error);
-}
-
-/* Works like ledger_count_at_stake() for the target's own entries, without loading the old ones. */
-static int count_forged(const struct restore_plan *plan, uint64_t dataset, uint64_t *count,
-                        struct ops_error *error)
-{
-    const struct kho_policy *target = &target_head(plan)->policy;
-    struct forgery_search search = {.connection = plan->remote.connection,
-                                    .observer = plan->options->observer};
-    int rc = 0;
-    for (size_t i = 0; rc == 0 && i < target->collection_count; i++) {
-        const struct kho_collection_info *one = &target->collections[i];
-        if (lineage_reaches(dataset, one->dataset) && one->kind == KHO_COLLECTION_ORDINARY &&
-            one->state != KHO_COLLECTION_FILLING)
-            rc = forgery_check(&search, one, error);
-    }
-    *count += search.suppressed;
-    return rc;
-}
-
-/* Adds the data set's records to item->at_stake, if the restore adds or applies any entry. */
-static int count_at_stake(struct restore_plan *plan, struct restore_item *item, uint64_t dataset,
-                          struct ops_error *error)
-{
-    struct connection *connection = plan->remote.connection;
-    int adds = ledger_adds_to(&item->ledger, connection, dataset, error);
-    if (adds < 0 || (adds == 0 && !restore_creates(item)))
-        return adds;
-
-    /* If the backup adds entries, the count needs the whole union. Otherwise, the cheaper check of
-     * the target's recent entries is enough. */
-    int rc = item->ledger_partial && adds > 0
-                 ? ledger_load(&item->ledger, connection, dataset, error)
-                 : 0;
-    item->ledger_partial &= adds == 0;
-    if (item->ledger_partial)
-        rc = count_forged(plan, dataset, &item->at_stake, error);
-    else if (rc == 0)
-        rc = ledger_count_at_stake(&item->ledger, connection, dataset, &item->at_stake, error);
-    if (rc == 0 || adds > 0)
-        return rc;
-
-    /* The damage that prevents a listing may be the reason for the restore. A failed count is
-     * therefore only a warning, unless the backup adds entries, which could erase live records. */
-    ops_warn(plan->options->observer, "warning: forged erasures may go unnoticed: %s",
-             error->message);
-    return 0;
-}
-
-/* Entries are unsigned, so the admin must know what they would do to live records. */
-static int judge_ledger(struct restore_plan *plan, struct restore_item *item,
-                        struct ops_error *error)
-{
-    const struct inventory *inventory = &plan->inventory;
-    struct connection *connection = plan->remote.connection;
-    uint64_t own = item->settings.dataset, left_out = 0;
-
-    /* The restored collection joins the data set that its name has in the target. If that is
-     * another one, the ledger can erase its records too. */
-    uint64_t named = restore_creates(item) ? ledger_dataset_of(connection, item->name) : 0;
-    int rc = own != 0 ? count_at_stake(plan, item, own, error) : 0;
-    if (rc == 0 && named != 0 && named != own)
-        rc = count_at_stake(plan, item, named, error);
-
-    /* The remaining checks are about what the ledger keeps out of a copy. With a trusted point, the
-     * admin has already chosen which entries count. */
-    if (rc != 0 || item->action != RESTORE_COPY || plan->options->trusted_point != 0)
-        return rc;
-
-    /* If the target lacks the collection, only the backup's own records can reveal a forged
-     * entry. */
-    uint64_t source = inventory_current(inventory, item->chain.point.dataset);
-    const struct kho_collection_info *original = policy_current(&target_head(plan)->policy, source);
-    if (original == NULL && item->at_stake == 0)
-        item->at_stake = inventory_count_at_stake(inventory, source, item->settings.objects,
-                                                  connection->target.lanes);
-
-    /* A copy beside its original destroys nothing, so a warning is enough. */
-    if (original != NULL && source != own && source != named) {
-        struct forgery_search search = {.connection = connection};
-        int checked;
-        if (item->ledger_partial)
-            checked = forgery_check(&search, original, error);
-        else
-            checked = ledger_count_suppressed(&item->ledger, connection, original->name,
-                                              &search.suppressed, error);
-        if (checked < 0)
-            ops_warn(plan->options->observer,
-                     "warning: the ledger was not checked for forged entries: %s", error->message);
-        left_out = search.suppressed;
-    }
-
-    if (left_out > 0)
-        ops_warn(plan->options->observer,
-                 "warning: the ledger keeps %" PRIu64
-                 " live record%s out of the copy; " LEDGER_ADVICE,
-                 left_out, plural(left_out));
-
-    /* The backup knows a later data set of this line, which an admin has begun by distrusting
-     * erasures (R14.15). The target still has the earlier one. */
-    if (item->trusted == NULL && inventory_last_of_line(inventory, source) != source)
-        ops_warn(plan->options->observer,
-                 "warning: an admin has distrusted erasures of %s that this cluster still applies; "
-                 "see --distrust-erasures-after",
-                 item->name);
-    return 0;
-}
-
-/* Loads the ledgers of each data set that the item's records or its name have belonged to. */
-static int load_ledgers(struct restore_plan *plan, struct restore_item *item, struct ledger *ledger,
-                        struct ops_error *error)
-{
-    const struct inventory *inventory = &plan->inventory;
-    struct connection *connection = plan->remote.connection;
-    uint64_t *datasets = NULL;
-    size_t count = 0;
-    uint64_t named = ledger_dataset_of(connection, item->name);
-
-    /* Ledgers grow for ever, so those in the target are left out if no collection will be filled,
-     * unless erasures are distrusted or the name has another data set. */
-    item->ledger_partial = (plan->options->plan_only || plan->options->keys_only) &&
-                           item->trusted == NULL && (named == 0 || named == item->settings.dataset);
-
-    note_dataset(&datasets, &count, item->settings.dataset);
-    if (item->chain.last != NULL) {
-        note_dataset(&datasets, &count, named);
-        note_related(inventory, &item->chain.point, &datasets, &count);
-    }
-
-    int rc = 0;
-    for (size_t i = 0; rc == 0 && i < count; i++) {
-        /* If erasures are distrusted, the target's ledgers may have the thief's entries. For the
-         * item's family of data sets, only the saved ones count then. */
-        bool distrusted =
-            item->trusted != NULL && lineage_same_family(datasets[i], item->settings.dataset);
-        if (!distrusted && !omits(item, datasets[i]))
-            rc = ledger_load(ledger, connection, datasets[i], error);
-        if (rc == 0)
-            rc = load_saved(plan, item, datasets[i], ledger, error);
-
-        /* Entries may have been refused because they are ahead of this machine's clock. That clock
-         * may be slow, so they are loaded once more with the cluster's time as the limit. */
-        if (rc == 0 && ledger->refused > 0 && ledger->date_ms == 0) {
-            ledger->date_ms = kho_max(connection_date_ms(connection), wall_clock_ms());
-            ledger->refused = 0;
-            rc = load_saved(plan, item, datasets[i], ledger, error);
-        }
-    }
-
-    /* No collection is created for these. The ledger's name lets it pass to the next collection
-     * that gets the old name. */
-    if (item->action == RESTORE_DROPPED || item->action == RESTORE_LEDGER || lacks_backup(item))
-        inventory_name_ledger(inventory, item->settings.dataset, ledger);
-    if (ledger->refused > 0)
-        ops_warn(plan->options->observer,
-                 "warning: %zu entries in the ledger of %s are invalid or dated in the future, and "
-                 "are ignored; check the clocks",
-                 ledger->refused, item->name);
-    free(datasets);
-    return rc;
-}
-
-/* Loads and judges the ledgers that the restore will store in the cluster. */
-static int plan_erasures(struct restore_plan *plan, struct ops_error *error)
-{
-    int rc = 0;
-    for (size_t i = 0; rc == 0 && i < plan->item_count; i++) {
-        struct restore_item *item = &plan->items[i];
-        if (item->settings.kind != KHO_COLLECTION_ORDINARY)
-            continue;
-
-        rc = load_ledgers(plan, item, &item->ledger, error);
-        if (rc == 0)
-            rc = judge_ledger(plan, item, error);
-    }
-    return rc;
-}
-
-int restore_plan_load_erasures(struct restore_plan *plan, struct ledger *ledger,
-                               struct ops_error *error)
-{
-    KHO_ASSERT(plan->options->keys_only);
-    return load_ledgers(plan, &plan->items[0], ledger, error);
-}
-
 /* --- The plan --------------------------------------------------------------------------------- */
 
 /* Reads the directory and the target's policy. For one collection, it also finds the chain. */
@@ -811,8 +608,6 @@ static int plan_open(struct restore_plan *plan, const struct target *target,
     *plan = (struct restore_plan){.options = options};
     int rc = inventory_init_until(&plan->inventory, options->dir, &options->keyring, whole,
                                   options->trust_until_ms, options->observer, error);
-    if (rc == 0 && !whole)
-        rc = find_chain(plan, error);
     if (rc == 0)
         rc = remote_init(&plan->remote, target, error);
     if (rc != 0)
@@ -821,24 +616,55 @@ static int plan_open(struct restore_plan *plan, const struct target *target,
     connection_refresh(plan->remote.connection);
     rc = inventory_judge(&plan->inventory, plan->remote.connection, options->without_rules, error);
     if (rc == 0 && !whole)
+        rc = find_chain(plan, error);
+    if (rc == 0 && !whole)
         rc = check_name(plan, error);
     return rc;
 }
 
-/* Returns true if the restore would discard writes from before its time that a point can save. A
- * copy under a new name discards nothing, and so leaves the directory as it is. */
-static bool needs_point(const struct restore_plan *plan)
+/* Returns the collection in use whose unsaved writes from before the restore's time would be
+ * discarded, or NULL. A copy under a new name discards nothing. */
+static const struct kho_collection_info *unsaved_source(const struct restore_plan *plan)
 {
     const struct restore_options *options = plan->options;
+    const struct inventory_head *target = target_head(plan);
     if (options->collection == NULL || plan->items[0].unsaved_since_ms == 0 ||
         options->trust_until_ms != 0 || in_target(plan, options->name) == NULL)
-        return false;
-    const struct kho_collection_info *source = in_target(plan, options->collection);
-    const struct point_chain *chain = &plan->items[0].chain;
-    return source != NULL && source->id == chain->point.collection_id &&
-           memcmp(chain->point.cluster, target_head(plan)->cluster, sizeof chain->point.cluster) ==
-               0 &&
-           chain->last == catalog_find(&plan->inventory.catalog, options->collection, 0);
+        return NULL;
+
+    const struct identity saved = point_identity(&plan->items[0].chain.point);
+    for (size_t i = 0; i < target->policy.collection_count; i++) {
+        const struct kho_collection_info *one = &target->policy.collections[i];
+        if (identity_equal(identity_of(target->cluster, one->id), saved) && collection_in_use(one))
+            return one;
+    }
+    return NULL;
+}
+
+/* Returns true if another point can add the unsaved writes to the chain. */
+static bool needs_point(const struct restore_plan *plan)
+{
+    const struct kho_collection_info *source = unsaved_source(plan);
+    return source != NULL &&
+           plan->items[0].chain.last == catalog_find(&plan->inventory.catalog, source->name, 0);
+}
+
+/* Fails if there are unsaved writes, but the next point would begin a chain under another name. */
+static int check_unsaved(const struct restore_plan *plan, struct ops_error *error)
+{
+    const struct kho_collection_info *source = unsaved_source(plan);
+    struct small_text time;
+    if (source == NULL || strcmp(source->name, plan->items[0].chain.point.collection) == 0)
+        return 0;
+
+    const struct point *last = &plan->items[0].chain.point;
+    ops_fail(error, OPS_EUSAGE,
+             "nothing was restored, because %s was renamed to %s, and no point has its writes "
+             "since %s",
+             last->collection, source->name, zoned_time(plan->items[0].unsaved_since_ms, &time));
+    ops_detail(error, "to restore without those writes, restore '%s --point %u --as %s'",
+               last->collection, last->number, plan->options->name);
+    return OPS_EUSAGE;
 }
 
 /* Takes a point of the collection, and opens the plan again with it. */
@@ -846,7 +672,7 @@ static int take_point(struct restore_plan *plan, const struct target *target,
                       struct ops_error *error)
 {
     const struct restore_options *options = plan->options;
-    const char *const names[] = {options->collection, NULL};
+    const char *const names[] = {plan->items[0].chain.point.collection, NULL};
     struct small_text time;
     int rc = backup_for_recovery(target, options->dir, names, &options->keyring, options->observer,
                                  error);
@@ -902,6 +728,8 @@ int restore_plan_init(struct restore_plan *plan, const struct target *target,
                       const struct restore_options *options, struct ops_error *error)
 {
     int rc = plan_open(plan, target, options, error);
+    if (rc == 0)
+        rc = check_unsaved(plan, error);
     if (rc == 0 && !options->plan_only && needs_point(plan))
         rc = take_point(plan, target, error);
     if (rc != 0)
@@ -919,7 +747,7 @@ int restore_plan_init(struct restore_plan *plan, const struct target *target,
     if (rc == 0 && restore_distrusts(plan))
         rc = distrust_plan(plan, error);
     if (rc == 0 && !options->keys_only)
-        rc = plan_erasures(plan, error);
+        rc = erasures_plan(plan, error);
     if (rc == 0 && restore_distrusts(plan))
         distrust_review(plan);
 

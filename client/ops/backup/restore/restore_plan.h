@@ -96,18 +96,12 @@ struct restore_plan {
 /* Connects to the target, and makes the plan. If a restore by time replaces records, and the points
  * of a live collection end before that time, it first takes another point.
  *
- * Returns 0, KHO_ENOCOLLECTION (there is no such point), KHO_ECOLLECTIONEXISTS, or an error of
+ * Returns 0, KHO_ECOLLECTIONEXISTS, OPS_EUSAGE, or an error of selection.h,
  * inventory.h, repetition.h, backup_for_recovery(), room_check_load(), policy_plan_init() or the
  * cluster. Call restore_plan_fini() in any case. The plan must not be moved. */
 int restore_plan_init(struct restore_plan *plan, const struct target *target,
                       const struct restore_options *options, struct ops_error *error);
 void restore_plan_fini(struct restore_plan *plan);
-
-/* For a plan with `keys_only`, whose item has an empty ledger. Adds the erasures that concern the
- * chain to `ledger`, except for those in the live collection's own ledgers. Returns 0, or an error
- * of the catalog or the cluster. */
-int restore_plan_load_erasures(struct restore_plan *plan, struct ledger *ledger,
-                               struct ops_error *error);
 
 static inline bool restore_distrusts(const struct restore_plan *plan)
 {
@@ -117,6 +111,11 @@ static inline bool restore_distrusts(const struct restore_plan *plan)
 static inline bool restore_creates(const struct restore_item *item)
 {
     return item->action < RESTORE_EXISTS;
+}
+
+static inline bool restore_lacks_backup(const struct restore_item *item)
+{
+    return item->action == RESTORE_MISSING || item->action == RESTORE_UNUSED;
 }
 
 /* Returns true if the collection is an unfinished copy that the item continues or replaces. */

@@ -6,6 +6,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <internal/base/lineage.h>
 #include <internal/program/signals.h>
 #include <internal/proto/audit_directory.h>
 #include <internal/proto/wire.h>
@@ -506,6 +507,67 @@ static void a_name_stands_for_every_collection_that_had_it(void **state)
                      KHO_ENOCOLLECTION);
 }
 
+static void copies_and_renamed_collections_keep_their_own_names(void **state)
+{
+    (void)state;
+    site.collections[0].dataset = 0x700000001;
+    site.collections[1].dataset = lineage_copy_id(site.collections[0].dataset, 2);
+    site_map(&site);
+    log_key(0, "copy", AUDIT_ACTION_READ, SITE_CARS, "an/1");
+    log_key(0, "original", AUDIT_ACTION_READ, SITE_PEOPLE, "an/1");
+    assert_who("cars", "an/1", false, "copy read 1; ");
+    assert_who("people", "an/1", false, "copy read 1; original read 1; ");
+    assert_string_equal(search_given_name(&search, SITE_CARS), "cars");
+
+    /* The two collections swap their names, and then swap them back. */
+    for (int swapped = 1; swapped >= 0; swapped--) {
+        strcpy(site.collections[0].name, swapped ? "notes" : "people");
+        strcpy(site.collections[2].name, swapped ? "people" : "notes");
+        site_map(&site);
+        find("people", "an/1", false);
+        assert_string_equal(search_collection(&search, SITE_PEOPLE)->name,
+                            site.collections[0].name);
+        assert_string_equal(search_collection(&search, SITE_NOTES)->name, site.collections[2].name);
+    }
+}
+
+static void a_group_search_reports_where_the_group_does_not_exist(void **state)
+{
+    (void)state;
+    find("people", "an", true);
+    assert_int_equal(search.ungrouped_count, 0);
+
+    /* One predecessor has no separator, and one has another. */
+    site.collection_count = 0;
+    site_map(&site);
+    site.collection_count = SITE_COLLECTIONS;
+    site.epoch += SITE_COLLECTIONS;
+    const uint16_t separators[SITE_COLLECTIONS] = {KHO_NO_SEPARATOR, ':', '/'};
+    for (uint32_t i = 0; i < SITE_COLLECTIONS; i++)
+        site.collections[i] =
+            (struct map_collection){.name = "land",
+                                    .id = SITE_COLLECTIONS + 1 + i,
+                                    .separator = separators[i],
+                                    .dataset = 0x700000001,
+                                    .state = i < 2 ? KHO_COLLECTION_TRASHED : KHO_COLLECTION_LIVE};
+    site_map(&site);
+
+    find("land", "an/1", false);
+    assert_int_equal(search.ungrouped_count, 0);
+    find("land", "an", true);
+    assert_int_equal(search.ungrouped_count, 2);
+    assert_int_equal(search.ungrouped[1].known->scheme.separator, ':');
+
+    /* A collection does not matter for a period after an archived map that lacks it. */
+    site.collections[1] = site.collections[2];
+    site.collections[2] = (struct map_collection){.name = "boats", .id = 2 * SITE_COLLECTIONS + 1};
+    site_map(&site);
+    period.from_ms = site.writer.now_ms + 1;
+    find("land", "an", true);
+    assert_int_equal(search.ungrouped_count, 1);
+    assert_false(search.ungrouped[0].known->has_groups);
+}
+
 static void the_period_selects_accesses_and_gaps(void **state)
 {
     (void)state;
@@ -877,6 +939,8 @@ int main(void)
         TEST(a_claimed_rewrite_is_not_combined_with_a_write),
         TEST(listings_count_if_they_covered_the_key),
         TEST(a_name_stands_for_every_collection_that_had_it),
+        TEST(copies_and_renamed_collections_keep_their_own_names),
+        TEST(a_group_search_reports_where_the_group_does_not_exist),
         TEST(the_period_selects_accesses_and_gaps),
         TEST(the_maps_show_when_auditing_was_off),
         TEST(a_wrong_time_hides_no_period_without_auditing),

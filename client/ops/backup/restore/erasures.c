@@ -1,0 +1,235 @@
+/* erasures.c: see erasures.h.
+ *
+ * An item gets the ledgers of its records' data sets, from the backup and from the target. Entries
+ * are unsigned, so the plan also counts the live records that they would erase.
+ *
+ * Failure: a damaged ledger stops the restore, because erased records would return without it. */
+#include "client/ops/backup/restore/erasures.h"
+
+#include <inttypes.h>
+
+#include <internal/base/base.h>
+#include <internal/base/clock.h>
+#include <internal/base/lineage.h>
+
+#include "client/ops/backup/restore/distrust.h"
+#include "client/ops/base/memory.h"
+#include "client/ops/base/text.h"
+#include "client/ops/erasure/forgery.h"
+
+static void note_dataset(uint64_t **datasets, size_t *count, uint64_t dataset)
+{
+    bool known = dataset == 0;
+    for (size_t i = 0; i < *count; i++)
+        known |= (*datasets)[i] == dataset;
+    if (!known)
+        *ARRAY_PUSH(*datasets, *count) = dataset;
+}
+
+/* Notes the data sets whose erasures concern the records of a point. */
+static void note_successors(const struct inventory *inventory, const struct catalog_entry *entry,
+                            uint64_t **datasets, size_t *count)
+{
+    const struct sighting saved = inventory_sighting(inventory, entry);
+    const struct datasets successors = timeline_successors(&inventory->timeline, &saved);
+    for (size_t i = 0; i < successors.count; i++)
+        note_dataset(datasets, count, inventory_current(inventory, successors.ids[i]));
+    free(successors.ids);
+}
+
+/* Returns true if the item's ledger omits those that the target has for this data set. */
+static bool omits(const struct restore_item *item, uint64_t dataset)
+{
+    return item->ledger_partial && lineage_reaches(dataset, item->settings.dataset);
+}
+
+static int load_saved(struct restore_plan *plan, struct restore_item *item, uint64_t dataset,
+                      struct ledger *ledger, struct ops_error *error)
+{
+    return item->trusted != NULL ? distrust_load_ledger(plan, item, dataset, ledger, error)
+                                 : inventory_load_ledger(&plan->inventory, dataset, ledger, error);
+}
+
+/* Works like ledger_count_at_stake() for the target's own entries, without loading the old ones. */
+static int count_forged(const struct restore_plan *plan, uint64_t dataset, uint64_t *count,
+                        struct ops_error *error)
+{
+    const struct kho_policy *target = &plan->inventory.heads[0].policy;
+    struct forgery_search search = {.connection = plan->remote.connection,
+                                    .observer = plan->options->observer};
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < target->collection_count; i++) {
+        const struct kho_collection_info *one = &target->collections[i];
+        if (lineage_reaches(dataset, one->dataset) && one->kind == KHO_COLLECTION_ORDINARY &&
+            one->state != KHO_COLLECTION_FILLING)
+            rc = forgery_check(&search, one, error);
+    }
+    *count += search.suppressed;
+    return rc;
+}
+
+/* Adds the data set's records to item->at_stake, if the restore adds or applies any entry. */
+static int count_at_stake(struct restore_plan *plan, struct restore_item *item, uint64_t dataset,
+                          struct ops_error *error)
+{
+    struct connection *connection = plan->remote.connection;
+    int adds = ledger_adds_to(&item->ledger, connection, dataset, error);
+    if (adds < 0 || (adds == 0 && !restore_creates(item)))
+        return adds;
+
+    /* If the backup adds entries, the count needs the whole union. Otherwise, the cheaper check of
+     * the target's recent entries is enough. */
+    int rc = item->ledger_partial && adds > 0
+                 ? ledger_load(&item->ledger, connection, dataset, error)
+                 : 0;
+    item->ledger_partial &= adds == 0;
+    if (item->ledger_partial)
+        rc = count_forged(plan, dataset, &item->at_stake, error);
+    else if (rc == 0)
+        rc = ledger_count_at_stake(&item->ledger, connection, dataset, &item->at_stake, error);
+    if (rc == 0 || adds > 0)
+        return rc;
+
+    /* The damage that prevents a listing may be the reason for the restore. A failed count is
+     * therefore only a warning, unless the backup adds entries, which could erase live records. */
+    ops_warn(plan->options->observer, "warning: forged erasures may go unnoticed: %s",
+             error->message);
+    return 0;
+}
+
+/* Entries are unsigned, so the admin must know what they would do to live records. */
+static int judge_ledger(struct restore_plan *plan, struct restore_item *item,
+                        struct ops_error *error)
+{
+    const struct inventory *inventory = &plan->inventory;
+    struct connection *connection = plan->remote.connection;
+    uint64_t own = item->settings.dataset, left_out = 0;
+
+    /* The restored collection joins the data set that its name has in the target. If that is
+     * another one, the ledger can erase its records too. */
+    uint64_t named = restore_creates(item) ? ledger_dataset_of(connection, item->name) : 0;
+    int rc = own != 0 ? count_at_stake(plan, item, own, error) : 0;
+    if (rc == 0 && named != 0 && named != own)
+        rc = count_at_stake(plan, item, named, error);
+
+    /* The remaining checks are about what the ledger keeps out of a copy. With a trusted point, the
+     * admin has already chosen which entries count. */
+    if (rc != 0 || item->action != RESTORE_COPY || plan->options->trusted_point != 0)
+        return rc;
+
+    /* If the target lacks the collection, only the backup's own records can reveal a forged
+     * entry. */
+    uint64_t source = inventory_current(inventory, item->chain.point.dataset);
+    const struct kho_collection_info *original =
+        policy_current(&plan->inventory.heads[0].policy, source);
+    if (original == NULL && item->at_stake == 0)
+        item->at_stake = inventory_count_at_stake(inventory, source, item->settings.objects,
+                                                  connection->target.lanes);
+
+    /* A copy beside its original destroys nothing, so a warning is enough. */
+    if (original != NULL && source != own && source != named) {
+        struct forgery_search search = {.connection = connection};
+        int checked;
+        if (item->ledger_partial)
+            checked = forgery_check(&search, original, error);
+        else
+            checked = ledger_count_suppressed(&item->ledger, connection, original->name,
+                                              &search.suppressed, error);
+        if (checked < 0)
+            ops_warn(plan->options->observer,
+                     "warning: the ledger was not checked for forged entries: %s", error->message);
+        left_out = search.suppressed;
+    }
+
+    if (left_out > 0)
+        ops_warn(plan->options->observer,
+                 "warning: the ledger keeps %" PRIu64
+                 " live record%s out of the copy; " LEDGER_ADVICE,
+                 left_out, plural(left_out));
+
+    /* The backup knows a later data set of this line, which an admin has begun by distrusting
+     * erasures (R14.15). The target still has the earlier one. */
+    if (item->trusted == NULL && inventory_last_of_line(inventory, source) != source)
+        ops_warn(plan->options->observer,
+                 "warning: an admin has distrusted erasures of %s that this cluster still applies; "
+                 "see --distrust-erasures-after",
+                 item->name);
+    return 0;
+}
+
+/* Loads the ledgers of each data set that the item's records have belonged to, or will join. */
+static int load_ledgers(struct restore_plan *plan, struct restore_item *item, struct ledger *ledger,
+                        struct ops_error *error)
+{
+    const struct inventory *inventory = &plan->inventory;
+    struct connection *connection = plan->remote.connection;
+    uint64_t *datasets = NULL;
+    size_t count = 0;
+    uint64_t named = ledger_dataset_of(connection, item->name);
+
+    /* Ledgers grow for ever, so those in the target are left out if no collection will be filled,
+     * unless erasures are distrusted or the name has another data set. */
+    item->ledger_partial = (plan->options->plan_only || plan->options->keys_only) &&
+                           item->trusted == NULL && (named == 0 || named == item->settings.dataset);
+
+    note_dataset(&datasets, &count, item->settings.dataset);
+    if (item->chain.last != NULL) {
+        note_dataset(&datasets, &count, named);
+        note_successors(inventory, item->chain.last, &datasets, &count);
+    }
+
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < count; i++) {
+        /* If erasures are distrusted, the target's ledgers may have the thief's entries. For the
+         * item's family of data sets, only the saved ones count then. */
+        bool distrusted =
+            item->trusted != NULL && lineage_same_family(datasets[i], item->settings.dataset);
+        if (!distrusted && !omits(item, datasets[i]))
+            rc = ledger_load(ledger, connection, datasets[i], error);
+        if (rc == 0)
+            rc = load_saved(plan, item, datasets[i], ledger, error);
+
+        /* Entries may have been refused because they are ahead of this machine's clock. That clock
+         * may be slow, so they are loaded once more with the cluster's time as the limit. */
+        if (rc == 0 && ledger->refused > 0 && ledger->date_ms == 0) {
+            ledger->date_ms = kho_max(connection_date_ms(connection), wall_clock_ms());
+            ledger->refused = 0;
+            rc = load_saved(plan, item, datasets[i], ledger, error);
+        }
+    }
+
+    /* No collection is created for these. The ledger's name lets it pass to the next collection
+     * that gets the old name. */
+    if (item->action == RESTORE_DROPPED || item->action == RESTORE_LEDGER ||
+        restore_lacks_backup(item))
+        inventory_name_ledger(inventory, item->settings.dataset, ledger);
+    if (ledger->refused > 0)
+        ops_warn(plan->options->observer,
+                 "warning: %zu entries in the ledger of %s are invalid or dated in the future, and "
+                 "are ignored; check the clocks",
+                 ledger->refused, item->name);
+    free(datasets);
+    return rc;
+}
+
+int erasures_plan(struct restore_plan *plan, struct ops_error *error)
+{
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < plan->item_count; i++) {
+        struct restore_item *item = &plan->items[i];
+        if (item->settings.kind != KHO_COLLECTION_ORDINARY)
+            continue;
+
+        rc = load_ledgers(plan, item, &item->ledger, error);
+        if (rc == 0)
+            rc = judge_ledger(plan, item, error);
+    }
+    return rc;
+}
+
+int erasures_load_for_keys(struct restore_plan *plan, struct ledger *ledger,
+                           struct ops_error *error)
+{
+    KHO_ASSERT(plan->options->keys_only);
+    return load_ledgers(plan, &plan->items[0], ledger, error);
+}

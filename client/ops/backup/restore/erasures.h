@@ -1,0 +1,16 @@
+/* erasures.h: finds the erasures that a restore must obey. Both functions return 0, or an error of
+ * the catalog or the cluster. */
+#ifndef KHO_CLIENT_OPS_BACKUP_RESTORE_ERASURES_H
+#define KHO_CLIENT_OPS_BACKUP_RESTORE_ERASURES_H
+
+#include "client/ops/backup/restore/restore_plan.h"
+
+/* Loads the ledger that the restore will store for each item, and sets the item's `at_stake`. */
+int erasures_plan(struct restore_plan *plan, struct ops_error *error);
+
+/* For a plan with `keys_only`, whose item has an empty ledger. Adds the erasures that concern the
+ * chain to `ledger`, except for those in the live collection's own ledgers. */
+int erasures_load_for_keys(struct restore_plan *plan, struct ledger *ledger,
+                           struct ops_error *error);
+
+#endif

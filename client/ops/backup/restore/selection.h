@@ -1,0 +1,30 @@
+/* selection.h: chooses the points from which a collection is restored.
+ *
+ * Points are filed under names, and a name can have the points of several collections. The choice
+ * therefore goes by identity (identity.h). The inventory must have been judged.
+ *
+ * Both functions return 0, OPS_EUSAGE if the request is ambiguous, or an error of the catalog. The
+ * details of a refusal list the choices. */
+#ifndef KHO_CLIENT_OPS_BACKUP_RESTORE_SELECTION_H
+#define KHO_CLIENT_OPS_BACKUP_RESTORE_SELECTION_H
+
+#include "client/ops/backup/repository/inventory.h"
+
+/* Finds the chain for a name that the admin has given. It ends with the name's point `number`, or
+ * has the states from before `at_ms`. If both are 0, it is the latest one. With a time, the name
+ * means the collection that was backed up under it then, and otherwise the one that has it now.
+ * It can also return KHO_ENOCOLLECTION. */
+int selection_of_name(const struct inventory *inventory, const char *name, uint32_t number,
+                      uint64_t at_ms, struct point_chain *ret_chain, struct ops_error *error);
+
+/* Finds the chain for a collection or a hold in the policy of `head`, with the states from before
+ * `at_ms` unless that is 0. A hold always gets its newest state. ret_chain->last is NULL if there
+ * is no such backup. */
+int selection_of_listed(const struct inventory *inventory, const struct inventory_head *head,
+                        const struct kho_collection_info *listed, uint64_t at_ms,
+                        struct point_chain *ret_chain, struct ops_error *error);
+
+/* Returns the data set to which the records of a chain belong today. */
+uint64_t selection_dataset(const struct inventory *inventory, const struct point_chain *chain);
+
+#endif

@@ -1,0 +1,398 @@
+/* identity.c: see identity.h. It reads the results of the rules in client/lib/admin/dataset.c,
+ * which changes names and data sets.
+ *
+ * Failure: sightings come from files that a service has written, so they may contradict each other.
+ * Every search ends nevertheless. */
+#include "client/ops/identity/identity.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <internal/base/lineage.h>
+#include <internal/proto/erasure.h>
+
+#include "client/ops/base/memory.h"
+
+enum { SECOND_MS = 1000 };
+enum { HEIRS_MAX = 256 }; /* ends a search that forged sightings lead in a circle */
+
+#define SIGHTING_FOREACH(one, timeline)                                                            \
+    for (const struct sighting *one = (timeline)->sightings;                                       \
+         (one) != NULL && (one) < (timeline)->sightings + (timeline)->count; (one)++)
+
+struct identity identity_of(const uint8_t cluster[16], uint32_t id)
+{
+    struct identity identity = {.id = id};
+    memcpy(identity.cluster, cluster, sizeof identity.cluster);
+    return identity;
+}
+
+static bool same_cluster(struct identity a, struct identity b)
+{
+    return memcmp(a.cluster, b.cluster, sizeof a.cluster) == 0;
+}
+
+bool identity_equal(struct identity a, struct identity b)
+{
+    return a.id == b.id && same_cluster(a, b);
+}
+
+static bool is_complete(uint8_t kind, uint8_t state)
+{
+    return kind == KHO_COLLECTION_ORDINARY && state != KHO_COLLECTION_FILLING;
+}
+
+/* --- One map ---------------------------------------------------------------------------------- */
+
+const struct kho_collection_info *identity_current(const struct kho_collection_info *collections,
+                                                   size_t count, uint64_t dataset)
+{
+    for (size_t i = 0; i < count; i++) {
+        const struct kho_collection_info *one = &collections[i];
+        if (one->dataset == dataset && is_complete(one->kind, one->state) &&
+            one->state != KHO_COLLECTION_TRASHED)
+            return one;
+    }
+    return NULL;
+}
+
+bool identity_last_dropped(const struct kho_map *map, uint64_t dataset,
+                           struct kho_map_collection *ret_entry)
+{
+    bool found = false;
+    for (uint32_t i = 0; i < map->collection_count; i++) {
+        struct kho_map_collection one;
+        kho_map_collection(map, i, &one);
+        if (one.kind != KHO_COLLECTION_ORDINARY || one.state != KHO_COLLECTION_TRASHED ||
+            !lineage_same_line(one.dataset, dataset) ||
+            (found && one.trashed_s < ret_entry->trashed_s))
+            continue;
+
+        *ret_entry = one;
+        found = true;
+    }
+    return found;
+}
+
+/* What a map has of a data set. */
+struct presence {
+    bool in_use, in_trash; /* it has such an ordinary collection */
+    bool has_original;     /* the data set is a copy of another one in the map */
+};
+
+static struct presence presence_of(const struct kho_map *map, uint64_t dataset)
+{
+    struct presence presence = {.in_use = false};
+    for (uint32_t i = 0; i < map->collection_count; i++) {
+        struct kho_map_collection one;
+        kho_map_collection(map, i, &one);
+        bool is_member = one.dataset == dataset && is_complete(one.kind, one.state);
+        presence.in_use |= is_member && one.state != KHO_COLLECTION_TRASHED;
+        presence.in_trash |= is_member && one.state == KHO_COLLECTION_TRASHED;
+        presence.has_original |= lineage_is_copy(dataset, one.dataset);
+    }
+    return presence;
+}
+
+uint64_t identity_dataset_of(const struct kho_map *map, const char *name)
+{
+    struct kho_map_collection one, dropped = {.id = 0};
+    for (uint32_t i = 0; i < map->collection_count; i++) {
+        kho_map_collection(map, i, &one);
+        if (strcmp(one.name, name) == 0)
+            return one.dataset;
+        if (strcmp(one.former_name, name) == 0 && one.trashed_s >= dropped.trashed_s)
+            dropped = one;
+    }
+
+    /* A dropped collection passes its data set on with its name, unless another one continues it.
+     * The name of a copy starts afresh while its original's data set is in the map. */
+    struct presence presence = presence_of(map, dropped.dataset);
+    if (dropped.id != 0 && !presence.in_use)
+        return presence.has_original ? 0 : dropped.dataset;
+
+    /* Once a collection has left the trash, only its ledger has the name. */
+    for (uint32_t i = map->collection_count; i-- > 0;) {
+        kho_map_collection(map, i, &one);
+        if (!ledger_is_orphan_of(one.name, name))
+            continue;
+
+        presence = presence_of(map, one.dataset);
+        if (!presence.in_use && !presence.in_trash)
+            return presence.has_original ? 0 : one.dataset;
+    }
+    return 0;
+}
+
+/* --- Collecting sightings --------------------------------------------------------------------- */
+
+void timeline_add(struct timeline *timeline, const struct sighting *sighting)
+{
+    *ARRAY_PUSH(timeline->sightings, timeline->count) = *sighting;
+}
+
+static bool is_trashed(const struct sighting *sighting)
+{
+    return sighting->state == KHO_COLLECTION_TRASHED;
+}
+
+/* Returns a time up to which an entry of the trash was certainly in use. Two entries of one name
+ * never have the same second, so one that directly follows another may be dated too late. */
+static uint64_t trashed_ms(const struct kho_map *map, const struct kho_map_collection *entry)
+{
+    uint64_t time_s = entry->trashed_s;
+    for (bool lowered = true; lowered;) {
+        lowered = false;
+        for (uint32_t i = map->collection_count; i-- > 0;) {
+            struct kho_map_collection other;
+            kho_map_collection(map, i, &other);
+            if (time_s == 0 || other.trashed_s != time_s - 1 ||
+                strcmp(other.former_name, entry->former_name) != 0)
+                continue;
+
+            time_s--;
+            lowered = true;
+        }
+    }
+    return kho_min(time_s * SECOND_MS, map->configured_ms);
+}
+
+void timeline_add_map(struct timeline *timeline, const struct kho_map *map, bool in_force)
+{
+    const uint64_t seen_ms = in_force ? UINT64_MAX : map->changed_ms;
+    for (uint32_t i = 0; i < map->collection_count; i++) {
+        struct kho_map_collection one;
+        kho_map_collection(map, i, &one);
+        if (!is_complete(one.kind, one.state))
+            continue;
+
+        /* The periodic changes since `configured_ms` have not touched any collection. */
+        struct sighting sighting = {.collection = identity_of(map->cluster, one.id),
+                                    .kind = one.kind,
+                                    .state = one.state,
+                                    .dataset = one.dataset,
+                                    .epoch = map->epoch,
+                                    .seen_ms = seen_ms,
+                                    .from_ms = map->configured_ms,
+                                    .until_ms = seen_ms};
+        if (is_trashed(&sighting))
+            sighting.from_ms = sighting.until_ms = trashed_ms(map, &one);
+
+        snprintf(sighting.name, sizeof sighting.name, "%s",
+                 is_trashed(&sighting) ? one.former_name : one.name);
+        timeline_add(timeline, &sighting);
+    }
+}
+
+void timeline_fini(struct timeline *timeline)
+{
+    free(timeline->sightings);
+    *timeline = (struct timeline){.count = 0};
+}
+
+/* --- Names and data sets ---------------------------------------------------------------------- */
+
+static bool counts(const struct sighting *sighting)
+{
+    return is_complete(sighting->kind, sighting->state);
+}
+
+static bool seen_later(const struct sighting *a, const struct sighting *b)
+{
+    return same_cluster(a->collection, b->collection) ? a->epoch > b->epoch
+                                                      : a->seen_ms > b->seen_ms;
+}
+
+/* Returns the later of two sightings. `known` may be NULL. Within one map, a collection in use is
+ * later than those in the trash, which are ordered by their times. */
+static const struct sighting *later_of(const struct sighting *known, const struct sighting *other)
+{
+    if (known == NULL || seen_later(other, known))
+        return other;
+    if (seen_later(known, other) || !is_trashed(known))
+        return known;
+    return !is_trashed(other) || other->until_ms >= known->until_ms ? other : known;
+}
+
+const struct sighting *timeline_last_named(const struct timeline *timeline, const char *name)
+{
+    const struct sighting *last = NULL;
+    SIGHTING_FOREACH (one, timeline)
+        if (counts(one) && strcmp(one->name, name) == 0)
+            last = later_of(last, one);
+    return last;
+}
+
+const struct sighting *timeline_last_of(const struct timeline *timeline, uint64_t dataset)
+{
+    const struct sighting *last = NULL;
+    SIGHTING_FOREACH (one, timeline)
+        if (counts(one) && lineage_same_line(one->dataset, dataset))
+            last = later_of(last, one);
+    return last;
+}
+
+/* Returns the data set that directly continues `dataset`, or 0. */
+static uint64_t successor_of(const struct timeline *timeline, uint64_t dataset)
+{
+    const struct sighting *last = timeline_last_of(timeline, dataset), *merged = NULL,
+                          *renewed = NULL;
+    SIGHTING_FOREACH (one, timeline) {
+        if (last == NULL || !counts(one) || !seen_later(one, last))
+            continue;
+
+        /* A collection that has left the trash as a copy leaves its data set to its former name. */
+        if (identity_equal(one->collection, last->collection) &&
+            (merged == NULL || seen_later(merged, one)))
+            merged = one;
+
+        /* The name of a copy starts afresh, so a copy neither passes its name on nor gets one. */
+        if (one->saved && strcmp(one->name, last->name) == 0 && lineage_is_root(dataset) &&
+            lineage_is_root(one->dataset) && (renewed == NULL || seen_later(renewed, one)))
+            renewed = one;
+    }
+
+    if (merged != NULL && !lineage_is_copy(merged->dataset, last->dataset))
+        return merged->dataset;
+    return renewed != NULL ? renewed->dataset : 0;
+}
+
+uint64_t timeline_heir(const struct timeline *timeline, uint64_t dataset)
+{
+    for (unsigned i = 0; i < HEIRS_MAX; i++) {
+        uint64_t successor = successor_of(timeline, dataset);
+        if (successor == 0)
+            break;
+        dataset = successor;
+    }
+    return dataset;
+}
+
+static void dataset_note(struct datasets *datasets, uint64_t dataset)
+{
+    for (size_t i = 0; i < datasets->count; i++)
+        if (datasets->ids[i] == dataset)
+            return;
+    *ARRAY_PUSH(datasets->ids, datasets->count) = dataset;
+}
+
+struct datasets timeline_successors(const struct timeline *timeline,
+                                    const struct sighting *sighting)
+{
+    struct datasets successors = {.count = 0};
+    uint64_t dataset = sighting->dataset;
+    for (unsigned i = 0; dataset != 0 && i <= HEIRS_MAX; i++) {
+        dataset_note(&successors, dataset);
+        dataset = successor_of(timeline, dataset);
+    }
+
+    /* The collection itself may have left its data set, which has then continued without it. */
+    SIGHTING_FOREACH (one, timeline)
+        if (identity_equal(one->collection, sighting->collection) && seen_later(one, sighting))
+            dataset_note(&successors, one->dataset);
+    return successors;
+}
+
+const struct sighting *timeline_displaced(const struct timeline *timeline, uint64_t dataset,
+                                          const char *name)
+{
+    const uint64_t heir = timeline_heir(timeline, dataset);
+    const struct sighting *last = timeline_last_of(timeline, heir);
+    const struct sighting *holder = timeline_last_named(timeline, name);
+    bool displaced = last != NULL && holder != NULL && strcmp(last->name, name) != 0 &&
+                     !lineage_same_line(timeline_heir(timeline, holder->dataset), heir);
+    return displaced ? last : NULL;
+}
+
+/* --- Times ------------------------------------------------------------------------------------ */
+
+static bool has_role(const struct sighting *one, const struct sighting *point,
+                     enum timeline_role role)
+{
+    return counts(one) && (role == TIMELINE_NAME ? strcmp(one->name, point->name) == 0
+                                                 : lineage_same_line(one->dataset, point->dataset));
+}
+
+/* The sightings of one cluster that are closest to a time. One that spans it is on both sides. */
+struct neighbours {
+    const struct sighting *before, *after;
+};
+
+static struct neighbours neighbours_find(const struct timeline *timeline,
+                                         const struct sighting *point, enum timeline_role role,
+                                         uint64_t time_ms)
+{
+    struct neighbours found = {.before = point};
+    SIGHTING_FOREACH (one, timeline) {
+        if (!has_role(one, point, role) || !same_cluster(one->collection, point->collection))
+            continue;
+
+        /* A take-over ends one collection's time as it begins another's, so the entry of the trash
+         * is the earlier one if both have the same time. */
+        const struct sighting *before = found.before, *after = found.after;
+        if (one->from_ms <= time_ms && (one->until_ms > before->until_ms ||
+                                        (one->until_ms == before->until_ms && !is_trashed(one))))
+            found.before = one;
+        if (one->until_ms >= time_ms && (after == NULL || one->from_ms < after->from_ms ||
+                                         (one->from_ms == after->from_ms && is_trashed(one))))
+            found.after = one;
+    }
+    return found;
+}
+
+/* No map says when a failover or a restore has moved a data set to another cluster. Only a later
+ * point of the same collection shows that this had not happened by the time. */
+static const struct sighting *rival_elsewhere(const struct timeline *timeline,
+                                              const struct sighting *point, uint64_t time_ms)
+{
+    const struct sighting *rival = NULL;
+    SIGHTING_FOREACH (one, timeline) {
+        if (one->saved && one->from_ms >= time_ms &&
+            identity_equal(one->collection, point->collection))
+            return NULL;
+
+        if (has_role(one, point, TIMELINE_DATASET) && one->state == KHO_COLLECTION_LIVE &&
+            !same_cluster(one->collection, point->collection) && one->until_ms > point->until_ms &&
+            (rival == NULL || one->from_ms < rival->from_ms))
+            rival = one;
+    }
+    return rival;
+}
+
+const struct sighting *timeline_rival(const struct timeline *timeline, const struct sighting *point,
+                                      enum timeline_role role, uint64_t time_ms)
+{
+    const struct neighbours near = neighbours_find(timeline, point, role, time_ms);
+    if (near.after != NULL && !identity_equal(near.after->collection, point->collection))
+        return near.after;
+
+    /* A collection that was already in the trash again matters only if none has followed it. */
+    bool had_left = is_trashed(near.before) && time_ms - near.before->until_ms >= SECOND_MS;
+    if (!identity_equal(near.before->collection, point->collection) &&
+        !(had_left && near.after != NULL))
+        return near.before;
+
+    return role == TIMELINE_DATASET ? rival_elsewhere(timeline, point, time_ms) : NULL;
+}
+
+/* --- Kinship ---------------------------------------------------------------------------------- */
+
+enum kinship timeline_kinship(const struct timeline *timeline, const struct sighting *named,
+                              const struct sighting *other)
+{
+    enum kinship kinship = KIN_NONE;
+    if (other->kind == KHO_COLLECTION_LEDGER)
+        return other == named ? KIN_MEMBER : KIN_NONE;
+
+    SIGHTING_FOREACH (one, timeline) {
+        if (!identity_equal(one->collection, named->collection))
+            continue;
+
+        if (lineage_same_line(other->dataset, one->dataset))
+            return KIN_MEMBER;
+        if (lineage_is_copy(other->dataset, one->dataset))
+            kinship = KIN_COPY;
+    }
+    return kinship;
+}

@@ -1,0 +1,91 @@
+/* layout.c: see layout.h. The record is copied as it is, under the id of the copy.
+ *
+ * Failure: a mirror needs no grant on the layouts. Without one, the copy has no header, and an
+ * export in the target says so. */
+#include "client/ops/mirror/layout.h"
+
+#include <internal/base/hash.h>
+#include <internal/security/credentials.h>
+
+#include "client/ops/cluster/reserved.h"
+#include "client/ops/copy/copy.h"
+#include "client/ops/transfer/csv_layout.h"
+
+enum { READ_INTERVAL_S = 10, DENIED_INTERVAL_S = 3600 };
+
+/* Returns false if there is no layout that the mirror could read. A request would then only add a
+ * denial to the audit log. */
+static bool may_read(const struct side *source)
+{
+    const char *certs = target_certs(source->target);
+    char problem[CREDENTIALS_ERROR_SIZE];
+    struct principal own;
+    if (policy_collection(&source->policy, LAYOUT_COLLECTION) == NULL)
+        return false;
+    if (certs == NULL || credentials_read_principal(certs, &own, problem) != 0 ||
+        own.role != KHO_ROLE_SERVICE)
+        return true;
+
+    for (size_t i = 0; i < source->policy.grant_count; i++) {
+        const struct kho_policy_grant *one = &source->policy.grants[i];
+        if (strcmp(one->collection, LAYOUT_COLLECTION) == 0 &&
+            strcmp(one->grant.service, own.name) == 0)
+            return true;
+    }
+    return false;
+}
+
+static int call(struct side *side, int operation, const struct kho_item *item,
+                struct kho_completion *ret_completion)
+{
+    const struct kho_request request = {
+        .operation = operation, .collection = LAYOUT_COLLECTION, .items = item, .count = 1};
+    return remote_call(&side->remote, request, ret_completion);
+}
+
+/* Stores the source's record for the copy, unless this process has done so already. */
+static int store(struct track *track, const struct kho_result *layout)
+{
+    struct side *target = &track->mirror->target;
+    uint64_t digest = XXH3_64bits_withSeed(layout->value, layout->value_len, track->records.to_id);
+    if (digest == track->layout_digest)
+        return 0;
+
+    char key[CSV_LAYOUT_KEY_SIZE];
+    struct kho_item item = csv_layout_item(track->records.to_id, key);
+    item.value = layout->value;
+    item.value_len = layout->value_len;
+
+    struct kho_completion written = {0};
+    int rc = remote_prepare(&target->remote, LAYOUT_COLLECTION);
+    if (rc == 0)
+        rc = call(target, KHO_OP_PUT, &item, &written);
+    kho_completions_release(&written, 1);
+
+    if (rc == 0)
+        track->layout_digest = digest;
+    return session_fail(track->mirror, target, rc);
+}
+
+int layout_copy(struct track *track)
+{
+    struct mirror *mirror = track->mirror;
+    if (track->records.from_id == 0 || copy_now_s() < track->layout_due_s ||
+        !may_read(&mirror->source))
+        return 0;
+
+    char key[CSV_LAYOUT_KEY_SIZE];
+    const struct kho_item item = csv_layout_item(track->records.from_id, key);
+    struct kho_completion got;
+    int status = call(&mirror->source, KHO_OP_GET, &item, &got), rc = 0;
+    if (status == 0)
+        rc = store(track, got.records);
+    else if (status != KHO_ENOTFOUND && status != KHO_EDENIED)
+        rc = session_fail(mirror, &mirror->source, status);
+    kho_completions_release(&got, 1);
+
+    if (rc == 0)
+        track->layout_due_s =
+            copy_now_s() + (status == KHO_EDENIED ? DENIED_INTERVAL_S : READ_INTERVAL_S);
+    return rc;
+}

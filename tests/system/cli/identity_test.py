@@ -1,0 +1,208 @@
+"""A name can pass from one collection to another. Restores, undos, pruning, holds, mirrors and exports keep the two
+apart, or refuse and list the choices."""
+
+import pytest
+
+from copies import collections
+from harness import moment, say
+from preloading import clock_ahead
+from restore_test import DIR, KEY, ca, new, points  # noqa: F401 (fixtures)
+
+ROWS = b"id,name\nk1,An\n"
+
+
+def fill(cluster, name, value, keys=("p1", "p2")):
+    if name not in collections(cluster):
+        cluster.kho("collection", "create", name)
+    for key in keys:
+        cluster.kho("put", name, key, value)
+
+
+def values(cluster, name, keys=("p1", "p2")):
+    return [cluster.kho("get", name, key, expect=None).out.decode() for key in keys]
+
+
+def back_up(cluster, *words):
+    cluster.kho("backup", "create", DIR, *words, *KEY)
+
+
+def prune(cluster):
+    """Prunes as if the retention had passed, and returns the points that remain."""
+    cluster.kho("backup", "prune", DIR, "--retention", "1d", "--own-clock", *KEY,
+                environment=clock_ahead(seconds=2 * 86400))
+    return points()
+
+
+def refusal(cluster, *words):
+    """Returns the message of a restore that is refused, and has left the map as it was."""
+    before = collections(cluster)
+    text = " ".join(cluster.kho("restore", DIR, *words, *KEY, "--yes", expect=2).text.split())
+    assert collections(cluster) == before
+    return text
+
+
+def mirror(source, target, *words, who="admin/lan", **options):
+    return source.kho("mirror", "sync", *words, "--to", target.node.address, "--to-certs",
+                      target.certs("admin/lan")[1], who=who, **options)
+
+
+def test_a_reused_name_keeps_the_records_and_erasures_of_two_collections_apart(new):
+    cluster = new()
+    fill(cluster, "cases", "old")
+    back_up(cluster)
+    cluster.kho("collection", "rename", "cases", "cases-2026")
+    fill(cluster, "cases", "new")
+
+    say("the latest point of the name is still of the renamed collection")
+    for words in ("--take-over",), ("p1",), ("--as", "look"):
+        assert "restore 'cases-2026', or 'cases --point 1'" in refusal(cluster, "cases", *words)
+    for words in ("--take-over",), ("p1",):
+        assert "add '--as cases-2026'" in refusal(cluster, "cases", *words, "--point", "1")
+    assert "restore 'cases --point 1 --as cases-2026'" in refusal(cluster, "cases-2026", "p1", "--at", moment())
+    assert cluster.restore("cases-2026", "p1") == {"p1": "same"}
+
+    say("a time selects each collection's own points")
+    back_up(cluster, "cases", "--accept-new")
+    at = moment()
+    back_up(cluster, "cases")
+    target = new()
+    assert target.restore("--at", at) == {"cases": "copy", "cases-2026": "copy"}
+    assert (values(target, "cases"), values(target, "cases-2026")) == (["new", "new"], ["old", "old"])
+
+    say("the new collection's points do not replace the last chain of the renamed one")
+    assert "cases.000001.full" in prune(cluster)
+
+    say("each collection and its copy get only their own erasures")
+    cluster.restore("cases", "--point", "1", "--as", "look")
+    cluster.kho("erase", "cases-2026", "p1", "--receipt", "receipts")
+    cluster.kho("erase", "cases", "p2", "--receipt", "receipts")
+    assert values(cluster, "look") == ["", "old"]
+    back_up(cluster)
+    target = new()
+    target.restore()
+    assert (values(target, "cases"), values(target, "cases-2026")) == (["new", ""], ["", "old"])
+    assert "cases.000001.full" not in prune(cluster)
+
+
+def test_a_time_between_a_take_over_or_a_rename_and_the_next_point_is_refused(new):
+    cluster = new()
+    fill(cluster, "people", "good")
+    back_up(cluster)
+    before = moment()
+    fill(cluster, "people", "damaged", ["p1"])
+    cluster.restore("people", "--at", before, "--take-over")
+    after = moment()
+    assert "restore 'people --point 3'" in refusal(cluster, "people", "--at", after, "--take-over")
+    back_up(cluster)
+    for words in ("people", "--take-over"), ("people", "p1"), ("people", "--as", "look"):
+        text = refusal(cluster, *words, "--at", after)
+        assert "restore 'people --point 3'" in text and "restore 'people --point 4'" in text
+    cluster.restore("people", "--at", before, "--as", "look")
+    assert values(cluster, "look") == ["good", "good"]
+
+    say("the refusal of a whole cluster leads to a restore that works")
+    cluster.kho("collection", "drop", "look", "--yes")
+    cluster.kho("collection", "rename", "people", "citizens")
+    fill(cluster, "citizens", "renamed", ["p2"])
+    fill(cluster, "cars", "car")
+    back_up(cluster, "cars")
+    at = moment()
+    back_up(cluster)
+    target = new()
+    assert "restore 'citizens --point 1'" in refusal(target, "--at", at)
+    target.restore("people", "--point", "4", "--as", "citizens")
+    assert target.restore("--at", at) == {"cars": "copy", "citizens": "exists"}
+    assert values(target, "citizens") == ["good", "good"]
+
+
+def test_a_collection_that_has_taken_over_a_name_keeps_its_own_points_and_settings(new):
+    cluster = new()
+    fill(cluster, "people", "replaced")
+    fill(cluster, "next", "own")
+    fill(cluster, "cars", "car", ["p1"])
+    back_up(cluster)
+    cluster.kho("collection", "rename", "next", "people", "--take-over", "--yes")
+    back_up(cluster, "cars")
+    target = new()
+    target.restore()
+    assert values(target, "people") == ["own", "own"]
+
+    say("a copy from before the take-over gets the erasures of the name")
+    cluster.restore("next", "--as", "look")
+    cluster.kho("erase", "people", "p1", "--receipt", "receipts")
+    assert values(cluster, "look") == ["", "own"]
+
+    say("the collection that was dropped last has the settings, although it is the older one")
+    cluster.kho("collection", "undrop", "people", "--take-over", "--yes")
+    cluster.kho("collection", "set", "people", "--quota", "20G")
+    expected = {**collections(cluster)["people"], "id": None}
+    cluster.kho("collection", "drop", "people", "--yes")
+    cluster.restore("people")
+    assert {**collections(cluster)["people"], "id": None} == expected
+
+
+def test_an_undo_does_not_overlook_the_collection_that_had_the_name(new):
+    cluster = new()
+    fill(cluster, "live", "good", ["p1"])
+    fill(cluster, "spare", "spare", ["p1"])
+    back_up(cluster)
+    since = moment()
+    fill(cluster, "live", "bad", ["p1"])
+    period = "--since", since, "--until", moment(), *KEY, "--yes"
+    cluster.kho("collection", "rename", "live", "retired")
+    cluster.kho("collection", "rename", "spare", "live")
+
+    assert "now called retired" in " ".join(cluster.kho("undo", DIR, "live", *period, expect=2).text.split())
+    cluster.kho("undo", DIR, "live", "retired", *period)
+    assert values(cluster, "retired", ["p1"]) == ["good"]
+
+
+@pytest.mark.parametrize("drop", ((), ("--permanent",)), ids=("trash", "permanent"))
+def test_a_mirror_that_has_missed_a_rename_keeps_two_collections_apart(new, drop):
+    source, target = new(), new()
+    fill(source, "cases", "old")
+    mirror(source, target)
+    source.kho("collection", "rename", "cases", "cases-2026")
+    fill(source, "cases", "new")
+    source.kho("erase", "cases-2026", "p1", "--receipt", "receipts")
+    source.kho("collection", "drop", "cases-2026", *drop, "--yes")
+    mirror(source, target)
+    assert values(target, "cases") == ["new", "new"]
+
+    say("nor does a take-over merge a renamed collection with the new one")
+    target.kho("mirror", "promote", "--accept-grants", "--yes")
+    target.kho("collection", "rename", "cases", "cases-2027")
+    fill(target, "cases", "newest", ["p1"])
+    assert "cases-2027" in mirror(target, source, "cases", "--take-over", expect=6).text
+    assert values(source, "cases") == ["new", "new"]
+
+
+def test_the_csv_header_stays_with_the_records(new, ca):
+    def export(cluster, name="people", **options):
+        result = cluster.kho("export", name, "--format", "csv", **options)
+        return result.out, b"--columns" in result.err
+
+    source, target = new(), new()
+    source.kho("import", "people", "-", "--format", "csv", "--create", stdin=ROWS)
+    back_up(source)
+    source.restore("people", "--as", "look")
+    source.restore("people", "--take-over")
+    source.kho("export", "people", "people.kho")
+    source.kho("import", "next", "people.kho", "--create")
+    source.kho("collection", "rename", "next", "people", "--take-over", "--yes")
+    source.kho("hold", "add", "case", "people")
+    hold, = source.kho("hold", "ls", "--json").json()["holds"]
+    for name in "people", "look", hold["copy"]:
+        assert export(source, name) == (ROWS, False)
+
+    say("a mirror copies the header if it may read it, and otherwise the export says that it is unknown")
+    ca.issue("service", "mirror")
+    for service in "mirror", "tax":
+        source.grant(service, "people", "list", service)
+    mirror(source, target, "people", who="service/mirror")
+    assert export(target) == (b"column1,column2\nk1,An\n", True)
+    for service in "mirror", "tax":
+        source.grant(service, "kho.imports", "read", service)
+    mirror(source, target, "people", who="service/mirror")
+    target.kho("mirror", "promote", "--accept-grants", "--yes")
+    assert export(target, who="service/tax") == (ROWS, False)

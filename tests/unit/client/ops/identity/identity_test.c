@@ -1,0 +1,156 @@
+/* identity_test.c: a timeline follows collections through renames, take-overs and failovers, and
+ * admits it if it cannot tell which one was in use. */
+#include <internal/base/lineage.h>
+
+#include "client/ops/identity/identity.h"
+#include "tests/lib/unit.h"
+
+#define FIRST  UINT64_C(0x1100000001)
+#define SECOND UINT64_C(0x2200000003)
+
+static struct timeline timeline;
+static uint8_t cluster[16];
+
+static int reset(void **state)
+{
+    (void)state;
+    timeline_fini(&timeline);
+    cluster[0] = 0;
+    return 0;
+}
+
+/* Adds a collection in use to the map of a second, which is also that map's epoch. */
+static struct sighting *seen(uint64_t time_s, uint32_t id, const char *name, uint64_t dataset)
+{
+    struct sighting sighting = {.collection = identity_of(cluster, id),
+                                .state = KHO_COLLECTION_LIVE,
+                                .dataset = dataset,
+                                .epoch = time_s,
+                                .seen_ms = time_s * 1000,
+                                .from_ms = time_s * 1000,
+                                .until_ms = time_s * 1000};
+    strcpy(sighting.name, name);
+    timeline_add(&timeline, &sighting);
+    return &timeline.sightings[timeline.count - 1];
+}
+
+static struct sighting saved(uint64_t time_s, uint32_t id, const char *name, uint64_t dataset)
+{
+    struct sighting *point = seen(time_s, id, name, dataset);
+    point->saved = true;
+    return *point;
+}
+
+static void trashed(uint64_t time_s, uint32_t id, const char *name, uint64_t dataset)
+{
+    seen(time_s, id, name, dataset)->state = KHO_COLLECTION_TRASHED;
+}
+
+static uint32_t rival_id(const struct sighting *point, enum timeline_role role, uint64_t time_ms)
+{
+    const struct sighting *rival = timeline_rival(&timeline, point, role, time_ms);
+    return rival != NULL ? rival->collection.id : 0;
+}
+
+/* Checks the successors of a point. `next` is 0 if it has only its own data set. */
+static void assert_successors(const struct sighting *point, uint64_t next)
+{
+    struct datasets successors = timeline_successors(&timeline, point);
+    assert_int_equal(successors.count, next != 0 ? 2 : 1);
+    assert_int_equal(successors.ids[0], point->dataset);
+    assert_int_equal(successors.ids[successors.count - 1], next != 0 ? next : point->dataset);
+    free(successors.ids);
+}
+
+static void a_rename_passes_nothing_on(void **state)
+{
+    (void)state;
+    const struct sighting old = saved(10, 1, "cases", FIRST);
+    seen(20, 1, "cases-2026", FIRST);
+    assert_null(timeline_displaced(&timeline, FIRST, "cases"));
+
+    const struct sighting new = saved(30, 2, "cases", SECOND);
+    assert_string_equal(timeline_displaced(&timeline, FIRST, "cases")->name, "cases-2026");
+    assert_null(timeline_displaced(&timeline, SECOND, "cases"));
+    assert_int_equal(timeline_heir(&timeline, FIRST), FIRST);
+    assert_successors(&old, 0);
+    assert_successors(&new, 0);
+
+    assert_int_equal(rival_id(&old, TIMELINE_DATASET, 25000), 0);
+    assert_int_equal(rival_id(&old, TIMELINE_NAME, 25000), 2);
+}
+
+static void a_vanished_collection_passes_its_name_on_in_one_direction(void **state)
+{
+    (void)state;
+    const struct sighting old = saved(10, 1, "cases", FIRST);
+    seen(20, 2, "cases", SECOND);
+    assert_int_equal(timeline_heir(&timeline, FIRST), FIRST);
+
+    const struct sighting new = saved(30, 2, "cases", SECOND);
+    assert_int_equal(timeline_heir(&timeline, FIRST), SECOND);
+    assert_null(timeline_displaced(&timeline, FIRST, "cases"));
+    assert_successors(&old, SECOND);
+    assert_successors(&new, 0);
+}
+
+static void a_take_over_merges_data_sets_but_a_copy_leaves_its_own(void **state)
+{
+    (void)state;
+    const struct sighting next = saved(10, 2, "next", SECOND);
+    const struct sighting people = saved(20, 2, "people", FIRST);
+    assert_int_equal(timeline_heir(&timeline, SECOND), FIRST);
+    assert_successors(&next, FIRST);
+    assert_successors(&people, 0);
+
+    const uint64_t copy = lineage_copy_id(FIRST, 2);
+    trashed(30, 2, "people", FIRST);
+    seen(40, 2, "old", copy);
+    assert_int_equal(timeline_heir(&timeline, FIRST), FIRST);
+    assert_successors(&people, copy);
+}
+
+static void the_trash_dates_a_take_over_to_a_second(void **state)
+{
+    (void)state;
+    const struct sighting point = saved(10, 1, "people", FIRST);
+    trashed(20, 1, "people", FIRST);
+    assert_int_equal(rival_id(&point, TIMELINE_DATASET, 25000), 0);
+
+    seen(30, 2, "people", FIRST);
+    assert_int_equal(rival_id(&point, TIMELINE_DATASET, 20000), 0);
+    assert_int_equal(rival_id(&point, TIMELINE_DATASET, 20001), 2);
+    assert_int_equal(rival_id(&point, TIMELINE_DATASET, 35000), 2);
+
+    /* The first collection comes back. */
+    trashed(40, 2, "people", FIRST);
+    saved(50, 1, "people", FIRST);
+    assert_int_equal(rival_id(&point, TIMELINE_DATASET, 40999), 2);
+    assert_int_equal(rival_id(&point, TIMELINE_DATASET, 41000), 0);
+}
+
+static void only_a_later_point_rules_out_a_failover(void **state)
+{
+    (void)state;
+    const struct sighting first = saved(10, 1, "people", FIRST);
+    const struct sighting last = saved(20, 1, "people", FIRST);
+    cluster[0] = 1;
+    seen(30, 7, "people", FIRST)->state = KHO_COLLECTION_MIRRORED;
+    assert_int_equal(rival_id(&last, TIMELINE_DATASET, 25000), 0);
+
+    seen(40, 7, "people", FIRST);
+    assert_int_equal(rival_id(&first, TIMELINE_DATASET, 15000), 0);
+    assert_int_equal(rival_id(&last, TIMELINE_DATASET, 25000), 7);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_teardown(a_rename_passes_nothing_on, reset),
+        cmocka_unit_test_teardown(a_vanished_collection_passes_its_name_on_in_one_direction, reset),
+        cmocka_unit_test_teardown(a_take_over_merges_data_sets_but_a_copy_leaves_its_own, reset),
+        cmocka_unit_test_teardown(the_trash_dates_a_take_over_to_a_second, reset),
+        cmocka_unit_test_teardown(only_a_later_point_rules_out_a_failover, reset),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
