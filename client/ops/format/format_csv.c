@@ -50,8 +50,22 @@ static enum csv_mode next_mode(const struct csv_dialect *dialect, enum csv_mode 
 
 static bool csv_scan(struct splitter *s)
 {
+    static const uint8_t mark[] = {0xEF, 0xBB, 0xBF};
     for (size_t at = s->scan; at < s->end; at++) {
         uint8_t c = s->bytes[at];
+
+        /* Where files were concatenated, a byte order mark would become a part of the next key. */
+        if (c == mark[0] && at == s->begin && !s->overlong && !s->options.checks_export) {
+            bool is_whole = s->end - at >= sizeof mark;
+            if (!is_whole && !s->ended)
+                return false;
+            if (is_whole && memcmp(s->bytes + at, mark, sizeof mark) == 0) {
+                splitter_skip(s, at + sizeof mark);
+                at += sizeof mark - 1;
+                continue;
+            }
+        }
+
         if (s->mode == CSV_QUOTED || !format_is_line_end(c)) {
             s->mode = next_mode(&s->csv, s->mode, c);
         } else if (at > s->begin || s->overlong) {
@@ -626,11 +640,6 @@ static bool header_resembles_record(struct splitter *s, const struct format_reco
     return formatted || (numbers > 0 && !labels);
 }
 
-static size_t byte_order_mark_len(const struct format_record *row)
-{
-    return row->value_len > 3 && memcmp(row->value, "\xEF\xBB\xBF", 3) == 0 ? 3 : 0;
-}
-
 /* Returns the number of a row's lines if most of them look like rows of their own, and otherwise 0.
  * `columns` is the number of columns that the row has, or that the table has if that is less.
  *
@@ -709,11 +718,6 @@ static int csv_key(struct splitter *s, struct format_record *record)
         if (choose_key_columns(s, NULL, record->line) < 0)
             return -EINVAL;
     }
-
-    /* Where files were concatenated, a byte order mark would become a part of the next key. */
-    size_t mark_len = s->options.checks_export ? 0 : byte_order_mark_len(record);
-    record->value += mark_len;
-    record->value_len -= mark_len;
 
     if (repeats_header(s, record)) {
         s->repeated_headers++;

@@ -184,10 +184,10 @@ static void test_csv_joined_rows(void **state)
 /* The byte order mark of a concatenated file is no part of the next key. */
 static void test_csv_inner_byte_order_mark(void **state)
 {
-    static const char file[] = "k,x\n\xEF\xBB\xBFl,y\n";
+    static const char file[] = "k,x\n\xEF\xBB\xBFl,y\n\xEF\xBB\xBF\"m\nn\",z\n";
     struct splitter_options options = {.format = &format_csv, .source = "f", .no_header = true};
     (void)state;
-    expect_with(&options, file, strlen(file), "k@1=k,x|l@2=l,y|");
+    expect_with(&options, file, strlen(file), "k@1=k,x|l@2=l,y|m\nn@3=\"m\nn\",z|");
 }
 
 /* If the key column's name matches the header only after surrounding spaces are removed, the spaces
