@@ -140,13 +140,15 @@ endforeach()
 install(FILES ${CMAKE_CURRENT_BINARY_DIR}/prometheus-alerts.yml dist/grafana-dashboard.json
   DESTINATION ${CMAKE_INSTALL_DATADIR}/kho)
 
-# The guides link to each other, so they keep their directories.
-foreach(page README GUIDES ARCHITECTURE INVARIANTS GLOSSARY SECURITY)
-  install(FILES ${PROJECT_SOURCE_DIR}/${page}.md DESTINATION ${CMAKE_INSTALL_DOCDIR})
-endforeach()
-foreach(directory node/doc client/doc client/examples)
-  install(DIRECTORY ${PROJECT_SOURCE_DIR}/${directory}/ DESTINATION ${CMAKE_INSTALL_DOCDIR}/${directory})
-endforeach()
+# The playbooks and the manifests. The jobs' configuration files name scripts of the playbooks too.
+install(DIRECTORY ${PROJECT_SOURCE_DIR}/node/dist/ansible ${PROJECT_SOURCE_DIR}/node/dist/kubernetes
+  DESTINATION ${CMAKE_INSTALL_DATADIR}/kho PATTERN __pycache__ EXCLUDE
+  PATTERN job-directory PERMISSIONS OWNER_READ OWNER_WRITE OWNER_EXECUTE GROUP_READ GROUP_EXECUTE WORLD_READ WORLD_EXECUTE)
+
+# The guides, the files to which they link, and all examples.
+install(CODE "set(KHO_SOURCE [[${PROJECT_SOURCE_DIR}]])" CODE "set(KHO_GUIDES [[${CMAKE_INSTALL_DOCDIR}]])"
+  SCRIPT ${PROJECT_SOURCE_DIR}/node/dist/install-guides.cmake)
+install(DIRECTORY examples DESTINATION ${CMAKE_INSTALL_DOCDIR}/client PATTERN __pycache__ EXCLUDE)
 
 # The alerts link to the installed runbook. Their source names its place in the Debian package.
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS dist/prometheus-alerts.yml)
