@@ -34,3 +34,12 @@ def test_every_snippet_works_in_its_order(has_own_network):
     add_cleanup(lambda: run(KHO, "local", "down", "--dir", path("tree/kho-local"), expect=None))
     check_readme_output(run("bash", "-c", script).text)
     assert not os.path.exists(path("tree/kho-local"))
+
+
+def test_the_lines_of_the_quickstart_come_from_its_script():
+    """Only the numbers may differ, because they depend on the machine."""
+    with open(f"{ROOT}/README.md", encoding="utf-8") as readme, open(f"{ROOT}/bench/quickstart", encoding="utf-8") as script:
+        shown, source = re.search(r"^```text\n(.*?)^```$", readme.read(), re.M | re.S)[1], script.read()
+    for line in shown.splitlines():
+        for part in re.split(r" provides [\d,]+", line):
+            assert part in source, line

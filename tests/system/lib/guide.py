@@ -27,7 +27,8 @@ def blocks(page, heading):
 
 def readme_script(directory, programs, libraries, container=False):
     """Makes `directory` look like a source tree after its build, saves the README's programs there, and returns
-    the commands of its section "Try it" as one script, without the lines that unpack or build kho."""
+    the commands of its section "Try it" as one script, without the lines that build kho. The S3 guide's
+    trial comes before the last command, which removes the cluster."""
     tree = pathlib.Path(directory)
     (tree / "build").mkdir(parents=True)
     (tree / "build/bin").symlink_to(programs)
@@ -35,16 +36,15 @@ def readme_script(directory, programs, libraries, container=False):
     for name in "client", "include":
         (tree / name).symlink_to(os.path.join(ROOT, name))
     readme = pathlib.Path(ROOT, "README.md")
-    for language, source in re.findall(r"^```(\w+)\n(.*?)^```$", readme.read_text(encoding="utf-8"), re.M | re.S):
+    for language, source in re.findall(r"^```(c|python)\n(.*?)^```$", readme.read_text(encoding="utf-8"), re.M | re.S):
         (tree / {"c": "hello.c", "python": "hello.py"}[language]).write_text(source, encoding="utf-8")
 
-    unpack, build, *use = (block.splitlines() for block in blocks(readme, "Try it"))
-    tested_unpack = " && ".join(blocks("archive.md", "Try it")[0].splitlines()[:2])
-    check(unpack[0].startswith(tested_unpack), "the README unpacks the archive as tests/archive does")
-    check("cmake --build" in build[0], "the omitted line only builds")
-
+    build, *use = (block.splitlines() for block in blocks(readme, "Try it"))
+    variables = [line for line in build if not line.startswith(("tests/lib/install-deps ", "cmake "))]
     start = [blocks("install.md", "Try kho in a container")[2].strip()] if container else []
-    commands = build[1:] + start + sum(use, [])
+    *commands, removal = variables + start + sum(use, [])
+    commands += blocks("s3.md", "Try it")[0].splitlines() + [removal]
+
     # The system's Python has the modules that apt installs. "set -e" would ignore a failure before "&&".
     return f"cd '{tree}'; export PATH=/usr/bin:$PATH PYTHONDONTWRITEBYTECODE=1\n" + "".join(
         "{ %s\n} </dev/null || exit\n" % command for command in commands)
@@ -52,6 +52,8 @@ def readme_script(directory, programs, libraries, container=False):
 
 def check_readme_output(text):
     check(text.count("xin chào") == 3, "the command line, Python and C each print the record: " + text)
+    shown = re.findall(r"^```text\n(.*?)^```$", pathlib.Path(ROOT, "README.md").read_text(encoding="utf-8"), re.M | re.S)
+    check(shown[-1] in text, "the commands print what the README shows: " + text)
     check(" 3893 numbers.txt\n" in text, "the bucket lists the file: " + text)
 
 
