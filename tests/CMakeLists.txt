@@ -25,6 +25,31 @@ if(KHO_SANITIZE MATCHES address AND CMAKE_C_COMPILER_ID STREQUAL GNU)
   list(APPEND KHO_TEST_CODE --param=asan-use-after-return=0)
 endif()
 
+# Linking hundreds of test programs takes the default linker five times as long as mold.
+include(CheckLinkerFlag)
+check_linker_flag(C -fuse-ld=mold KHO_HAS_MOLD)
+if(KHO_HAS_MOLD)
+  add_link_options(-fuse-ld=mold)
+endif()
+
+option(KHO_QUICK "Build only the tests of the quick tier" OFF)
+file(STRINGS lengthy.txt KHO_LENGTHY REGEX "^[a-z]")
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS lengthy.txt)
+
+# Gives a test the label "lengthy" if lengthy.txt lists it. With KHO_QUICK, such a test is also disabled.
+# If it has a program of its own, as unit.index_test has unit_index_test, that program is not built.
+function(kho_label_if_lengthy name)
+  if(NOT name IN_LIST KHO_LENGTHY)
+    return()
+  endif()
+  set_property(TEST ${name} APPEND PROPERTY LABELS lengthy)
+  set_tests_properties(${name} PROPERTIES DISABLED ${KHO_QUICK})
+  string(REPLACE . _ program ${name})
+  if(TARGET ${program})
+    set_target_properties(${program} PROPERTIES EXCLUDE_FROM_ALL ${KHO_QUICK})
+  endif()
+endfunction()
+
 # Adds a test that runs the program `target` with the remaining arguments, and limits each of its
 # processes to `cpu_seconds` of CPU time. A process that exceeds the limit is ended by SIGXCPU.
 #
@@ -35,11 +60,17 @@ function(kho_cpu_limited_test name labels cpu_seconds target)
   add_test(NAME ${name} COMMAND ${KHO_PRLIMIT} --cpu=${cpu_seconds}: $<TARGET_FILE:${target}> ${ARGN})
   math(EXPR elapsed_seconds "${cpu_seconds} + 30 * 60")
   set_tests_properties(${name} PROPERTIES LABELS "${labels}" TIMEOUT ${elapsed_seconds})
+  kho_label_if_lengthy(${name})
 endfunction()
 
-foreach(kind lib unit sim scenario failure crash system bindings fuzz)
+foreach(kind lib unit sim scenario crash system bindings fuzz)
   add_subdirectory(${kind})
 endforeach()
+if(KHO_QUICK)
+  return()
+endif()
+
+add_subdirectory(failure)
 option(KHO_MUTATIONS "Compile the cores a second time, with the deliberate bugs" ON)
 # These tests only compute, over millions of states or seeds, so sanitizer builds skip them.
 if(NOT KHO_SANITIZE)

@@ -16,7 +16,7 @@ jobs:
       fail-fast: false
       matrix:
         # Each stage builds what it needs, so stages with the same builds share a job. Divide a job
-        # that takes over half of its timeout. tests/lib/nightly checks that each stage is here once.
+        # that takes over half of its timeout. tests/lib/workflows checks that each stage is here once.
         include:
           - name: changes
             stages: build core library system format docs abi newcomer features upgrade models asan tsan

@@ -1,4 +1,4 @@
-# Runs tests/run --ci for each change. nightly.yml runs the other tests.
+# Runs the stages of tests/run --ci for each change, in parallel jobs. nightly.yml runs the other tests.
 name: Tests
 
 on:
@@ -12,15 +12,33 @@ permissions:
 
 jobs:
   tests:
+    name: ${{ matrix.name }}
+    strategy:
+      fail-fast: false
+      matrix:
+        # Each stage builds what it needs. tests/lib/workflows checks that each stage is here once.
+        include:
+          - name: static
+            stages: format docs abi models
+          - name: newcomer
+            stages: newcomer
+          - name: features
+            stages: features
+          - name: upgrade
+            stages: upgrade
+          - name: asan
+            stages: asan
+          - name: tsan
+            stages: tsan
     runs-on: ubuntu-24.04
-    timeout-minutes: 240
+    timeout-minutes: 90
     container:
       image: debian:12
       # The tests use io_uring, namespaces and loop devices. The volume gives them a real file system.
       options: --privileged --init --volume /dev:/dev --volume /var/tmp
     env:
       CCACHE_DIR: /var/cache/ccache
-      CCACHE_MAXSIZE: 1G
+      CCACHE_MAXSIZE: 500M # A repository may cache 10 GB for all jobs together.
     steps:
       - name: Prepare the container
         run: |
@@ -38,12 +56,12 @@ jobs:
       - uses: actions/cache@v4
         with:
           path: /var/cache/ccache
-          key: ccache-${{ github.run_id }}
-          restore-keys: ccache-
-      - name: Test the change
-        run: .ci/run
+          key: change-${{ matrix.name }}-${{ github.run_id }}
+          restore-keys: change-${{ matrix.name }}-
+      - name: Run the stages
+        run: .ci/run ${{ matrix.stages }}
       - uses: actions/upload-artifact@v4
         if: failure()
         with:
-          name: logs
+          name: logs-${{ matrix.name }}
           path: build-logs

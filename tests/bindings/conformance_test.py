@@ -30,6 +30,7 @@ def test_c_client_conforms(clusters):
 @pytest.mark.quick
 @pytest.mark.unsanitized
 @pytest.mark.timeout(1200)  # It may have to build all languages.
+@pytest.mark.lengthy
 def test_clients_conform_together(clusters, bindings, settings):
     """If a language is missing, the others must still pass before the test counts as skipped."""
     drivers, missing = [], set()

@@ -34,6 +34,7 @@ def test_example_can_run_twice(script, clusters):
 
 
 @pytest.mark.unsanitized
+@pytest.mark.lengthy
 def test_binding_passes_its_own_tests(script, clusters):
     """The tests create collections, so they run as an admin."""
     cluster = clusters.local(None)
@@ -62,6 +63,7 @@ def test_binding_uses_the_environment_and_the_versions_of_the_command_line(scrip
 
 
 @pytest.mark.unsanitized
+@pytest.mark.lengthy
 def test_each_call_names_its_own_actor_in_the_audit_log(script, language, clusters):
     cluster = clusters.local("notes")
     cluster.grant(cluster.SERVICE, "notes", "list,write,erase")

@@ -3,14 +3,14 @@
 # prints a line of the form "SKIPPED test: reason".
 # shellcheck shell=bash disable=SC2034,SC2154 # tests/run reads STAGES, and sets tier
 
-STAGES='build             quick  the release build with all test programs
+STAGES='build             quick  the release build with the test programs of the tier
 core              quick  unit tests, scenarios, simulator, crash states and fuzz replays
 library           quick  the cores do no I/O; the installed library works
 system            quick  real processes, and the clients in all languages
 format            ci     clang-format, and the static checks of shell, Python, Go and Java
 docs              ci     the guides and the reference build into a site without a broken link
 abi               ci     the binary interface of libkho is unchanged, and no program needs too new a library
-newcomer          ci     the quick tier without privileges, in an awkward path and environment
+newcomer          ci     the quick tier and its lengthy tests, without privileges, in an awkward environment
 features          ci     the system tests of every feature
 upgrade           ci     an upgrade from the last release and back, under load
 models            ci     the exhaustive models of the protocol that take seconds
@@ -49,13 +49,16 @@ export UBSAN_OPTIONS=print_stacktrace=1:halt_on_error=1
 
 # --- Builds and runners ---------------------------------------------------------------------------
 
-# The warnings of a newer compiler do not fail the quick tier, unless KHO_WERROR is ON. Only the full
-# tier compiles the cores again, with mutations and with the link-time optimisation of the packages.
+# The quick tier leaves out the lengthy tests, and the warnings of a newer compiler do not fail it. The stage
+# newcomer runs it without both concessions.
+is_quick_run() { [[ $tier = quick && -z ${KHO_NEWCOMER-} ]]; }
+
+# Only the full tier compiles the cores again, with mutations and with the link-time optimisation of the packages.
 build_release() {
-    local strict=ON full=OFF
-    [ "$tier" != quick ] || strict=${KHO_WERROR:-OFF}
+    local quick=OFF strict=ON full=OFF
+    ! is_quick_run || quick=ON strict=OFF
     [ "$tier" != full ] || full=ON
-    build_verbosely "$release" '' -DKHO_TESTS=ON -DCMAKE_BUILD_TYPE=Release -DKHO_WERROR="$strict" \
+    build_verbosely "$release" '' -DKHO_TESTS=ON -DCMAKE_BUILD_TYPE=Release -DKHO_QUICK=$quick -DKHO_WERROR=$strict \
         -DKHO_MUTATIONS=$full -DKHO_LTO=$full
 }
 
@@ -91,12 +94,15 @@ run_ctest() {
     sed -n '/^SKIPPED /p' "$1/Testing/Temporary/LastTest.log"
 }
 
+# Prints the test files that use a marker. Each worker of pytest would otherwise compile all files.
+files_with_marker() { grep -rlw --include='*_test.py' "mark\.$1" tests; }
+
 # run_pytest BUILD MARKERS [PATH...]
 # Real processes often wait, so more tests run at once than there are cores.
 run_pytest() {
     local paths=("${@:3}")
     [ $# -gt 2 ] || paths=(tests/bindings tests/system)
-    KHO_BIN=$1/bin tests/system/run "${paths[@]}" -n 4 --dist loadfile --durations 20 -m "$2"
+    KHO_BIN=$1/bin tests/system/run "${paths[@]}" -v -n 4 --dist loadfile --durations 20 -m "$2"
 }
 
 # --- The quick tier -------------------------------------------------------------------------------
@@ -104,8 +110,10 @@ run_pytest() {
 stage_build() { build_release; }
 
 stage_core() {
+    local others='model|mutation|failure|sites|realtime'
+    ! is_quick_run || others+='|lengthy'
     build_release
-    run_ctest "$release" -LE 'model|mutation|failure|sites|realtime'
+    run_ctest "$release" -LE "$others"
 }
 
 stage_library() {
@@ -115,8 +123,11 @@ stage_library() {
 }
 
 stage_system() {
+    local files markers=quick
+    ! is_quick_run || markers+=' and not lengthy'
+    mapfile -t files < <(files_with_marker quick)
     build_release
-    run_pytest "$release" quick
+    run_pytest "$release" "$markers" "${files[@]}"
 }
 
 # --- The tier of every change ---------------------------------------------------------------------
@@ -136,7 +147,7 @@ stage_format() {
         echo 'SKIPPED clang-format-14 is not installed, and other versions format differently'
     fi
     scripts 'sh|bash' '[/ ](ba)?sh$' | xargs shellcheck --external-sources
-    tests/lib/nightly
+    tests/lib/workflows
     # A private installation in PATH may have other versions and plugins.
     scripts py python | PATH=/usr/bin:$PATH xargs flake8 --jobs "$(job_count)"
     (cd client/bindings/python && PATH=/usr/bin:$PATH mypy --cache-dir "$release/mypy" src)
@@ -158,7 +169,10 @@ stage_abi() {
     tests/lib/symbols "$release"
 }
 
-stage_newcomer() { tests/lib/newcomer; }
+stage_newcomer() {
+    build_release # The newcomer's copy only reads the compiler cache, so this build must fill it.
+    tests/lib/newcomer
+}
 
 stage_features() {
     build_release
@@ -186,7 +200,7 @@ stage_asan() {
 
 stage_tsan() {
     local files
-    mapfile -t files < <(grep -rl --include='*_test.py' 'mark\.threads' tests) # to collect fewer tests
+    mapfile -t files < <(files_with_marker threads)
     build_tsan
     run_ctest "$tsan" -L threads
     if [ "$tier" = full ]; then

@@ -123,6 +123,7 @@ def test_group_has_the_keys_that_are_equal_up_to_the_separator(cluster):
         "the group of a whole key"
 
 
+@pytest.mark.lengthy
 def test_records_expire_by_the_settings_of_the_collection_that_holds_them(clusters):
     cluster = create_collections(clusters.local(None))
     cluster.kho("put", "permits", "deleted", "v")  # A tombstone must not count as a record.

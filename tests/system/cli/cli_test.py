@@ -129,6 +129,7 @@ def test_help_fits_one_screen_and_leads_to_every_command():
 
 
 @pytest.mark.quick
+@pytest.mark.lengthy
 def test_every_help_fits_in_80_columns_and_has_an_example():
     overview = run(KHO, "help", "commands").text + run(KHO, "help", "options").text
     assert ("Exit codes" in overview and "1  no such record or grant" in overview and
@@ -335,6 +336,7 @@ def test_ls_prints_one_line_per_record(cluster, largest_value):
 
 
 @pytest.mark.quick
+@pytest.mark.lengthy
 def test_results_are_printed_as_json_and_as_plain_tables(clusters):
     cluster = clusters.local("notes")
     say("JSON")
@@ -505,6 +507,7 @@ def test_command_works_with_closed_standard_descriptors(cluster, closed):
 
 
 @pytest.mark.quick
+@pytest.mark.lengthy
 def test_replicas_that_share_a_zone_are_reported(clusters):
     cluster = clusters.local()
     status = cluster.kho(*STATUS, "--json").json()
@@ -557,6 +560,7 @@ def test_interrupted_change_explains_how_to_resume_it(clusters):
 
 
 @pytest.mark.quick
+@pytest.mark.lengthy
 def test_calls_succeed_with_one_node_down_and_are_unavailable_with_two(clusters):
     cluster = clusters.local("notes")
     cluster.kill("b")

@@ -119,6 +119,7 @@ def test_format_survives_an_import_and_an_export(cluster, file):
 
 
 @pytest.mark.quick
+@pytest.mark.lengthy
 def test_records_format_preserves_any_key_and_any_value(cluster, backup):
     second = path("second.kho")
     got = counts(cluster, "restored", backup, "--create")

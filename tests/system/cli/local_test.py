@@ -35,6 +35,7 @@ def nodes_running(cluster):
                if b"kho-node\0run\0" in line and cluster.dir.encode() in line)
 
 
+@pytest.mark.quick
 def test_gateway_is_started_stopped_and_keeps_its_access_key(cluster):
     printed = cluster.kho("local", "up", "--s3").text
     variables = cluster.kho("local", "status", "--json").json()["s3"]

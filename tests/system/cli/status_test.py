@@ -80,6 +80,7 @@ def test_first_probe_cannot_run_without_the_map_authority_which_is_not_a_failure
 
 
 @pytest.mark.quick
+@pytest.mark.lengthy
 def test_only_probes_write_and_they_reach_every_node(clusters):
     members = start_cluster(clusters, auditor=False)
     say("--no-probe writes nothing")
@@ -171,6 +172,7 @@ def test_watch_keeps_the_verdict_on_a_small_terminal(members):
 
 
 @pytest.mark.quick
+@pytest.mark.lengthy
 def test_failures_are_explained_and_the_suggested_commands_repair_them(clusters):
     members = start_cluster(clusters)
     hn1, hn2, dn1, _, hcm1 = members

@@ -202,6 +202,7 @@ def test_first_csv_import_succeeds_while_the_map_authority_is_down(clusters):
 
 
 @pytest.mark.quick
+@pytest.mark.lengthy
 def test_json_values_without_their_keys_survive_an_export_and_an_import(cluster):
     values = {"001": '{"name": "Lan", "province": "HN"}', 'Hà"\\%': '[{"id": 1}]', "plain": '{"id": "plain"}',
               "other": '{"id": 7}', "number": "1e999", "nested": '{"kho_key": "x", "kho_value": 1}'}

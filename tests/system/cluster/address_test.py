@@ -155,6 +155,7 @@ def test_status_prints_the_addresses_as_they_were_given(clusters, host):
 
 
 @pytest.mark.quick
+@pytest.mark.lengthy
 def test_errors_name_the_peer_and_the_cause(nodes, nowhere, not_a_node):
     result = run(KHO, "--cluster", nowhere + " " + not_a_node, "--deadline", "5s", "status",
                  expect=None)
@@ -179,6 +180,7 @@ def test_status_finds_two_nodes_that_swapped_their_addresses(nodes, no_stalls):
 
 
 @pytest.mark.quick
+@pytest.mark.lengthy
 def test_every_node_can_restart_at_another_address(nodes, no_stalls):
     """The search for moved nodes ends after two seconds."""
     a, b, c = nodes

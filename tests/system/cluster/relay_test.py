@@ -23,6 +23,7 @@ def miss(members, *args, expect=0):
     c.start()
 
 
+@pytest.mark.lengthy
 def test_a_change_waits_for_a_node_that_is_only_slow(members):
     _, _, c = members
     pause(c.process.pid)
@@ -30,6 +31,7 @@ def test_a_change_waits_for_a_node_that_is_only_slow(members):
     c.kill()
 
 
+@pytest.mark.lengthy
 def test_a_seed_that_missed_a_change_does_not_mislead_an_admin(members):
     _, _, c = members
     miss(members, "collection", "create", "young")
@@ -40,6 +42,7 @@ def test_a_seed_that_missed_a_change_does_not_mislead_an_admin(members):
     run(KHO, "--cluster", c.address, "collection", "create", "older", expect=6)
 
 
+@pytest.mark.lengthy
 def test_a_change_whose_result_is_in_the_map_says_so(members):
     _, b, c = members
     members.kho("collection", "create", "older")
@@ -58,6 +61,7 @@ def test_a_change_whose_result_is_in_the_map_says_so(members):
     assert members.status()["a"]["epoch"] == epoch, "no map was committed"
 
 
+@pytest.mark.lengthy
 def test_a_change_whose_result_is_not_in_the_map_names_the_difference(members):
     a, _, c = members
     members.kho("collection", "create", "older")
@@ -91,6 +95,7 @@ def test_a_map_authority_that_responds_hands_over_without_force(members):
             str(result)
 
 
+@pytest.mark.lengthy
 def test_the_map_of_a_minority_does_not_prove_that_a_collection_exists(members):
     a, b, c = members
     members.kho("collection", "create", "older")
@@ -106,6 +111,7 @@ def test_the_map_of_a_minority_does_not_prove_that_a_collection_exists(members):
         assert "the authority node" in result.text, str(result)
 
 
+@pytest.mark.lengthy
 def test_a_node_that_missed_a_change_serves_after_the_map_authority_dies(members):
     a, _, _ = members
     epoch = members.status()["a"]["epoch"]

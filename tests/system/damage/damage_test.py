@@ -107,6 +107,7 @@ def test_flipped_bits_are_detected_and_repaired(cluster):
     repair_and_check(cluster, "after the third repair")
 
 
+@pytest.mark.lengthy
 def test_records_survive_if_each_node_in_turn_loses_a_part_of_its_log(cluster):
     for name, change in (("a", lambda file: os.truncate(file, os.path.getsize(file) // 2 + 512)),
                          ("b", lambda file: os.truncate(file, 5000)),

@@ -10,6 +10,7 @@ from harness import NODE, STATUS, await_replicas, path, run, say
 pytestmark = pytest.mark.quick
 
 
+@pytest.mark.lengthy
 def test_a_wiped_node_votes_only_after_it_is_readmitted_and_repaired(clusters):
     cluster = clusters.local(collection=None)
     with open(path("lines.txt"), "w") as file:

@@ -41,6 +41,7 @@ def checkpoints_follow(cluster, acknowledged):
 
 
 @pytest.mark.parametrize("how, offset", [("stop", 0), ("kill", 4096)])
+@pytest.mark.lengthy
 def test_a_node_with_a_zeroed_log_does_not_vote_until_it_is_repaired(clusters, how, offset):
     """Node c lags, and the segments of node a are zeros from the offset on."""
     cluster = clusters.local(shards=2)

@@ -60,6 +60,7 @@ def test_an_import_succeeds_although_a_node_dies(io_engine, cluster):
 
 
 @pytest.mark.quick
+@pytest.mark.lengthy
 def test_an_import_succeeds_although_a_node_is_stopped(io_engine, cluster):
     importing = Import(cluster)
     cluster.stop("a")
@@ -76,6 +77,7 @@ def test_a_node_stops_quickly_despite_requests_in_flight(io_engine, cluster):
 
 
 @pytest.mark.quick
+@pytest.mark.lengthy
 def test_acknowledged_puts_survive_if_all_nodes_die_at_once(io_engine, cluster):
     cluster.kho("collection", "create", "single")
     acknowledged, unacknowledged, unexpected = {}, {}, []

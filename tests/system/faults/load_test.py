@@ -53,6 +53,7 @@ def result(request, clusters):
 
 
 @pytest.mark.quick
+@pytest.mark.lengthy
 def test_no_operation_fails(result):
     assert result["operations"] > 0 and result["failures"] == 0
 

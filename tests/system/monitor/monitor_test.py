@@ -175,6 +175,7 @@ def test_local_cluster_starts_and_stops_a_monitor(cluster):
 
 
 @pytest.mark.quick
+@pytest.mark.lengthy
 def test_monitor_may_start_before_the_nodes(cluster):
     port, = free_ports(1)
     cluster.kho("local", "down")
@@ -209,6 +210,7 @@ def test_history_shows_the_writes_of_clients_but_not_the_probes(cluster):
 
 
 @pytest.mark.quick
+@pytest.mark.lengthy
 def test_reload_applies_only_valid_options_and_events_report_failures(cluster):
     port, = free_ports(1)
     monitor = start_monitor(cluster, port)

@@ -74,6 +74,7 @@ def test_no_sample_has_changed():
 
 
 @pytest.mark.parametrize("kind, days_later", [("plain", 0), ("secured", 0), ("secured", 3653)])
+@pytest.mark.lengthy
 def test_data_directory_is_served_with_its_certificates_cursor_and_tokens(clusters, kind, days_later):
     facts = unpack(kind)
     set_date(facts["time"] + 60 + days_later * DAY)
@@ -105,6 +106,7 @@ def test_data_directory_is_served_with_its_certificates_cursor_and_tokens(cluste
     run(KHO, "put", "people", "new", "value", *service)
 
 
+@pytest.mark.lengthy
 def test_lanes_alarms_many_grants_compressed_volumes_and_passphrases_are_read(sample, clusters):
     if not is_at_least(sample, "0.2.0"):
         return  # That release had none of them.
@@ -145,6 +147,7 @@ def alarms_and_findings():
             {(finding["subject"], finding["kind"]) for finding in status["findings"]})
 
 
+@pytest.mark.lengthy
 def test_alarms_findings_thresholds_and_former_names_still_apply(sample, clusters):
     if not is_at_least(sample, "0.3.0"):
         return  # That release has no such sample.
@@ -192,6 +195,7 @@ def test_cluster_remembers_its_alarms_its_restore_and_its_audit_archive(sample, 
     run(KHO, "audit", "verify", "audit")
 
 
+@pytest.mark.lengthy
 def test_recorded_requests_get_the_recorded_responses(clusters):
     facts = unpack("wire")
     clock = set_date(facts["time"])
