@@ -9,7 +9,7 @@ target_link_libraries(kho_report PRIVATE kho_flags PUBLIC PkgConfig::JANSSON m)
 kho_sources(KHO_BENCH_LIB data util)
 list(FILTER KHO_BENCH_LIB EXCLUDE REGEX "/util/report\\.c$")
 foreach(file driver/driver_options.c load/workload.c load/load_options.c load/timeline.c
-    load/write_sample.c engine/options.c engine/rows.c engine/record_set.c)
+    load/load_text.c load/write_sample.c engine/options.c engine/rows.c engine/record_set.c)
   list(APPEND KHO_BENCH_LIB ${CMAKE_CURRENT_SOURCE_DIR}/${file})
 endforeach()
 add_library(kho_bench_lib STATIC ${KHO_BENCH_LIB})

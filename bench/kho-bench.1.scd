@@ -16,10 +16,13 @@ Rates count only the records that succeeded, and latencies omit the calls that f
 reported beside them.
 
 Every value that is read is compared. In *put*, *append* and *mixed*, each client also keeps a sample of
-up to 16,384 acknowledged writes from the whole run, and reads it back at the end. The run fails if
-a read shows that one of them was lost. The check cannot see the loss of a write outside the sample,
-or of one that was overwritten before it was read. Several runs may share a collection with
-*--loaded*, but each checks only its own writes.
+up to 16,384 acknowledged writes and 64 MiB from the whole run, and reads it back at the end. The
+summary says how much was read back, and INCOMPLETE if that was not all. The run fails if a read
+shows that one of these writes was lost, or that a value of another run has replaced it. The check
+cannot see the loss of a write outside the sample, or of one that was overwritten before it was read.
+
+Several runs may write to one collection with *--loaded* and *--shared*. They then accept each other's
+values, and each checks only its own writes.
 
 # SIGNALS
 

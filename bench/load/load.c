@@ -48,6 +48,7 @@ void load_figures_merge(struct load_figures *sum, const struct load_figures *f)
     sum->missing += f->missing;
     sum->wrong += f->wrong;
     sum->lost += f->lost;
+    sum->sampled += f->sampled;
     sum->read_back += f->read_back;
     sum->replaced += f->replaced;
     sum->replaced_by_others += f->replaced_by_others;
@@ -161,6 +162,7 @@ static void on_records(struct kho *client, const struct kho_result *results, siz
             outcome.bytes += results[i].value != NULL ? results[i].value_len : 0;
         }
     }
+    load->figures->sampled = load->workload->sample->count;
 
     if (workload_advance_to_write(load->workload, &call->work)) {
         pipeline_resubmit(&call->slot);
@@ -271,6 +273,9 @@ static void calls_fini(struct load *load)
 int load_run(struct kho *client, uv_loop_t *loop, struct workload *workload,
              const struct load_plan *plan, struct load_figures *figures)
 {
+    /* The figures must show the size of the sample even if no call ever completes. */
+    figures->sampled = workload->sample->count;
+
     struct load load = {.workload = workload, .figures = figures, .plan = plan};
     load.pipeline =
         (struct pipeline){.client = client,

@@ -31,6 +31,7 @@ struct load_figures {
     /* Numbers of records over all phases, including those outside the window. Most count a verdict
      * (workload.h). `acknowledged` counts the writes that succeeded. */
     uint64_t succeeded, acknowledged, failed, undecided, missing, wrong, lost;
+    uint64_t sampled; /* the writes that are now in the client's sample, and must be read back */
     /* The records that were read back. Of those, later writes had replaced `replaced`, and
      * `replaced_by_others` of these writes came from other runs. */
     uint64_t read_back, replaced, replaced_by_others;

@@ -368,11 +368,14 @@ static void figures_check(struct bench *b, const struct load_figures *f, bool to
                     "%llu records were not found, and %llu differed from what was written",
                     (unsigned long long)f->missing, (unsigned long long)f->wrong);
     if (f->lost > 0)
-        driver_fail(&b->driver,
-                    "acknowledged writes were LOST: %llu reads returned a value that had been "
-                    "overwritten; unless someone has restored or imported older records, keep this "
-                    "output and report a bug",
-                    (unsigned long long)f->lost);
+        driver_fail(
+            &b->driver,
+            "acknowledged writes were LOST: %llu reads returned an older value%s; unless someone "
+            "has restored or imported older records, keep this output and report a bug",
+            (unsigned long long)f->lost,
+            b->options->shared ? ""
+                               : " or that of another run (pass --shared if several runs write to "
+                                 "the collection)");
 }
 
 /* Waits until the clients have written their records and read them once, and shows the progress.
@@ -539,6 +542,7 @@ static void clients_run(struct bench *b)
     if (b->clients_idle)
         clients_finish(b);
     b->reported.figures.acknowledged = b->acknowledged;
+    b->reported.figures.sampled = b->round.figures.sampled;
 }
 
 static void generator_measure(struct bench *b)

@@ -86,8 +86,13 @@ const struct program load_program = {.name = "kho-bench", .globals = common_opti
 static const char records_help[] = "Records to load first. Default: 100000.";
 static const char loaded_help[] =
     "With --cluster, skip loading and use the records that an earlier run left with --keep. Pass "
-    "the same --records, --value, --incompressible and --seed. Each such run chooses other keys. "
-    "The collection keeps its audit setting, and is not deleted.";
+    "the same --records, --value, --incompressible and --seed. With the uniform distribution, each "
+    "such run draws other keys. The other distributions start at, or prefer, the same keys in "
+    "every run. The collection keeps its audit setting, and is not deleted.";
+static const char shared_help[] =
+    "With --cluster, declare that other runs update the same records at the same time. Without "
+    "this option, an acknowledged write counts as lost if another run's value replaces it. With "
+    "it, the check misses an import or a restore of an earlier run's updates.";
 static const char distribution_help[] =
     "Key distribution: sequential (the default of put), uniform (the default of get), zipfian or "
     "latest. For mixed, the workload sets the default.";
@@ -95,13 +100,15 @@ static const char distribution_help[] =
 static const struct option_spec put_options[] = {
     {"records", "N", "Keys to overwrite repeatedly. By default, every put has a new key."},
     {"loaded", NULL, loaded_help},
+    {"shared", NULL, shared_help},
     {"distribution", "D", distribution_help},
     {"first-key", "N",
      "Number of the first new key (0 by default). With --loaded, this adds records to a collection "
      "whose keys have lower numbers."},
     {"conditional", NULL,
      "Put a new key only if it is absent, and overwrite a key only if it has the version of its "
-     "previous put. No two puts compete for a key. The clients keep 24 bytes per overwritten key."},
+     "previous put. No two puts compete for a key. The clients keep 24 bytes per overwritten key, "
+     "so --records is limited to 40 million."},
     {0},
 };
 
@@ -116,6 +123,7 @@ static const struct option_spec mixed_options[] = {
     {"workload", "A", "YCSB workload, from a to f. Default: a."},
     {"records", "N", records_help},
     {"loaded", NULL, loaded_help},
+    {"shared", NULL, shared_help},
     {"distribution", "D", distribution_help},
     {0},
 };
@@ -196,6 +204,9 @@ static bool options_check(const struct args *args, const struct load_options *o)
 
     if (o->loaded && o->driver.cluster == NULL)
         return args_fail(args, "--loaded needs --cluster, because new local nodes have no records");
+    if (o->shared && o->driver.cluster == NULL)
+        return args_fail(args,
+                         "--shared needs --cluster, because no other run uses new local nodes");
     if (o->kill && o->driver.local < 3)
         return args_fail(args, "--kill needs at least 3 local nodes, and never kills a node of "
                                "a running cluster; pass --local 3");
@@ -239,6 +250,11 @@ static bool conditional_check(const struct args *args, const struct load_options
             "--conditional needs more keys than puts in flight; --records must be 0 or "
             "at least %llu",
             (unsigned long long)records_min);
+    if (o->records > LOAD_CONDITIONAL_RECORDS_MAX)
+        return args_fail(args,
+                         "--conditional keeps the version of each overwritten key in memory, so "
+                         "--records must be at most %d; omit --records to put only new keys",
+                         LOAD_CONDITIONAL_RECORDS_MAX);
     return true;
 }
 
@@ -297,6 +313,7 @@ bool load_options_read(const struct args *args, struct load_options *ret_options
                              .histogram = args_text(args, "histogram"),
                              .fixed_intervals = args_flag(args, "fixed"),
                              .loaded = args_flag(args, "loaded"),
+                             .shared = args_flag(args, "shared"),
                              .conditional = args_flag(args, "conditional"),
                              .kill = args_flag(args, "kill"),
                              .incompressible = args_flag(args, "incompressible"),

@@ -14,6 +14,9 @@
 /* overhead_measure() prepares up to this many records at a time, or one batch if that is more. */
 enum { LOAD_GROUP_RECORDS = 256 };
 
+/* --conditional remembers 24 bytes per overwritten key. This keeps all clients below 1 GB. */
+enum { LOAD_CONDITIONAL_RECORDS_MAX = 40000000 };
+
 enum load_command { LOAD_PUT, LOAD_APPEND, LOAD_GET, LOAD_MIXED, LOAD_COMMANDS };
 
 struct load_options {
@@ -37,6 +40,7 @@ struct load_options {
     uint64_t first_key; /* For put without `records`, the number of the first key. */
     /* An earlier run with the same seed and values has loaded the records. */
     bool loaded;
+    bool shared; /* Other runs update the same records at the same time. */
     /* Each put requires the version that the key's previous put wrote, or else an absent key. */
     bool conditional;
     bool kill; /* Kill a local node when the measurement begins. */

@@ -30,6 +30,8 @@ void load_report_settings(struct report *report, const struct load_options *o)
         json_object_set_new(
             settings, "find_rate",
             json_pack("{s:s, s:f}", "latency", o->target.name, "below_us", o->target.limit_us));
+    if (o->shared)
+        json_object_set_new(settings, "shared", json_true());
     if (o->connect > 0)
         json_object_set_new(settings, "connect", json_integer((json_int_t)o->connect));
     if (o->command == LOAD_PUT)
@@ -122,6 +124,7 @@ void load_report_round(struct report *report, const struct load_options *o,
     report_row(report, "records", (double)records, "records");
     report_row(report, "seconds", round->seconds, "s");
     report_row(report, "acknowledged", (double)f->acknowledged, "records");
+    report_row(report, "sampled", (double)f->sampled, "records");
     report_row(report, "read_back", (double)f->read_back, "records");
     report_row(report, "replaced", (double)f->replaced, "records");
     report_row(report, "replaced.by_others", (double)f->replaced_by_others, "records");

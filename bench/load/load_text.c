@@ -275,37 +275,48 @@ static void summary_costs(struct report *r, const struct load_options *o)
         report_line(r, "Cache", "%.0f %% of the reads went to the disk", row(r, "cache.misses"));
 }
 
+/* A run can both fail and be incomplete, as after a power cut. Its counts of zero then prove
+ * nothing, so neither verdict may hide the other. */
 static void summary_checks(struct report *r)
 {
-    const double written = row(r, "acknowledged"), read_back = row(r, "read_back");
-    if (row(r, "errors") + row(r, "missing") + row(r, "wrong") + row(r, "lost") > 0)
+    const bool failed = row(r, "errors") + row(r, "missing") + row(r, "wrong") + row(r, "lost") > 0;
+    const double unread = row(r, "sampled") - row(r, "read_back");
+    const char *label = failed ? "" : "Checks";
+    if (failed)
         report_line(r, "Checks",
                     "FAILED: %s records failed, %s were missing, %s differed and %s had lost an "
                     "acknowledged write",
                     count(row(r, "errors")).s, count(row(r, "missing")).s, count(row(r, "wrong")).s,
                     count(row(r, "lost")).s);
-    else if (row(r, "unfinished") > 0)
-        report_line(r, "Checks", "INCOMPLETE: the calls or the read-back of %s did not end",
-                    several((uint64_t)row(r, "unfinished"), "client").s);
-    else if (written > 0)
-        report_line(r, "Checks",
-                    "no errors; a sample of %s of %s acknowledged writes was read back",
-                    count(read_back).s, count(written).s);
-    else
-        report_line(r, "Checks", "no errors; every value that was read was compared");
 
-    if (read_back == 0)
+    if (row(r, "unfinished") > 0)
+        report_line(r, label, "INCOMPLETE: the calls or the read-back of %s did not end",
+                    several((uint64_t)row(r, "unfinished"), "client").s);
+    else if (unread > 0)
+        report_line(r, label, "INCOMPLETE: %s could not be read back",
+                    several((uint64_t)unread, "sampled write").s);
+    else if (!failed)
+        report_line(r, label, "no errors; every value that was read was compared");
+}
+
+static void summary_read_back(struct report *r, const struct load_options *o)
+{
+    report_line(r, "Read back", "%s of %s sampled writes, out of %s acknowledged",
+                count(row(r, "read_back")).s, count(row(r, "sampled")).s,
+                count(row(r, "acknowledged")).s);
+    if (row(r, "read_back") == 0)
         return;
+
     report_line(r, "Unchecked",
                 "the loss of a write outside the sample, or of one that was "
                 "overwritten before it was read");
     if (row(r, "replaced") > 0)
         report_line(r, "", "%s writes of the sample were overwritten", count(row(r, "replaced")).s);
-    if (row(r, "replaced.by_others") > 0)
+    if (o->shared)
         report_line(r, "",
-                    "%s of them now have a value of ANOTHER RUN; unless other load machines share "
-                    "the collection, they were undone",
-                    count(row(r, "replaced.by_others")).s);
+                    "--shared has accepted %s of other runs, which an import or a restore could "
+                    "also have stored",
+                    several((uint64_t)row(r, "replaced.by_others"), "value").s);
 }
 
 void load_text_summary(struct report *report, const struct load_options *options, bool stopped)
@@ -320,6 +331,8 @@ void load_text_summary(struct report *report, const struct load_options *options
     summary_speed(report, options);
     summary_costs(report, options);
     summary_checks(report);
+    if (options->command != LOAD_GET)
+        summary_read_back(report, options);
 }
 
 void load_text_unmeasured(struct report *report, uint64_t records, double seconds)

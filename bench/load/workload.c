@@ -35,8 +35,8 @@ static uint64_t own_record_count(const struct workload *w)
 int workload_init(struct workload *w, const struct load_options *options,
                   const struct values *values, uint64_t client, uint64_t clients)
 {
-    /* Runs on the same records need the same seed. If they also chose the same keys, a run would
-     * find those of its predecessor in the nodes' caches. */
+    /* Runs on the same records need the same seed. If they also drew the same random keys, a run
+     * would find those of its predecessor in the nodes' caches. */
     uint64_t seed = options->seed * 1000003 + client + (options->loaded ? options->run_id : 0);
     *w = (struct workload){.options = options,
                            .values = values,
@@ -47,10 +47,11 @@ int workload_init(struct workload *w, const struct load_options *options,
                     options->distribution == KEY_CHOICE_SEQUENTIAL ? own_record_count(w)
                                                                    : options->records);
 
-    w->sample = calloc(1, sizeof *w->sample);
+    w->sample = malloc(sizeof *w->sample);
     w->insert_ended = calloc(WORK_INSERTS, sizeof *w->insert_ended);
     if (w->sample == NULL || w->insert_ended == NULL)
         goto out;
+    write_sample_init(w->sample, values->max);
 
     if (options->conditional && options->records > 0) {
         w->latest = calloc(own_record_count(w), sizeof *w->latest);
@@ -318,13 +319,15 @@ static enum work_verdict check_read(const struct workload *w, const struct work_
     if (record->version.counter == 0)
         return WORK_CORRECT;
 
-    if (version_precedes(result->version, record->version) ||
-        (revision == 0 && record->revision != 0))
+    if (version_precedes(result->version, record->version))
         return WORK_LOST;
-    if (version_precedes(record->version, result->version))
-        return revision / SERIES_REVISIONS == own_series(w) ? WORK_REPLACED
-                                                            : WORK_REPLACED_BY_OTHER;
-    return revision == record->revision ? WORK_CORRECT : WORK_WRONG;
+    if (!version_precedes(record->version, result->version))
+        return revision == record->revision ? WORK_CORRECT : WORK_WRONG;
+
+    /* The record was written again. If it still has the same value, nothing is lost. */
+    if (revision == record->revision || revision / SERIES_REVISIONS == own_series(w))
+        return WORK_REPLACED;
+    return w->options->shared && revision != 0 ? WORK_REPLACED_BY_OTHER : WORK_LOST;
 }
 
 static void sample_write(struct workload *w, const struct work_record *record,

@@ -8,15 +8,20 @@
  * (write_sample.h) has the record when the read begins, the read must also return one of these:
  *
  * - That write, with its version.
- * - A later write, which has a higher version. It can come from any client of any run, and can be
+ * - A later write of this run, which has a higher version. It can come from any client, and can be
  *   one that ended in doubt.
+ * - With --shared, a later update of another run.
  *
- * A lower version shows that the write was lost. So does the revision 0 after an update, whatever
- * its version, because no update has that revision. Both rules hold however many clients and runs
- * share the records. A loss stays hidden if the record is updated again before it is read.
+ * Anything else shows that the write was lost. An import or a restore gives an old value a new
+ * version, so an earlier run's update then looks like that of a concurrent run. Only the user knows
+ * whether there is one. A time in the value could not decide that, because a call can be in flight
+ * for a minute, and versions run ahead after a clock fault. No update has the revision 0, so the
+ * return of a loaded value is a loss even with --shared.
+ *
+ * A loss stays hidden if the record is updated again before it is read.
  *
  * The memory and the preparation of a client do not depend on the number of records, unless it
- * loads them or overwrites them with conditions. */
+ * loads them or overwrites them with conditions (LOAD_CONDITIONAL_RECORDS_MAX). */
 #ifndef KHO_BENCH_LOAD_WORKLOAD_H
 #define KHO_BENCH_LOAD_WORKLOAD_H
 
@@ -75,7 +80,7 @@ struct work {
 enum work_verdict {
     WORK_CORRECT,
     /* These two reads are correct too, but cannot confirm the sampled write, because a later write
-     * has replaced it. That one came from this run, or from another. */
+     * has replaced it. That one came from this run or, with --shared, from another. */
     WORK_REPLACED,
     WORK_REPLACED_BY_OTHER,
     WORK_UNDECIDED, /* KHO_EUNDECIDABLE: later writes of a shared key hide the outcome */

@@ -2,13 +2,24 @@
  * one (Vitter, "Random sampling with a reservoir", 1985). Nothing here can fail. */
 #include "bench/load/write_sample.h"
 
+#include <string.h>
+
 #include <internal/base/base.h>
 
 #include "bench/util/rng.h"
 
-static size_t set_index(uint64_t number)
+void write_sample_init(struct write_sample *sample, size_t value_bytes_max)
 {
-    return (size_t)(rng_mix(number) % WRITE_SAMPLE_SETS);
+    memset(sample, 0, sizeof *sample);
+    sample->set_count = WRITE_SAMPLE_SETS;
+    while (2 * (uint64_t)sample->set_count * value_bytes_max > WRITE_SAMPLE_BYTES_MAX)
+        sample->set_count /= 2;
+    KHO_ASSERT(sample->set_count > 0);
+}
+
+static struct write_set *set_of(struct write_sample *sample, uint64_t number)
+{
+    return &sample->sets[rng_mix(number) & (sample->set_count - 1)];
 }
 
 static bool is_used(const struct sampled_write *entry)
@@ -23,13 +34,11 @@ static bool holds(const struct sampled_write *entry, uint64_t number)
 
 void write_sample_add(struct write_sample *sample, const struct sampled_write *write)
 {
-    struct write_set *set = &sample->sets[set_index(write->number)];
+    struct write_set *set = set_of(sample, write->number);
     KHO_ASSERT(is_used(write));
 
     /* Two writes of a record can be reported in either order, so the higher version stays. */
-    struct sampled_write *same = holds(&set->latest, write->number)    ? &set->latest
-                                 : holds(&set->earlier, write->number) ? &set->earlier
-                                                                       : NULL;
+    struct sampled_write *same = write_sample_find(sample, write->number);
     if (same != NULL) {
         if (version_precedes(same->version, write->version))
             *same = *write;
@@ -47,21 +56,21 @@ void write_sample_add(struct write_sample *sample, const struct sampled_write *w
     set->latest = *write;
 }
 
-const struct sampled_write *write_sample_find(const struct write_sample *sample, uint64_t number)
+struct sampled_write *write_sample_find(struct write_sample *sample, uint64_t number)
 {
     /* A load without writes is spared the cache misses. */
     if (sample->count == 0)
         return NULL;
 
-    const struct write_set *set = &sample->sets[set_index(number)];
-    return holds(&set->latest, number)    ? &set->latest
-           : holds(&set->earlier, number) ? &set->earlier
-                                          : NULL;
+    struct write_set *set = set_of(sample, number);
+    if (holds(&set->latest, number))
+        return &set->latest;
+    return holds(&set->earlier, number) ? &set->earlier : NULL;
 }
 
 const struct sampled_write *write_sample_next(const struct write_sample *sample, size_t *position)
 {
-    while (*position < WRITE_SAMPLE_MAX) {
+    while (*position < 2 * sample->set_count) {
         const struct write_set *set = &sample->sets[*position / 2];
         const struct sampled_write *entry = (*position)++ % 2 == 0 ? &set->latest : &set->earlier;
         if (is_used(entry))

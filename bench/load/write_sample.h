@@ -1,5 +1,6 @@
 /* write_sample.h: a sample of one client's acknowledged writes, against which its reads are
  * checked. Its size is fixed, however many records the collection has and however long a run is.
+ * It has fewer entries if the values are large, because all of them are read back.
  *
  * A record's number selects a set of two entries. One has the record that entered the set last, so
  * the sample has most of the latest writes. The other is drawn evenly from all earlier ones, so the
@@ -15,7 +16,11 @@
 
 #include "bench/data/value.h"
 
-enum { WRITE_SAMPLE_SETS = 8192, WRITE_SAMPLE_MAX = 2 * WRITE_SAMPLE_SETS };
+enum {
+    WRITE_SAMPLE_SETS = 8192,
+    WRITE_SAMPLE_MAX = 2 * WRITE_SAMPLE_SETS,
+    WRITE_SAMPLE_BYTES_MAX = 64 << 20, /* the total size of the sampled writes' values */
+};
 
 /* A record's acknowledged write with the highest version. */
 struct sampled_write {
@@ -25,13 +30,13 @@ struct sampled_write {
     char key[VALUE_KEY];
 };
 
-/* A zeroed struct is an empty sample. */
 struct write_sample {
     struct write_set {
         struct sampled_write latest, earlier;
         uint64_t displaced; /* how many records have left `latest` */
     } sets[WRITE_SAMPLE_SETS];
-    size_t count; /* entries in use */
+    size_t set_count; /* how many of `sets` may be used; a power of two */
+    size_t count;     /* entries in use */
 };
 
 /* Returns true if a write with the version `a` precedes one with `b`. */
@@ -40,11 +45,13 @@ static inline bool version_precedes(struct kho_version a, struct kho_version b)
     return a.counter != b.counter ? a.counter < b.counter : a.writer < b.writer;
 }
 
+/* Sets up an empty sample for values of up to `value_bytes_max`, which is at most KHO_VALUE_MAX. */
+void write_sample_init(struct write_sample *sample, size_t value_bytes_max);
 /* Adds a copy of an acknowledged write, whose version is not zero. It may displace that of another
  * record. */
 void write_sample_add(struct write_sample *sample, const struct sampled_write *write);
 /* Returns the write of record `number`, or NULL if the sample has none. */
-const struct sampled_write *write_sample_find(const struct write_sample *sample, uint64_t number);
+struct sampled_write *write_sample_find(struct write_sample *sample, uint64_t number);
 /* Returns the first write at or after `*position`, and moves the position past it. The first
  * position is 0. Returns NULL at the end. No record is returned twice. */
 const struct sampled_write *write_sample_next(const struct write_sample *sample, size_t *position);

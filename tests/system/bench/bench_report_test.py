@@ -1,5 +1,5 @@
 """kho-bench reports what has happened on a running cluster: lost updates, refused writes, the time
-until Ctrl-C, and the cluster as it is. Other runs on its collection cause no alarm."""
+until Ctrl-C, and the cluster as it is. Runs that declare a shared collection cause no alarm."""
 
 import datetime
 import json
@@ -12,7 +12,7 @@ import pytest
 
 from harness import BIN, Program, path, run, say
 
-pytestmark = [pytest.mark.slow, pytest.mark.unsanitized]
+pytestmark = pytest.mark.unsanitized
 
 BENCH = os.path.join(BIN, "kho-bench")
 LOAD = ["--records", "2000", "--distribution", "uniform", "--warmup", "0", "--interval", "0.2"]
@@ -45,7 +45,8 @@ def await_points(running, count, column="rate"):
 def press_ctrl_c(running):
     """Signals all processes of the command, as a terminal does, and returns its result."""
     pid = running.process.pid
-    for each in [pid, *map(int, Path("/proc/%d/task/%d/children" % (pid, pid)).read_text().split())]:
+    # The parent comes last, because its clients exit once it has the signal.
+    for each in [*map(int, Path("/proc/%d/task/%d/children" % (pid, pid)).read_text().split()), pid]:
         os.kill(each, signal.SIGINT)
     result = running.wait(expect=1)
     assert "\nSummary\n" in result.text and "stopped by SIGINT" in result.text, str(result)
@@ -53,11 +54,16 @@ def press_ctrl_c(running):
 
 
 def test_interrupted_runs_report_lost_updates_and_nothing_else(cluster):
-    bench(cluster, "get", *LOAD, "--seconds", "0.1", "--rate", "10", "--audit", "--keep").wait()
+    say("an earlier run updates every record with its first eight calls, and the result is exported")
+    running = bench(cluster, "put", *LOAD, "--distribution", "sequential", "--batch", "250", "--inflight", "8",
+                    "--seconds", "1h", "--audit", "--keep")
+    await_points(running, 1)
+    press_ctrl_c(running)
     cluster.kho("export", "bench.load", path("original.kho"))
 
     say("two load machines overwrite the same few records, and neither raises an alarm")
-    shared = ["mixed", *LOAD, "--records", "20", "--loaded", "--clients", "2", "--rate", "400", "--seconds", "1h"]
+    shared = ["mixed", *LOAD, "--records", "20", "--loaded", "--shared", "--clients", "2", "--rate", "200",
+              "--seconds", "1h"]
     machines = {name: bench(cluster, *shared, report=name) for name in ("first.json", "second.json")}
     for running in machines.values():
         await_points(running, 5)
@@ -65,7 +71,8 @@ def test_interrupted_runs_report_lost_updates_and_nothing_else(cluster):
         result = press_ctrl_c(running)
         report, rows = read_report(name)
         assert [rows[row] for row in ("errors", "missing", "wrong", "lost", "unfinished")] == [0] * 5, str(result)
-        assert "no errors; a sample of %d of" % rows["read_back"] in result.text and "Unchecked" in result.text, str(result)
+        assert "no errors" in result.text and "Unchecked" in result.text and report["settings"]["shared"], str(result)
+        assert "Read back  %d of %d sampled writes" % (rows["sampled"], rows["sampled"]) in result.text, str(result)
 
         say("the summary covers the time until Ctrl-C")
         assert report["interrupted"] and not report["ok"] and rows["seconds"] == report["series"][-1]["time"] < 3600
@@ -78,12 +85,17 @@ def test_interrupted_runs_report_lost_updates_and_nothing_else(cluster):
     times = [datetime.datetime.fromisoformat(text) for text in (report["started"], report["series"][0]["at"], report["finished"])]
     assert times == sorted(times) and times[-1] <= datetime.datetime.now(datetime.timezone.utc), times
 
-    say("an import undoes the updates of eight clients")
+    say("an import undoes the updates of eight clients, by storing those of the earlier run again")
     running = bench(cluster, "mixed", *LOAD, "--loaded", "--clients", "8", "--rate", "200", "--seconds", "1h")
     await_points(running, 5)
     cluster.kho("import", "bench.load", path("original.kho"), "--no-compare", expect=None)
     result = press_ctrl_c(running)
     assert read_report()[1]["lost"] > 0 and "FAILED" in result.text and "were LOST" in result.text, str(result)
+
+
+@pytest.mark.slow
+def test_wrong_records_and_hanging_calls_are_reported(cluster):
+    bench(cluster, "get", *LOAD, "--seconds", "0.1", "--rate", "10", "--keep").wait()
 
     say("scans start anywhere, so they come across one wrong record")
     cluster.kho("put", "bench.load", "rec:000000001234", "wrong")
@@ -93,24 +105,25 @@ def test_interrupted_runs_report_lost_updates_and_nothing_else(cluster):
     assert read_report()[1]["wrong"] > 0
 
     say("--audit cannot make a run on an unaudited collection look audited")
-    cluster.kho("collection", "set", "bench.load", "--audit", "off", "--yes")
     result = bench(cluster, "get", *LOAD, "--loaded", "--audit").wait(expect=1)
     assert "kho collection set bench.load --audit on" in result.text and read_report()[0]["audit"] is False, str(result)
 
     say("a run whose calls hang still ends after Ctrl-C, and does not claim to have checked them")
-    running = bench(cluster, "get", *LOAD, "--records", "100", "--loaded", "--batch", "1", "--inflight", "1", "--seconds", "1h")
+    running = bench(cluster, "put", *LOAD, "--records", "100", "--loaded", "--batch", "1", "--inflight", "1", "--seconds", "1h")
     await_points(running, 1)
     cluster.pause("b", "c")
     result = press_ctrl_c(running)
     for name in "bc":
         cluster.signal(name, signal.SIGCONT)
-    assert "no errors" not in result.text and read_report()[1]["unfinished"] == 1, str(result)
+    rows = read_report()[1]
+    assert "no errors" not in result.text and "INCOMPLETE" in result.text and rows["unfinished"] == 1, str(result)
+    assert rows["sampled"] > 0 and "Read back  0 of %d sampled writes" % rows["sampled"] in result.text, str(result)
 
 
 def test_rates_count_only_stored_records(cluster):
     cluster.kho("collection", "create", "bench.load", "--quota", "64K")
     running = bench(cluster, "put", "--loaded", "--first-key", "1", "--batch", "4", "--rate", "2000", "--warmup", "0",
-                    "--interval", "0.2", "--seconds", "1m")
+                    "--interval", "0.2", "--seconds", "1h")
     await_points(running, 3, "errors")
     result = press_ctrl_c(running)
 
@@ -118,7 +131,8 @@ def test_rates_count_only_stored_records(cluster):
     stored = len(cluster.kho("ls", "bench.load").out.splitlines())
     assert 0 < rows["records"] <= rows["acknowledged"] <= stored, "only stored records count: %s" % rows
     assert rows["rate.failed"] > 0 and "records/s FAILED" in result.text, str(result)
-    assert rows["read_back"] > 0, "the check runs after failures too: %s" % rows
+    assert rows["read_back"] == rows["sampled"] > 0, "the check runs after failures too: %s" % rows
+    assert "\n  Read back  " in result.text and "INCOMPLETE" not in result.text, str(result)
 
     starts = [0] + [point["time"] for point in report["series"]]
     in_series = sum(point["rate"] * (point["time"] - start) for point, start in zip(report["series"], starts))

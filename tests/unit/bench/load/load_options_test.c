@@ -165,6 +165,8 @@ static void refused(void **state)
         {LOAD_PUT, "--percent 70 --rate 5", "only one"},
         {LOAD_PUT, "--html -", "--html"},
         {LOAD_GET, "--loaded", "--loaded"},
+        {LOAD_MIXED, "--shared", "--shared needs --cluster"},
+        {LOAD_PUT, "--conditional --records 40000001", "at most 40000000"},
         {LOAD_PUT, "--first-key 5 --records 5", "omit --records"},
         {LOAD_GET, "--clients 65", "--clients"},
         {LOAD_GET, "--clients 8 --records 7", "--records"},

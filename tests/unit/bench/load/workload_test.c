@@ -104,7 +104,7 @@ static void begin_loaded(uint64_t records, uint64_t run_id)
 }
 
 /* One of several clients tells a lost update from one that was overwritten, both in the reads of
- * the run and in the read-back. */
+ * the run and in the read-back. Another run's update is a loss unless the collection is shared. */
 static void lost_updates(void **state)
 {
     enum { OTHER_RUN = 12345678 };
@@ -116,13 +116,15 @@ static void lost_updates(void **state)
     const uint32_t revision = work.records[0].revision;
     assert_int_equal(workload_check(&w, &work, 0, &written), WORK_CORRECT);
 
-    for (int pass = 0; pass < 2; pass++) {
-        workload_start_phase(&w, pass == 0 ? PHASE_RUN : PHASE_READBACK);
-        choose(pass == 0 ? OP_READ : OP_READBACK);
+    for (int pass = 0; pass < 4; pass++) {
+        options.shared = pass >= 2;
+        workload_start_phase(&w, pass % 2 == 0 ? PHASE_RUN : PHASE_READBACK);
+        choose(pass % 2 == 0 ? OP_READ : OP_READBACK);
         assert_int_equal(read_returns(revision, counter, 4), WORK_CORRECT);
         assert_int_equal(read_returns(revision ^ 1, counter, 4), WORK_WRONG);
         assert_int_equal(read_returns(revision ^ 1, counter, 6), WORK_REPLACED);
-        assert_int_equal(read_returns(OTHER_RUN, counter + 1, 2), WORK_REPLACED_BY_OTHER);
+        assert_int_equal(read_returns(OTHER_RUN, counter + 1, 2),
+                         options.shared ? WORK_REPLACED_BY_OTHER : WORK_LOST);
         assert_int_equal(read_returns(OTHER_RUN, counter, 2), WORK_LOST);
         assert_int_equal(read_returns(revision, counter - 1, 6), WORK_LOST);
         assert_int_equal(read_returns(0, counter + 1, 4), WORK_LOST);
@@ -182,7 +184,7 @@ static void large_collection_has_fixed_costs(void **state)
     workload_fini(&w);
 }
 
-/* Two runs on a loaded collection choose different keys, although they have the same seed. */
+/* Two runs on a loaded collection draw different uniform keys, although they have the same seed. */
 static void loaded_runs_differ(void **state)
 {
     uint64_t first[2];
@@ -194,6 +196,24 @@ static void loaded_runs_differ(void **state)
         workload_fini(&w);
     }
     assert_int_not_equal(first[0], first[1]);
+}
+
+/* Sequential keys start at the same record in every run, as the help of --loaded says. */
+static void sequential_runs_start_alike(void **state)
+{
+    (void)state;
+    for (uint64_t run_id = 1; run_id <= 2; run_id++) {
+        options = (struct load_options){.command = LOAD_GET,
+                                        .records = RECORDS,
+                                        .distribution = KEY_CHOICE_SEQUENTIAL,
+                                        .loaded = true,
+                                        .run_id = run_id};
+        assert_int_equal(workload_init(&w, &options, &values, 0, 1), 0);
+        workload_start_phase(&w, PHASE_RUN);
+        choose(OP_READ);
+        assert_int_equal(work.records[0].number, 0);
+        workload_fini(&w);
+    }
 }
 
 /* An overwrite whose outcome is hidden is neither a failure nor acknowledged. New keys have no
@@ -332,7 +352,7 @@ static void inserts_compete(void **state)
     assert_int_equal(workload_check(&w, &work, 0, &written), WORK_CORRECT);
     workload_start_phase(&w, PHASE_READBACK);
     choose(OP_READBACK);
-    assert_int_equal(read_returns(0, written.version.counter + 1, 4), WORK_REPLACED_BY_OTHER);
+    assert_int_equal(read_returns(0, written.version.counter + 1, 4), WORK_REPLACED);
     workload_fini(&w);
 }
 
@@ -453,6 +473,7 @@ int main(void)
         cmocka_unit_test(unacknowledged_writes_are_optional),
         cmocka_unit_test(large_collection_has_fixed_costs),
         cmocka_unit_test(loaded_runs_differ),
+        cmocka_unit_test(sequential_runs_start_alike),
         cmocka_unit_test(undecidable_overwrites),
         cmocka_unit_test(conditions_follow_versions),
         cmocka_unit_test(sequential_keys_disjoint),

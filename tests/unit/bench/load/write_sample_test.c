@@ -6,7 +6,6 @@
 #include <stdint.h>
 
 #include <cmocka.h>
-#include <string.h>
 
 #include "bench/load/write_sample.h"
 
@@ -23,7 +22,7 @@ static void highest_version_stays(void **state)
     enum { RECORDS = 5000 };
     static const uint64_t counters[] = {2, 3, 1};
     (void)state;
-    memset(&sample, 0, sizeof sample);
+    write_sample_init(&sample, 300);
     assert_null(write_sample_find(&sample, 0));
 
     for (uint64_t number = 0; number < RECORDS; number++)
@@ -47,7 +46,7 @@ static void whole_run_is_covered(void **state)
     enum { PERIODS = 10, WRITES_PER_PERIOD = 100000, SHARE = WRITE_SAMPLE_SETS / PERIODS };
     size_t position = 0, found[PERIODS] = {0};
     (void)state;
-    memset(&sample, 0, sizeof sample);
+    write_sample_init(&sample, 300);
     for (uint64_t number = 0; number < PERIODS * WRITES_PER_PERIOD; number++)
         add(number, 1);
 
@@ -59,11 +58,32 @@ static void whole_run_is_covered(void **state)
     assert_true(found[PERIODS - 1] > WRITE_SAMPLE_SETS);
 }
 
+/* The values of a full sample take at most 64 MiB, whatever their size. */
+static void large_values_shrink_the_sample(void **state)
+{
+    static const struct {
+        size_t value_bytes, writes;
+    } cases[] = {{4096, 16384}, {4097, 8192}, {1 << 20, 64}, {KHO_VALUE_MAX, 4}};
+    (void)state;
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        write_sample_init(&sample, cases[i].value_bytes);
+        for (uint64_t number = 0; number < 200000; number++)
+            add(number, 1);
+
+        size_t position = 0, count = 0;
+        while (write_sample_next(&sample, &position) != NULL)
+            count++;
+        assert_int_equal(count, cases[i].writes);
+        assert_int_equal(sample.count, count);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(highest_version_stays),
         cmocka_unit_test(whole_run_is_covered),
+        cmocka_unit_test(large_values_shrink_the_sample),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
