@@ -16,7 +16,7 @@
 
 static bool begins_with(const char *text, const char *part)
 {
-    return strncmp(text, part, strlen(part)) == 0;
+    return strlen(text) >= strlen(part) && memcmp(text, part, strlen(part)) == 0;
 }
 
 static bool ends_with(const char *text, const char *part)
