@@ -23,6 +23,7 @@ enum {
     SEARCH_PAUSE_MAX_MS = 5 * MINUTE_MS,
     CHECK_RETRY_INTERVALS = 12,
     CHAIN_PAUSE_MAX_MS = 24 * HOUR_MS,
+    ROOM_PAUSE_MAX_MS = 24 * HOUR_MS,
     POSTPONED_MAX_MS = 72 * HOUR_MS, /* a longer restore has probably been forgotten */
 };
 
@@ -173,8 +174,31 @@ static void on_loaded(struct backup_core *core, uint64_t mark_age_ms)
         core->check.progress = CHECK_DUE;
 }
 
+/* Starts a check ahead of its time if the volume is full, because only a check prunes. An attempt
+ * that has failed or was postponed keeps its own pause. */
+static void check_if_full(struct backup_core *core)
+{
+    if (core->round.lacks_room && core->loaded && core->check.progress == CHECK_IDLE &&
+        core->now_ms >= kho_max(core->room.due_ms, core->check.retry_due_ms))
+        core->check.progress = CHECK_DUE;
+}
+
+/* A check reads all points. If the volume stays full, the checks therefore become rarer, but they
+ * go on, because a chain may expire at any time. */
+static void pause_room_checks(struct backup_core *core)
+{
+    bool recurs = core->now_ms < core->room.due_ms + ROOM_PAUSE_MAX_MS;
+    uint64_t pause_ms =
+        kho_max(recurs ? 2 * core->room.pause_ms : 0, CHECK_RETRY_INTERVALS * core->every_ms);
+    core->room.pause_ms = kho_min(pause_ms, ROOM_PAUSE_MAX_MS);
+    core->room.due_ms = core->now_ms + core->room.pause_ms;
+}
+
 static void complete_check(struct backup_core *core)
 {
+    if (core->round.lacks_room)
+        pause_room_checks(core);
+
     memset(&core->check, 0, sizeof core->check);
     core->check.progress = CHECK_PRUNED;
     core->check.unmarked = true;
@@ -351,6 +375,8 @@ static void on_task_event(struct backup_core *core, const struct backup_event *e
     case EVENT_FAILED:
         KHO_ASSERT(event->status < 0);
         task->failure = event->status;
+        core->round.lacks_room |= task->action.kind == TASK_BACKUP &&
+                                  (event->status == -ENOSPC || event->status == -EDQUOT);
         count_failure(core, &task->action);
         note_failure(core);
         break;
@@ -417,6 +443,7 @@ static void on_woken(struct backup_core *core, const struct backup_event *event)
 
     core->round.due_ms = 0;
     core->check.retry_due_ms = 0;
+    core->room.due_ms = 0;
     core->damage.chain_due_ms = 0;
     core->damage.recheck_due_ms = 0;
     core->report.repeat_ms = kho_min(core->report.repeat_ms, core->now_ms);
@@ -674,7 +701,7 @@ static bool choose_next_stage(struct backup_core *core)
     switch (++core->round.stage) {
     case STAGE_LOAD:
         /* A new round starts without failures, and retries the writes that have failed. */
-        core->round.failed = false;
+        core->round.failed = core->round.lacks_room = false;
         core->writes.failed = 0;
         return choose_task(core, (struct backup_action){.kind = TASK_LOAD});
 
@@ -682,6 +709,7 @@ static bool choose_next_stage(struct backup_core *core)
         return choose_backup(core, false);
 
     case STAGE_VERIFY: /* It follows a failed backup too, because pruning may end the failure. */
+        check_if_full(core);
         return choose_verification(core);
 
     case STAGE_LOSS_CHECK:

@@ -19,7 +19,8 @@
  *    passed a check. No progress is saved that would keep a restarted job from an unsaved finding.
  * 3. Nothing is pruned unless the verification and the loss check of that round were complete.
  * 4. A check is marked as done only after its rotation has begun and its result has been sent.
- * 5. A damaged latest chain is replaced. */
+ * 5. A damaged latest chain is replaced.
+ * 6. If a backup finds no room, the check does not wait for its time, because it may make room. */
 #ifndef KHO_CLIENT_AGENT_BACKUP_CORE_CORE_H
 #define KHO_CLIENT_AGENT_BACKUP_CORE_CORE_H
 
@@ -140,6 +141,7 @@ struct backup_core {
             STAGE_END,
         } stage;
         bool failed;
+        bool lacks_room;    /* a backup of this round has found the volume full */
         bool current;       /* nothing has failed since the start of the previous round */
         uint64_t retry_ms;  /* the pause after the previous round if it failed, else 0 */
         uint64_t failed_ms; /* the latest failure, or else the start, before which one may lie */
@@ -172,6 +174,11 @@ struct backup_core {
         /* These describe a series of incomplete attempts, and are otherwise 0. */
         uint64_t retry_ms, retry_due_ms, overdue_ms, afresh_due_ms;
     } check;
+
+    /* The pause between the checks that a full volume causes, and when the next may begin. */
+    struct {
+        uint64_t pause_ms, due_ms;
+    } room;
 
     struct {
         bool must_begin; /* a check waits for the start of its rotation */

@@ -346,6 +346,43 @@ static void test_storage_that_damages_every_chain_is_not_filled(void **state)
     backup_core_fini(&core);
 }
 
+/* Runs a job whose last check has just ended for `hours`, while each backup fails with `status`.
+ * Returns how often it prunes. */
+static unsigned count_prunings(int status, uint64_t hours)
+{
+    struct backup_core core = {.every_ms = 5 * MINUTE_MS, .check_every_ms = WEEK_MS};
+    struct backup_event event = {.kind = EVENT_TIMER};
+    unsigned verifications = 0, prunings = 0;
+
+    for (uint64_t now_ms = 1; now_ms < hours * HOUR_MS; now_ms++) {
+        const struct backup_action action = backup_core_step(&core, &event, now_ms);
+        event = (struct backup_event){.kind = EVENT_ENDED};
+        if (action.kind == ACTION_WAIT) {
+            now_ms = action.until_ms;
+            event.kind = EVENT_TIMER;
+        } else if (action.kind == TASK_BACKUP) {
+            event = (struct backup_event){.kind = EVENT_FAILED, .status = status};
+        }
+
+        verifications += action.kind == TASK_VERIFY;
+        prunings += action.kind == TASK_PRUNE;
+    }
+
+    assert_int_equal(verifications, prunings);
+    backup_core_fini(&core);
+    return prunings;
+}
+
+/* A full volume is checked at once, and then after 1, 2, 4, 8 and 16 hours, and after each day. */
+static void test_a_full_volume_is_pruned_before_the_weekly_check(void **state)
+{
+    (void)state;
+    assert_int_equal(count_prunings(-ENOSPC, 1), 1);
+    assert_int_equal(count_prunings(-EDQUOT, 32), 6);
+    assert_int_equal(count_prunings(-ENOSPC, 32 + 2 * 24), 8);
+    assert_int_equal(count_prunings(-EIO, 32), 0);
+}
+
 /* No backup ever ends, as under a rate limit that is far too low. */
 static void test_interruptions_nest_only_twice(void **state)
 {
@@ -379,6 +416,7 @@ int main(void)
         cmocka_unit_test(test_a_new_chain_is_written_and_read_during_a_verification),
         cmocka_unit_test(test_full_points_that_are_always_due_let_the_check_end),
         cmocka_unit_test(test_storage_that_damages_every_chain_is_not_filled),
+        cmocka_unit_test(test_a_full_volume_is_pruned_before_the_weekly_check),
         cmocka_unit_test(test_interruptions_nest_only_twice),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
