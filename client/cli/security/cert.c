@@ -280,7 +280,9 @@ const struct command command_ca_rotate = {
         "To replace the CA without downtime, copy the new ca.pem into every certificate directory. "
         "Only then renew and install the certificates. Sign the map with a renewed admin "
         "certificate by running 'kho cluster sign'. Finally run 'kho ca retire', and copy ca.pem "
-        "again. Both commands update the certificate directories within DIR.",
+        "again. Both commands update the certificate directories within DIR.\n\n"
+        "During a rotation, the command creates no further key. If that is what you need, for "
+        "example after a theft, first move DIR/ca-key.old.pem to DIR/ca-key.pem.",
     .examples = "kho ca rotate pki",
     .options = rotate_options,
     .run = ca_run,

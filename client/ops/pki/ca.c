@@ -298,16 +298,13 @@ bool ca_find(const char *path, struct cert_path *ret_directory)
     return false;
 }
 
-bool ca_has_signed(const char *directory, const char *path)
+/* Returns true if one of the roots in the directory's ca.pem has signed the certificate. */
+static bool has_signed(const char *directory, const char *path)
 {
     char cause[PEM_ERROR_SIZE];
-    struct cert_path file, roots_path;
+    struct cert_path roots_path;
     STACK_OF(X509) *chain = NULL, *roots = NULL;
     bool found = false;
-
-    /* `path` may be a certificate directory instead of a certificate. */
-    if (strlen(path) <= CERT_DIRECTORY_MAX && cert_file_exists(path, CREDENTIALS_CERTIFICATE))
-        path = cert_path(path, CREDENTIALS_CERTIFICATE, &file);
 
     if (pem_read_certificates(path, &chain, cause) == 0 &&
         pem_read_certificates(cert_path(directory, CREDENTIALS_CAS, &roots_path), &roots, cause) ==
@@ -328,6 +325,46 @@ int ca_list_copies(const char *directory, enum kho_role role, const char *name,
     char pattern[64];
     snprintf(pattern, sizeof pattern, "%s.%s.*.pem", kho_role_name(role), name);
     return list_entries(directory, CA_ISSUED, pattern, copies, error);
+}
+
+uint64_t ca_key_expiry_s(const char *directory, const struct principal *principal)
+{
+    char cause[CREDENTIALS_ERROR_SIZE];
+    struct path_list copies = {0};
+    struct ops_error ignored;
+    uint64_t latest_s = 0;
+
+    (void)ca_list_copies(directory, principal->role, principal->name, &copies, &ignored);
+    for (size_t i = 0; i < copies.count; i++) {
+        struct principal copy;
+        if (credentials_read_principal(copies.paths[i], &copy, cause) == 0 &&
+            memcmp(copy.fingerprint, principal->fingerprint, KHO_FINGERPRINT_SIZE) == 0)
+            latest_s = kho_max(latest_s, copy.not_after_s);
+    }
+
+    path_list_fini(&copies);
+    return latest_s;
+}
+
+bool ca_is_own(const char *directory, const char *certs)
+{
+    struct cert_path home, path;
+    if (ca_find(certs, &home) && strcmp(home.text, directory) == 0)
+        return true;
+
+    /* Anybody can copy ca.pem into a directory, so only the CA's key is a proof. */
+    struct ca ca;
+    struct ops_error ignored;
+    X509 *own = NULL;
+    if (ca_open(&ca, directory, &ignored) != 0)
+        return false;
+
+    bool has_issued_own =
+        cert_file_read(cert_path(certs, CREDENTIALS_CERTIFICATE, &path), &own, &ignored) == 0 &&
+        X509_verify(own, ca.issuer.key) == 1;
+    X509_free(own);
+    ca_close(&ca);
+    return has_issued_own;
 }
 
 /* Checks that the party to renew has had a certificate before. This catches a mistyped name. */
@@ -561,17 +598,47 @@ static int write_roots(const struct ca *ca, const char *directory, struct ops_er
     return cert_files_write(directory, &file, 1, error);
 }
 
+/* Returns true if the current root has issued a certificate, or if that is unknown. */
+static bool has_issued(const struct ca *ca)
+{
+    struct path_list copies = {0};
+    struct ops_error ignored;
+    bool found = list_entries(ca->directory, CA_ISSUED, "*.pem", &copies, &ignored) != 0;
+    for (size_t i = 0; !found && i < copies.count; i++) {
+        X509 *copy = NULL;
+        found = cert_file_read(copies.paths[i], &copy, &ignored) == 0 &&
+                X509_verify(copy, ca->issuer.key) == 1;
+        X509_free(copy);
+    }
+
+    path_list_fini(&copies);
+    return found;
+}
+
 int ca_rotate(struct ca *ca, uint32_t lifetime_s, const struct ops_observer *observer,
               struct ops_error *error)
 {
-    int status = 0;
-    if (issuer_position(ca) == 0)
-        status = add_root(ca, lifetime_s, error);
+    bool has_begun = issuer_position(ca) != 0;
+    int status = has_begun ? 0 : add_root(ca, lifetime_s, error);
+    if (status == 0)
+        status = visit_parties(ca, write_roots, error);
+    if (status != 0 || !has_begun)
+        return status;
+
+    /* After a theft, the admin must not take the present key for a new one. With the old key in its
+     * place, the rotation counts as not begun, and the next one retires both roots. */
+    const struct key_text word = shell_word(ca->directory);
+    char *text = ops_format(
+        "a rotation has already begun, so no new key was created; end it with 'kho ca retire'. If "
+        "its key is stolen or unwanted, run 'mv %s/" CA_OLD_KEY " %s/" CA_KEY "', and rotate again",
+        word.text, word.text);
+
+    if (has_issued(ca) || !x509_has_lifetime(ca->issuer.certificate, lifetime_s))
+        status = ops_fail(error, -EBUSY, "%s", text);
     else
-        ops_warn(observer,
-                 "a rotation has already begun, so no further root is created; end it with "
-                 "'kho ca retire'");
-    return status != 0 ? status : visit_parties(ca, write_roots, error);
+        ops_warn(observer, "warning: %s", text);
+    free(text);
+    return status;
 }
 
 static int check_renewed(const struct ca *ca, const char *directory, struct ops_error *error)
@@ -620,7 +687,7 @@ static int warn_of_unrenewed(const struct ca *ca, const struct ops_observer *obs
         X509 *copy = NULL;
 
         /* A certificate whose root has already left ca.pem has nothing more to lose. */
-        if (!ca_has_signed(ca->directory, copies.paths[i]))
+        if (!has_signed(ca->directory, copies.paths[i]))
             continue;
 
         status = cert_file_read(copies.paths[i], &copy, error);

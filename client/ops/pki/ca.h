@@ -71,7 +71,9 @@ int ca_ensure(const char *directory, enum kho_role role, const char *name,
               const struct ops_observer *observer, struct ops_error *error);
 
 /* Begins a rotation: creates a root that issues all further certificates, and adds it to ca.pem
- * here and in each ROLE/NAME. If a rotation has already begun, it only updates those files. */
+ * here and in each ROLE/NAME. If a rotation has already begun, it only updates those files. It then
+ * fails with -EBUSY unless the call is a mere repetition: the new root has this lifetime, and has
+ * not issued any certificate. */
 int ca_rotate(struct ca *ca, uint32_t lifetime_s, const struct ops_observer *observer,
               struct ops_error *error);
 /* Ends a rotation: removes the old root from the same files, and deletes its key. It refuses while
@@ -80,12 +82,17 @@ int ca_rotate(struct ca *ca, uint32_t lifetime_s, const struct ops_observer *obs
 int ca_drop_old(struct ca *ca, bool stolen, const struct ops_observer *observer,
                 struct ops_error *error);
 
+/* Returns true if `directory`, a result of ca_find(), is the CA of the certificate directory
+ * `certs`: it contains that, or its key has signed its certificate. It may ask for a passphrase. */
+bool ca_is_own(const char *directory, const char *certs);
+
 /* The functions below need neither an open CA nor its key. */
 
 /* Finds the CA directory that contains `path`, a certificate or a certificate directory. */
 bool ca_find(const char *path, struct cert_path *ret_directory);
-/* Returns true if one of the roots in the directory's ca.pem has signed the certificate. */
-bool ca_has_signed(const char *directory, const char *path);
+/* Returns the latest expiry among the certificates in issued/ that have the principal's role, name
+ * and key, or 0 if there is none. Their roots may have been retired. */
+uint64_t ca_key_expiry_s(const char *directory, const struct principal *principal);
 /* Appends the paths of all certificates in issued/ for this role and name, sorted by expiry. */
 int ca_list_copies(const char *directory, enum kho_role role, const char *name,
                    struct path_list *copies, struct ops_error *error);

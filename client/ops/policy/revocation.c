@@ -2,7 +2,8 @@
  *
  * A file may come from anyone, so it must be from one of the admin's CAs. A forged certificate
  * could combine a harmless name with the key of another admin or of a node, or with an early expiry
- * that would end the revocation. */
+ * that would end the revocation. The CA's own copies are genuine even if their root is retired, and
+ * a node accepts them until it has the new ca.pem. */
 #include "client/ops/policy/revocation.h"
 
 #include <errno.h>
@@ -119,24 +120,52 @@ void revoker_fini(struct revoker *revoker)
     credentials_unref(revoker->own);
 }
 
+/* Reads the principal of a certificate that the cluster's CA has issued. Its `not_after_s` becomes
+ * that of the last certificate with the same key, as far as the CA's directory shows it. */
+static int read_genuine(const struct revoker *revoker, const char *path,
+                        struct principal *ret_principal, struct ops_error *error)
+{
+    char cause[CREDENTIALS_ERROR_SIZE], ignored[CREDENTIALS_ERROR_SIZE];
+    struct cert_path ca;
+    int rc = credentials_read_issued(revoker->own, path, ret_principal, cause);
+
+    /* Only the admin's own CA can vouch for a certificate that the admin cannot verify. */
+    bool has_ca = ca_find(path, &ca);
+    if (has_ca && rc != 0)
+        has_ca = rc == KHO_ECERTISSUER &&
+                 ca_is_own(ca.text, target_certs(&revoker->connection->target)) &&
+                 credentials_read_principal(path, ret_principal, ignored) == 0;
+
+    uint64_t copy_expiry_s = has_ca ? ca_key_expiry_s(ca.text, ret_principal) : 0;
+    if (rc != 0 && copy_expiry_s == 0)
+        return ops_fail(error, rc, "%s", cause);
+
+    if (rc != 0 || copy_expiry_s > ret_principal->not_after_s)
+        ret_principal->not_after_s = copy_expiry_s;
+    return 0;
+}
+
+/* Returns true if the nodes refuse the certificate for its age. This machine's clock may be ahead,
+ * so theirs must agree. */
+static bool nodes_find_expired(const struct revoker *revoker, const struct principal *principal)
+{
+    return has_expired(principal) &&
+           principal->not_after_s < connection_date_ms(revoker->connection) / 1000;
+}
+
 int revoker_revoke(const struct revoker *revoker, const char *path,
                    struct revocation *ret_revocation, struct ops_error *error)
 {
-    char cause[CREDENTIALS_ERROR_SIZE];
     struct principal *principal = &ret_revocation->principal;
-    struct cert_path ca;
     *ret_revocation = (struct revocation){0};
 
-    int rc = credentials_read_issued(revoker->own, path, principal, cause);
-    /* Check the CA's own ca.pem for the root, because the admin's copy may be outdated. */
-    if (rc == KHO_ECERTISSUER && ca_find(path, &ca) && !ca_has_signed(ca.text, path))
-        ret_revocation->skipped = "its root is no longer in the CA's ca.pem";
-    else if (rc != 0)
-        return ops_fail(error, rc, "%s", cause);
-    else if (has_expired(principal) && !revoker->force)
+    int rc = read_genuine(revoker, path, principal, error);
+    if (rc != 0)
+        return rc;
+    if (!revoker->force && nodes_find_expired(revoker, principal)) {
         ret_revocation->skipped = "it has expired";
-    if (ret_revocation->skipped != NULL)
         return 0;
+    }
 
     struct kho_security_change change = {.action = KHO_SECURITY_REVOKE,
                                          .revocation.until_s = principal->not_after_s};
@@ -197,7 +226,7 @@ static bool is_revoked(const struct kho_map *map, const struct principal *princi
     return false;
 }
 
-static void add_if_valid(struct revoker *revoker, const char *ca, const char *file,
+static void add_if_valid(struct revoker *revoker, const char *file,
                          const struct ops_observer *observer)
 {
     struct kho_map map = policy_map(revoker->connection);
@@ -208,7 +237,7 @@ static void add_if_valid(struct revoker *revoker, const char *ca, const char *fi
         if (strcmp(revoker->remaining.paths[i], file) == 0)
             return;
     if (credentials_read_principal(file, &principal, cause) != 0 || has_expired(&principal) ||
-        is_revoked(&map, &principal) || !ca_has_signed(ca, file))
+        is_revoked(&map, &principal))
         return;
 
     *ARRAY_PUSH(revoker->remaining.paths, revoker->remaining.count) = abort_if_null(strdup(file));
@@ -231,6 +260,6 @@ void revoker_find_remaining(struct revoker *revoker, const char *path,
     if (ca_list_copies(ca.text, principal.role, principal.name, &copies, &error) != 0)
         ops_warn(observer, "%s", error.message);
     for (size_t i = 0; i < copies.count; i++)
-        add_if_valid(revoker, ca.text, copies.paths[i], observer);
+        add_if_valid(revoker, copies.paths[i], observer);
     path_list_fini(&copies);
 }

@@ -12,6 +12,7 @@ import time
 import pytest
 
 from certs import CA, ExternalCA, trust
+from guide import blocks
 from harness import KHO, add_cleanup, path, run, wait_for
 
 pytestmark = [pytest.mark.skipif(not shutil.which("openssl"), reason="openssl is not installed")]
@@ -225,3 +226,61 @@ def test_openssl_alone_makes_usable_directories():
     assert len(shown(directory)) == 3, "ca.pem may have several roots"
     shown(external.issue("node", "a", names="DNS:a.example,URI:kho://kho/node/a"))
     refused("ECERTNAME", "exactly one URI", "show", external.issue("node", "b", names="DNS:b.example"))
+
+
+def test_a_key_is_revoked_as_long_as_a_node_may_accept_it(clusters):
+    ca = CA("revoking")
+    admin = os.environ["KHO_CERTS"] = ca.issue("admin", "lan", out="lan")
+    cluster = clusters.of([clusters.member("a", certs=ca.issue("node", "a", out="certs-a"))], partitions=16)
+    cluster.grant("tax", "records", "read")
+    leaked = ca.issue("service", "tax", out="leaked")
+    old, = glob.glob(ca.dir + "/issued/service.tax.*")
+
+    # The admin already has the last ca.pem of a rotation, but the node still trusts both roots.
+    ca.rotate()
+    shutil.copy(ca.roots, leaked)
+    for role, name, directory in ("node", "a", "certs-a"), ("admin", "lan", "lan"), ("service", "tax", "tax"):
+        ca.issue(role, name, out=directory)
+    cluster.members[0].stop()
+    cluster.members[0].start()
+    cluster.kho("cluster", "sign")
+    ca.drop_old()
+    shutil.copy(ca.roots, admin)
+    cluster.kho("get", "records", "key", "--certs", leaked, expect=1)
+
+    # Without the CA's key, a directory could come from anyone.
+    shutil.copytree(ca.dir, path("imitation"), ignore=shutil.ignore_patterns("ca-key.pem"))
+    cluster.kho("cert", "revoke", old.replace(ca.dir, path("imitation")), expect=10)
+
+    new, = set(glob.glob(ca.dir + "/issued/service.tax.*")) - {old}
+    assert cluster.kho("cert", "revoke", new, "--json").json()["remaining"] == [os.path.realpath(old)]
+    result = cluster.kho("cert", "revoke", old, "--json").json()
+    assert (len(result["revoked"]), result["skipped"]) == (1, [])
+    assert cluster.kho("get", "records", "key", "--certs", leaked, "--json", expect=10).json()["code"] == "ECERTREVOKED"
+
+    # A key that was certified twice stays revoked until its last certificate expires.
+    request("customs", "ed25519")
+    issue = "issue", "service", "customs", "--ca", ca.dir, "--csr", "customs.csr"
+    cert(*issue, "--lifetime", "1d")
+    brief, = glob.glob(ca.dir + "/issued/service.customs.*")
+    last, = cert(*issue, "--renew")["issued"]
+    assert cluster.kho("cert", "revoke", brief, "--json").json()["revoked"][0]["until_s"] == last["not_after_s"]
+
+
+def test_the_guide_retires_a_key_that_is_stolen_during_a_rotation():
+    cert("ca", "rotate", "pki")
+    refused("EBUSY", "no new key was created", "ca", "rotate", "pki", "--lifetime", "5y")
+    cert(*ISSUE, "node", "a", "--renew")
+    shutil.copytree(path("pki"), path("thief"))
+    refused("EBUSY", "no new key was created", "ca", "rotate", "pki")
+
+    run("sh", "-ec", *blocks("security.md", "If the CA's key is stolen"))
+    assert cert("ca", "rotate", "pki")["roots"] == 3
+    cert(*ISSUE, "node", "a", "b", "c", "--renew")
+    cert(*ISSUE, "admin", "lan", "--renew")
+    assert cert("ca", "retire", "pki", "--stolen")["roots"] == 1
+
+    assert len(shown("pki/ca.stolen.pem")) == 2 and not os.path.exists(path("pki/ca.old.pem"))
+    cert("issue", "admin", "thief", "--ca", "thief")
+    shutil.copy(path("pki/ca.pem"), path("thief/admin/thief"))
+    refused("ECERTISSUER", "no CA in ca.pem", "show", "thief/admin/thief")

@@ -170,7 +170,7 @@ def test_runbook_recovers_from_expired_and_stolen_certificates(site):
         install("node", *"abc")
     revoke, review = blocks("runbook.md", "An admin certificate is lost or stolen")
     text = site.follow(revoke, certs=None).text
-    assert "its root is no longer" in text, "the certificates of the old root are skipped: " + text
+    assert "because it has expired" in text, "the expired certificates of the old root are skipped: " + text
     check_cut_off(intruder, "ECERTREVOKED")
     intruder.close()
     site.check_refused("ECERTREVOKED", "collection", "create", "mine", certs=thief)
