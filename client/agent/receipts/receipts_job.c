@@ -105,7 +105,7 @@ static int run_round(struct job *job, struct connection *connection, struct rota
 
     /* A missing directory counts as empty, so that the loss of its receipts is noticed. */
     if (status == 0 || status == -ENOENT)
-        directory_watch_counted(connection, NULL, rotation->dir, selection.total);
+        directory_watch_counted(connection, rotation->dir, selection.total);
 
     if (status == 0)
         status = advance_all(job, connection, &selection, rotation, &error);

@@ -413,6 +413,8 @@ static void collector_commit(struct collector *collector)
     collector->writer.now_ms = wall_clock_ms();
     if (collector->error == 0)
         collector->error = writer_commit(&collector->writer);
+    if (collector->error == 0 && !collector->withholding && !collector->provisional)
+        collector->position = checkpoint_position(&collector->writer.head);
     collector->committed_s = seconds_now();
 }
 

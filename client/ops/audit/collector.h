@@ -35,8 +35,10 @@ struct collector {
     uint64_t blocks, bytes;
     uint64_t breaks; /* see archive_breaks() */
     int shard_error; /* the latest error of a shard */
-    bool damaged;    /* the archive's last volume was missing or truncated */
-    bool retryable;  /* the failure may be temporary, such as a full disk */
+    /* The checkpoint_position() up to which the nodes may get acknowledgements, or 0. */
+    uint64_t position;
+    bool damaged;   /* the archive's last volume was missing or truncated */
+    bool retryable; /* the failure may be temporary, such as a full disk */
 
     /* Private. */
     struct connection *connection;

@@ -38,6 +38,24 @@ static int tally_store(int fd, const uint8_t bytes[TALLY_SIZE])
     return fsync(fd) == 0 ? 0 : -errno;
 }
 
+/* Stores a random id, which fills the bytes before the count. */
+static int store_new_id(int fd, uint8_t bytes[TALLY_SIZE])
+{
+    return getentropy(bytes, TALLY_REMOVED) == 0 ? tally_store(fd, bytes) : -errno;
+}
+
+int tally_disown(const char *dir)
+{
+    uint8_t bytes[TALLY_SIZE];
+    int fd = tally_open(dir, 0, bytes);
+    if (fd < 0)
+        return fd;
+
+    int rc = store_new_id(fd, bytes);
+    close(fd);
+    return rc;
+}
+
 int tally_take(const char *dir, const char *pattern, struct tally *ret_tally)
 {
     uint8_t bytes[TALLY_SIZE];
@@ -46,9 +64,8 @@ int tally_take(const char *dir, const char *pattern, struct tally *ret_tally)
     if (fd < 0)
         return fd;
 
-    /* A new tally gets its random id, which fills the bytes before the count. */
     if (kho_load64(bytes) == 0)
-        rc = getentropy(bytes, TALLY_REMOVED) == 0 ? tally_store(fd, bytes) : -errno;
+        rc = store_new_id(fd, bytes);
 
     if (rc == 0 && pattern != NULL)
         rc = directory_list(dir, pattern, &list);

@@ -17,6 +17,8 @@ struct tally {
 /* Counts the files that match a shell pattern, or only the removed ones if that is NULL. It gives
  * the directory an id if it has none. */
 int tally_take(const char *dir, const char *pattern, struct tally *ret_tally);
+/* Gives the directory a new id, so that it no longer passes for the one of which it is a copy. */
+int tally_disown(const char *dir);
 /* Removes the counted file `path`, which is in `dir`, without lowering the count. If the tally
  * cannot be updated, the file stays, unless the disk is full. */
 int tally_unlink(const char *dir, const char *path);

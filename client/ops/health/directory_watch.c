@@ -11,7 +11,6 @@
 #include "client/ops/base/directory.h"
 #include "client/ops/base/tally.h"
 #include "client/ops/cluster/reserved.h"
-#include "client/ops/health/job_record.h"
 
 enum { READ_DEADLINE_MS = 3000 }; /* the caller's own work is waiting */
 
@@ -115,8 +114,23 @@ static uint64_t volume_percent(const char *dir)
                    stat_percent(inodes, volume.f_files));
 }
 
+/* Takes the directory's tally, after it has given an outdated copy an id of its own. */
+static int identify(const char *dir, const char *pattern, const struct report *last,
+                    uint64_t position, struct tally *ret_tally)
+{
+    int rc = tally_take(dir, pattern, ret_tally);
+    if (rc != 0 || last->waived || ret_tally->id != last->record.directory ||
+        position >= last->record.position)
+        return rc;
+
+    rc = tally_disown(dir);
+    return rc != 0 ? rc : tally_take(dir, pattern, ret_tally);
+}
+
+/* A directory that is no audit archive has the position 0. */
 static enum directory_state watch(struct connection *connection, const char *auditor,
-                                  const char *dir, const char *pattern, uint64_t counted)
+                                  const char *dir, const char *pattern,
+                                  struct archive_watch *archive)
 {
     /* A new cluster cannot remember a directory until an admin's command creates the collection. */
     if (!connection_has_collection(connection, HEALTH_COLLECTION))
@@ -129,20 +143,22 @@ static enum directory_state watch(struct connection *connection, const char *aud
     struct run_record record = run_record_of(0, 0);
     name_of(dir, record.target);
     const struct report *last = report_choose(&reports, record.target);
-
-    struct tally tally = {0};
-    int rc = tally_take(dir, pattern, &tally);
+    if (last == NULL)
+        return DIRECTORY_UNKNOWN;
 
     /* A missing directory is compared too. Its tally stays zero, so it counts as another one. */
-    if (last == NULL || (rc != 0 && rc != -ENOENT))
+    struct tally tally = {0};
+    int rc = identify(dir, pattern, last, archive->position, &tally);
+    if (rc != 0 && rc != -ENOENT)
         return DIRECTORY_UNKNOWN;
-    tally.files += counted;
+    tally.files += archive->files;
 
     /* After a failure, the report keeps the earlier id and count. Otherwise the next comparison
      * would accept the loss as normal. */
     const char *failure = failure_of(last, tally);
     record.directory = tally.id;
     record.point = tally.files;
+    record.position = archive->position;
     if (failure != NULL) {
         record = last->record;
         record.failed_at_ms = wall_clock_ms();
@@ -161,21 +177,44 @@ static enum directory_state watch(struct connection *connection, const char *aud
     bool stored = reserved_store(connection, last->key, text) == 0;
     free(text);
 
+    if (failure != NULL) {
+        archive->report = (struct run_record){.point = 0};
+        return tally.id != record.directory ? DIRECTORY_REPLACED : DIRECTORY_INCOMPLETE;
+    }
+
     /* As long as the cluster does not remember this directory, any other would pass too. */
-    if (failure == NULL)
-        return stored || tally.id == last->record.directory ? DIRECTORY_EXPECTED
-                                                            : DIRECTORY_UNKNOWN;
-    return tally.id != record.directory ? DIRECTORY_REPLACED : DIRECTORY_INCOMPLETE;
+    if (!stored && tally.id != last->record.directory)
+        return DIRECTORY_UNKNOWN;
+    archive->report = record;
+    return DIRECTORY_EXPECTED;
 }
 
 void directory_watch(struct connection *connection, const char *auditor, const char *dir,
                      const char *pattern)
 {
-    watch(connection, auditor, dir, pattern, 0);
+    watch(connection, auditor, dir, pattern, &(struct archive_watch){.files = 0});
 }
 
-enum directory_state directory_watch_counted(struct connection *connection, const char *auditor,
-                                             const char *dir, uint64_t files)
+void directory_watch_counted(struct connection *connection, const char *dir, uint64_t files)
 {
-    return watch(connection, auditor, dir, NULL, files);
+    watch(connection, NULL, dir, NULL, &(struct archive_watch){.files = files});
+}
+
+enum directory_state directory_watch_archive(struct connection *connection, const char *auditor,
+                                             const char *dir, struct archive_watch *archive)
+{
+    return watch(connection, auditor, dir, NULL, archive);
+}
+
+void directory_watch_advance(struct connection *connection, const char *auditor,
+                             struct archive_watch *archive, uint64_t position)
+{
+    char key[HEALTH_KEY_SIZE];
+    if (archive->report.directory == 0 || position <= archive->report.position)
+        return;
+
+    /* If the write is lost, a later one makes up for it. */
+    archive->report.position = position;
+    (void)reserved_put(connection, health_key(HEALTH_PREFIX_VOLUMES, auditor, key),
+                       run_record_encode(&archive->report));
 }

@@ -13,6 +13,7 @@
 #define KHO_CLIENT_OPS_HEALTH_DIRECTORY_WATCH_H
 
 #include "client/ops/cluster/connection.h"
+#include "client/ops/health/job_record.h"
 
 enum directory_state {
     DIRECTORY_UNKNOWN,   /* it or its report cannot be read, or its first report not be stored */
@@ -28,8 +29,23 @@ enum directory_state {
 void directory_watch(struct connection *connection, const char *auditor, const char *dir,
                      const char *pattern);
 /* Does the same for a large directory, whose `files` the caller has counted. No other process may
- * report this directory. Returns the result of the comparison. */
-enum directory_state directory_watch_counted(struct connection *connection, const char *auditor,
-                                             const char *dir, uint64_t files);
+ * report this directory. */
+void directory_watch_counted(struct connection *connection, const char *dir, uint64_t files);
+
+/* An audit archive is too large to be listed, and mostly grows within its last file. */
+struct archive_watch {
+    /* The caller measures these. The position rises with every block that the archive gets. */
+    uint64_t files, position;
+    struct run_record report; /* the last report, if the archive was the expected one, or zero */
+};
+/* Works like directory_watch() for an auditor's archive, which no other process may report. Returns
+ * the result of the comparison. An archive that is behind its reported position is an outdated
+ * copy. It gets a new id, and so remains another directory even once it has caught up. */
+enum directory_state directory_watch_archive(struct connection *connection, const char *auditor,
+                                             const char *dir, struct archive_watch *archive);
+/* Starts to report that the expected archive has reached `position`, unless that is no news. It
+ * does not wait, so it can be called after each commit. */
+void directory_watch_advance(struct connection *connection, const char *auditor,
+                             struct archive_watch *archive, uint64_t position);
 
 #endif

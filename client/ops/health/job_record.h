@@ -58,6 +58,7 @@ struct run_record {
     uint64_t valid_ms;          /* the next success is overdue this long after that; 0 for never */
     uint64_t failed_at_ms;      /* when a later run last failed, or 0 */
     uint64_t directory;         /* the id of a watched directory (directory_watch.h), or 0 */
+    uint64_t position;          /* how far an audit archive has been written, or 0 */
     uint64_t volume_percent;    /* how full its file system is; 0 if the stored record lacks it */
     char code[JOB_TEXT_SIZE];   /* status_code_name() of that failure, or "" */
     char target[JOB_TEXT_SIZE]; /* "", or a job's target, whose hash is then `point` */

@@ -25,6 +25,7 @@ enum { RETRY_MS = 1000, SKIP_AFTER_S = 600, VERIFY_EVERY_MS = 7 * DAY_S * 1000 }
 /* Verifying a full volume takes over a second, so the old ones take at most half a core. */
 enum { OLD_VOLUME_MS = 4000, OLD_VOLUMES_MIN = 4 };
 enum { LOGGED_FLAWS_MAX = 3 };
+enum { POSITION_REPORT_MS = 1000 };
 enum { PROVISIONAL_REPORT_MS = 5000 }; /* so that a waiver takes effect soon */
 
 json_t *gap_json(const struct gap *gap)
@@ -183,12 +184,20 @@ static void watch_archive(struct audit_state *state, struct connection *connecti
 {
     struct collector *collector = &state->collector;
     const char *auditor = credentials_crypto(collector->credentials)->self.name;
-    int count = archive_count_volumes(collector->dir);
+    uint64_t position;
+    int count = archive_count_volumes(collector->dir, &position);
     if (count < 0)
         return;
 
+    /* An outdated copy may have caught up while it could not be compared, so its first position
+     * counts until then. */
+    state->volumes.files = (uint64_t)count;
+    state->volumes.position = kho_min(position, state->uncompared_position);
+
     enum directory_state found =
-        directory_watch_counted(connection, auditor, collector->dir, (uint64_t)count);
+        directory_watch_archive(connection, auditor, collector->dir, &state->volumes);
+    state->uncompared_position =
+        found == DIRECTORY_UNKNOWN && collector->provisional ? state->volumes.position : UINT64_MAX;
     if (found == DIRECTORY_UNKNOWN) {
         warn_if_unconfirmed(state, connection, auditor);
         return;
@@ -198,8 +207,9 @@ static void watch_archive(struct audit_state *state, struct connection *connecti
         state->directory == DIRECTORY_REPLACED || state->directory == DIRECTORY_INCOMPLETE;
     if (found != DIRECTORY_EXPECTED && !was_changed)
         logger_event(LEVEL_WARNING, "directory_changed", 0, NULL,
-                     "%s is not the archive that was last used, or has lost files, so the nodes "
-                     "keep their blocks for as long as they have room; mount the archive's volume, "
+                     "%s is not the archive that was last used, is an outdated copy of it, or has "
+                     "lost files, so the nodes keep their blocks for as long as they have room; "
+                     "mount the archive's volume, "
                      "or ask an admin to accept the directory with 'kho waiver add %s%s'",
                      collector->dir, HEALTH_PREFIX_VOLUMES, auditor);
     if (found == DIRECTORY_EXPECTED && (was_changed || state->unconfirmed)) {
@@ -220,6 +230,8 @@ static int collect(struct audit_state *state, struct connection *connection,
     /* Each run opens the directory again, and may find another one. It is compared first, or a new
      * volume could hide a lost one. */
     state->collector.provisional = true;
+    state->collector.position = 0;
+    state->uncompared_position = UINT64_MAX;
     watch_archive(state, connection);
     if (state->collector.provisional)
         state->report_due_ms = 0;
@@ -252,6 +264,20 @@ static void report_step(struct audit_state *state)
     state->report_due_ms = clock_ms() + (rc == 0 ? every_ms : RETRY_MS);
 }
 
+/* Tells the cluster how far the archive has come, so that no earlier copy of it passes for it. */
+static void advance_position(struct audit_state *state)
+{
+    const struct collector *collector = &state->collector;
+    if (collector->provisional || clock_ms() < state->position_due_ms ||
+        collector->position <= state->volumes.report.position)
+        return;
+
+    state->position_due_ms = clock_ms() + POSITION_REPORT_MS;
+    directory_watch_advance(collector->connection,
+                            credentials_crypto(collector->credentials)->self.name, &state->volumes,
+                            collector->position);
+}
+
 static bool may_continue(void *arg)
 {
     struct job *job = arg;
@@ -265,6 +291,8 @@ static bool may_continue(void *arg)
         check_step(state);
         report_step(state);
     }
+
+    advance_position(state);
     return job_supervise(job);
 }
 
@@ -400,7 +428,8 @@ static const char audit_details[] =
     "durable in this archive, and refuses audited requests if its log fills up. The job "
     "may be killed at any time. It waits for nodes that are down, and for space on a full "
     "disk. A broken chain is logged and stays on record, and collection goes on.\n\n"
-    "If DIR is not the archive that was last used, the nodes keep their blocks until an admin "
+    "If DIR is not the archive that was last used, or is an outdated copy of it, the nodes keep "
+    "their blocks until an admin "
     "accepts it with 'kho waiver add volumes/AUDITOR', or until their logs are 60 % full.";
 
 const struct job_type audit_job = {

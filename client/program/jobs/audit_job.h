@@ -27,7 +27,11 @@ struct audit_state {
     struct run_record verified;     /* the result of the last verification; see job_last_report() */
     enum directory_state directory; /* the latest result that was not DIRECTORY_UNKNOWN, if any */
     bool unconfirmed;               /* a warning says that the directory cannot be compared */
-    uint64_t report_due_ms;
+    struct archive_watch volumes;
+    /* The position at which this run has found the directory, until that has been compared with
+     * the report, and then UINT64_MAX. */
+    uint64_t uncompared_position;
+    uint64_t report_due_ms, position_due_ms;
     bool failing;    /* a failure has been reported, and nothing has been collected since */
     bool has_result; /* a run with `once` has ended, and the collector has its totals */
 };

@@ -2,6 +2,7 @@
 lost files that kho did not remove."""
 
 import glob
+import json
 import os
 import shutil
 
@@ -108,6 +109,41 @@ def test_the_real_archive_has_no_gap_if_its_volume_is_mounted_late(clusters):
     wait_for("the acknowledgements", lambda: site.percent() < 5)
     assert "another collector" in run(KHO, "audit", "collect", *site.options, expect=6).text
     job.stop()
+    assert warnings(site.cluster) == {}
+    assert run(KHO, "audit", "verify", path("volume"), "--json").json()["gaps"] == []
+
+
+@pytest.mark.parametrize("killed_job", [False, True])
+def test_an_outdated_copy_does_not_pass_for_the_archive(clusters, killed_job):
+    def position():
+        return json.loads(site.cluster.kho("get", "kho.health", "volumes/main").out)["position"]
+
+    site = Audited(clusters)
+    shutil.copytree(path("volume"), path("copy"))
+    site.mount("volume")
+    if killed_job:
+        job = Program(AGENT, "audit", *site.options)
+        wait_for("the job's report", lambda: site.cluster.kho("get", "kho.health", "audit/main", expect=None).code == 0)
+        copied = position()
+        site.cluster.kho("get", "records", "key", expect=1)
+        wait_for("the report of the position", lambda: position() > copied)
+        job.process.kill()
+        job.wait(expect=None)
+    else:
+        site.fill_log(1)
+        site.collect()
+
+    # The copy soon overtakes the real archive. It has a gap only if the node has already freed a file.
+    site.mount("copy")
+    for percent in 10, 15:
+        site.fill_log(percent)
+        assert "outdated copy" in run(KHO, "audit", "collect", *site.options, expect=None).text
+        assert site.percent() >= percent
+    assert "acknowledges nothing" in warnings(site.cluster)["volumes/main"]
+
+    site.mount("volume")
+    site.collect()
+    wait_for("the acknowledgements", lambda: site.percent() < 5)
     assert warnings(site.cluster) == {}
     assert run(KHO, "audit", "verify", path("volume"), "--json").json()["gaps"] == []
 

@@ -248,13 +248,15 @@ int archive_map_volume(const char *dir, const struct checkpoint *head,
     return status;
 }
 
-int archive_count_volumes(const char *dir)
+int archive_count_volumes(const char *dir, uint64_t *ret_position)
 {
     struct path path;
     struct checkpoint head;
     int status = archive_read_head(dir, NULL, &head, NULL);
+    *ret_position = status == 0 ? checkpoint_position(&head) : 0;
     if (status != 0)
         return status == -ENOENT ? 0 : status;
+
     /* A crash can leave a volume on either side of those that the head lists. */
     uint32_t low = head.first_volume - 1, high = head.volume + 1, count = high - low + 1;
     checkpoint_fini(&head);

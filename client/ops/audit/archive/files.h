@@ -59,8 +59,8 @@ int archive_map_volume(const char *dir, const struct checkpoint *head,
                        struct crypto_bytes *ret_volume);
 /* Returns the number of volumes in the directory, or an error of archive_read_head(). To take a
  * bounded time, it looks only for the oldest and the newest ones, and assumes that the rest exist.
- */
-int archive_count_volumes(const char *dir);
+ * It also gets the checkpoint_position() of the head, which is 0 if there is none. */
+int archive_count_volumes(const char *dir, uint64_t *ret_position);
 /* Returns 1 if the volume after head->volume has blocks, and the file `head` does not list it. A
  * crash cannot cause that, so somebody has replaced the file with an older version. Otherwise
  * it returns 0, or -errno if that volume cannot be read. */

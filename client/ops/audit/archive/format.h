@@ -144,6 +144,11 @@ int checkpoint_verify(const struct crypto *crypto, struct crypto_bytes bytes,
 int checkpoint_sign(const struct checkpoint *checkpoint, const struct crypto *crypto,
                     uint8_t **ret_bytes, size_t *ret_len);
 void checkpoint_fini(struct checkpoint *checkpoint);
+/* Returns a number below 2^63 that rises whenever the archive gets a block, and never falls. */
+static inline uint64_t checkpoint_position(const struct checkpoint *checkpoint)
+{
+    return (uint64_t)checkpoint->volume << 32 | checkpoint->length;
+}
 /* Resets each chain's collected_ms to 0 if it is over a minute after `now_ms`. Such a time came
  * from a clock that was ahead, so it does not show which entries the archive has. */
 void checkpoint_forget_future(struct checkpoint *checkpoint, uint64_t now_ms);
