@@ -334,8 +334,7 @@ static void end_interrupted(const struct verifying *verifying)
     raise(SIGINT);
 }
 
-/* Reports the results, but omits reserved collections unless the user has named them. Probes and
- * daemons write to them at any time, so an otherwise idle cluster would show differences. */
+/* Reports the results, but omits the volatile collections unless the user has named them. */
 static void verify_cb(struct kho *client, int status, const struct kho_verify_result *results,
                       size_t count, void *arg)
 {
@@ -343,7 +342,7 @@ static void verify_cb(struct kho *client, int status, const struct kho_verify_re
     struct kho_verify_result *shown = abort_if_null(calloc(count + 1, sizeof *shown));
     size_t shown_count = 0;
     for (size_t i = 0; i < count; i++)
-        if (verifying->args->word_count > 0 || !collection_is_reserved(results[i].collection))
+        if (verifying->args->word_count > 0 || !collection_is_volatile(results[i].collection))
             shown[shown_count++] = results[i];
     report_results(client, verifying, status, shown, shown_count);
     free(shown);
@@ -424,7 +423,9 @@ const struct command command_verify = {
     .details =
         "Compares the digests (checksums of keys and versions) of all replicas, and changes "
         "no record. The record counts include tombstones, which mark deleted keys. Under "
-        "load, the writes in flight show as differences.\n\n"
+        "load, the writes in flight show as differences. Without a name, it also compares the "
+        "legal holds, the ledgers of erasures and the trash. It then omits only kho.health and "
+        "kho.mirror, which the jobs change at any time.\n\n"
         "The digests come from the nodes' memory, so they do not show corruption on a disk. "
         "--deep finds it, and names the node and the collection. Ctrl-C prints what it has "
         "found so far.\n\n"

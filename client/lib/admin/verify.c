@@ -105,6 +105,11 @@ static void verify_partition(const struct client *client, const struct verify *v
     result->partitions_differing += differing;
     result->partitions_unreached += unreached;
     result->partitions_damaged += damaged;
+
+    if (records > result->most_records.amount)
+        result->most_records = (struct kho_largest_partition){partition, records};
+    if (bytes > result->most_bytes.amount)
+        result->most_bytes = (struct kho_largest_partition){partition, bytes};
 }
 
 static int verify_replicas(struct client *client, struct verify *verify)

@@ -18,6 +18,11 @@ bool collection_is_reserved(const char *name)
     return strncmp(name, "kho.", strlen("kho.")) == 0;
 }
 
+bool collection_is_volatile(const char *name)
+{
+    return strcmp(name, HEALTH_COLLECTION) == 0 || strcmp(name, MIRROR_COLLECTION) == 0;
+}
+
 int reserved_check(const char *name, struct ops_error *error)
 {
     if (!collection_is_reserved(name))

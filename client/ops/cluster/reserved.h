@@ -13,6 +13,7 @@
  *   audit/NAME   the same for the collector of the auditor NAME; also archive/NAME
  *   directory/N  what a directory holds; also an auditor's volumes/NAME; see directory_watch.h
  *   restore/NAME how far the restore of the collection NAME has come; see backup/restore_plan.h
+ *   renamed/NAME which collection was last renamed to NAME; see collection/rename.c
  *   expiry/NAME/ the schedule of each lane for the collection NAME; see repair/expiry_schedule.h
  *   waived/KEY   the waiver of one of these reports; see health/protection.h
  *
@@ -41,6 +42,7 @@
 #define HEALTH_PREFIX_BACKUP    "backup/"
 #define HEALTH_PREFIX_EXPIRY    "expiry/"
 #define HEALTH_PREFIX_RESTORE   "restore/"
+#define HEALTH_PREFIX_RENAMED   "renamed/"
 #define HEALTH_PREFIX_MIRROR    "mirror/"
 /* One of health_targets follows these. The last says only that a target has found no number. */
 #define HEALTH_TARGET_BACKUP "backup/to:"
@@ -60,6 +62,10 @@ const char *health_key(const char *prefix, const char *collection, char ret_key[
 
 /* Returns true if the name starts with "kho.". Such collections are reserved for kho itself. */
 bool collection_is_reserved(const char *name);
+/* Returns true for the reserved collections to which probes and jobs write at any time. Their
+ * replicas differ even in an idle cluster, and they hold nothing that could not be written again.
+ */
+bool collection_is_volatile(const char *name);
 /* Fails with OPS_EUSAGE if the collection is reserved, so that users may only read it. */
 int reserved_check(const char *name, struct ops_error *error);
 

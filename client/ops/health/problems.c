@@ -11,6 +11,7 @@
 #include "client/ops/base/text.h"
 #include "client/ops/cluster/local_dir.h"
 #include "client/ops/cluster/peers.h"
+#include "client/ops/health/oversized.h"
 #include "client/ops/health/warnings.h"
 #include "client/ops/repair/rebalance.h"
 
@@ -246,6 +247,9 @@ static void add_condition(struct snapshot *snapshot, const struct snapshot_node 
     if (condition->finding == FINDING_disk_full) {
         finding_advise(snapshot, problem,
                        file_system_has_room(node) ? REMEDY_disk_exhausted : REMEDY_disk_full, NULL);
+    } else if (condition->finding == FINDING_disk_low ||
+               condition->finding == FINDING_memory_full) {
+        oversized_advise(snapshot, problem, condition->finding == FINDING_memory_full);
     } else if (node->map_conflict) {
         finding_advise(snapshot, problem, REMEDY_repair_map, NULL);
     } else if (snapshot->availability.partitions_unreadable > 0 &&

@@ -126,7 +126,7 @@ uint64_t snapshot_corrupt_blocks(const struct snapshot *snapshot)
 
 uint64_t snapshot_partitions_differing(const struct snapshot *snapshot)
 {
-    uint64_t sum = 0;
+    uint64_t sum = snapshot->reserved_differing;
     LIST_EACH (collection, snapshot->collections)
         sum += collection->contents.partitions_differing;
     return sum;

@@ -53,6 +53,13 @@ struct snapshot_node {
     char warnings[WIRE_WARNINGS_MAX + 1]; /* one per line */
 };
 
+/* A collection's largest partition by some measure. */
+struct snapshot_partition {
+    uint64_t amount, total; /* of this partition, and of the whole collection */
+    unsigned replicas;
+    uint32_t nodes[KHO_REPLICAS_MAX]; /* the indexes of its replicas in snapshot.nodes */
+};
+
 struct snapshot_collection {
     char name[SNAPSHOT_NAME_SIZE];
     unsigned replicas;
@@ -64,6 +71,9 @@ struct snapshot_collection {
     struct collection_contents {
         uint64_t records, bytes, partitions_differing;
     } contents; /* zero unless snapshot.has_contents is set */
+    /* These count only the reachable replicas, and so are known even while full nodes make the
+     * cluster unavailable. */
+    struct snapshot_partition most_records, most_bytes;
 };
 
 struct snapshot_rebalance {
@@ -145,6 +155,7 @@ struct snapshot {
         uint64_t collections;
         uint64_t bytes; /* before compression; zero unless has_contents is set */
     } trash;
+    uint64_t reserved_differing; /* the partitions that differ in holds, ledgers and the trash */
     bool has_contents;
     double contents_s; /* seconds_now() when the contents were measured */
     struct snapshot_rebalance rebalance;

@@ -195,12 +195,62 @@ static void probe(struct collector *collector)
 
 /* Stores the collections' sizes, unless they may be too low: if a partition has no working replica,
  * or if the query failed to reach more partitions than are known to lack a replica. */
+/* Finds the nodes of a partition. The map may be newer than the snapshot, so they go by name. */
+static struct snapshot_partition locate_partition(const struct snapshot *snapshot,
+                                                  struct kho *client, unsigned replicas,
+                                                  struct kho_largest_partition largest,
+                                                  uint64_t total)
+{
+    struct snapshot_partition found = {.amount = largest.amount, .total = total};
+    struct kho_map map;
+    struct kho_map_partition partition;
+    if (!topology_map(client, &map))
+        return found;
+
+    kho_map_partition(&map, largest.partition, &partition);
+    for (unsigned i = 0; i < kho_min(partition.count, replicas); i++) {
+        struct kho_map_node replica;
+        kho_map_node(&map, partition.nodes[i], &replica);
+        const struct snapshot_node *node = snapshot_node(snapshot, replica.name);
+        if (node != NULL)
+            found.nodes[found.replicas++] = (uint32_t)(node - snapshot->nodes.items);
+    }
+    return found;
+}
+
+static void add_largest_partitions(struct snapshot *snapshot, struct kho *client,
+                                   const struct kho_verify_result *result)
+{
+    struct snapshot_collection *collection = snapshot_collection(snapshot, result->collection);
+    if (collection == NULL)
+        return;
+
+    collection->most_records = locate_partition(snapshot, client, collection->replicas,
+                                                result->most_records, result->records);
+    collection->most_bytes =
+        locate_partition(snapshot, client, collection->replicas, result->most_bytes, result->bytes);
+}
+
+static void add_contents(struct snapshot *snapshot, const struct kho_verify_result *result)
+{
+    struct snapshot_collection *collection = snapshot_collection(snapshot, result->collection);
+    if (collection != NULL) {
+        collection->contents = (struct collection_contents){result->records, result->bytes,
+                                                            result->partitions_differing};
+        return;
+    }
+
+    if (strncmp(result->collection, KHO_TRASH_PREFIX, strlen(KHO_TRASH_PREFIX)) == 0)
+        snapshot->trash.bytes += result->bytes;
+    if (!collection_is_volatile(result->collection))
+        snapshot->reserved_differing += result->partitions_differing;
+}
+
 static void digests_cb(struct kho *client, int status, const struct kho_verify_result *results,
                        size_t count, void *arg)
 {
     struct collector *collector = arg;
     struct snapshot *snapshot = collector->snapshot;
-    (void)client;
     collector->digests.done = true;
     snapshot->contents_s = seconds_now();
     snapshot->has_contents = status == 0 && snapshot->availability.copies_min > 0;
@@ -209,15 +259,10 @@ static void digests_cb(struct kho *client, int status, const struct kho_verify_r
             collection_is_reserved(results[i].collection) ||
             results[i].partitions_unreached <= snapshot->availability.partitions_short;
 
-    for (size_t i = 0; snapshot->has_contents && i < count; i++) {
-        struct snapshot_collection *collection =
-            snapshot_collection(snapshot, results[i].collection);
-        if (collection != NULL)
-            collection->contents = (struct collection_contents){
-                results[i].records, results[i].bytes, results[i].partitions_differing};
-        else if (strncmp(results[i].collection, KHO_TRASH_PREFIX, strlen(KHO_TRASH_PREFIX)) == 0)
-            snapshot->trash.bytes += results[i].bytes;
-    }
+    for (size_t i = 0; snapshot->has_contents && i < count; i++)
+        add_contents(snapshot, &results[i]);
+    for (size_t i = 0; status == 0 && i < count; i++)
+        add_largest_partitions(snapshot, client, &results[i]);
 }
 
 /* Reuses the collections' sizes from `previous`. Returns false if they are old or incomplete. */
@@ -225,6 +270,7 @@ static bool reuse_contents(struct snapshot *snapshot, const struct snapshot *pre
                            uint32_t interval_ms)
 {
     if (previous == NULL || !previous->has_contents ||
+        previous->nodes.count != snapshot->nodes.count ||
         previous->trash.collections != snapshot->trash.collections ||
         (seconds_now() - previous->contents_s) * 1000 >= interval_ms)
         return false;
@@ -232,9 +278,15 @@ static bool reuse_contents(struct snapshot *snapshot, const struct snapshot *pre
         if (snapshot_collection(previous, collection->name) == NULL)
             return false;
 
-    LIST_EACH (collection, snapshot->collections)
-        collection->contents = snapshot_collection(previous, collection->name)->contents;
+    LIST_EACH (collection, snapshot->collections) {
+        const struct snapshot_collection *earlier = snapshot_collection(previous, collection->name);
+        collection->contents = earlier->contents;
+        collection->most_records = earlier->most_records;
+        collection->most_bytes = earlier->most_bytes;
+    }
+
     snapshot->trash = previous->trash;
+    snapshot->reserved_differing = previous->reserved_differing;
     snapshot->contents_s = previous->contents_s;
     snapshot->has_contents = true;
     return true;

@@ -6,6 +6,7 @@
 #include <internal/base/address.h>
 
 #include "client/ops/base/text.h"
+#include "client/ops/health/oversized.h"
 
 enum {
     /* Twice the default of --scrub-days. Nodes do not report their setting. */
@@ -75,6 +76,9 @@ static void warn_nodes(struct snapshot *snapshot, const struct node_warning *kin
                     FACTS({"percent", human_count(worst->stats[kind->stat], &percent)}));
     warning->subject = SUBJECT_NODES;
     count_subjects(warning, count);
+
+    if (kind->code == FINDING_disk_filling || kind->code == FINDING_memory_filling)
+        oversized_advise(snapshot, warning, kind->code == FINDING_memory_filling);
 }
 
 /* Passes on a node's own warnings. Nodes with the same text share one warning. */
@@ -430,6 +434,7 @@ void warnings_add(struct snapshot *snapshot)
     warn_witness_overdue(snapshot);
     for (size_t i = 0; i < KHO_COUNT_OF(node_warnings); i++)
         warn_nodes(snapshot, &node_warnings[i]);
+    oversized_warn(snapshot);
     LIST_EACH (node, snapshot->nodes)
         warn_as_node_does(snapshot, node);
     warn_privacy(snapshot);

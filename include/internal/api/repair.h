@@ -9,6 +9,12 @@
 
 /* --- Verification ----------------------------------------------------------------------------- */
 
+/* The partition in which a collection has the most records, or the most bytes. */
+struct kho_largest_partition {
+    uint32_t partition;
+    uint64_t amount;
+};
+
 /* The result of comparing all replicas of one collection, partition by partition. */
 struct kho_verify_result {
     const char *collection;
@@ -19,6 +25,7 @@ struct kho_verify_result {
     uint32_t partitions_differing;
     uint32_t partitions_unreached; /* partitions with a replica that could not be queried */
     uint32_t partitions_damaged;   /* partitions with a replica that has a damage marker */
+    struct kho_largest_partition most_records, most_bytes;
 };
 typedef void (*kho_verify_cb)(struct kho *client, int status,
                               const struct kho_verify_result *results, size_t count, void *arg);

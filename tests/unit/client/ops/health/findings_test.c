@@ -323,6 +323,56 @@ static void test_limits(void **state)
            "memory_full", "");
 }
 
+/* Returns a cluster whose node b has reached a limit. Each node has a million records of 1,000
+ * bytes. `percent` of them are in one partition, whose only replica is the node `holder`. */
+static struct snapshot *skewed(enum wire_stat stat, uint64_t value, uint64_t percent,
+                               uint32_t holder)
+{
+    const uint64_t records = 1000000, bytes = 1000 * records;
+    struct snapshot *snapshot = with_stat(healthy(), "b", stat, value);
+    with_stat(snapshot, "b", STAT_records, records);
+    with_stat(snapshot, "b", STAT_value_bytes, bytes);
+    with_stat(snapshot, "b", STAT_disk_reserve, bytes / 10);
+
+    *LIST_PUSH(snapshot->collections) = (struct snapshot_collection){
+        .name = "files",
+        .most_records = {records * percent / 100, records, 1, {holder}},
+        .most_bytes = {bytes * percent / 100, bytes, 1, {holder}}};
+    return snapshot;
+}
+
+/* A further node cannot relieve one that a single partition fills, so the status says so. */
+static void test_oversized_partition(void **state)
+{
+    static const struct {
+        enum wire_stat stat;
+        uint64_t value;
+        const char *usual_advice;
+    } cases[] = {{STAT_disk_low, 1, "disk_low"},
+                 {STAT_disk_percent, 90, "disk_low"},
+                 {STAT_memory_full, 1, "memory_full"},
+                 {STAT_memory_percent, 80, "memory_full"}};
+    (void)state;
+
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        expect_advice(skewed(cases[i].stat, cases[i].value, 90, 1), "split_partition", "");
+        expect_advice(skewed(cases[i].stat, cases[i].value, 20, 1), cases[i].usual_advice, "");
+        expect_advice(skewed(cases[i].stat, cases[i].value, 90, 2), cases[i].usual_advice, "");
+    }
+
+    /* Other files have filled this disk, and the cause is no alarm while the node has room. */
+    struct snapshot *snapshot = skewed(STAT_disk_low, 1, 90, 1);
+    expect_advice(with_stat(snapshot, "b", STAT_disk_reserve, 2000000000), "disk_low", "");
+    expect(skewed(STAT_disk_percent, 89, 90, 1), "healthy", "", "");
+
+    snapshot = skewed(STAT_disk_low, 1, 90, 1);
+    problems_conclude(snapshot);
+    assert_int_equal(snapshot->warnings.count, 1);
+    assert_non_null(strstr(snapshot->warnings.items[0].message,
+                           "One partition has 90 % of the collection files, and fills node b."));
+    snapshot_destroy(snapshot);
+}
+
 /* A backlog of the audit log and an overdue erasure are lapses, but a key rotation is not. */
 static void test_privacy(void **state)
 {
@@ -505,6 +555,7 @@ int main(void)
         cmocka_unit_test(test_harmless_advice),
         cmocka_unit_test(test_privacy),
         cmocka_unit_test(test_limits),
+        cmocka_unit_test(test_oversized_partition),
         cmocka_unit_test(test_version_lead),
         cmocka_unit_test(test_reader),
         cmocka_unit_test(test_plural),
