@@ -12,6 +12,7 @@
 #include <internal/program/logger.h>
 #include <internal/security/credentials.h>
 
+#include "client/ops/base/directory.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/lanes.h"
 #include "client/ops/cluster/local_dir.h"
@@ -224,6 +225,12 @@ int target_from_args(const struct args *args, struct target *ret_target, struct 
     if (rc != 0)
         target_fini(ret_target);
     return rc;
+}
+
+bool target_is_named(const struct args *args)
+{
+    return args_text(args, "cluster") != NULL || args_flag(args, "dir") ||
+           !path_is_missing(LOCAL_DIR);
 }
 
 bool certs_are_auditors(const struct args *args)

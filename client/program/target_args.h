@@ -25,6 +25,8 @@ extern const char bulk_rate_help[];
  * target borrows strings from `args`, and the caller calls target_fini() if this succeeds. Every
  * failure is an error in the options, even if its status is that of an unreadable file. */
 int target_from_args(const struct args *args, struct target *ret_target, struct ops_error *error);
+/* Returns true if an option, the environment, a file or the current directory names a cluster. */
+bool target_is_named(const struct args *args);
 /* Like target_from_args(), but with these seeds and this local directory, which may be NULL. Both
  * are borrowed. */
 int target_from_args_at(const struct args *args, const char *seeds, const char *local_dir,

@@ -207,7 +207,9 @@ const struct command command_backup_verify = {
     .words = "backup verify",
     .arguments = "DIR [COLLECTION...]",
     .summary = "Check the files of a backup, and list its points.",
-    .details = "The command needs no cluster. The exit code is 5 if a chain is damaged.",
+    .details = "With a collection, it also checks its holds, its ledgers and the policy, which its "
+               "restore needs. The command needs no cluster. The exit code is 5 if a chain is "
+               "damaged.",
     .examples = "kho backup verify /srv/backup --key-file backup.keys",
     .options = verify_options,
     .run = backup_command,

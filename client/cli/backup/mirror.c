@@ -40,7 +40,8 @@ static json_t *promotion_json(const struct promotion *promotion)
 }
 
 /* Shows the plan of a promotion, and commits it if the admin confirms. Returns an exit code. */
-static int carry_out(const struct args *args, struct promotion *promotion)
+static int carry_out(const struct args *args, struct promotion *promotion,
+                     struct connection *connection)
 {
     bool json = args_flag(args, "json"), dry_run = args_flag(args, "plan");
     size_t count = promotion->copy_count;
@@ -50,20 +51,27 @@ static int carry_out(const struct args *args, struct promotion *promotion)
     bool may_ask = !dry_run && !args_flag(args, "yes");
     if (!json || may_ask)
         promotion_print(json ? stderr : stdout, promotion);
+    if (json && dry_run)
+        print_json_result(promotion_json(promotion), false);
 
-    if (!dry_run) {
-        if (!confirm(args, "this ends the mirror of %zu collection%s, and lets services write here",
-                     count, plural(count)))
-            return EXIT_USAGE;
-        if (promotion_commit(promotion, &error) != 0)
-            return report_failure(&error);
-        if (!json)
-            printf("promoted %zu collection%s\n", count, plural(count));
+    if (promotion->refusal.status != 0)
+        return report_failure(&promotion->refusal);
+    if (dry_run) {
+        connection_refresh(connection);
+        return report_plan_obstacle(args, connection);
     }
+
+    if (!confirm(args, "this ends the mirror of %zu collection%s, and lets services write here",
+                 count, plural(count)))
+        return EXIT_USAGE;
+    if (promotion_commit(promotion, &error) != 0)
+        return report_failure(&error);
 
     if (json)
         print_json_result(promotion_json(promotion), false);
-    return EXIT_OK;
+    else
+        printf("promoted %zu collection%s\n", count, plural(count));
+    return report_withdrawal(connection);
 }
 
 static int promote(struct remote *remote, const struct args *args)
@@ -72,18 +80,17 @@ static int promote(struct remote *remote, const struct args *args)
     const struct promotion_options options = {.names = mirror_names(args),
                                               .without_rules = args_flag(args, "no-rules"),
                                               .accept_grants = args_flag(args, "accept-grants"),
-                                              .plan_only = args_flag(args, "plan"),
                                               .cluster_options = cluster_options,
                                               .observer = &terminal_observer};
 
     struct promotion promotion;
     struct ops_error error;
     int rc = promotion_init(&promotion, remote, &options, &error);
-    int code = rc == 0 ? carry_out(args, &promotion) : report_failure(&error);
+    int code = rc == 0 ? carry_out(args, &promotion, remote->connection) : report_failure(&error);
 
     promotion_fini(&promotion);
     free(cluster_options);
-    return code == EXIT_OK && !options.plan_only ? report_withdrawal(remote->connection) : code;
+    return code;
 }
 
 static int forget(struct remote *remote, const struct args *args)
@@ -141,7 +148,8 @@ const struct command command_mirror_sync = {
     .arguments = "[COLLECTION...]",
     .summary = "Bring the copies in another cluster up to date.",
     .details = "Does the work of 'kho-agent mirror', and exits when the copies have every write "
-               "from before this command.",
+               "from before this command. It fails if the source has nothing to copy. Without "
+               "names, it also fails if --cluster and --to seem to be swapped.",
     .examples = "kho mirror sync --to 10.1.0.1:7700,10.1.0.2:7700",
     .options = sync_options,
     .run = sync_run,

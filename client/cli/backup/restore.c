@@ -35,20 +35,25 @@ static bool replaces_collection(const struct restore_plan *plan)
     return plan->options->take_over && plan->items[0].replaced[0] != '\0';
 }
 
-/* Asks for confirmation if the restore distrusts erasures, replaces a collection, adopts a policy
- * or overwrites records. A script gives --yes as a habit, so erasures that nobody has signed need
- * an option of their own. */
-static bool is_confirmed(const struct args *args, const struct restore_plan *plan,
-                         const struct restore_keys *keys)
+/* Returns false after printing an error if erasures that nobody has signed would take effect. A
+ * script gives --yes as a habit, so they need an option of their own. */
+static bool erasures_are_accepted(const struct args *args, const struct restore_plan *plan)
 {
-    size_t overwritten = 0;
     for (size_t i = 0; i < plan->item_count; i++)
         if (plan->items[i].at_stake > 0 && !args_flag(args, "accept-erasures"))
             return args_fail(args,
                              "erasures cover live records of %s; add "
                              "--accept-erasures only if receipts explain them",
                              plan->items[i].name);
+    return true;
+}
 
+/* Asks for confirmation if the restore distrusts erasures, replaces a collection, adopts a policy
+ * or overwrites records. */
+static bool is_confirmed(const struct args *args, const struct restore_plan *plan,
+                         const struct restore_keys *keys)
+{
+    size_t overwritten = 0;
     if (restore_distrusts(plan) &&
         !confirm(args,
                  "the records of the distrusted erasures would return, and services would be "
@@ -86,11 +91,19 @@ static int carry_out(const struct args *args, struct restore_plan *plan, struct 
         restore_print_plan(json ? stderr : stdout, plan, keys);
     fflush(stdout);
 
-    if (dry_run) {
-        if (json)
-            print_json_result(restore_json(plan, keys), true);
+    if (json && dry_run)
+        print_json_result(restore_json(plan, keys), true);
+    if (!erasures_are_accepted(args, plan))
+        return EXIT_USAGE;
+
+    /* A restore of keys normally leaves the map as it is, and so works without the authority. */
+    if (dry_run && plan->policy.change_count == 0)
         return EXIT_OK;
+    if (dry_run) {
+        connection_refresh(plan->remote.connection);
+        return report_plan_obstacle(args, plan->remote.connection);
     }
+
     if (!is_confirmed(args, plan, keys))
         return EXIT_USAGE;
 

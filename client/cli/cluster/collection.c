@@ -15,6 +15,7 @@
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/policy/entries.h"
 #include "client/ops/policy/harm.h"
+#include "client/ops/policy/policy.h"
 
 /* --- Create and set --------------------------------------------------------------------------- */
 
@@ -51,6 +52,40 @@ static int print_settings_result(const struct kho_collection_info *settings)
     return EXIT_OK;
 }
 
+/* Returns EXIT_OK if the existing collection is the one that the options describe. Otherwise it
+ * names each difference. A setting that no option names may have any value. */
+static int check_existing(const struct args *args, const struct kho_collection_info *wanted,
+                          const struct kho_collection_info *existing)
+{
+    if (existing->state != KHO_COLLECTION_LIVE)
+        return report_error(
+            KHO_ECOLLECTIONEXISTS,
+            "'%s' exists, but is an unfinished restore or a mirror's copy, to which "
+            "services cannot write; see 'kho collection ls --all'",
+            wanted->name);
+    if (existing->objects && !wanted->objects)
+        return report_error(KHO_ECOLLECTIONEXISTS,
+                            "'%s' exists, but holds objects; add --objects, or choose another name",
+                            wanted->name);
+
+    int code = EXIT_OK;
+    for (const struct option_spec *option = args->command->options; option->name != NULL;
+         option++) {
+        if (option->value == NULL || args_text(args, option->name) == NULL)
+            continue;
+
+        const struct policy_entry given = policy_setting(wanted, option->name);
+        const struct policy_entry found = policy_setting(existing, option->name);
+        if (strcmp(given.value, found.value) != 0)
+            code = report_error(KHO_ECOLLECTIONEXISTS,
+                                "'%s' exists, but has --%s %s instead of %s; see 'kho help "
+                                "collection %s'",
+                                wanted->name, option->name, found.value, given.value,
+                                found.flag != 0 ? "set" : "rename");
+    }
+    return code;
+}
+
 static int create_run(const struct args *args)
 {
     struct kho_collection_info settings = {.name = args->words[0], .separator = -1};
@@ -65,12 +100,19 @@ static int create_run(const struct args *args)
         return code;
 
     struct ops_error error;
-    bool existed = connection_has_collection(connection, settings.name);
     int rc = collection_create(connection, &settings, args_flag(args, "if-missing"), &error);
-    if (existed)
-        settings.retention_s = 0; /* it was not applied, so it must not be reported */
+    code = rc == 0 ? EXIT_OK : report_failure(&error);
+
+    /* The collection may also have been created by another command meanwhile. */
+    const struct kho_collection_info *existing = connection_collection(connection, settings.name);
+    if (code == EXIT_OK && existing != NULL && args_flag(args, "if-missing")) {
+        if (settings.replicas == 0)
+            settings.replicas = policy_map(connection).replicas;
+        code = check_existing(args, &settings, existing);
+    }
+
     connection_close(connection);
-    return rc == 0 ? print_settings_result(&settings) : report_failure(&error);
+    return code == EXIT_OK ? print_settings_result(&settings) : code;
 }
 
 static int set_run(const struct args *args)
@@ -264,9 +306,10 @@ static int collection_ls_run(const struct args *args)
 /* The number of entries at the start of create_options that `collection set` does not accept. */
 enum { CREATE_ONLY_OPTIONS = 4 };
 static const struct option_spec create_options[] = {
-    {"if-missing", NULL, "Succeed if the collection already exists."},
+    {"if-missing", NULL, "Succeed if the collection already exists, and has the given settings."},
     {"objects", NULL,
-     "Store objects of up to 64 GiB instead of records. Add --separator / to erase by folder."},
+     "Store objects of up to 64 GiB instead of records. With --separator /, each top-level folder "
+     "is a group, which can be erased as a whole but is never spread over several nodes."},
     {"replicas", "R", "Nodes that hold each record (default: the cluster's replica count)."},
     {"separator", "BYTE",
      "Keys with the same prefix before this character, such as '/', share a partition."},

@@ -186,6 +186,14 @@ int node_change_show(const struct args *args, struct rebalance *rebalance,
         report_warnings(rebalance, wanted);
     }
 
+    /* These refusals follow from a complete plan, whose figures help to decide what to do. */
+    if (wanted->plan && (rc == KHO_EOVERLAP || rc == KHO_EAUDIT)) {
+        print_plan(args, rebalance, wanted);
+        print_flush();
+    }
+
     free(before);
-    return rc == 0 ? EXIT_OK : node_change_report(rebalance, &error);
+    if (rc != 0)
+        return node_change_report(rebalance, &error);
+    return !wanted->plan || certs_role_check(args, "certs", ROLES_ADMIN) ? EXIT_OK : EXIT_DENIED;
 }

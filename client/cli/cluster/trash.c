@@ -97,7 +97,7 @@ static int rename_collection(const struct args *args, struct connection *connect
     if (changes)
         rc = rename_run(connection, &rename, &error);
 
-    /* -EALREADY means that an earlier run seems to have done the rename, so a repetition
+    /* -EALREADY means that an earlier run has done the rename, so a repetition
      * succeeds. */
     if (rc == -EALREADY)
         report_message("%s", error.message);
@@ -188,10 +188,6 @@ static int drop_connected(const struct args *args, struct connection *connection
         return EXIT_USAGE;
 
     int rc = collection_plan_drop(connection, name, &size, &error);
-
-    /* A plan fails if the map authority is unreachable, because the drop itself would fail too. */
-    if (rc == 0 && plan && (rc = connection_plan_status(connection, &terminal_observer)) != 0)
-        ops_fail(&error, rc, "%s: %s", name, kho_strerror(rc));
     if (rc == 0 && !plan &&
         !confirm(args, "%s has %s, which would be %s", name, size_text(size, &text),
                  permanently ? "permanently deleted" : "moved to the trash and deleted in 7 days"))
@@ -203,6 +199,16 @@ static int drop_connected(const struct args *args, struct connection *connection
     /* A missing collection is no error, so that a drop can be repeated. */
     if (rc != 0 && rc != KHO_ENOCOLLECTION)
         return report_failure(&error);
+
+    /* But the records are not deleted permanently as long as the trash has them. */
+    struct kho_map_collection entry;
+    bool trashed = trash_find(connection, name, &entry);
+    if (rc != 0 && permanently && trashed)
+        return report_error(KHO_ENOCOLLECTION,
+                            "collection '%s' is already dropped, but the trash still has its "
+                            "records; delete them with 'kho trash empty %s'",
+                            name, name);
+
     if (rc != 0) {
         report_message("collection '%s' is not in the cluster map", name);
         report_unchanged();
@@ -219,10 +225,11 @@ static int drop_connected(const struct args *args, struct connection *connection
     if (rc == 0 && !plan && !permanently && !args_flag(args, "json"))
         printf("For 7 days, 'kho collection undrop %s' brings it back.\n", name);
 
+    if (plan)
+        return report_plan_obstacle(args, connection);
+
     /* A repeated drop checks the nodes too, because the first one may have missed some. */
-    struct kho_map_collection entry;
-    bool withdrawn = !plan && (rc == 0 || trash_find(connection, name, &entry));
-    return withdrawn ? report_withdrawal(connection) : EXIT_OK;
+    return rc == 0 || trashed ? report_withdrawal(connection) : EXIT_OK;
 }
 
 static int drop_command(const struct args *args)
@@ -295,6 +302,11 @@ static int empty_connected(const struct args *args, struct connection *connectio
     struct ops_error error;
     if (trash.count == 0 && name != NULL)
         return not_in_trash(connection, name);
+
+    /* An outdated map cannot show that the trash is empty. */
+    if (trash.count == 0 && connection->refresh_error != 0)
+        return report_error(connection->refresh_error, "cannot confirm that the trash is empty: %s",
+                            ops_strerror(connection->refresh_error));
 
     size_text(print_trash(args, connection, &trash), &text);
     bool proceed =
@@ -401,7 +413,8 @@ const struct command command_collection_drop = {
     .details =
         "Services that still use the collection get the error ENOCOLLECTION. It stays in the trash "
         "with its grants for 7 days, and the repair daemon then deletes it. If the command is "
-        "interrupted, run it again. It also succeeds if the collection does not exist.",
+        "interrupted, run it again. It also succeeds if the collection does not exist, unless you "
+        "give --permanent and the trash still has it.",
     .examples = "kho collection drop drafts --plan\n"
                 "kho collection drop drafts --yes",
     .options = drop_options,

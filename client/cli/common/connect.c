@@ -156,6 +156,18 @@ void report_unchanged(void)
     report_message("nothing to do: the cluster map already contains this change");
 }
 
+int report_plan_obstacle(const struct args *args, const struct connection *connection)
+{
+    print_flush();
+    if (!certs_role_check(args, "certs", ROLES_ADMIN))
+        return EXIT_DENIED;
+
+    int status = connection->refresh_error;
+    if (status == 0)
+        return EXIT_OK;
+    return report_error(status, "this plan cannot be carried out: %s", ops_strerror(status));
+}
+
 int report_way_out(const struct args *args, const struct connection *connection, int code)
 {
     struct kho_map_node successor;

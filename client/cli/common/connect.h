@@ -21,6 +21,10 @@ char *cluster_options_text(const struct args *args);
 bool certs_role_check(const struct args *args, const char *option, unsigned roles);
 /* Prints that there is nothing to do, because the cluster map already contains the change. */
 void report_unchanged(void);
+/* Ends a command that has shown its plan (--plan) for a change of the map. It fails as the change
+ * itself would if the user is no admin, or if the map authority has not confirmed the map at the
+ * last connection_refresh(). Returns an exit code. */
+int report_plan_obstacle(const struct args *args, const struct connection *connection);
 /* Ends a command that has withdrawn access in a secured cluster. A node without the new map still
  * allows that access, so this delivers the map, and names each node that has not confirmed it, also
  * as "unreached" in the JSON result. Returns EXIT_OK, or EXIT_DEGRADED if there is such a node. */

@@ -7,6 +7,7 @@
 #include "client/cli/output/print.h"
 #include "client/cli/repair/accept_loss.h"
 #include "client/cli/repair/repair_report.h"
+#include "client/ops/copy/collection_name.h"
 #include "client/ops/repair/expiry.h"
 #include "client/program/jobs/repair_common.h"
 
@@ -100,6 +101,25 @@ static void expire_print(const struct args *args, const struct expiry *expiry)
                human_count(result->failed, &failed));
 }
 
+/* Returns true if a pass skips a selected collection in which records expire, and gets its name.
+ * Unless it is named, a mirror's copy does not count, because it gets its source's deletions. */
+static bool find_skipped(const struct connection *connection, const char *only,
+                         char ret_name[COLLECTION_NAME_SIZE])
+{
+    struct kho_cluster_info info = {0};
+    (void)kho_cluster(connection->client, &info);
+    for (size_t i = 0; i < info.collection_count; i++) {
+        const struct kho_collection_info *one = &info.collections[i];
+        bool is_live = one->state == KHO_COLLECTION_LIVE;
+        bool selected = only != NULL ? strcmp(one->name, only) == 0 : is_live;
+        if (selected && (one->retention_s != 0 || one->expiry) && (!is_live || one->fenced)) {
+            snprintf(ret_name, COLLECTION_NAME_SIZE, "%s", one->name);
+            return true;
+        }
+    }
+    return false;
+}
+
 static int expire_command(const struct args *args)
 {
     struct expiry_lanes lanes = {.sum = {.only = args->word_count > 0 ? args->words[0] : NULL,
@@ -116,6 +136,9 @@ static int expire_command(const struct args *args)
     struct connection *connection = connection_open_admin(args, &code);
     if (connection == NULL)
         return code;
+
+    char skipped[COLLECTION_NAME_SIZE];
+    bool skips = find_skipped(connection, expiry->only, skipped);
     int rc = expiry_lanes_run(&lanes, connection);
     connection_close(connection);
 
@@ -124,17 +147,23 @@ static int expire_command(const struct args *args)
 
     /* -ENOENT means that there is nothing to do, which is no failure. Any other error has kept the
      * pass from starting. The pass's own status is in its result. */
-    if (rc == -ENOENT)
+    if (rc == -ENOENT && !skips)
         report_message("no record can expire, because that needs a retention or expiry times; "
                        "see 'kho help collection set'");
-    else if (rc != 0)
+    else if (rc != 0 && rc != -ENOENT)
         return report_error(rc, "cannot get the time from a majority of the nodes: %s",
                             kho_strerror(rc));
 
     expire_print(args, expiry);
     rc = expiry->result.status;
-    return rc != 0 ? report_error(rc, "%s: %s", expiry->result.collection, kho_strerror(rc))
-                   : EXIT_OK;
+    if (rc != 0)
+        return report_error(rc, "%s: %s", expiry->result.collection, kho_strerror(rc));
+    if (skips)
+        return report_error(OPS_EUNHEALTHY,
+                            "%s was skipped, because it is fenced, a copy or in the trash; records "
+                            "expire only where the services write them",
+                            skipped);
+    return EXIT_OK;
 }
 
 static const struct option_spec expire_options[] = {

@@ -41,11 +41,27 @@ static int check_collection(const struct connection *connection, const char *nam
         return report_no_collection(name);
     if (object_collection_is_live(info))
         return EXIT_OK;
-    report_message(info->objects ? "%s is a copy or is in the trash; only a collection that "
+    report_message(info->objects ? "%s is fenced, a copy or in the trash; only a collection that "
                                    "services can write to is swept"
                                  : "%s holds records, and only objects need a sweep",
                    name);
     return EXIT_USAGE;
+}
+
+/* Returns EXIT_OK, unless a sweep of everything has skipped a collection because of its fence. */
+static int report_fenced(const struct connection *connection)
+{
+    struct kho_cluster_info info = {0};
+    (void)kho_cluster(connection->client, &info);
+    for (size_t i = 0; i < info.collection_count; i++) {
+        const struct kho_collection_info *one = &info.collections[i];
+        if (one->objects && one->fenced && one->state == KHO_COLLECTION_LIVE)
+            return report_error(OPS_EUNHEALTHY,
+                                "%s was skipped, because it is fenced; sweep the site that is in "
+                                "service",
+                                one->name);
+    }
+    return EXIT_OK;
 }
 
 static int sweep_run(const struct args *args)
@@ -81,6 +97,7 @@ static int sweep_run(const struct args *args)
     ops_progress(&terminal_observer, NULL);
     sweep_fini(&sweep);
     kho_queue_destroy(queue);
+    int skip_code = options.only == NULL ? report_fenced(connection) : EXIT_OK;
     connection_close(connection);
     if (code != EXIT_OK)
         return code;
@@ -91,7 +108,7 @@ static int sweep_run(const struct args *args)
         sweep_print(&result, options.dry_run);
 
     if (result.status == 0)
-        return EXIT_OK;
+        return skip_code;
     char *text = sweep_error_text(&result, true);
     code = report_error(result.status, "%s", text);
     free(text);

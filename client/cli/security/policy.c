@@ -180,12 +180,8 @@ static int apply_plan(const struct args *args, struct connection *connection,
     if (!accept_effects(args, connection, plan))
         return EXIT_USAGE;
 
-    /* A plan fails if the map authority is unreachable, because the change itself would fail
-     * too. */
-    int rc = dry ? connection_plan_status(connection, &terminal_observer)
-                 : policy_plan_apply(plan, connection, &error);
-    if (rc != 0)
-        return dry ? report_error(rc, "%s", ops_strerror(rc)) : report_failure(&error);
+    if (!dry && policy_plan_apply(plan, connection, &error) != 0)
+        return report_failure(&error);
 
     size_t count = plan->change_count;
     if (json)
@@ -199,14 +195,14 @@ static int apply_plan(const struct args *args, struct connection *connection,
         printf("%s %zu change%s\n", dry ? "would apply" : "applied", count, plural(count));
 
     /* Even a run without changes checks the nodes, because an earlier one may have missed some. */
-    return dry ? EXIT_OK : report_withdrawal(connection);
+    return dry ? report_plan_obstacle(args, connection) : report_withdrawal(connection);
 }
 
 static int apply_file(const struct args *args, const struct policy_file *file)
 {
     int code;
 
-    /* Showing the plan only reads, so it needs no admin. */
+    /* Anybody may see the plan, and is refused only afterwards. */
     if (!args_flag(args, "plan") && !certs_role_check(args, "certs", ROLES_ADMIN))
         return EXIT_DENIED;
     struct connection *connection = connection_open_admin(args, &code);

@@ -16,6 +16,7 @@
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/cluster/rules.h"
 #include "client/ops/cluster/topology.h"
+#include "client/ops/copy/collection_name.h"
 #include "client/ops/format/format_reader.h"
 #include "client/ops/transfer/import.h"
 #include "client/program/key_options.h"
@@ -188,6 +189,36 @@ static int load_ledger(struct guard *guard, struct ops_error *error)
     return rc;
 }
 
+static bool is_out_of_service(const struct kho_collection_info *collection)
+{
+    return collection != NULL &&
+           (collection->fenced || collection->state == KHO_COLLECTION_MIRRORED);
+}
+
+/* Fails if the collection takes no writes, or cannot be created. A plan tries neither. */
+static int check_writable(const struct args *args, struct connection *connection, const char *name,
+                          struct ops_error *error)
+{
+    /* A seed's map may be older than a promotion. */
+    if (is_out_of_service(connection_collection(connection, name)))
+        connection_refresh(connection);
+
+    const struct kho_collection_info *collection = connection_collection(connection, name);
+    if (is_out_of_service(collection))
+        return ops_fail(error, KHO_EDENIED,
+                        "%s is fenced or a mirror's copy; import into the site that is in service",
+                        name);
+    if (collection != NULL)
+        return 0;
+
+    /* connection_collection_id() has refreshed the map, because the collection is missing. */
+    int rc =
+        collection_name_valid(name, strlen(name)) ? connection->refresh_error : KHO_ECOLLECTIONNAME;
+    if (rc != 0)
+        return ops_fail(error, rc, "collection %s: %s", name, kho_strerror(rc));
+    return role_check(args, "certs", ROLES_ADMIN, error);
+}
+
 /* Connects to the cluster, imports the file and prints the result. Returns an exit code. */
 static int import_into_cluster(const struct args *args, struct import_options *options,
                                struct import_result *ret_result)
@@ -214,6 +245,8 @@ static int import_into_cluster(const struct args *args, struct import_options *o
                             "%s holds objects, which cannot be imported; use 'kho put', or an S3 "
                             "tool such as 'aws s3 sync'",
                             name);
+    } else if (check_writable(args, connection, name, &error) != 0) {
+        code = report_failure(&error);
     } else if (options->guard != NULL && load_ledger(&guard, &error) != 0) {
         code = report_failure(&error);
     } else {
@@ -251,6 +284,7 @@ static int import_command(const struct args *args)
         !parse_format_options(args, &options))
         return EXIT_USAGE;
 
+    options.plan = args_flag(args, "plan");
     options.store_all = args_flag(args, "no-compare");
     options.replace = args_flag(args, "yes");
     options.if_absent = args_flag(args, "if-absent");
@@ -261,7 +295,8 @@ static int import_command(const struct args *args)
         return report_failure(&error);
 
     int code = open_source(&options);
-    if (code == 0 && args_flag(args, "plan")) {
+    if (code == 0 && options.plan && !target_is_named(args)) {
+        report_message("no cluster is given, so only the file is checked");
         code = import_dry_run(&options, &result, &error) == 0 ? EXIT_OK : report_failure(&error);
         print_result(args, &result);
     } else if (code == 0) {
@@ -279,7 +314,9 @@ static const struct option_spec import_options_table[] = {
     {"key", "FIELD",
      "The field that holds the key. In JSON it may be a path such as doc.code. A template such as "
      "'{citizen}/tax/{year}' composes the key from several fields."},
-    {"plan", NULL, "Check the whole file and show the first keys, but write nothing."},
+    {"plan", NULL,
+     "Check the file, show its first keys, and compare it with the collection if a cluster is "
+     "given. Nothing is written."},
     {"accept-duplicates", NULL, "Accept repeated keys, and keep the last record of each."},
     {"encoding", "NAME", "For example WINDOWS-1252, or binary (default: UTF-8 or UTF-16)."},
     {"delimiter", "CHAR", "CSV: one character, tab or none (default: detected)."},
@@ -321,7 +358,7 @@ const struct command command_import = {
         "--yes. The import uses up to 48 bytes of memory per key.\n\n"
         "Erased keys are left out. Each one that nevertheless has the file's value is reported. "
         "The exit code is then 8, unless a record has failed.",
-    .examples = "kho import people people.csv --key id --plan\n"
+    .examples = "kho import people people.csv --key id --create --plan\n"
                 "kho import people people.csv --key id --create\n"
                 "kho import notes notes.kho",
     .options = import_options_table,

@@ -353,6 +353,9 @@ void connection_refresh(struct connection *connection)
     size_t members = etcd_member_count(&connection->target);
     uint64_t until_ms = clock_ms() + connection->deadline_ms;
 
+    /* Timers count from the loop's cached time, which stands still while the caller works. */
+    uv_update_time(&connection->loop);
+
     /* A silent member of etcd ends an attempt, and the client then moves to the next one. It waits
      * for a slow handshake only after a first timeout, so the members get a second turn while the
      * deadline allows it. */
@@ -371,16 +374,6 @@ int connection_final_status(const struct connection *connection, int status)
                           status == -EINVAL || status == -EALREADY || status == KHO_ENOCOLLECTION ||
                           status == KHO_ECOLLECTIONEXISTS || status == KHO_ENOTAUTHORITY;
     return depends_on_map && connection->refresh_error != 0 ? connection->refresh_error : status;
-}
-
-int connection_plan_status(const struct connection *connection, const struct ops_observer *observer)
-{
-    if (connection->refresh_error == KHO_EAUTHORITYUNREACHABLE)
-        return connection->refresh_error;
-    if (connection->refresh_error != 0)
-        ops_warn(observer, "the map authority did not confirm the map, so the change may fail: %s",
-                 kho_strerror(connection->refresh_error));
-    return 0;
 }
 
 const struct kho_collection_info *connection_collection(const struct connection *connection,

@@ -86,10 +86,6 @@ void connection_refresh(struct connection *connection);
  * content of the map, and may be wrong if the map authority has not confirmed that map. In that
  * case it returns `refresh_error`, and otherwise `status`. */
 int connection_final_status(const struct connection *connection, int status);
-/* Returns the status of a successful dry run (--plan): KHO_EAUTHORITYUNREACHABLE if the change
- * itself would fail with it, else 0. It warns if the map is unconfirmed for another reason. */
-int connection_plan_status(const struct connection *connection,
-                           const struct ops_observer *observer);
 
 /* Returns the named collection, or NULL. It is valid as long as a result of kho_cluster(). */
 const struct kho_collection_info *connection_collection(const struct connection *connection,

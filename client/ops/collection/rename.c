@@ -8,6 +8,8 @@
 
 #include <internal/base/lineage.h>
 
+#include "client/ops/base/memory.h"
+#include "client/ops/cluster/reserved.h"
 #include "client/ops/cluster/trash.h"
 #include "client/ops/erasure/ledger.h"
 #include "client/ops/transfer/csv_layout.h"
@@ -31,29 +33,78 @@ static int check_movable(const struct kho_collection_info *collection, struct op
     return 0;
 }
 
+/* The map does not keep a collection's earlier names. So that an interrupted command can be
+ * repeated, each rename first stores the collection's id and its old name under the new name. */
+static char *note_text(uint32_t id, const struct rename *rename)
+{
+    return ops_format("%u %s", id, rename->from);
+}
+
+/* If this fails, only a repetition of the command is refused. */
+static void note_store(struct connection *connection, uint32_t id, const struct rename *rename)
+{
+    char key[HEALTH_KEY_SIZE], *text = note_text(id, rename);
+    if (connection_has_collection(connection, HEALTH_COLLECTION))
+        (void)reserved_store(connection, health_key(HEALTH_PREFIX_RENAMED, rename->to, key), text);
+    free(text);
+}
+
+struct note_query {
+    struct waited_status waited;
+    char *expected;
+};
+
+static void note_cb(struct kho *client, const struct kho_result *note, size_t count, void *arg)
+{
+    struct note_query *query = arg;
+    (void)count;
+    bool matches = note->status == 0 && note->value_len == strlen(query->expected) &&
+                   memcmp(note->value, query->expected, note->value_len) == 0;
+    waited_status_cb(client, matches ? 0 : KHO_ENOTFOUND, &query->waited);
+}
+
+/* Returns true if the collection with this id has got its name by this very rename. */
+static bool was_renamed(struct connection *connection, uint32_t id, const struct rename *rename)
+{
+    char key[HEALTH_KEY_SIZE];
+    const struct kho_item item =
+        reserved_item(health_key(HEALTH_PREFIX_RENAMED, rename->to, key), NULL);
+    struct note_query query = {.expected = note_text(id, rename)};
+
+    int rc = kho_get(connection->client, HEALTH_COLLECTION, &item, 1, connection->deadline_ms,
+                     note_cb, &query, NULL);
+    rc = connection_await(connection, rc, &query.waited);
+    free(query.expected);
+    return rc == 0;
+}
+
+/* Explains that the collection to rename is missing. Returns -EALREADY if this is the repetition of
+ * a command whose switch had succeeded, and otherwise an error. */
+static int describe_missing(struct connection *connection, const struct rename *rename,
+                            struct ops_error *error)
+{
+    int status = connection_final_status(connection, KHO_ENOCOLLECTION);
+    const struct kho_collection_info *holder = connection_collection(connection, rename->to);
+    bool may_be_done = status == KHO_ENOCOLLECTION && holder != NULL;
+    if (may_be_done && was_renamed(connection, holder->id, rename))
+        return ops_fail(error, -EALREADY, "collection '%s' was already renamed to '%s'",
+                        rename->from, rename->to);
+
+    ops_fail(error, status, "%s: %s", rename->from, ops_strerror(status));
+    if (may_be_done)
+        ops_detail(error,
+                   "'%s' exists, but is not known to have had that name; give the old name first",
+                   rename->to);
+    return status;
+}
+
 int rename_check(struct connection *connection, const struct rename *rename,
                  struct ops_error *error)
 {
     const struct kho_collection_info *from = connection_collection(connection, rename->from);
     const struct kho_collection_info *holder = connection_collection(connection, rename->to);
-    struct kho_map_collection replaced;
-
-    /* This may be the repetition of an interrupted command whose switch had succeeded. */
-    if (from == NULL) {
-        int status = connection_final_status(connection, KHO_ENOCOLLECTION);
-
-        /* A take-over leaves the name's previous collection in the trash. Ids rise, so a lower id
-         * there shows that a newer collection has the name. */
-        bool done = holder != NULL &&
-                    (!rename->take_over ||
-                     (trash_find(connection, rename->to, &replaced) && replaced.id < holder->id));
-        if (status == KHO_ENOCOLLECTION && done)
-            return ops_fail(error, -EALREADY,
-                            "collection '%s' does not exist, but '%s' does; assuming that it was "
-                            "already renamed",
-                            rename->from, rename->to);
-        return ops_fail(error, status, "%s: %s", rename->from, ops_strerror(status));
-    }
+    if (from == NULL)
+        return describe_missing(connection, rename, error);
 
     int rc = check_movable(from, error);
     if (rc != 0 || holder == from)
@@ -125,6 +176,10 @@ static int apply_ledgers(struct ledger *ledger, struct connection *connection,
 static int switch_name(struct connection *connection, const struct rename *rename,
                        struct ops_error *error)
 {
+    const struct kho_collection_info *from = connection_collection(connection, rename->from);
+    if (from != NULL && from->state != KHO_COLLECTION_TRASHED)
+        note_store(connection, from->id, rename);
+
     struct waited_status waited = {.done = false};
     int rc = kho_collection_rename(connection->client, rename->from, rename->to, rename->take_over,
                                    connection->deadline_ms, waited_status_cb, &waited);

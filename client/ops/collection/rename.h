@@ -14,8 +14,8 @@ struct rename {
     const struct ops_observer *observer;
 };
 
-/* Checks whether the rename is possible, and changes nothing. Returns 0, -EALREADY if it appears to
- * be done already, KHO_ENOCOLLECTION, KHO_ECOLLECTIONEXISTS, or OPS_EUSAGE for a collection that
+/* Checks whether the rename is possible, and changes nothing. Returns 0, -EALREADY if it has been
+ * done already, KHO_ENOCOLLECTION, KHO_ECOLLECTIONEXISTS, or OPS_EUSAGE for a collection that
  * is incomplete, a hold or a ledger. -EMEDIUMTYPE means that objects would replace records, or the
  * reverse. For a copy, it also returns like ledger_check_name(). */
 int rename_check(struct connection *connection, const struct rename *rename,

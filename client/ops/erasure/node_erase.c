@@ -72,6 +72,36 @@ static int64_t uncollected_bytes(struct connection *connection, const char *node
     }
 }
 
+/* Returns true if the backlog of a node that still serves falls within COLLECT_POLLS queries, which
+ * shows that its log is being collected. A node that does not respond passes. */
+static bool collection_advances(struct connection *connection, const char *node)
+{
+    struct backlog backlog = {.node = node, .stat = STAT_audit_backlog_bytes};
+    uint64_t previous_bytes = 0;
+    for (int polls = 0; polls <= COLLECT_POLLS; polls++) {
+        if (backlog_read(&backlog, connection) != 0 || backlog.bytes == 0 ||
+            backlog.bytes < previous_bytes)
+            return true;
+
+        previous_bytes = backlog.bytes;
+        connection_sleep(connection, 100);
+    }
+    return false;
+}
+
+int node_check_collected(struct connection *connection, const char *name)
+{
+    struct kho_map map = policy_map(connection);
+    struct kho_map_node node;
+    if (kho_map_auditor_count(&map) == 0 || !topology_find(connection->client, name, &node))
+        return 0;
+
+    bool collected = node.state == KHO_STATE_DRAINING
+                         ? uncollected_bytes(connection, name, true) <= 0
+                         : collection_advances(connection, name);
+    return collected ? 0 : KHO_EAUDIT;
+}
+
 static void warn_if_uncollected(const struct rebalance *rebalance, const char *node,
                                 bool has_auditor)
 {
@@ -136,8 +166,7 @@ static int erase_node(const struct rebalance *rebalance, const struct kho_map_no
     /* No collector reads the log of a removed node. The check precedes the erasure, which is logged
      * too, so that an auditor who collects only now and then can satisfy it. A node that does not
      * respond passes, so that a dead one can be removed. */
-    if (has_auditor && node->state == KHO_STATE_DRAINING &&
-        uncollected_bytes(connection, change->name, true) > 0)
+    if (node->state == KHO_STATE_DRAINING && node_check_collected(connection, change->name) != 0)
         return KHO_EAUDIT;
 
     const struct kho_erasure erasure = {.node = change->name, .flags = KHO_ERASE_NOW};
@@ -209,10 +238,17 @@ static int mark_drained(struct rebalance *rebalance, struct kho_node_change remo
 
 int node_erase_and_remove(struct rebalance *rebalance, const struct kho_node_change *wanted)
 {
-    KHO_ASSERT(wanted->verb == KHO_NODE_REMOVE && !wanted->plan);
+    KHO_ASSERT(wanted->verb == KHO_NODE_REMOVE);
     struct kho *client = rebalance->connection->client;
     struct kho_node_change removal = *wanted;
     struct kho_map_node node;
+
+    /* A plan makes the checks of the steps below, but takes none of them. */
+    if (wanted->plan) {
+        int status = rebalance_commit(rebalance, wanted);
+        return status != 0 ? status : node_check_collected(rebalance->connection, wanted->name);
+    }
+
     if (!topology_find(client, wanted->name, &node))
         return rebalance_commit(rebalance, &removal);
 

@@ -65,9 +65,9 @@ static int describe_status(struct rebalance *rebalance, const struct kho_node_ch
 
     if (rc == KHO_EAUDIT && removes)
         return ops_fail(error, rc,
-                        "node %s is not removed, because its audit log has not been collected; "
+                        "node %s %s removed, because its audit log has not been collected; "
                         "repeat the command while the collector of each auditor is running",
-                        name);
+                        name, wanted->plan ? "would not be" : "is not");
 
     switch (rc) {
     case 0:

@@ -11,6 +11,7 @@
 #include "client/ops/cluster/node_conditions.h"
 #include "client/ops/cluster/peers.h"
 #include "client/ops/cluster/topology.h"
+#include "client/ops/erasure/node_erase.h"
 #include "client/ops/membership/authority.h"
 #include "client/ops/membership/change_error.h"
 
@@ -205,14 +206,20 @@ int node_change_run(struct rebalance *rebalance, struct kho_node_change wanted,
 
     /* If the admin has declared the authority lost, nobody can confirm the map, and errors that
      * depend on the map are reported as they are. */
-    bool authority_lost = wanted.force && (wanted.verb == KHO_NODE_SET_AUTHORITY || wanted.plan);
+    bool authority_lost =
+        wanted.force && (wanted.verb == KHO_NODE_SET_AUTHORITY ||
+                         (wanted.plan && authority_is_drained(connection->client, &wanted)));
     if (!authority_lost)
         rc = connection_final_status(connection, rc);
 
     /* A plan commits nothing, so only the last refresh shows whether the authority would
      * respond. */
-    if (rc == 0 && wanted.plan && !wanted.force)
-        rc = connection_plan_status(connection, rebalance->observer);
+    if (rc == 0 && wanted.plan && !authority_lost)
+        rc = connection->refresh_error;
+
+    /* A replacement ends with the removal of the old node, which its plan has not tried. */
+    if (rc == 0 && wanted.plan && wanted.verb == KHO_NODE_REPLACE && !keeps_name)
+        rc = node_check_collected(connection, wanted.name);
 
     /* An earlier run of the same command may already have removed the node. */
     if (rc == -ENOENT && (wanted.verb == KHO_NODE_REMOVE || replacement_in_map)) {

@@ -112,6 +112,52 @@ static int select_sources(struct mirror *mirror)
     return 0;
 }
 
+/* Returns a collection of `side` that is a copy of one that `other` has in service or fenced, or
+ * NULL. It prefers one whose original is fenced, and stores whether it has found such a one. */
+static const struct kho_collection_info *find_copy(const struct side *side,
+                                                   const struct side *other, bool *ret_fenced)
+{
+    const struct kho_collection_info *found = NULL;
+    *ret_fenced = false;
+    for (size_t i = 0; i < side->policy.collection_count && !*ret_fenced; i++) {
+        const struct kho_collection_info *copy = &side->policy.collections[i];
+        if (copy->state != KHO_COLLECTION_MIRRORED)
+            continue;
+
+        const struct kho_collection_info *original = policy_current(&other->policy, copy->dataset);
+        if (original != NULL && original->state == KHO_COLLECTION_LIVE) {
+            found = copy;
+            *ret_fenced = original->fenced;
+        }
+    }
+    return found;
+}
+
+/* Fails if a mirror of everything would omit the collections that the user probably means. It
+ * skips the source's copies, so it would seem to catch up if the clusters were swapped. */
+static int check_direction(struct mirror *mirror)
+{
+    bool once = mirror->options->once, target_fenced, source_fenced;
+    const struct kho_collection_info *omitted =
+        find_copy(&mirror->source, &mirror->target, &target_fenced);
+
+    /* Two clusters may mirror to each other. A single run assumes that only if both directions are
+     * established, and if no failover away from the target is under way. */
+    bool is_mutual =
+        find_copy(&mirror->target, &mirror->source, &source_fenced) != NULL && !target_fenced;
+    if (omitted != NULL && (mirror->track_count == 0 || (once && !is_mutual)))
+        return ops_fail(mirror->error, OPS_EUSAGE,
+                        "the source has only a copy of the target's collection %s, so --cluster "
+                        "and --to may be swapped; if they are right, name the collections",
+                        omitted->name);
+
+    /* A daemon also follows future collections, so it may start before there are any. */
+    if (once && mirror->track_count == 0)
+        return ops_fail(mirror->error, KHO_ENOCOLLECTION,
+                        "the source has no live collection; check --cluster");
+    return 0;
+}
+
 /* `copies_selected` is set once select_copies() has succeeded. */
 static int select_tracks(struct mirror *mirror, bool *copies_selected)
 {
@@ -124,7 +170,15 @@ static int select_tracks(struct mirror *mirror, bool *copies_selected)
         *copies_selected = (rc = select_copies(mirror)) == 0;
     if (rc == KHO_EMALFORMED)
         mirror->stopped = rc;
-    return rc == 0 ? select_sources(mirror) : rc;
+    if (rc == 0)
+        rc = select_sources(mirror);
+
+    /* A named collection needs no such check, because its own track refuses the wrong direction. */
+    if (rc == 0 && mirror->options->names[0] == NULL && !mirror->direction_checked) {
+        mirror->direction_checked = true;
+        mirror->stopped = rc = check_direction(mirror);
+    }
+    return rc;
 }
 
 /* --- The loop --------------------------------------------------------------------------------- */

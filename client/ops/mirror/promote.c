@@ -19,8 +19,18 @@
 
 int mirror_forget(struct remote *remote, const char *const *names, struct ops_error *error)
 {
+    remote_refresh(remote);
     struct kho_policy policy = policy_of_cluster(remote->connection);
     int rc = 0;
+
+    /* All names are checked first, so that a mistyped one changes nothing. */
+    for (size_t i = 0; names[i] != NULL; i++) {
+        if (policy_collection(&policy, names[i]) == NULL) {
+            policy_fini(&policy);
+            return ops_no_collection(error, names[i]);
+        }
+    }
+
     for (size_t i = 0; rc == 0 && i < policy.collection_count; i++) {
         const struct kho_collection_info *one = &policy.collections[i];
         if (collection_names_select(names, one->name) &&
@@ -45,9 +55,15 @@ static int add_copy(struct promotion *promotion, const struct kho_collection_inf
     snprintf(copy->name, sizeof copy->name, "%s", collection->name);
     copy->claim = (struct mirror_claim){&promotion->holder, .dataset = collection->dataset};
     int rc = mirror_claim_load(&copy->claim);
-    if (rc == 0 && !promotion->options->plan_only)
+    if (rc == 0 && promotion->refusal.status == 0)
         rc = mirror_claim_await(&copy->claim);
     mirror_state_adopt(&copy->claim.state, collection->id);
+
+    /* A running mirror prevents the promotion, but not its plan. */
+    if (rc == -EBUSY) {
+        mirror_claim_fail(&copy->claim, rc, &promotion->refusal);
+        return 0;
+    }
     return rc == 0 ? 0 : mirror_claim_fail(&copy->claim, rc, error);
 }
 
@@ -397,10 +413,10 @@ int promotion_init(struct promotion *promotion, struct remote *remote,
     }
 
     /* A promotion cannot be repeated, so a forgotten option must not lock out every service. */
-    if (rc == 0 && promotion->left_out && promotion->wanted.grant_count == 0 && !options->plan_only)
-        rc = ops_fail(error, OPS_EUSAGE,
-                      "no service could use the copies, because they have none of the source's "
-                      "grants; add those that should apply, or adopt all with --accept-grants");
+    if (promotion->refusal.status == 0 && promotion->left_out && promotion->wanted.grant_count == 0)
+        ops_fail(&promotion->refusal, OPS_EUSAGE,
+                 "no service could use the copies, because they have none of the source's "
+                 "grants; add those that should apply, or adopt all with --accept-grants");
 
     /* The collections that the target already serves need its auditors and its jobs. */
     promotion->keeps_own = options->accept_grants;
@@ -483,6 +499,7 @@ static void clean_up(struct promotion *promotion, struct promotion_copy *copy)
 
 int promotion_commit(struct promotion *promotion, struct ops_error *error)
 {
+    KHO_ASSERT(promotion->refusal.status == 0);
     struct remote *remote = promotion->holder.target;
     int rc = 0;
 

@@ -18,7 +18,6 @@ struct promotion_options {
     const char *const *names; /* ended by NULL; an empty list selects every MIRRORED collection */
     bool without_rules;       /* ignore the source's policy, and keep the target's grants */
     bool accept_grants;       /* adopt the source's access, even if the target lacks it */
-    bool plan_only; /* promotion_commit() will not be called, so a mirror may be running */
     const char *cluster_options; /* the end of each command in a warning; it selects the target */
     const struct ops_observer *observer;
 };
@@ -33,6 +32,9 @@ struct promotion {
     size_t copy_count;
     struct policy_source origin; /* the map that the policy comes from; zero with `without_rules` */
     struct policy_plan plan;
+    /* Unless its status is 0, why the plan may only be shown: -EBUSY if a mirror is running, or
+     * OPS_EUSAGE if the copies would get none of the source's grants. */
+    struct ops_error refusal;
     /* Private. */
     const struct promotion_options *options;
     struct mirror_holder holder;
@@ -45,18 +47,18 @@ struct promotion {
  * that may still take writes, and of the access in which the clusters will differ. `target` and
  * `options` are borrowed until promotion_fini(), which the caller calls in any case.
  *
- * Returns 0, -EBUSY if a mirror is running, KHO_ENOCOLLECTION if there is no complete copy,
- * OPS_EUSAGE if the copies have several sources or would get none of the source's grants, or an
- * error of policy_choose(), policy_plan_init() or the cluster. */
+ * Returns 0, KHO_ENOCOLLECTION if there is no complete copy, OPS_EUSAGE if the copies have several
+ * sources, or an error of policy_choose(), policy_plan_init() or the cluster. */
 int promotion_init(struct promotion *promotion, struct remote *target,
                    const struct promotion_options *options, struct ops_error *error);
-/* Applies the ledgers if the mirror has not finished that, and commits the plan. After an error,
- * the promotion may be repeated. */
+/* Applies the ledgers if the mirror has not finished that, and commits a plan that has no refusal.
+ * After an error, the promotion may be repeated. */
 int promotion_commit(struct promotion *promotion, struct ops_error *error);
 void promotion_fini(struct promotion *promotion);
 
 /* Deletes the reports about the mirrors of these collections, which would otherwise show an ever
- * growing lag. An empty list selects every LIVE collection and every target. */
+ * growing lag. An empty list selects every LIVE collection and every target. An unknown name gives
+ * KHO_ENOCOLLECTION. */
 int mirror_forget(struct remote *remote, const char *const *names, struct ops_error *error);
 
 #endif

@@ -93,6 +93,7 @@ struct mirror {
     double saved_s, reported_s;    /* when the heartbeat last stored the states, and the lag */
     double target_due_s;           /* when to report about the target as a whole */
     double revoked_due_s;          /* when revoked_report_promotions() may try again */
+    bool direction_checked;        /* the source and the target do not seem to be swapped */
     int stopped;                   /* 0, or the error with which the mirror must end */
     struct ops_progress progress;
 };

@@ -197,6 +197,16 @@ static struct policy_entry setting_entry(const struct setting *setting,
     return entry;
 }
 
+struct policy_entry policy_setting(const struct kho_collection_info *collection, const char *word)
+{
+    const struct setting *setting = settings;
+    while (strcmp(setting->word, word) != 0) {
+        setting++;
+        KHO_ASSERT(setting < settings + KHO_COUNT_OF(settings));
+    }
+    return setting_entry(setting, collection);
+}
+
 static struct policy_entry grant_entry(const struct kho_policy_grant *named)
 {
     const struct kho_grant *grant = &named->grant;

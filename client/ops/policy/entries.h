@@ -38,6 +38,8 @@ int policy_entry_compare(const void *a, const void *b);
 /* Returns true if both policies have the same entries with the same values. */
 bool policy_equal(const struct kho_policy *a, const struct kho_policy *b);
 
+/* Returns the entry of a collection's setting `word`, which must be the name of a setting. */
+struct policy_entry policy_setting(const struct kho_collection_info *collection, const char *word);
 /* Gives a collection the setting "`word` = `text`". Returns 0 or OPS_EUSAGE. */
 int policy_setting_parse(struct kho_collection_info *collection, const char *word, const char *text,
                          struct policy_entry *ret_entry, struct ops_error *error);

@@ -128,7 +128,7 @@ static int rebuild_node(struct rebalance *rebalance, const struct kho_node_chang
 
 static int commit_change(struct rebalance *rebalance, const struct kho_node_change *wanted)
 {
-    bool removes = wanted->verb == KHO_NODE_REMOVE && !wanted->plan && rebalance->remove != NULL;
+    bool removes = wanted->verb == KHO_NODE_REMOVE && rebalance->remove != NULL;
     return removes ? rebalance->remove(rebalance, wanted) : commit_if_room(rebalance, wanted);
 }
 

@@ -13,7 +13,8 @@ struct rebalance {
     const struct ops_observer *observer;
     bool accept_full; /* if set, rebalance_run() does not check the room of the nodes */
     bool stop;        /* if set, the next commit or repair fails with KHO_ECANCELED */
-    /* If not NULL, rebalance_run() calls it instead of rebalance_commit() to remove a node. */
+    /* If not NULL, rebalance_run() calls it instead of rebalance_commit() to remove a node, or to
+     * plan that. */
     int (*remove)(struct rebalance *rebalance, const struct kho_node_change *wanted);
 
     /* The results. */

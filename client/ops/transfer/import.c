@@ -43,6 +43,7 @@ struct import {
     struct connection *connection;
     const struct import_options *options;
     struct import_counts counts;
+    struct import_result *plan;         /* NULL, or the result of a run that writes nothing */
     struct encrypted_reader *decrypter; /* NULL without a master key */
     struct format_reader reader;
     uint64_t size; /* the input's size in bytes; 0 if it is unknown */
@@ -176,6 +177,7 @@ static void batch_finish(struct batch *batch)
                 report_survivor(im, batch, slot);
             break;
         case SLOT_REPEATED:
+        case SLOT_PLANNED:
             break;
         case SLOT_WAITING:
         case SLOT_SAME_HASH:
@@ -187,7 +189,7 @@ static void batch_finish(struct batch *batch)
     }
 
     /* If this batch had only new keys, later ones try to create their records without a stat. */
-    im->keys_are_new = !batch->found_keys;
+    im->keys_are_new = !batch->found_keys && im->plan == NULL;
     im->in_flight--;
     im->records_in_flight -= batch->count;
     im->bytes_in_flight -= batch->used;
@@ -240,10 +242,27 @@ static int batch_call(struct batch *batch)
     return kho_stat(client, name, batch->items, count, deadline_ms, results_cb, batch, NULL);
 }
 
+/* Stands in for the put of a batch in a plan. */
+static void batch_plan_put(const struct import *im, struct batch *batch)
+{
+    const struct kho_collection_info *collection =
+        connection_collection(im->connection, im->options->collection);
+    for (struct slot *slot = batch->slots; slot < batch->slots + batch->count; slot++) {
+        if (slot->state != SLOT_WAITING)
+            continue;
+
+        bool refused = slot->expires_s != 0 && collection != NULL && !collection->expiry;
+        slot->state = refused ? SLOT_FAILED : SLOT_PLANNED;
+        slot->status = refused ? KHO_ENOEXPIRY : 0;
+    }
+}
+
 /* Starts the batch's next call, or finishes the batch if no record is waiting. */
 static void batch_continue(struct batch *batch)
 {
     struct import *im = batch->owner;
+    if (im->plan != NULL && batch_writes(batch))
+        batch_plan_put(im, batch);
     bool done = batch_collect_waiting(batch) == 0;
 
     /* The ledger is read before a batch writes, and again after it has stored records (R14.11).
@@ -377,7 +396,7 @@ static void send_current(struct import *im)
     im->records_in_flight += batch->count;
     im->bytes_in_flight += batch->used;
 
-    batch->guarded = im->options->guard != NULL && im->options->erasable;
+    batch->guarded = im->options->guard != NULL && im->options->erasable && im->plan == NULL;
     batch->if_absent = im->options->if_absent;
     batch->store_all = im->options->store_all;
 
@@ -491,6 +510,18 @@ static size_t batch_capacity(const struct import *im)
     return (size_t)capacity;
 }
 
+/* Adds the current record's key to those that a plan shows, unless it has enough. */
+static void preview_key(const struct import *im, struct import_result *plan)
+{
+    if (plan->key_count == IMPORT_PREVIEW_KEYS)
+        return;
+
+    size_t i = plan->key_count++;
+    memcpy(plan->keys[i].bytes, im->record.key, im->record.key_len);
+    plan->keys[i].len = im->record.key_len;
+    plan->keys[i].line = im->record.line;
+}
+
 /* Adds the current record to a batch, or skips it as a duplicate. Returns false if it must wait. */
 static bool add_to_batch(struct import *im)
 {
@@ -508,6 +539,9 @@ static bool add_to_batch(struct import *im)
         send_current(im);
         return false;
     }
+
+    if (im->plan != NULL)
+        preview_key(im, im->plan);
 
     im->have_record = false;
     im->waits_for_batches = false;
@@ -883,8 +917,14 @@ static int report_and_destroy(struct import *im, struct import_result *ret_resul
 int import_run(struct connection *connection, const struct import_options *options,
                struct import_result *ret_result, struct ops_error *error)
 {
+    /* A collection that is yet to be created has no records with which a plan could compare. */
+    if (options->plan && options->create)
+        return import_dry_run(options, ret_result, error);
+
     struct import *im = import_create(options, error);
     im->connection = connection;
+    im->plan = options->plan ? ret_result : NULL;
+    ret_result->key_count = 0;
     bool usable = !inspect_source(im) || look_ahead(im);
 
     if (error->status == 0 && usable && options->create) {
@@ -902,7 +942,7 @@ int import_run(struct connection *connection, const struct import_options *optio
     /* Do not save the CSV layout after an outage. The import has to be run again, and saves it
      * then. */
     bool outage = kho_error_classify(rc) == KHO_CLASS_UNAVAILABLE || rc == KHO_EINDOUBT;
-    if (format_is_csv(options->splitter.format) && !outage &&
+    if (format_is_csv(options->splitter.format) && !outage && !options->plan &&
         ret_result->counts.stored + ret_result->counts.skipped > 0)
         csv_layout_save(connection, options->collection, &ret_result->layout, options->observer);
     return rc;
@@ -923,13 +963,7 @@ int import_dry_run(const struct import_options *options, struct import_result *r
         if (entry->number != UINT64_MAX)
             count_duplicate(im, "an earlier");
         entry->number = im->counts.records++;
-
-        if (ret_result->key_count < IMPORT_PREVIEW_KEYS) {
-            size_t i = ret_result->key_count++;
-            memcpy(ret_result->keys[i].bytes, im->record.key, im->record.key_len);
-            ret_result->keys[i].len = im->record.key_len;
-            ret_result->keys[i].line = im->record.line;
-        }
+        preview_key(im, ret_result);
     }
 
     im->counts.seconds = seconds_now() - begun;

@@ -23,6 +23,7 @@ struct import_options {
     bool allow_duplicates; /* a repeated key is not an error */
     bool create;           /* create the collection if it is missing */
     bool if_absent;        /* skip each key that has a record, whatever its value */
+    bool plan;             /* compare the records with the collection's, but write nothing */
     /* It leaves out the erased keys, and has had a guard_check(). NULL is allowed. */
     struct guard *guard;
     bool erasable; /* the collection has or can get erasures, so `guard` must admit each write */

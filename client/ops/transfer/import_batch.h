@@ -28,6 +28,7 @@ enum slot_state {
     SLOT_STORED,
     SLOT_SKIPPED,  /* the cluster already has this value */
     SLOT_REPEATED, /* replaced by a later record with the same key */
+    SLOT_PLANNED,  /* an import that is no plan would store it */
     SLOT_ERASED,   /* the ledger has its key */
     SLOT_FAILED    /* `status` gives the reason */
 };

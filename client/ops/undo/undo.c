@@ -154,8 +154,9 @@ int undo_run(const struct target *target, const struct undo_options *options,
      * applied. */
     for (size_t i = 0; rc == 0 && !options->plan && i < count; i++)
         doubts_settle(&histories[i]);
-    if (rc == 0 && !options->plan)
-        rc = back_up(target, options, error);
+    if (rc == 0)
+        rc = options->plan ? backup_plan_recovery(options->dir, error)
+                           : back_up(target, options, error);
 
     for (size_t i = 0; i < count; i++) {
         if (rc == 0)

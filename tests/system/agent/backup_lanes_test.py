@@ -116,7 +116,7 @@ def test_the_other_jobs_in_lanes(clusters):
 def test_lanes_find_each_suppressed_record_once(clusters):
     """The lanes compare a ledger with a collection, with its trash, with a backup and with a mirror's first copy."""
     def at_stake(site):
-        return site.kho(*restore, "--plan", "--json").json()["collections"][0]["records_at_stake"]
+        return site.kho(*restore, "--accept-erasures", "--plan", "--json").json()["collections"][0]["records_at_stake"]
 
     main, spare = clusters.local(service=False), clusters.local(None, "spare", service=False)
     run(KHO, "key", "add", "keys")

@@ -612,8 +612,10 @@ def test_erasure_reaches_the_points_from_before_a_collection_took_over_a_name(ol
 
 def test_planted_erasures_need_confirmation(old, new):
     def at_stake(cluster, *words):
-        plan = cluster.kho("restore", DIR, *KEY, *words, "--plan", "--json").json()
-        return [row["records_at_stake"] for row in plan["collections"]]
+        plan = cluster.kho("restore", DIR, *KEY, *words, "--plan", "--json", expect=None)
+        counts = [row["records_at_stake"] for row in plan.json()["collections"]]
+        assert plan.code == (2 if any(counts) else 0), "the plan is refused like the restore"
+        return counts
 
     def check_refused(*words):
         before = old.kho("cluster", "map", "--json").json()["epoch"]

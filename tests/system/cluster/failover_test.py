@@ -141,7 +141,7 @@ def test_the_runbook_fails_over_and_back(main, spare, certs):
     main.kho("put", "orders", "last", "mirrored")
     wait_for("the changes", lambda: "last" in (records(spare, "orders") or ()) and holds(spare) == ["case-main"]
              and "2/name" not in records(spare, "people") and
-             "revo" in spare.kho("mirror", "promote", "--plan").text, 60)
+             "revo" in spare.kho("mirror", "promote", "--plan", expect=6).text, 60)
     fence, stop, _, promote = runbook.commands("Failing over to the mirror")
     runbook.run(stop)
     main.kho("put", "people", "lost/name", "never mirrored")
@@ -281,7 +281,7 @@ def test_a_failback_keeps_what_was_withdrawn_on_the_copy_after_the_take_over(mai
 @pytest.mark.slow
 def test_a_promotion_that_would_lock_out_every_service_is_refused(main, spare, certs):
     mirror_once(main, spare, certs)
-    assert not_adopted(spare.kho("mirror", "promote", "--plan", "--json")) == EVERY_SERVICE
+    assert not_adopted(spare.kho("mirror", "promote", "--plan", "--json", expect=2)) == EVERY_SERVICE
     assert "adopt all with --accept-grants" in spare.kho("mirror", "promote", "--yes", expect=2).text
     spare.kho(*FAIL_OVER, "--no-rules", expect=2)
     assert collections(spare)["people"]["state"] == "mirrored"
@@ -740,8 +740,8 @@ def test_a_withdrawal_reaches_the_copy_of_a_hold(main, spare, certs):
 @pytest.mark.slow
 def test_a_promotion_names_the_collections_that_have_no_copy(main, spare, certs):
     mirror_once(main, spare, certs, "people")
-    assert "orders has no complete copy" in spare.kho("mirror", "promote", "--plan").text
-    assert "no complete copy" not in spare.kho("mirror", "promote", "people", "--plan").text
+    assert "orders has no complete copy" in spare.kho(*FAIL_OVER, "--plan").text
+    assert "no complete copy" not in spare.kho(*FAIL_OVER, "people", "--plan").text
 
 
 @pytest.mark.slow
@@ -869,7 +869,7 @@ def test_a_hold_that_the_mirror_cannot_read_is_reported(main, spare, certs):
     mirror_once(main, spare, certs)
     main.kho("hold", "add", "unread", "people")
     refused(main.kho("mirror", "sync", *as_mirror(main, spare, certs), "--json", expect=10), "EDENIED", "purpose")
-    assert "was not copied completely" in spare.kho("mirror", "promote", "--plan").text
+    assert "was not copied completely" in spare.kho(*FAIL_OVER, "--plan").text
 
 
 def test_the_mirror_erases_its_copy_and_keeps_later_writes(main, spare, certs):

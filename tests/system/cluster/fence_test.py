@@ -199,7 +199,8 @@ def test_a_mirror_that_is_no_admin_of_its_source_reports_the_promotion(main, spa
     wait_for("the copy", lambda: records(spare, "people") == records(main, "people") and records(spare, "orders") == {}, 120)
     for verb, warns in ("fence", False), ("unfence", True):
         main.kho("cluster", verb, "--yes")
-        wait_for("the copy of the " + verb, lambda: ("to be fenced" in spare.kho("mirror", "promote", "--plan").text) == warns, 120)
+        wait_for("the copy of the " + verb,  # The plan is shown, although the running mirror prevents the promotion.
+                 lambda: ("to be fenced" in spare.kho(*FAIL_OVER, "--plan", expect=6).text) == warns, 120)
     job.process.send_signal(signal.SIGSTOP)
     spare.kho(*FAIL_OVER, within=120)
     job.process.send_signal(signal.SIGCONT)

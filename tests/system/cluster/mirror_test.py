@@ -239,7 +239,7 @@ def test_one_mirror_follows_new_renamed_dropped_and_returning_collections(main, 
 def test_a_reinstalled_source_neither_drops_nor_replaces_the_copies(clusters, main, spare):
     main.kho("mirror", "sync", *to(spare))
     empty = clusters.local(None, "empty")
-    empty.kho("mirror", "sync", *to(spare))
+    empty.kho("mirror", "sync", *to(spare), expect=7)
     empty.kho("collection", "create", "people")
     refused(empty.kho("mirror", "sync", *to(spare), "--json", expect=6), "ECOLLECTIONEXISTS", "not a mirror")
     check_equal(records(spare, "people"), records(main, "people"), "the copy is unchanged")

@@ -3,7 +3,7 @@ the committed map."""
 
 import pytest
 
-from harness import KHO, path, pause, run, say, wait_for
+from harness import KHO, PROBE, path, pause, run, say, wait_for
 
 pytestmark = pytest.mark.quick
 
@@ -45,13 +45,12 @@ def test_a_seed_that_missed_a_change_does_not_mislead_an_admin(members):
 @pytest.mark.lengthy
 def test_a_change_whose_result_is_in_the_map_says_so(members):
     _, b, c = members
-    members.kho("collection", "create", "older")
     epoch = members.status()["a"]["epoch"]
     for args in (("node", "rm", "x"), ("node", "undrain", "b"), ("node", "set-weight", "b", "100"),
                  ("cluster", "set-authority", "a"), ("node", "set-address", "b", b.address),
                  ("cluster", "rebalance"), ("node", "add", "c", c.address),
                  ("node", "replace", "x", "c", c.address),
-                 ("collection", "drop", "x", "--yes"), ("collection", "rename", "x", "older")):
+                 ("collection", "drop", "x", "--yes")):
         result = members.kho(*args)
         assert "nothing to do" in result.text, "%s: %s" % (args, result)
     # With --etcd, the command counts as the repetition of a move from etcd to the node.
@@ -70,6 +69,7 @@ def test_a_change_whose_result_is_not_in_the_map_names_the_difference(members):
             (("node", "add", "c", c.address, "--zone", "other"), 6, "its zone is 'c', not 'other'"),
             (("node", "add", "c", c.address, "--weight", "7"), 6, "its weight is 100, not 7"),
             (("node", "replace", "x", "a", c.address), 7, "at %s, not %s" % (a.address, c.address)),
+            (("collection", "rename", "x", "older"), 7, "is not known to have had that name"),
             (("collection", "rename", "x", "older", "--take-over"), 7, "no such collection"),
             (("cluster", "set-authority", "etcd"), 6, "needs the address of etcd"),
             (("cluster", "set-authority", "x"), 7, "no node x")):
@@ -80,6 +80,7 @@ def test_a_change_whose_result_is_not_in_the_map_names_the_difference(members):
 
 
 def test_a_takeover_can_be_repeated(members):
+    members.kho(*PROBE, expect=None)  # This creates kho.health, which remembers the rename.
     members.kho("collection", "create", "older")
     members.kho("collection", "create", "newer")
     for repeated in (False, True):

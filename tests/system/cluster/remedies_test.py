@@ -123,7 +123,8 @@ def test_every_node_in_turn_is_replaced_under_its_name(clusters, members, nodes)
     assert fails(members, *replace, "--json").json()["code"] == "EBUSY", "c still responds"
     nodes["c"].kill()
     nodes["a"].kill()
-    assert members.kho(*replace, "--plan", "--json").json()["at_risk"] > 0, "the plan shows the risk"
+    plan = fails(members, *replace, "--plan", "--json").json()
+    assert plan["at_risk"] > 0 and plan["code"] == "EOVERLAP", "the plan shows the risk, and is refused too"
     result = fails(members, *replace, "--json")
     assert result.json()["code"] == "EOVERLAP", "the replacement is refused: %s" % result
     nodes["a"].start()

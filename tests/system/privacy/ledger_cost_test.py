@@ -73,7 +73,7 @@ def forge(cluster, key, group=False):
 
 def test_commands_examine_only_new_erasures_and_find_the_forged_ones(cluster):
     def findings(code):
-        plan = cluster.kho("restore", "early", "people", "--take-over", "--plan", "--json", *KEY).json()
+        plan = cluster.kho("restore", "early", "people", "--take-over", "--accept-erasures", "--plan", "--json", *KEY).json()
         result = cluster.kho("verify", "--json", expect=code).json()
         return plan["collections"][0]["records_at_stake"], result["suppressed"].get("people", 0)
 
@@ -113,7 +113,7 @@ def test_saved_entries_apply_after_an_admin_has_removed_them(clusters):
     assert records(cluster, ledger["name"]) == {}
     shutil.rmtree(os.environ["CACHE_DIRECTORY"], ignore_errors=True)
 
-    plan = cluster.kho("restore", "backup", "people", "--take-over", "--plan", "--json", *KEY).json()
+    plan = cluster.kho("restore", "backup", "people", "--take-over", "--accept-erasures", "--plan", "--json", *KEY).json()
     undo = cluster.kho("undo", "backup", "people", "--since", since, "--until", until, "--yes", *KEY, expect=None)
     restore = cluster.kho("restore", "backup", "people", "erased", "--point", "1", "--yes", "--accept-erasures", *KEY,
                           expect=None)

@@ -610,8 +610,9 @@ static int member_edit_replicas(struct client *client, struct member *member,
     if (map->partitions_rebalancing > 0)
         return KHO_EREBALANCING;
 
+    /* A plan is refused like the change itself. An estimate of the intake only precedes either. */
     bool absent = false;
-    for (uint32_t i = 0; !member->dry_run && i < map->node_count; i++)
+    for (uint32_t i = 0; member->intake_cb == NULL && i < map->node_count; i++)
         absent |= parts->nodes[i].state != MAP_NODE_DRAINING &&
                   map_update_check_connected(client, i, member->change.now) != 0;
     return absent ? KHO_EUNAVAILABLE : member_raise_replicas(client, member, parts);

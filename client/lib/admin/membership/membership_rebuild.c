@@ -116,7 +116,7 @@ int member_rebuild_check(const struct client *client, struct member *member,
     member_report_intake(client, member, parts, parts->table);
     bool still_needed =
         edit.new_directory && edit.new_address && member->result.partitions_at_risk > 0;
-    return still_needed && !member->dry_run ? KHO_EOVERLAP : 0;
+    return still_needed && member->intake_cb == NULL ? KHO_EOVERLAP : 0;
 }
 
 bool member_rebuild_lost_authority(const struct client *client, const struct member *member)

@@ -20,6 +20,7 @@
 #include "client/ops/base/directory.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/tally.h"
+#include "client/ops/cluster/reserved.h"
 #include "client/ops/erasure/ledger.h"
 #include "client/ops/policy/document.h"
 
@@ -547,6 +548,24 @@ static void check_collection(struct check *check, const struct catalog_entry *fi
         census_file_remove(&check->catalog, first->collection);
 }
 
+/* Returns true if a restore of one of the named collections reads the points that end with `last`:
+ * those of the policy, and those of its ledgers and holds. */
+static bool is_needed_by_named(const struct check *check, const struct catalog_entry *last)
+{
+    struct point point, named;
+    if (!collection_is_reserved(last->collection))
+        return false;
+
+    /* If a header cannot be read, nothing shows that the point belongs to another collection. */
+    if (strcmp(last->collection, POLICY_POINTS) == 0 || catalog_header(last, &point, NULL) != 0)
+        return true;
+    for (const char *const *name = check->backup->names; *name != NULL; name++)
+        if (catalog_header(catalog_find(&check->catalog, *name, 0), &named, NULL) != 0 ||
+            lineage_same_family(named.dataset, point.dataset))
+            return true;
+    return false;
+}
+
 int check_confirm_time(struct check_options *options, const struct target *target,
                        struct ops_error *error)
 {
@@ -588,7 +607,9 @@ int check_backups(const struct check_options *options, struct ops_error *error)
     for (size_t at = 0, count; rc == 0 && at < catalog->count; at += count) {
         const struct catalog_entry *first = &catalog->entries[at];
         count = (size_t)(catalog_find(catalog, first->collection, 0) - first) + 1;
-        if (collection_names_select(backup->names, first->collection))
+        bool only_verifies = options->keep_s == 0 && !options->headers_only;
+        if (collection_names_select(backup->names, first->collection) ||
+            (only_verifies && is_needed_by_named(&check, first + count - 1)))
             check_collection(&check, first, count);
         rc = check.canceled ? ops_fail(error, KHO_ECANCELED, "the check was cancelled") : 0;
     }

@@ -901,3 +901,12 @@ int backup_for_recovery(const struct target *target, const char *dir, const char
         *error = failure;
     return rc;
 }
+
+int backup_plan_recovery(const char *dir, struct ops_error *error)
+{
+    if (access(dir, W_OK) == 0)
+        return 0;
+    return ops_fail(error, -errno,
+                    "the command would first take a backup point, but cannot write to %s: %s", dir,
+                    strerror(errno));
+}

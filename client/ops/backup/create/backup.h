@@ -62,6 +62,8 @@ int backup_run(const struct target *target, const struct backup_options *options
 int backup_for_recovery(const struct target *target, const char *dir, const char *const *names,
                         const struct keyring *keyring, const struct ops_observer *observer,
                         struct ops_error *error);
+/* Stands in for backup_for_recovery() in a plan. Returns 0, or -errno if `dir` is not writable. */
+int backup_plan_recovery(const char *dir, struct ops_error *error);
 /* Returns the result of the options' `is_damaged`, or false if they have none. */
 bool backup_knows_damage(const struct backup_options *options, const struct catalog *catalog,
                          const struct catalog_entry *entry);

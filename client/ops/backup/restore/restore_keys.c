@@ -389,11 +389,28 @@ static int warn_of_unerased(struct restore_keys *keys, struct ops_error *error)
     return 0;
 }
 
+/* Fails if the records could not be written, or would make a mirror's copy differ from its source.
+ */
+static int check_in_service(const struct restore_keys *keys, struct ops_error *error)
+{
+    const char *name = item_of(keys)->name;
+    const struct kho_collection_info *present =
+        policy_collection(&keys->plan->policy.current, name);
+    if (present == NULL || (!present->fenced && present->state != KHO_COLLECTION_MIRRORED))
+        return 0;
+    return ops_fail(error, KHO_EDENIED,
+                    "%s is fenced or a mirror's copy; restore the keys where the services write "
+                    "them, and its mirrors will follow",
+                    name);
+}
+
 int restore_keys_plan(struct restore_keys *keys, struct ops_error *error)
 {
     const struct restore_item *item = item_of(keys);
     selectors_init(keys);
-    int rc = read_wanted(keys, block_cb, error);
+    int rc = check_in_service(keys, error);
+    if (rc == 0)
+        rc = read_wanted(keys, block_cb, error);
 
     object_store_init(&keys->store, keys->plan->remote.queue, &item->settings);
     keys->store.collection = item->name;

@@ -730,8 +730,9 @@ int restore_plan_init(struct restore_plan *plan, const struct target *target,
     int rc = plan_open(plan, target, options, error);
     if (rc == 0)
         rc = check_unsaved(plan, error);
-    if (rc == 0 && !options->plan_only && needs_point(plan))
-        rc = take_point(plan, target, error);
+    if (rc == 0 && needs_point(plan))
+        rc = options->plan_only ? backup_plan_recovery(options->dir, error)
+                                : take_point(plan, target, error);
     if (rc != 0)
         return rc;
 
