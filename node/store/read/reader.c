@@ -27,7 +27,10 @@ int reader_init(struct reader *reader, struct store_state *shared, struct queue 
     int error = fetches_init(reader);
     if (error != 0)
         return error;
-    uint64_t cache_limit = shared->options.memory_max - shared->options.memory_max / 4;
+
+    uint64_t cache_limit = shared->options.cache_bytes_max;
+    if (cache_limit == 0)
+        cache_limit = shared->options.memory_max - shared->options.memory_max / 4;
     return cache_create(shared->env, cache_limit, &reader->cache);
 }
 

@@ -21,7 +21,7 @@ static inline struct story *cas_begin(unsigned nodes, unsigned clients)
     struct cluster_options options = story_options();
     options.nodes = nodes;
     options.clients = clients;
-    options.net.connections_max = 2 * VNET_CLIENTS_MAX;
+    options.net.connections_max = 128;
     struct story *s = story_begin(&options, 7);
     for (unsigned i = 0; i < clients; i++) {
         char key[16];

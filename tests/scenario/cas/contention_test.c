@@ -1,11 +1,7 @@
 /* contention_test.c: clients that compete for a key, up to 63 at once (R8). */
 #include "tests/scenario/cas/cas_story.h"
 
-enum {
-    CLIENTS = VNET_CLIENTS_MAX - 1,
-    WRITES_PER_CLIENT = 8,
-    WRITES = CLIENTS * WRITES_PER_CLIENT
-};
+enum { CLIENTS = 63, WRITES_PER_CLIENT = 8, WRITES = CLIENTS * WRITES_PER_CLIENT };
 
 struct race;
 
@@ -123,7 +119,7 @@ static struct story *distant_begin(unsigned clients, unsigned round_trip_ms)
     options.clients = clients;
     options.deadline_ms = CLIENT_DEADLINE_MS;
     options.hedge_ms = CLIENT_HEDGE_MS;
-    options.net.connections_max = 2 * VNET_CLIENTS_MAX;
+    options.net.connections_max = 128;
     struct story *s = story_begin(&options, 7);
     vnet_options(s->cluster->net)->distance_ns = round_trip_ms * SIM_MS / 2;
     return s;

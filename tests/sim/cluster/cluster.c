@@ -178,6 +178,7 @@ static void node_tear_down(struct node *node, bool silent)
         drain_log_events(s);
         queue_init(&s->completed_ops);
         s->zeroing_file = 0;
+        s->busy_until_ns = 0;
         shard_destroy(s->shard);
         s->shard = NULL;
     }
@@ -433,6 +434,17 @@ static size_t net_node_receive_max(void *owner, uint32_t index, int32_t conn)
 {
     return shard_receive_max(shard_of(node_of(owner, index), conn)->shard, conn);
 }
+static uint64_t net_node_work(void *owner, uint32_t index, int32_t conn, uint32_t entries)
+{
+    struct node *node = node_of(owner, index);
+    struct node_shard *s = shard_of(node, conn);
+    uint64_t now_ns = node->cluster->sim->now_ns;
+    if (node->entry_ns == 0)
+        return 0;
+
+    s->busy_until_ns = kho_max(s->busy_until_ns, now_ns) + entries * node->entry_ns;
+    return s->busy_until_ns - now_ns;
+}
 static void net_node_received(void *owner, uint32_t index, int32_t conn, const uint8_t *bytes,
                               size_t len)
 {
@@ -523,6 +535,7 @@ void node_start(struct node *node)
     options.compact_dead_percent = cluster->options.compact_dead_percent;
     options.alignment = cluster->options.alignment;
     options.memory_max = node->memory_max = cluster->options.memory_max;
+    options.cache_bytes_max = cluster->options.cache_bytes_max;
     options.clients_max = cluster->options.clients_max;
     options.connections_max = cluster->options.net.connections_max;
     options.commits_max = cluster->options.commits_max;
@@ -681,6 +694,7 @@ static const struct vnet_callbacks net_callbacks = {
     .node_accepted = net_node_accepted,
     .node_refused = net_node_refused,
     .node_receive_max = net_node_receive_max,
+    .node_work = net_node_work,
     .node_received = net_node_received,
     .node_disconnected = net_node_disconnected,
     .node_completed = net_node_completed,

@@ -81,6 +81,7 @@ struct cluster_options {
     uint32_t footer_entries;
     uint32_t empty_commit_ms;
     uint64_t segment_bytes, compact_rate, scrub_ms, tombstone_ms, memory_max, reserve_bytes;
+    uint64_t cache_bytes_max; /* as in shard_options */
     uint32_t compact_dead_percent;
     uint32_t deadline_ms; /* the clients' default deadline */
     uint32_t hedge_ms;
@@ -119,8 +120,9 @@ struct node_shard {
     struct queue completed_ops; /* completed operations to deliver */
     struct fake_cipher cipher;
     uint64_t steps;
-    uint64_t map_hash;    /* of the map that cluster.on_map received last */
-    int32_t zeroing_file; /* 1 + the handle of a file that is zeroed but not synced, or 0 */
+    uint64_t busy_until_ns; /* when its CPU has worked off the frames that it has begun */
+    uint64_t map_hash;      /* of the map that cluster.on_map received last */
+    int32_t zeroing_file;   /* 1 + the handle of a file that is zeroed but not synced, or 0 */
     /* FILE_MANIFEST or FILE_MAP if that file is damaged, so that the shard must refuse to start.
      * Otherwise 0. */
     uint8_t corrupt_file;
@@ -174,6 +176,8 @@ struct node {
     bool crash_due;
     /* Cuts the power between the zeroing of a file and its sync, if cluster.may_crash allows it. */
     bool crash_on_zeroing;
+    /* The CPU time that a shard needs per entry of a request. With 0, it is infinitely fast. */
+    uint64_t entry_ns;
     uint64_t paused_until; /* the process is suspended until this time */
     bool accepts_paused;   /* its machine accepts connections while the process is suspended */
     int64_t skew_ms;

@@ -207,7 +207,8 @@ void sim_client_start(struct sim_client *sim_client)
     options.zone = zone.name;
     options.compress_min = compress_min[(sim_client->index + sim_client->generation) % 3];
     if (cluster->etcd != NULL &&
-        (cluster->options.clients_without_etcd >> sim_client->index & 1) == 0)
+        (sim_client->index >= 64 ||
+         (cluster->options.clients_without_etcd >> sim_client->index & 1) == 0))
         options.etcd = "http://etcd:2379";
     if (cluster->options.configure_client != NULL)
         cluster->options.configure_client(sim_client, &options);

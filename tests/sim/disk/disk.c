@@ -104,6 +104,22 @@ static uint64_t op_latency(struct vdisk *disk, uint8_t kind)
     return latency_ns;
 }
 
+/* Adds a read or a write to the queue of a disk with a finite rate, and returns how much longer it
+ * takes because of that. The queue does not move while the disk hangs. */
+static uint64_t queue_delay(struct vdisk *disk, const struct op *op)
+{
+    const struct vdisk_faults *faults = &disk->faults;
+    uint64_t service_ns = faults->operations_per_s != 0 ? SIM_S / faults->operations_per_s : 0;
+    if (faults->bytes_per_s != 0)
+        service_ns = kho_max(service_ns, op->len * SIM_S / faults->bytes_per_s);
+    if (service_ns == 0 || (op->kind != OP_READ && op->kind != OP_WRITE))
+        return 0;
+
+    uint64_t start_ns = kho_max(disk->sim->now_ns, faults->hung_until_ns);
+    disk->busy_until_ns = kho_max(disk->busy_until_ns, start_ns) + service_ns;
+    return disk->busy_until_ns - start_ns;
+}
+
 static void close_complete(struct vdisk *disk, struct medium_handle *handle, struct op *op)
 {
     *handle = (struct medium_handle){0};
@@ -198,7 +214,8 @@ void vdisk_submit(struct vdisk *disk, struct op *op)
         memcpy(io->bytes, op->data, op->len);
         sim_hash_add(disk->sim, XXH3_64bits_withSeed(io->bytes, op->len, op->offset));
     }
-    sim_after(disk->sim, op_latency(disk, op->kind), io_complete, disk, io->id);
+    sim_after(disk->sim, queue_delay(disk, op) + op_latency(disk, op->kind), io_complete, disk,
+              io->id);
 }
 
 /* --- Creation and direct access --------------------------------------------------------------- */

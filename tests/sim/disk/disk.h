@@ -31,6 +31,9 @@ struct vdisk_faults {
     uint64_t space_max;         /* size of the file system in bytes */
     uint64_t write_ns, read_ns; /* typical latencies, which have a long tail */
     uint64_t read_delay_ns;     /* added to every read, without any variation */
+    /* The disk's throughput, which reads and writes share. Beyond it, they queue in the order of
+     * their submission. A rate of 0 is infinite. */
+    uint64_t operations_per_s, bytes_per_s;
     /* The disk hangs until this time: operations that start earlier complete after it. */
     uint64_t hung_until_ns;
 };

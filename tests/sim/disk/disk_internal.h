@@ -39,6 +39,7 @@ struct vdisk {
     struct misdirected_write *misdirected_writes;
     struct ledger ledger;
     uint64_t last_io_id;
+    uint64_t busy_until_ns; /* when a disk with a finite rate has served its queue */
 };
 
 /* --- disk.c ----------------------------------------------------------------------------------- */

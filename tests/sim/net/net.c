@@ -275,6 +275,36 @@ void vconn_notify_end(struct vconn *c, int side, int error)
 
 /* --- Delivery --------------------------------------------------------------------------------- */
 
+/* Returns how many bytes the node may receive now. If its CPU has a finite rate, the frames of a
+ * client arrive one by one, each after the work for it. The connections thereby take turns, and the
+ * backlog stays in their sockets. If the result is 0, the next delivery is scheduled. */
+static size_t bytes_within_cpu_rate(struct vconn *c)
+{
+    struct vnet *net = c->net;
+    struct flow *flow = &c->flow[CLIENT];
+    if (c->raw || c->handle[NODE] < 0 || net->callbacks.node_work == NULL)
+        return flow->len;
+
+    /* A client sends only whole frames, so each header is complete. */
+    flow->worked = kho_max(flow->worked, KHO_HELLO_CLIENT_SIZE);
+    while (flow->worked < flow->delivered + flow->len) {
+        const uint8_t *header = flow->bytes + flow->start + (flow->worked - flow->delivered);
+        bool has_ready_bytes = flow->worked > flow->delivered;
+        if (has_ready_bytes && flow->work_takes_time)
+            break;
+
+        uint32_t entries = (uint32_t)kho_max(kho_load16(header + 6), 1);
+        uint64_t work_ns = net->callbacks.node_work(net->owner, c->node, c->handle[NODE], entries);
+        flow->worked += kho_load32(header);
+        flow->work_takes_time = work_ns > 0;
+        if (work_ns > 0) {
+            vconn_schedule_delivery(c, CLIENT, work_ns);
+            return 0;
+        }
+    }
+    return (size_t)kho_min(flow->worked - flow->delivered, flow->len);
+}
+
 /* Delivers the next bytes of a flow to its receiver. */
 static void deliver_next(void *owner, uint64_t from)
 {
@@ -305,7 +335,9 @@ static void deliver_next(void *owner, uint64_t from)
         vconn_schedule_delivery(c, side, flow->slow_until - net->sim->now_ns);
         return;
     }
-    size_t len = (size_t)kho_min(flow->len, 256 << 10);
+    size_t len = (size_t)kho_min(to == NODE ? bytes_within_cpu_rate(c) : flow->len, 256 << 10);
+    if (len == 0)
+        return;
     if (net->options.chunk_bytes_max > 0)
         len = (size_t)kho_min(len, rng_between(&c->timing_rng, 1, net->options.chunk_bytes_max));
     if (rng_chance(&c->timing_rng, net->options.short_delivery_ppm)) {

@@ -19,7 +19,7 @@
 #include <internal/proto/principal.h>
 #include <internal/proto/wire_codec.h>
 
-enum { VNET_NODES_MAX = 8, VNET_CLIENTS_MAX = 64, VNET_CONNS_MAX = 256, VNET_PORT = 7000 };
+enum { VNET_NODES_MAX = 8, VNET_CLIENTS_MAX = 512, VNET_CONNS_MAX = 640, VNET_PORT = 7000 };
 
 struct vnet;
 struct vconn;
@@ -39,6 +39,9 @@ struct vnet_callbacks {
     /* Returns the maximum bytes of the next delivery, as shard_receive_max() does. NULL is
      * allowed. */
     size_t (*node_receive_max)(void *owner, uint32_t node, int32_t conn);
+    /* Queues the work for a frame with `entries` entries on the shard's CPU. Returns the time until
+     * it is done, and the frame is delivered only then. NULL is allowed. */
+    uint64_t (*node_work)(void *owner, uint32_t node, int32_t conn, uint32_t entries);
     void (*node_received)(void *owner, uint32_t node, int32_t conn, const uint8_t *bytes,
                           size_t len);
     void (*node_disconnected)(void *owner, uint32_t node, int32_t conn, int error);

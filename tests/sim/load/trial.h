@@ -1,0 +1,46 @@
+/* trial.h: a secured cluster of three nodes with one bottleneck, under the load of one service.
+ *
+ * The bottleneck is narrow, so that an overload takes few calls to simulate. Rates are given in
+ * percent of the *capacity*, which is the rate of calls that the bottleneck allows if no work is
+ * wasted. */
+#ifndef KHO_TESTS_SIM_LOAD_TRIAL_H
+#define KHO_TESTS_SIM_LOAD_TRIAL_H
+
+#include "tests/sim/load/load.h"
+
+enum bottleneck {
+    BOTTLENECK_LIMIT, /* the service's rate limit */
+    BOTTLENECK_DISK,  /* the disks' rate of reads, or their bandwidth for writes */
+    BOTTLENECK_CPU,   /* the shards' CPUs */
+    BOTTLENECKS
+};
+
+struct trial_options {
+    enum bottleneck bottleneck;
+    enum load_kind kind;
+    uint32_t clients, deadline_ms;
+    uint32_t capacity; /* in calls per second */
+    uint64_t seed;
+};
+
+struct trial {
+    struct sim sim;
+    struct cluster *cluster;
+    struct sim_client *admin;
+    struct load load;
+    uint32_t capacity;
+};
+
+/* Creates the cluster, fills it, and connects the clients. If that fails, `sim.failed` is set. */
+struct trial *trial_create(const struct trial_options *options);
+void trial_destroy(struct trial *trial);
+
+/* Offers `percent` of the capacity for `seconds`. Returns the goodput, in percent of the capacity.
+ * `load.counts` then has the calls of that period. */
+uint32_t trial_offer(struct trial *trial, uint32_t percent, uint32_t seconds);
+/* Offers 60 % of the capacity until the service is back to normal, and returns how many seconds
+ * that took, up to `seconds_max`. It is normal once no call has failed for five seconds, and the
+ * calls have taken less than a quarter of a second on average in each of them. */
+uint32_t trial_recover(struct trial *trial, uint32_t seconds_max);
+
+#endif
