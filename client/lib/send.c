@@ -20,6 +20,7 @@
 #include "client/lib/base/send_buffer.h"
 #include "client/lib/kv/quorum/ballot.h"
 #include "client/lib/kv/quorum/hedge.h"
+#include "client/lib/kv/replica/congestion.h"
 #include "client/lib/kv/replica/proof.h"
 #include "client/lib/kv/replica/replica_op.h"
 #include "client/lib/kv/replica/write_block.h"
@@ -342,6 +343,8 @@ static int send_key_op_frame(struct client *client, struct session *session,
         session->inflight_bytes >= SESSION_BYTES_MAX ||
         session->inflight_count == SESSION_INFLIGHT_MAX)
         return 0;
+    if (kind != REPLICA_OP_WRITE && congestion_window_of(session, kind)->retry_ns != 0)
+        return 0;
     if (kind == REPLICA_OP_WRITE &&
         (send_has_compression_batch(client, block) || send_defer_writes(client, session, now)))
         return 0;
@@ -381,7 +384,7 @@ static int send_key_op_frame(struct client *client, struct session *session,
     frame->kind = (uint8_t)kind;
     frame->attested = first->attested;
     frame->request.flags = replica_op_frame_flags(first);
-    hedge_frame_packed(session, frame, now);
+    hedge_frame_packed(client, frame, first->key_op, now);
     frame->request.type = blocks_ready ? WIRE_WRITE_BLOCKS : send_types[kind];
     frame->request.carries_key_ops = true;
 
@@ -395,6 +398,7 @@ static int send_key_op_frame(struct client *client, struct session *session,
                         ? write_block_pack(session, frame, max, to, capacity, &block->raw_bytes)
                         : send_entries(client, session, frame, blocks_attempted, max, to, capacity);
     KHO_ASSERT(frame->count > 0);
+    congestion_window_of(session, kind)->sent += frame->count;
 
     struct inflight *inflight =
         request_inflight_assign(session, &frame->request, KHO_FRAME_HEADER + used, true, now);

@@ -34,6 +34,8 @@
  *     it are hedged. Otherwise, a read gets ten times hedge_ms if it is for an object's data, or if
  *     its collection has recently returned a value above 256 KiB. With "off", reads query all
  *     replicas from the start.
+ *     If most replicas take longer than hedge_ms, as in an overload or on a slow link, the client
+ *     hedges only after twice their response time.
  * inflight_bytes_max (a size; default 64M)
  *     The limit on the bytes of keys and values in calls that are in flight. Values that are read
  *     do not count, so a batch of gets needs memory for all values that it finds. A completion

@@ -12,7 +12,7 @@
 
 #define SECOND_NS UINT64_C(1000000000)
 
-enum { PAGES_PER_SECOND = 2 }; /* a rate limit allows at least this many pages of a listing */
+enum { PAGES_PER_SECOND = 2 }; /* the pages that each connection gets under a rate limit */
 
 int accounts_init(struct accounts *accounts, struct shard_env *env, uint32_t connections_max,
                   uint32_t shard_count)
@@ -66,13 +66,18 @@ void accounts_set_limits(struct accounts *accounts, const struct map *map)
         account_set_limit(&accounts->table[i], map);
 }
 
+static uint64_t bucket_cost_ns(const struct token_bucket *bucket, uint64_t tokens)
+{
+    return bucket->rate != 0 ? tokens * SECOND_NS / bucket->rate : 0;
+}
+
 static void bucket_take(struct token_bucket *bucket, uint64_t tokens, uint64_t now_ns)
 {
     if (bucket->rate == 0)
         return;
     KHO_ASSERT(tokens <= UINT32_MAX);
     uint64_t full_ns = now_ns - kho_min(now_ns, SECOND_NS);
-    bucket->empty_ns = kho_max(bucket->empty_ns, full_ns) + tokens * SECOND_NS / bucket->rate;
+    bucket->empty_ns = kho_max(bucket->empty_ns, full_ns) + bucket_cost_ns(bucket, tokens);
 }
 
 void account_charge_limited(const struct accounts *accounts, struct account *account,
@@ -82,20 +87,32 @@ void account_charge_limited(const struct accounts *accounts, struct account *acc
     bucket_take(&account->bytes, bytes * accounts->shard_count, now_ns);
 }
 
-uint32_t account_page_tokens(const struct accounts *accounts, const struct token_bucket *bucket,
-                             uint32_t most)
+uint64_t account_cost_ns(const struct accounts *accounts, const struct account *account,
+                         uint64_t operations, uint64_t bytes)
+{
+    return kho_max(bucket_cost_ns(&account->operations, operations * accounts->shard_count),
+                   bucket_cost_ns(&account->bytes, bytes * accounts->shard_count));
+}
+
+uint32_t account_page_tokens(const struct accounts *accounts, const struct account *account,
+                             const struct token_bucket *bucket, uint32_t most)
 {
     if (bucket->rate == 0)
         return most;
-    return (uint32_t)kho_min(1 + bucket->rate / accounts->shard_count / PAGES_PER_SECOND, most);
+
+    /* The waiting connections share the tokens, so that a round of turns takes no longer if there
+     * are many. */
+    uint64_t sharers = KHO_MUTATION(pages_not_shared) ? 1 : 1 + account->waiters;
+    uint64_t tokens = bucket->rate / accounts->shard_count / PAGES_PER_SECOND / sharers;
+    return (uint32_t)kho_min(1 + tokens, most);
 }
 
 uint32_t account_page_entries(const struct accounts *accounts, const struct account *account,
                               uint32_t wanted)
 {
-    uint32_t bytes = account_page_tokens(accounts, &account->bytes, UINT32_MAX);
+    uint32_t bytes = account_page_tokens(accounts, account, &account->bytes, UINT32_MAX);
     uint32_t most = (uint32_t)kho_min(1 + bytes / WIRE_LIST_ENTRY, KHO_FRAME_ENTRIES_MAX);
-    return account_page_tokens(accounts, &account->operations,
+    return account_page_tokens(accounts, account, &account->operations,
                                wanted != 0 && wanted < most ? wanted : most);
 }
 

@@ -21,6 +21,15 @@ struct token_bucket {
     uint64_t empty_ns; /* when the bucket has exactly 0 tokens; until then it is in debt */
 };
 
+/* The READ requests of a principal's gets that wait for the disk (shedding.c). */
+struct disk_queue {
+    uint32_t requests;
+    uint64_t long_since_ns;       /* since when there have been enough of them to be a queue */
+    uint64_t overloaded_until_ns; /* until then, even a burst may not exceed the limit */
+    uint64_t period;              /* the number of the period in which `reads` counts */
+    uint32_t reads, reads_before; /* the completed reads of that period, and of the one before */
+};
+
 struct account {
     /* The account's owner. The fingerprint and validity come from one of its certificates. */
     struct principal principal;
@@ -33,9 +42,13 @@ struct account {
     uint64_t next_log_ns;     /* when its next denial may be logged */
     struct token_bucket operations, bytes;
     uint64_t throttled_ns, throttled_until_ns; /* total time paused; when the last pause ends */
-    uint64_t audit_bytes;                      /* the bytes of audit log it uses (auditing.c) */
-    bool collecting;                           /* it has an AUDIT request in flight */
-    uint64_t memory_bytes;                     /* scratch space for admission_reclaim_memory() */
+    uint32_t waiters;      /* the connections whose next frame waits for the rate limit */
+    uint64_t queued_ns[2]; /* the sum of their `queued_ns`, indexed by `queued_put` */
+    struct disk_queue disk_queue;
+    uint64_t shed, next_shed_log_ns; /* its shed requests; when they may next be logged */
+    uint64_t audit_bytes;            /* the bytes of audit log it uses (auditing.c) */
+    bool collecting;                 /* it has an AUDIT request in flight */
+    uint64_t memory_bytes;           /* scratch space for admission_reclaim_memory() */
     /* Scratch space for handle_principals(): the lowest values among its connections. */
     uint32_t release;
     uint16_t feature_level;
@@ -70,10 +83,13 @@ static inline void account_charge(const struct accounts *accounts, struct accoun
     if (account->limited)
         account_charge_limited(accounts, account, operations, bytes, now_ns);
 }
-/* Returns how many tokens a page of a listing may take from a bucket: 1 to `most`. A larger page
- * would pause the service for so long that its next request would time out. */
-uint32_t account_page_tokens(const struct accounts *accounts, const struct token_bucket *bucket,
-                             uint32_t most);
+/* Returns how long the account's buckets need to earn the tokens for this work. */
+uint64_t account_cost_ns(const struct accounts *accounts, const struct account *account,
+                         uint64_t operations, uint64_t bytes);
+/* Returns how many tokens a page of a listing may take from one of the account's buckets: 1 to
+ * `most`. With larger pages, the connections would wait for their turns until they time out. */
+uint32_t account_page_tokens(const struct accounts *accounts, const struct account *account,
+                             const struct token_bucket *bucket, uint32_t most);
 /* Returns the limit on the entries of a page, if the client has asked for `wanted` (0 for any). */
 uint32_t account_page_entries(const struct accounts *accounts, const struct account *account,
                               uint32_t wanted);

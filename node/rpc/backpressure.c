@@ -13,10 +13,12 @@ enum { STORE_CAPACITY_RESERVE_BYTES = 256 << 10, STORE_CAPACITY_RESERVE_RECORDS 
 
 enum frame_result backpressure_wait(struct conn *conn, enum conn_wait why)
 {
-    KHO_ASSERT(why != CONN_WAIT_NOTHING);
+    KHO_ASSERT(why != CONN_WAIT_NOTHING && conn->wait_reason != CONN_WAIT_RATE);
     conn->wait_reason = (uint8_t)why;
     if (why == CONN_WAIT_STORE)
         server_of(conn)->store_waiters++;
+    if (why == CONN_WAIT_RATE)
+        conn->account->waiters++;
     return FRAME_WAIT;
 }
 
@@ -43,7 +45,7 @@ bool backpressure_check_store(struct conn *conn, uint64_t bytes, uint32_t record
     is_repair = is_repair && !access_restricted(conn);
 
     /* A new user write must not overtake the ones that already wait for the store. */
-    bool behind_others = !is_repair && !server->resuming && server->store_waiters > 0;
+    bool behind_others = !is_repair && !server->shared.resuming && server->store_waiters > 0;
     if (!behind_others && store_accepts_now(server, bytes, records, is_repair))
         return true;
 
@@ -145,7 +147,7 @@ bool backpressure_check(struct server *server, struct conn *conn, const struct w
     /* The first MAP request is exempt from the rate limit. Without the map, a throttled service
      * could not tell whether it has reached its limit or the cluster is down. */
     bool first_map = header->type == WIRE_MAP && !conn->map_served;
-    if (!first_map && conn_throttled(conn)) {
+    if (!first_map && conn_must_await_limit(conn)) {
         backpressure_wait(conn, CONN_WAIT_RATE);
         return false;
     }

@@ -7,6 +7,7 @@
 /* The result of handling a frame. */
 enum frame_result {
     FRAME_DONE,     /* the frame was consumed */
+    FRAME_SHED,     /* the frame was consumed without being executed (shedding.h) */
     FRAME_WAIT,     /* the frame must be retried; conn->wait_reason gives the reason */
     FRAME_MALFORMED /* the frame is invalid, and the connection will be closed */
 };

@@ -68,6 +68,20 @@ static void conn_receive_update(struct conn *conn)
     conn->receive_op.len = conn->receiving ? 1 : 0;
 }
 
+void conn_end_wait(struct conn *conn)
+{
+    struct account *account = conn->account;
+    if (conn->wait_reason == CONN_WAIT_RATE) {
+        KHO_ASSERT(account->waiters > 0 && account->queued_ns[conn->queued_put] >= conn->queued_ns);
+        account->waiters--;
+        account->queued_ns[conn->queued_put] -= conn->queued_ns;
+    }
+
+    conn->queued_ns = 0;
+    conn->wait_reason = CONN_WAIT_NOTHING;
+    queue_remove(&conn->paused_link);
+}
+
 void conn_want_receive(struct conn *conn, bool want)
 {
     conn->want_receiving = want;
@@ -161,8 +175,7 @@ void conn_drain(struct conn *conn)
     conn_frame_seal_partial(conn);
     conn->phase = CONN_DRAINING;
     conn->last_progress_ns = conn->shared->now.mono_ns;
-    conn->wait_reason = CONN_WAIT_NOTHING;
-    queue_remove(&conn->paused_link);
+    conn_end_wait(conn);
     conn_input_release(conn);
     conn_want_receive(conn, false);
     conn_arm_sweep(conn);
@@ -175,8 +188,7 @@ void conn_abort(struct conn *conn)
     if (conn->phase != CONN_OPEN && conn->phase != CONN_DRAINING)
         return;
     conn->phase = CONN_CLOSING;
-    conn->wait_reason = CONN_WAIT_NOTHING;
-    queue_remove(&conn->paused_link);
+    conn_end_wait(conn);
     conn_input_release(conn);
     conn_send_queue_release(conn);
     conn_want_receive(conn, false);

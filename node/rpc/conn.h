@@ -51,6 +51,7 @@ struct conn_shared {
     struct store *store;
     struct buffer_budget budget;
     struct accounts accounts;
+    bool resuming;       /* the current frame is being retried after a wait */
     struct kho_now now;  /* the time of the current step */
     struct queue dirty;  /* connections that may have something to send */
     struct queue closed; /* closed connections whose unfinished requests must be ended */
@@ -119,6 +120,11 @@ struct conn {
     struct queue work_link;    /* in server->runnable or server->starved */
     uint64_t wait_bytes;       /* the memory or store capacity that the waiting frame needs */
     uint32_t wait_records;
+    /* For shedding.c: the time that the rate limit needs for the waiting frame if it is of the
+     * first round, and otherwise 0; and the frames that were shed since `shed_since_ns`. */
+    uint64_t queued_ns, shed_since_ns;
+    uint32_t shed_count;
+    bool queued_put; /* that frame is a PREPARE */
     uint64_t opened_ns;
     uint64_t received_ns; /* when bytes last arrived while no frame was waiting */
     /* When the client last sent or read bytes that the node was waiting for. */
@@ -189,6 +195,8 @@ void conn_fini(struct conn *conn);
 void conn_request_began(struct conn *conn, uint32_t bytes);
 void conn_request_ended(struct conn *conn, uint32_t bytes);
 
+/* Ends the wait of the connection's next frame, if any, and gives up its place in the queues. */
+void conn_end_wait(struct conn *conn);
 void conn_want_receive(struct conn *conn, bool want);
 /* Appends bytes to the input buffer. Returns false if that exceeds CONN_INPUT_MAX or there is no
  * memory. */
@@ -266,6 +274,12 @@ static inline bool conn_throttled(const struct conn *conn)
     struct conn_shared *shared = conn->shared;
     return conn->account->limited &&
            account_throttled(&shared->accounts, conn->account, shared->now.mono_ns);
+}
+/* Returns true if the connection's next frame must wait for the rate limit. A new frame does not
+ * overtake those that wait already. */
+static inline bool conn_must_await_limit(const struct conn *conn)
+{
+    return conn_throttled(conn) || (conn->account->waiters > 0 && !conn->shared->resuming);
 }
 
 #endif

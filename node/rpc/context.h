@@ -91,6 +91,9 @@ struct auditing {
     struct request *reading;   /* the AUDIT request that uses the log's reader, or NULL */
 };
 
+/* The queue that was too long for a request (shedding.h). */
+enum shed_cause { SHED_BY_LIMIT, SHED_BY_DISK, SHED_CAUSES };
+
 struct server {
     struct conn_shared shared; /* must be first, because server_of() casts conn->shared */
     const struct shard_options *options;
@@ -108,7 +111,6 @@ struct server {
         awaiting_commit;    /* writes and flushes that wait for a commit, sorted by sequence */
     struct queue paused;    /* connections whose next frame waits, in order of arrival */
     uint32_t store_waiters; /* how many of those wait for capacity in the store */
-    bool resuming;          /* the current frame is being retried after a wait */
 
     struct queue awaiting_mark;     /* requests that wait for the promise mark to be durable (R8) */
     struct queue awaiting_boundary; /* ERASE requests whose boundary is not durable yet (R14) */
@@ -148,6 +150,7 @@ struct server {
     uint64_t access_epoch; /* the epoch of the map that access_apply_map() has applied */
     bool frame_denied;     /* a denial has been counted for the current frame */
     uint64_t requests_denied, writes_over_quota; /* counters that STATUS reports */
+    uint64_t requests_shed[SHED_CAUSES];         /* likewise */
     struct quota_shares quota_shares;
 
     bool stopping;

@@ -14,6 +14,8 @@
  * those in flight have completed. */
 #include "node/rpc/coroutine.h"
 
+#include "node/rpc/shedding.h"
+
 #include <errno.h>
 
 /* A read pins a small record's whole block: the block must stay in memory until the read ends. */
@@ -98,6 +100,7 @@ struct read_slot *slot_begin(struct request *request, uint32_t record_bytes,
     server->pinned_bytes += pinned;
     server->slot_reserved_bytes += reserved_bytes;
     conn->expected_bytes += slot->expected_bytes;
+    shedding_note_disk_wait(request, true);
     request->reads_in_flight++;
     request->slots_held++;
     return slot;
@@ -112,6 +115,7 @@ void slot_completed(struct read_slot *slot)
                request->conn->expected_bytes >= slot->expected_bytes);
     slot->completed = true;
     request->reads_in_flight--;
+    shedding_note_disk_read(request);
     request->conn->expected_bytes -= slot->expected_bytes;
     coroutine_schedule(request->conn);
 }
@@ -162,6 +166,7 @@ void coroutine_schedule(struct conn *conn)
 void coroutine_begin(struct request *request)
 {
     queue_push(&request->conn->coroutines, &request->link);
+    shedding_note_disk_wait(request, true);
     coroutine_schedule(request->conn);
 }
 

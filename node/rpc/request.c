@@ -6,6 +6,7 @@
 #include "node/rpc/request.h"
 
 #include "node/rpc/auditing.h"
+#include "node/rpc/shedding.h"
 
 enum { REQUESTS_PER_CHUNK = 64 };
 struct request_chunk {
@@ -97,6 +98,7 @@ void request_undo(struct request *request)
     struct conn *conn = request->conn;
     struct server *server = server_of(conn);
     KHO_ASSERT(request->reads_in_flight == 0 && queue_empty(&request->queued_slots));
+    shedding_note_disk_wait(request, false);
     if (request->release != NULL)
         request->release(request);
 

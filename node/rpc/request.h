@@ -35,8 +35,9 @@ struct request {
      * a large value has been sent. */
     struct queue queued_slots;
     struct read_slot *large_slot; /* READ: the large value that is being sent or waits to be sent */
-    bool reading_large;           /* READ: the read in flight is for a large value */
-    bool done;                    /* LIST: all reads have been issued */
+    bool is_first_round, awaits_disk; /* READ: for the queue for the disk (shedding.h) */
+    bool reading_large;               /* READ: the read in flight is for a large value */
+    bool done;                        /* LIST: all reads have been issued */
     /* LIST, CHANGES, DIGEST: the range. partition_from and the fingerprint are the cursor. */
     struct wire_list_request query;
     uint32_t page_bytes, page_entries;

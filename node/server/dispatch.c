@@ -8,7 +8,7 @@
  * request id. A wrong cluster id or epoch gets an error response, which includes the current map if
  * the client is behind. So does a request that the client may not send (access.h), or that cannot
  * be audited (auditing.h). If a resource is short or a rate limit is exceeded, the frame is
- * buffered and reading from the socket pauses. */
+ * buffered and reading from the socket pauses, unless it is shed (shedding.h). */
 #include "node/server/dispatch.h"
 
 #include "node/rpc/access.h"
@@ -18,6 +18,7 @@
 #include "node/rpc/coroutine.h"
 #include "node/rpc/request.h"
 #include "node/rpc/request_fields.h"
+#include "node/rpc/shedding.h"
 #include "node/server/admin/handle_admin.h"
 #include "node/server/admin/handle_audit.h"
 #include "node/server/admin/handle_digest.h"
@@ -51,8 +52,8 @@ void dispatch_resume(struct server *server)
     queue_append_all(&waiting, &server->paused);
     server->store_waiters = 0;
 
-    /* This flag exempts the retried writes from queuing behind others that wait for the store. */
-    server->resuming = true;
+    /* This flag exempts the retried frames from queuing behind the others that wait. */
+    server->shared.resuming = true;
 
     while ((link = queue_pop(&waiting)) != NULL) {
         struct conn *conn = KHO_CONTAINER_OF(link, struct conn, paused_link);
@@ -67,7 +68,7 @@ void dispatch_resume(struct server *server)
 
         /* The pause was not the client's fault, so its stall timeout starts again. Its certificate
          * may have expired meanwhile. */
-        conn->wait_reason = CONN_WAIT_NOTHING;
+        conn_end_wait(conn);
         conn->last_progress_ns = server->shared.now.mono_ns;
         access_close_expired(conn);
 
@@ -88,7 +89,7 @@ void dispatch_resume(struct server *server)
     }
 
     queue_append_all(&server->paused, &served);
-    server->resuming = false;
+    server->shared.resuming = false;
 }
 
 /* --- Frames ----------------------------------------------------------------------------------- */
@@ -272,6 +273,24 @@ static enum frame_result serve_attested(struct server *server, struct conn *conn
     return call_handler(conn, header, body, len);
 }
 
+/* Returns FRAME_DONE if the frame may be handled now. Otherwise it waits, or has been shed. */
+static enum frame_result admit_frame(struct server *server, struct conn *conn,
+                                     const struct wire_header *header, const uint8_t *body,
+                                     uint32_t len)
+{
+    bool first_round = shedding_is_first_round(header, body, len);
+    if (first_round && shedding_refuses(conn, header)) {
+        request_send_status(conn, header->type, header->request, KHO_EBUSY);
+        return FRAME_SHED;
+    }
+
+    if (backpressure_check(server, conn, header))
+        return FRAME_DONE;
+    if (first_round && conn->wait_reason == CONN_WAIT_RATE)
+        shedding_note_queued(conn, header);
+    return FRAME_WAIT;
+}
+
 static enum frame_result serve_frame(struct server *server, struct conn *conn,
                                      const struct wire_header *header, const uint8_t *frame)
 {
@@ -283,8 +302,10 @@ static enum frame_result serve_frame(struct server *server, struct conn *conn,
      * request was refused, handle_data() ignores the frame. A stopping shard refuses all other
      * frames at once, without waiting for resources. */
     if (header->type != WIRE_DATA) {
-        if (!server->stopping && !backpressure_check(server, conn, header))
-            return FRAME_WAIT;
+        enum frame_result admission =
+            server->stopping ? FRAME_DONE : admit_frame(server, conn, header, body, len);
+        if (admission != FRAME_DONE)
+            return admission;
         status = server->stopping ? KHO_ESTOPPING : check_epoch(server, header);
         if (status == 0)
             status = check_rollback(server, header);
@@ -350,8 +371,9 @@ static enum frame_result dispatch_frame(struct server *server, struct conn *conn
     metrics_frame_begin(metrics, &header, conn->received_ns);
     enum frame_result result = serve_frame(server, conn, &header, frame);
 
-    /* A frame that waits is dispatched again, so it is charged and counted only then. */
-    if (result != FRAME_WAIT)
+    /* A frame that waits is dispatched again, so it is charged and counted only then. One that is
+     * shed is free, because refusals could otherwise use up the whole rate limit. */
+    if (result != FRAME_WAIT && result != FRAME_SHED)
         conn_charge(conn, frame_operations(&header), header.length);
     if (result == FRAME_MALFORMED)
         metrics_note_error(&metrics->frame, KHO_EMALFORMED);
@@ -484,8 +506,10 @@ static enum coroutine_result coroutine_run(struct request *request)
 
     /* A coroutine pauses for a rate limit only while it holds nothing that other clients need,
      * which is a read slot or a place in the queue of streams. */
-    if (request->slots_held == 0 && request->type != WIRE_STREAM && conn_throttled(request->conn))
+    if (request->slots_held == 0 && request->type != WIRE_STREAM && conn_throttled(request->conn)) {
+        shedding_note_disk_wait(request, false);
         return COROUTINE_STARVED;
+    }
 
     /* The grant may have ended since the previous run (R12.3), and each run needs room in the audit
      * log (R13.2). */
@@ -501,6 +525,8 @@ static enum coroutine_result coroutine_run(struct request *request)
     enum coroutine_result result = call_coroutine(request);
     if (result != COROUTINE_DONE)
         auditing_coroutine_end(request);
+    if (result == COROUTINE_BLOCKED)
+        shedding_note_disk_wait(request, request->reads_in_flight > 0);
     return result;
 }
 

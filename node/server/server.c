@@ -326,6 +326,7 @@ void server_step(struct server *server)
     server->more_work = false;
 
     /* Each connection that is still throttled sets this wakeup time again during the step. */
+    bool pause_has_ended = server->shared.accounts.resume_ns <= server->shared.now.mono_ns;
     server->shared.accounts.resume_ns = UINT64_MAX;
 
     /* A new map takes effect before any work is done for a client. */
@@ -336,6 +337,11 @@ void server_step(struct server *server)
     server_store_done(server);
     handle_write_acknowledge(server);
     handle_promise_acknowledge(server);
+
+    /* The requests that have begun get the new tokens of a rate limit first. Otherwise the waiting
+     * frames would take them all, and no listing or read from the disk would ever finish. */
+    if (pause_has_ended && !KHO_MUTATION(frames_take_all_tokens))
+        dispatch_coroutines(server);
 
     dispatch_resume(server);
     handle_changes_resume(server);
@@ -450,8 +456,7 @@ void server_stop(struct server *server)
         if (conn->phase != CONN_OPEN)
             continue;
         /* Refuse the buffered requests, so that the client knows that they were not applied. */
-        queue_remove(&conn->paused_link);
-        conn->wait_reason = CONN_WAIT_NOTHING;
+        conn_end_wait(conn);
         dispatch_bytes(server, conn, NULL, 0);
         conn_drain(conn);
     }

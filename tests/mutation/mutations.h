@@ -269,6 +269,19 @@
     X(clock_unsigned, "a shard adopts logical clocks without checking their signature")            \
     X(clock_follows_lead, "the lead of a service's ballot raises the limit clock")                 \
     X(ballot_unbounded, "a service may use a ballot that is a day ahead")                          \
+    X(hedge_ignores_lag, "reads are hedged although all replicas are slow")                        \
+    X(no_late_hedge, "no read is hedged while all replicas are slow")                              \
+    X(window_ignored, "a client keeps sending to a shard that lets its calls time out")            \
+    X(window_only_after_loss, "a client lets a queue grow until its calls time out")               \
+    X(listings_unlimited, "a client starts any number of listings during an overload")             \
+    X(window_stays, "a congestion window does not grow again")                                     \
+    X(oldest_first, "held calls start in order although they are about to time out")               \
+    X(fresh_always_first, "new calls overtake a burst that would fit within its deadline")         \
+    X(limit_queue_unbounded, "any number of requests may wait for a rate limit")                   \
+    X(disk_queue_unbounded, "any number of requests may wait for the disk")                        \
+    X(shedding_unlimited, "a service can make a node shed any number of requests")                 \
+    X(frames_take_all_tokens, "new requests take all tokens from those that have begun")           \
+    X(pages_not_shared, "a page under a rate limit ignores how many connections wait")             \
     X(purge_without_watermark, "old tombstones are purged without raising the purge watermark")
 
 enum kho_mutation {

@@ -200,6 +200,19 @@ static const struct known_scenario {
     {MUTATION_feed_both_placements, "feed_test"},
     {MUTATION_feed_expires, "feed_test"},
     {MUTATION_feed_damaged_votes, "feed_test"},
+    {MUTATION_hedge_ignores_lag, "goodput_test"},
+    {MUTATION_no_late_hedge, "goodput_test"},
+    {MUTATION_window_ignored, "goodput_test"},
+    {MUTATION_window_only_after_loss, "goodput_test"},
+    {MUTATION_listings_unlimited, "goodput_test"},
+    {MUTATION_window_stays, "goodput_test"},
+    {MUTATION_oldest_first, "goodput_test"},
+    {MUTATION_fresh_always_first, "goodput_test"},
+    {MUTATION_limit_queue_unbounded, "goodput_test"},
+    {MUTATION_disk_queue_unbounded, "goodput_test"},
+    {MUTATION_frames_take_all_tokens, "goodput_test"},
+    {MUTATION_pages_not_shared, "goodput_test"},
+    {MUTATION_shedding_unlimited, "fairness_test"},
 };
 
 #endif

@@ -38,6 +38,8 @@ static const struct stat_metric {
     [STAT_handshakes_failed] = {"handshakes_failed_total", 1, NULL},
     [STAT_writes_over_quota] = {"writes_over_quota_total", 1, NULL},
     [STAT_throttled_ms] = {"throttled_seconds_total", MILLI, NULL},
+    [STAT_shed_by_limit] = {"shed_by_limit_total", 1, NULL},
+    [STAT_shed_by_disk] = {"shed_by_disk_total", 1, NULL},
     [STAT_attestations] = {"attestations_total", 1, NULL},
     [STAT_audit_entries] = {"audit_entries_total", 1, NULL},
     [STAT_audit_dropped_blocks] = {"audit_dropped_blocks_total", 1, NULL},

@@ -53,6 +53,13 @@ struct call {
     struct client_done done; /* the result; the kind's code fills it in before call_end() */
 };
 
+/* Returns the time from the call's submission to its deadline, but at most a day. */
+static inline uint64_t call_timeout_ns(const struct call *call)
+{
+    uint64_t span_ns = call->deadline_ns - kho_min(call->started_ns, call->deadline_ns);
+    return kho_min(span_ns, KHO_DEADLINE_MAX_MS * UINT64_C(1000000));
+}
+
 /* Starts a call. Assigns its id (done.call), verb, context and deadline, and sets its timer to the
  * deadline. `deadline_ms` counts from now and is capped at one day; 0 selects the client's default.
  * Returns 0, -ENOMEM, or KHO_ECLOSED if the client is closing. After an error nothing has changed,

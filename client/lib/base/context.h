@@ -26,6 +26,7 @@
 #include "client/lib/base/bulk.h"
 #include "client/lib/base/call.h"
 #include "client/lib/base/call_pool.h"
+#include "client/lib/base/congestion_window.h"
 #include "client/lib/base/etcd_op.h"
 #include "client/lib/base/label.h"
 #include "client/lib/base/observations.h"
@@ -237,12 +238,14 @@ struct client {
     struct call_table call_table;
     struct rewrite_budget rewrite_budget;
     struct queue ready_key_ops; /* key ops that got their key or a reservation in this step */
-    struct queue scans;         /* open scans (scan.c) */
-    struct queue feeds;         /* open feeds (feed.c) */
+    struct list_window listings;
+    struct queue scans; /* open scans (scan.c) */
+    struct queue feeds; /* open feeds (feed.c) */
 
     /* Calls on records. */
     struct key_queue_table key_queues;
     struct write_window write_window;
+    struct held_key_ops held;
     struct client_appends appends;
     struct send_buffer_pool send_buffer_pool;
     struct call_pool call_pool;

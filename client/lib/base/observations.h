@@ -58,6 +58,8 @@ struct client_observations {
     struct kho_now now;                          /* when the latest step ended */
     struct verb_observations verbs[CLIENT_STAT]; /* indexed by the verb minus CLIENT_PUT */
     uint64_t hedges;
+    uint64_t held;          /* records that had to wait for room in the congestion windows */
+    uint64_t shed;          /* requests for one record that a replica has shed */
     uint64_t cas_conflicts; /* writes whose condition was false */
     uint64_t cas_retries;   /* ballots that were abandoned and retried */
     uint64_t cas_rewrites;  /* records that were proposed again under a new ballot */

@@ -1,12 +1,15 @@
 /* admission.c: decides when a queued key op starts.
  *
- * A read starts at once. A write waits for the earlier writes of its key (key_queue.h), and then
- * for room in the client's write window (write_window.h). Nothing here can fail. */
+ * A write waits for the earlier writes of its key (key_queue.h), and then for room in the client's
+ * write window (write_window.h). Reads and writes then start at once, unless their replicas are
+ * overloaded (congestion.h). Nothing here can fail. */
 #include "client/lib/kv/admission.h"
 
 #include "client/lib/kv/key_op.h"
+#include "client/lib/kv/replica/congestion.h"
 
 enum { GROUPED_CALL_MIN = 256 }; /* the writes of smaller calls are not grouped */
+enum { WHOLE_CALL_MAX = 64 };    /* the held key ops of a call up to this size start together */
 
 void admission_map_changed(struct client *client)
 {
@@ -17,10 +20,18 @@ void admission_map_changed(struct client *client)
                         client->map.width);
 }
 
-static void admission_start_write(struct client *client, struct key_op *key_op, struct kho_now now)
+static void admission_start(struct client *client, struct key_op *key_op, struct kho_now now)
 {
-    key_op->window_period = write_window_enter(&client->write_window);
+    if (kv_call_stores(key_op->call))
+        key_op->window_period = write_window_enter(&client->write_window);
     key_op_start(client, key_op, now);
+}
+
+static void admission_start_or_hold(struct client *client, struct key_op *key_op,
+                                    struct kho_now now)
+{
+    if (!congestion_possible(client, now) || !congestion_hold(client, key_op, now))
+        admission_start(client, key_op, now);
 }
 
 void admission_enter(struct client *client, struct key_op *key_op, struct kho_now now)
@@ -33,10 +44,9 @@ void admission_enter(struct client *client, struct key_op *key_op, struct kho_no
 
     /* A write starts at once only if it overtakes none that waits. Those of a large call are
      * grouped by shard, so that the writes of one turn can share frames and blocks. */
-    if (!kv_call_stores(call)) {
-        key_op_start(client, key_op, now);
-    } else if (!scatters && !write_window_full(window) && !write_window_has_waiters(window)) {
-        admission_start_write(client, key_op, now);
+    if (!kv_call_stores(call) ||
+        (!scatters && !write_window_full(window) && !write_window_has_waiters(window))) {
+        admission_start_or_hold(client, key_op, now);
     } else if (large) {
         uint32_t group = key_op->partition % window->node_shards % WRITE_WINDOW_GROUPS;
         queue_push(&window->groups[group], &key_op->link);
@@ -52,7 +62,7 @@ static void admission_take_turn(struct client *client, struct queue *waiting, st
 {
     uint64_t count = kho_min(client->write_window.turn_max, client->write_window.limit);
     for (struct queue *link; count > 0 && (link = queue_pop(waiting)) != NULL; count--)
-        admission_start_write(client, KHO_CONTAINER_OF(link, struct key_op, link), now);
+        admission_start_or_hold(client, KHO_CONTAINER_OF(link, struct key_op, link), now);
 }
 
 /* Gives a turn to the small calls, so that no batch delays them for long, and to the next group. */
@@ -70,6 +80,25 @@ static void admission_take_turns(struct client *client, struct kho_now now)
         window->used_groups &= ~(UINT64_C(1) << window->last_group);
 }
 
+/* Starts the held key ops whose replicas have room. A call is of use only if all its key ops
+ * succeed, so the others of a small call follow at once. */
+static void admission_start_held(struct client *client, struct kho_now now)
+{
+    uint64_t skipped_queues = 0;
+    for (struct key_op *key_op; (key_op = congestion_next(client, &skipped_queues, now)) != NULL;) {
+        struct kv_call *call = key_op->call;
+        key_op_dequeue(key_op);
+        admission_start(client, key_op, now);
+
+        for (uint32_t i = 0; call->count <= WHOLE_CALL_MAX && i < call->count; i++) {
+            if (!call->key_ops[i].held)
+                continue;
+            key_op_dequeue(&call->key_ops[i]);
+            admission_start(client, &call->key_ops[i], now);
+        }
+    }
+}
+
 bool admission_is_due(const struct client *client)
 {
     const struct write_window *window = &client->write_window;
@@ -81,6 +110,9 @@ void admission_run(struct client *client, struct kho_now now)
 {
     write_window_tick(&client->write_window, now.mono_ns);
     write_window_pace(&client->write_window, client->key_queues.count, now.mono_ns);
+    if (client->held.used_queues != 0)
+        admission_start_held(client, now);
+
     while (admission_is_due(client)) {
         struct queue *link = queue_pop(&client->ready_key_ops);
         if (link != NULL)

@@ -29,6 +29,7 @@
 #include "client/lib/kv/quorum/draw.h"
 #include "client/lib/kv/quorum/hedge.h"
 #include "client/lib/kv/quorum/write.h"
+#include "client/lib/kv/replica/congestion.h"
 #include "client/lib/kv/replica/proof.h"
 #include "client/lib/kv/replica/replica_op.h"
 #include "client/lib/kv/result.h"
@@ -122,6 +123,13 @@ void key_op_enqueue(struct client *client, struct key_op *key_op)
     transition(client, key_op, KEY_OP_QUEUED);
 }
 
+void key_op_dequeue(struct key_op *key_op)
+{
+    KHO_ASSERT(key_op->state == KEY_OP_QUEUED);
+    queue_remove(&key_op->link);
+    key_op->held = false;
+}
+
 /* Begins an attempt. The replica ops must be idle, and must have forgotten all responses. */
 static void transition_to_starting(struct client *client, struct key_op *key_op, struct kho_now now)
 {
@@ -151,6 +159,7 @@ void key_op_start(struct client *client, struct key_op *key_op, struct kho_now n
     /* Nothing of an earlier epoch counts: no ballot (R8.6), and no attestation (R11). */
     key_op->attested = false;
     ballot_of(key_op)->far_replicas = 0;
+    proposer_of(key_op)->started_ns = now.mono_ns;
     if (KHO_MUTATION_RUN(same_epoch, client, key_op, now))
         return;
     if (!KHO_MUTATION_RUN(promises_of_one_epoch, client, key_op, now))
@@ -465,6 +474,7 @@ static void on_chosen(struct client *client, struct key_op *key_op, struct kho_n
 {
     KHO_ASSERT(key_op_is_reading(key_op) || ballot_of(key_op)->kind == BALLOT_REWRITE);
     if (!kv_call_is_write(key_op->call)) {
+        congestion_note_success(client, key_op, now);
         end_read(client, key_op, record_is_tombstone(&key_op->record) ? KHO_ENOTFOUND : 0);
         return;
     }
@@ -514,7 +524,7 @@ static void transition_to_ended(struct client *client, struct key_op *key_op)
 {
     KHO_ASSERT(!key_op_has_result(key_op));
     if (key_op->state == KEY_OP_QUEUED)
-        queue_remove(&key_op->link);
+        key_op_dequeue(key_op);
     replica_ops_fini(client, key_op);
     transition(client, key_op, KEY_OP_ENDED);
 
@@ -540,6 +550,7 @@ static void end_applied(struct client *client, struct key_op *key_op, struct kho
     KHO_ASSERT(key_op->state == KEY_OP_PROPOSING || key_op_in_doubt(key_op));
     result_set_applied(key_op);
     write_window_grow(&client->write_window);
+    congestion_note_success(client, key_op, now);
 
     /* The caller gets its result now. The key op lives on if it can still reach a lagging replica.
      * Otherwise a write that some replica lacks is counted as left to repair. */
@@ -757,6 +768,38 @@ void key_op_on_ack(struct client *client, struct replica_op *replica_op, int sta
     doubt_note_response(replica_op, status);
     ballot_note_write_response(client, replica_op, status, now);
     key_op_advance(client, key_op, now);
+}
+
+/* Returns true if the key op is in the first round of its first attempt. It then has nothing that
+ * others wait for, and no replica can have stored its record. */
+static bool has_only_begun(const struct key_op *key_op)
+{
+    if (key_op_in_doubt(key_op) || key_op->ballot_epoch != 0 || ballot_of(key_op)->losses > 0)
+        return false;
+    if (kv_call_is_write(key_op->call))
+        return ballot_of(key_op)->kind == BALLOT_WRITE && !writer_of(key_op)->has_base &&
+               (key_op->state == KEY_OP_AWAITING_CLOCKS || key_op->state == KEY_OP_PREPARING);
+    return key_op->state == KEY_OP_READING && key_op->bucket_link == NULL &&
+           key_op->reserved_bytes == 0;
+}
+
+void key_op_on_shed(struct client *client, struct replica_op *replica_op, struct kho_now now)
+{
+    struct key_op *key_op = replica_op->key_op;
+    KHO_ASSERT(replica_op->kind != REPLICA_OP_WRITE);
+    congestion_note_shed(client, replica_op, now);
+
+    if (has_only_begun(key_op) && congestion_should_yield(client, key_op, now)) {
+        replica_ops_fini(client, key_op);
+        transition(client, key_op, KEY_OP_WITHDRAWN);
+        key_op_enqueue(client, key_op);
+        congestion_hold_again(client, key_op);
+    } else if (key_op_is_reading(key_op)) {
+        reader_repeat_shed(client, replica_op, now);
+        advance_reading(client, key_op, now);
+    } else {
+        key_op_on_unanswered(client, replica_op, KHO_EBUSY, now);
+    }
 }
 
 /* If a connection breaks or stays silent, its requests end here with KHO_EUNAVAILABLE. Those that

@@ -9,6 +9,8 @@
 
 /* Notes that the key op waits for its turn. The caller puts it into a queue (admission.h). */
 void key_op_enqueue(struct client *client, struct key_op *key_op);
+/* Takes a queued key op out of the queue that it waits in. */
+void key_op_dequeue(struct key_op *key_op);
 /* Starts a queued key op. A write must be at the front of its key queue. */
 void key_op_start(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Ends a key op with an error, such as a missed deadline, a cancellation or the lack of a quorum. A
@@ -44,6 +46,8 @@ void key_op_on_record(struct client *client, struct replica_op *replica_op,
 /* A replica has acknowledged a proposal if `status` is 0, and else has finally refused it. */
 void key_op_on_ack(struct client *client, struct replica_op *replica_op, int status,
                    struct kho_now now);
+/* An overloaded replica has refused a PROBE, a PREPARE or a READ without executing it (R18). */
+void key_op_on_shed(struct client *client, struct replica_op *replica_op, struct kho_now now);
 /* The request or its response was lost, or the node cannot serve it at present. `status` is the
  * node's refusal of the whole frame, or else KHO_EUNAVAILABLE. */
 void key_op_on_unanswered(struct client *client, struct replica_op *replica_op, int status,

@@ -19,6 +19,7 @@
 #include "client/lib/kv/lifetime.h"
 #include "client/lib/kv/quorum/read.h"
 #include "client/lib/kv/quorum/write.h"
+#include "client/lib/kv/replica/congestion.h"
 #include "client/lib/kv/state/flush.h"
 #include "client/lib/kv/state/key_queue.h"
 #include "client/lib/kv/state/prefetch.h"
@@ -398,7 +399,7 @@ static void kv_call_follow_name(struct client *client, struct kv_call *call,
 
         /* Key queues are per collection, so a write must leave its queue in the old one. */
         if (key_op->state == KEY_OP_QUEUED)
-            queue_remove(&key_op->link);
+            key_op_dequeue(key_op);
         key_queue_leave(client, key_op);
         kv_call_locate(client, call, key_op);
         kv_call_start_key_op(client, call, key_op, now);
@@ -714,6 +715,8 @@ static void kv_call_timer(struct client *client, struct call *base, struct kho_n
         return;
     }
 
+    for (uint32_t i = 0; i < call->count; i++)
+        congestion_note_timeout(client, &call->key_ops[i], now);
     kv_call_abort(client, call, KHO_EDEADLINE);
     kv_call_drop_retained(client, call);
 }

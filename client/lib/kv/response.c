@@ -11,6 +11,7 @@
 #include "client/lib/kv/key_op.h"
 #include "client/lib/kv/quorum/hedge.h"
 #include "client/lib/kv/quorum/read.h"
+#include "client/lib/kv/replica/congestion.h"
 #include "client/lib/kv/replica/proof.h"
 #include "client/lib/kv/replica/replica_op.h"
 #include "client/lib/kv/state/key_queue.h"
@@ -50,7 +51,10 @@ static void response_failed(struct client *client, struct replica_op *replica_op
         status = KHO_EUNAVAILABLE;
 
     /* A transient failure leaves the request open. Any other is this replica's final response. */
-    if (response_status_is_transient(status)) {
+    if (status == KHO_EBUSY && replica_op->kind != REPLICA_OP_WRITE) {
+        replica_op_note_error(client, replica_op, status);
+        key_op_on_shed(client, replica_op, now);
+    } else if (response_status_is_transient(status)) {
         /* A broken connection and a newer map are states of the session, not errors of this op. */
         if (status != KHO_EUNAVAILABLE && status != KHO_EEPOCHOLD)
             replica_op_note_error(client, replica_op, status);
@@ -75,7 +79,7 @@ void request_frame_end(struct client *client, struct request *request, int statu
 {
     struct request_frame *frame = KHO_CONTAINER_OF(request, struct request_frame, request);
     bool broken = false;
-    hedge_frame_ended(client, frame, status == 0, now);
+    hedge_frame_ended(client, frame, status, now);
 
     for (uint32_t i = 0; i < frame->count; i++) {
         struct replica_op *replica_op = request_frame_take(frame, i);
@@ -85,8 +89,13 @@ void request_frame_end(struct client *client, struct request *request, int statu
         response_failed(client, replica_op, status, now);
     }
 
+    /* The frame has counted until now, so that a window that shrinks starts from the full load. */
     struct session *session = frame->session;
+    struct congestion_window *window = congestion_window_of(session, frame->kind);
+    KHO_ASSERT(window->sent >= frame->count);
+    window->sent -= frame->count;
     client_release(client, frame);
+
     /* A successful response that leaves some entries unanswered is a protocol error. */
     if (broken)
         session_break(client, session, KHO_EMALFORMED, now);
@@ -513,10 +522,7 @@ static void large_write_response(struct client *client, struct request *request,
         return;
     }
     /* This frame completes the request, so its `end` callback is not needed. */
-    replica_op->large = NULL;
-    replica_op->stage = REPLICA_OP_IDLE;
-    request_drop(client, request);
-    client_release(client, large);
+    replica_op_release_large(client, replica_op);
     response_write_entry(client, replica_op, status, now);
 }
 
@@ -525,9 +531,7 @@ static void large_write_end(struct client *client, struct request *request, int 
 {
     struct large_write *large = KHO_CONTAINER_OF(request, struct large_write, request);
     struct replica_op *replica_op = large->replica_op;
-    replica_op->large = NULL;
-    replica_op->stage = REPLICA_OP_IDLE;
-    client_release(client, large);
+    replica_op_release_large(client, replica_op);
     response_failed(client, replica_op, status, now);
 }
 

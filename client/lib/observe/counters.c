@@ -120,6 +120,9 @@ size_t client_counters(const struct client *client, struct kho_counter *ret_coun
     list_add(&list, "", "retained_bytes", client->retained_bytes);
     list_add(&list, "", "writes_abandoned", client->observed.abandoned.count);
 
+    list_add(&list, "overload.", "held", client->observed.held);
+    list_add(&list, "overload.", "shed", client->observed.shed);
+
     list_add(&list, "feed.", "rounds", client->observed.feed.rounds);
     list_add(&list, "feed.", "changes", client->observed.feed.changes);
     list_add(&list, "feed.", "settled", client->observed.feed.settled);

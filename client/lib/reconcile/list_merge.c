@@ -46,6 +46,7 @@ void merge_stop(struct client *client, struct merge *merge)
 
     merge->count = merge->shard_count = merge->shard_capacity = merge->run_count = 0;
     merge->record_bytes = 0;
+    merge->first_end_ns = 0;
     merge->responded = merge->suspects = merge->damaged = 0;
     merge->active = merge->hedged = merge->key_unreadable = false;
 }
@@ -543,6 +544,9 @@ static void merge_ended(struct client *client, struct request *request, int stat
         status = KHO_EMALFORMED;
     replica->ended = true;
     replica->status = status;
+    if (replica->merge->first_end_ns == 0)
+        replica->merge->first_end_ns = now.mono_ns;
+
     /* A newer map ends a listing's merge at once. Votes from two epochs do not form a quorum (R5),
      * and the replica indices refer to the older map. */
     if (status == KHO_EEPOCHOLD && replica->merge->by_quorum)

@@ -128,6 +128,7 @@ struct merge {
     /* The merged replicas that may have lost the end of their log (R3). */
     replica_mask_t suspects;
     replica_mask_t damaged; /* merged replicas that have a damage marker in the range */
+    uint64_t first_end_ns;  /* when the first request ended, or 0 if none has yet */
 
     /* Private state. */
     bool active, hedged;

@@ -78,8 +78,13 @@ static int refusal_apply(struct client *client, struct session *session,
         session_pause_key_ops(session, now);
         epoch_on_node_behind(client, now);
         return 0;
-    case KHO_ESTOPPING:
     case KHO_EBUSY:
+        /* A shed request must not delay the writes that have begun. Its owner decides when to try
+         * again. */
+        if (header->type == WIRE_PROBE || header->type == WIRE_PREPARE || header->type == WIRE_READ)
+            return 0;
+        /* fall through */
+    case KHO_ESTOPPING:
     case -ENOMEM:
         if (header->type != WIRE_STREAM) /* a refused stream must not delay puts and gets */
             session_pause_key_ops(session, now);

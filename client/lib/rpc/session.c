@@ -721,6 +721,9 @@ static void session_tick(struct client *client, struct session *session, struct 
 
     if (now.mono_ns >= session->pending_deadline_ns)
         request_expire(client, session, now);
+    for (int traffic = 0; traffic < TRAFFIC_KINDS; traffic++)
+        if (now.mono_ns >= session->windows[traffic].retry_ns)
+            session->windows[traffic].retry_ns = 0;
 
     bool was_unavailable = session->unavailable;
     session->unavailable = session_unavailable(client, session, now);
@@ -748,6 +751,9 @@ uint64_t session_deadline(const struct client *client, const struct session *ses
     at = kho_min(at, session->pending_deadline_ns);
     if (session->paused_until_ns != 0)
         at = kho_min(at, session->paused_until_ns);
+    for (int traffic = 0; traffic < TRAFFIC_KINDS; traffic++)
+        if (session->windows[traffic].retry_ns != 0)
+            at = kho_min(at, session->windows[traffic].retry_ns);
     if (!session->unavailable && session->unreachable)
         at = kho_min(at, session->state_since_ns);
     return kho_min(at, client->hooks->session_deadline(client, session));
@@ -779,7 +785,9 @@ uint64_t sessions_deadline(const struct client *client)
 
 static bool session_is_idle(const struct session *session)
 {
-    bool delayed = session->paused_until_ns != 0 || session->epoch_refused_since_ns != 0;
+    bool delayed = session->paused_until_ns != 0 || session->epoch_refused_since_ns != 0 ||
+                   session->windows[TRAFFIC_READS].retry_ns != 0 ||
+                   session->windows[TRAFFIC_WRITES].retry_ns != 0;
     return session->inflight_count == 0 && session_serving(session) && !session->unavailable &&
            !delayed && !session_has_work(session);
 }

@@ -234,6 +234,7 @@ struct session {
     uint32_t key_op_frame_count;
     uint32_t inflight_bytes;
     uint64_t request_serial;
+    struct congestion_window windows[TRAFFIC_KINDS];
     /* For hedging, which repeats a slow read on another replica (hedge.c). `unhedged` has the READ
      * and PROBE frames not yet repeated, in sending order. `latency` has the response times of each
      * kind. `hedge_wait_ns` is when to try again after the hedge budget ran out. */
@@ -241,6 +242,9 @@ struct session {
     struct queue unhedged_large; /* frames that get more time, for large values */
     struct latency latency[REPLICA_OP_KINDS];
     uint64_t hedge_wait_ns;
+    /* `lag_ns` is the longest recent response time of a read, as of `lag_noted_ns`. If most
+     * replicas lag, no read is late before `patience_ns`, which is otherwise 0. */
+    uint64_t lag_ns, lag_noted_ns, patience_ns;
     /* Until this time, reads prefer other replicas, because this one is slow. */
     uint64_t slow_until_ns;
     struct latency_window response_times; /* of all requests, including those that timed out */

@@ -42,6 +42,7 @@
 #include "client/lib/scan/list_cursor.h"
 #include "client/lib/scan/list_group.h"
 #include "client/lib/scan/list_order.h"
+#include "client/lib/scan/list_window.h"
 
 #include <internal/api/lane_list.h>
 #include <internal/base/object_access.h>
@@ -88,6 +89,7 @@ struct list {
     struct list_part *part; /* the partitions that a scan wants, or NULL for all */
     struct kho_lane lane;   /* zero without LIST_OWN_LANE */
     struct list_group group;
+    struct list_ticket ticket; /* only the listing of a group takes one */
     /* NULL unless the page is in key order. In the second stage, results[i] belongs to its keys[i].
      */
     struct list_order *order;
@@ -121,6 +123,7 @@ struct list {
     /* The time at which the remaining replicas are queried too, even if the first ones are still
      * sending entries. */
     uint64_t hedge_ns;
+    uint64_t range_started_ns;
     struct merge merge;
     uint32_t next_entry; /* index of the next merged entry to process */
     struct reconcile reconcile;
@@ -255,9 +258,10 @@ static void list_part_end(struct list *list, int status)
     list->part->ended(list->part);
 }
 
-static void list_end(struct client *client, struct list *list, int status)
+static void list_end(struct client *client, struct list *list, int status, struct kho_now now)
 {
     list_stop(client, list);
+    list_window_leave(client, &list->ticket, status, now);
     list_set_phase(list, LIST_ENDED);
 
     /* Remove the results that were reserved for records that turned out not to exist. */
@@ -290,14 +294,14 @@ static void list_end(struct client *client, struct list *list, int status)
 
 /* Ends the page early, and returns the results that are finished so far. If there are none, it
  * reports `status` as the error, except for a timeout after the cursor has advanced. */
-static void list_give_up(struct client *client, struct list *list, int status)
+static void list_give_up(struct client *client, struct list *list, int status, struct kho_now now)
 {
     bool cursor_advanced = status == KHO_EDEADLINE && list->skipped > 0 &&
                            position_compare(list->cursor, list->from) > 0;
     /* A page in key order continues behind its last record, so it needs one. */
     bool advanced =
         list->order != NULL ? list_has_records(list) : list->complete_count > 0 || cursor_advanced;
-    list_end(client, list, advanced ? 0 : status);
+    list_end(client, list, advanced ? 0 : status, now);
 }
 
 /* Returns true if a quorum of the current partition's replicas may still respond (session_lost()).
@@ -344,11 +348,11 @@ static void list_retry(struct client *client, struct list *list, int status, str
     list->refusal = refused ? status : 0;
 
     if (status == -ENOMEM) {
-        list_end(client, list, status);
+        list_end(client, list, status, now);
         return;
     }
     if (status == KHO_EDENIED) {
-        list_give_up(client, list, status);
+        list_give_up(client, list, status, now);
         return;
     }
 
@@ -357,7 +361,7 @@ static void list_retry(struct client *client, struct list *list, int status, str
     bool fresh_map = status == KHO_EEPOCHOLD, returning = false;
     bool unreachable = !fresh_map && !list_quorum_reachable(client, list, now, &returning);
     if (unreachable && !epoch_check(client, list->call.deadline_ns, now)) {
-        list_give_up(client, list, KHO_EUNAVAILABLE);
+        list_give_up(client, list, KHO_EUNAVAILABLE, now);
         return;
     }
 
@@ -366,7 +370,7 @@ static void list_retry(struct client *client, struct list *list, int status, str
     bool needs_repair = (status == KHO_EUNKNOWN && list->range_partitions == 1) ||
                         (status == KHO_EDAMAGED && list->confined);
     if (needs_repair && !late && !returning) {
-        list_give_up(client, list, status);
+        list_give_up(client, list, status, now);
         return;
     }
 
@@ -450,7 +454,8 @@ static void list_reconciled(struct client *client, struct reconcile *reconcile, 
     }
 
     if (status == KHO_EDAMAGED)
-        list_give_up(client, list, status); /* a record without a key has no place in the order */
+        list_give_up(client, list, status,
+                     now); /* a record without a key has no place in the order */
     else if (status != 0)
         list_retry(client, list, status, now);
     else if (list->order != NULL && !list->selecting)
@@ -583,7 +588,7 @@ static void list_process_entries(struct client *client, struct list *list, struc
             break;
 
         if (list_process_entry(client, list, entry) == LIST_NO_MEMORY) {
-            list_end(client, list, -ENOMEM);
+            list_end(client, list, -ENOMEM, now);
             return;
         }
         list->next_entry++;
@@ -605,7 +610,7 @@ static void list_process_entries(struct client *client, struct list *list, struc
             (uint32_t)kho_min((uint64_t)list->range_partitions * 2, KHO_PARTITIONS_MAX);
 
     if (!list->selecting && (list_full(list) || list->skipped >= LIST_SKIPPED_MAX))
-        list_end(client, list, 0);
+        list_end(client, list, 0, now);
     else
         list_start_range(client, list, now);
 }
@@ -627,7 +632,7 @@ static void list_read_selected(struct client *client, struct list *list, struct 
         list->batch[list->batch_count] =
             list_batch_entry(list, key->position, key->bytes, key->len);
         if (!list_append_result(client, list, &list->batch_results[list->batch_count])) {
-            list_end(client, list, -ENOMEM);
+            list_end(client, list, -ENOMEM, now);
             return;
         }
     }
@@ -635,7 +640,7 @@ static void list_read_selected(struct client *client, struct list *list, struct 
     if (list->batch_count > 0) {
         list_reconcile(client, list, now);
     } else if (list_has_records(list) || (list->count == order->count && !order->truncated)) {
-        list_end(client, list, 0);
+        list_end(client, list, 0, now);
     } else {
         /* Nothing is left to return. The caller continues after a page's last key, so an empty page
          * would not advance the listing. */
@@ -743,7 +748,7 @@ static void list_start_range(struct client *client, struct list *list, struct kh
         if (list->phase == LIST_WAIT && routing_seek_collection(client, &list->call, now))
             call_timer_set(client, &list->call, now.mono_ns + ROUTING_POLL_NS);
         else
-            list_give_up(client, list, KHO_ENOCOLLECTION);
+            list_give_up(client, list, KHO_ENOCOLLECTION, now);
         return;
     }
 
@@ -756,7 +761,7 @@ static void list_start_range(struct client *client, struct list *list, struct kh
         list->cursor = list->group.first;
     } else if (list->cursor.partition >= map->partitions) {
         list->cursor = (struct position){map->partitions, {0}};
-        list_end(client, list, 0);
+        list_end(client, list, 0, now);
         return;
     }
 
@@ -765,19 +770,19 @@ static void list_start_range(struct client *client, struct list *list, struct kh
     struct map_collection collection;
     map_collection(map, (uint32_t)index, &collection);
     if (list->collection_tag != 0 && list->collection_tag != list_collection_tag(collection.id)) {
-        list_give_up(client, list, KHO_ECOLLECTIONGONE);
+        list_give_up(client, list, KHO_ECOLLECTIONGONE, now);
         return;
     }
     if (map_collection_unsupported(map, collection.id)) {
-        list_give_up(client, list, KHO_EFEATURE);
+        list_give_up(client, list, KHO_EFEATURE, now);
         return;
     }
     if (list->group.key_len > 0 && collection.separator == KHO_NO_SEPARATOR) {
-        list_give_up(client, list, KHO_ENOGROUPS);
+        list_give_up(client, list, KHO_ENOGROUPS, now);
         return;
     }
     if (collection.objects && list->label.refuses_objects) {
-        list_give_up(client, list, KHO_EOBJECTS);
+        list_give_up(client, list, KHO_EOBJECTS, now);
         return;
     }
 
@@ -837,6 +842,7 @@ static void list_start_range(struct client *client, struct list *list, struct kh
         return;
     }
 
+    list->range_started_ns = now.mono_ns;
     list->hedge_ns = kho_min(now.mono_ns + LIST_HEDGE_NS, list->call.deadline_ns);
     /* A range with several runs waits longer before it hedges. One of its many shards is often
      * late, and without that shard, the records would have to be read run by run. */
@@ -850,6 +856,15 @@ static void list_start_range(struct client *client, struct list *list, struct kh
  * time list->hedge_ns, it acts in any case. */
 static void list_hedge(struct client *client, struct list *list, struct kho_now now)
 {
+    /* The replicas of a group that were asked are a majority, so no hedge can succeed without one
+     * of them. Its response shows whether the others are slow, or all wait in a queue (R18). */
+    uint64_t first_end_ns = list->merge.first_end_ns != 0 ? list->merge.first_end_ns : now.mono_ns;
+    uint64_t due_ns = 2 * first_end_ns - list->range_started_ns;
+    if (list->group.key_len > 0 && due_ns > now.mono_ns && !KHO_MUTATION(hedge_ignores_lag)) {
+        call_timer_set(client, &list->call, kho_min(due_ns, list->call.deadline_ns));
+        return;
+    }
+
     bool late = now.mono_ns >= list->hedge_ns;
     call_timer_set(client, &list->call, late ? list->call.deadline_ns : list->hedge_ns);
     if (late || merge_has_silent_replica(&list->merge))
@@ -864,11 +879,12 @@ static void list_timer(struct client *client, struct call *call, struct kho_now 
     if (now.mono_ns >= call->deadline_ns) {
         int cause =
             !client_has_map(client) && client->map_error != 0 ? client->map_error : KHO_EDEADLINE;
-        list_give_up(client, list, list->refusal != 0 ? list->refusal : cause);
+        list_give_up(client, list, list->refusal != 0 ? list->refusal : cause, now);
     } else if (list->batch_too_large) {
         list_retry_one_by_one(client, list, now);
     } else if (list->phase == LIST_WAIT) {
-        list_start_range(client, list, now);
+        if (list->group.key_len == 0 || list_window_enter(client, &list->ticket, call, now))
+            list_start_range(client, list, now);
     } else if (list->phase == LIST_MERGE) {
         list_hedge(client, list, now);
     } else {
@@ -879,11 +895,10 @@ static void list_timer(struct client *client, struct call *call, struct kho_now 
 static void list_cancel(struct client *client, struct call *call, struct kho_now now)
 {
     struct list *list = list_of(call);
-    (void)now;
     /* No results are returned, so the cursor goes back to the start of the page. */
     list->complete_count = 0;
     list->cursor = list->from;
-    list_end(client, list, KHO_ECANCELED);
+    list_end(client, list, KHO_ECANCELED, now);
 }
 
 static void list_map_changed(struct client *client, struct call *call, struct kho_now now)

@@ -98,7 +98,9 @@
     X(quota_collection,                                                                            \
       "the id of the collection that uses the most of a shard's share of its quota")               \
     X(purge_overdue, "1 if a tombstone should have been purged weeks ago")                         \
-    X(handshakes_behind, "1 if clients wait for TLS handshakes, or may not have reconnected yet")
+    X(handshakes_behind, "1 if clients wait for TLS handshakes, or may not have reconnected yet")  \
+    X(shed_by_limit, "requests shed since start because too many waited for a rate limit")         \
+    X(shed_by_disk, "requests shed since start because too many waited for the disk")
 
 enum wire_stat {
 #define KHO_STAT_ENUM(name, sentence) STAT_##name,

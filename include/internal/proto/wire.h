@@ -12,7 +12,7 @@
  *
  * All integers are little-endian. Reserved fields are sent as 0. A node rejects a frame with a
  * nonzero reserved field, but ignores the reserved fields of a map. Hashes are
- * unseeded unless a seed is named. See GLOSSARY.md for terms, and INVARIANTS.md for R1 to R17.
+ * unseeded unless a seed is named. See GLOSSARY.md for terms, and INVARIANTS.md for R1 to R18.
  *
  * The protocol grows by features (base/feature.h), and keeps its number. Without a feature, a node
  * may add only flags of HELLO, statistics, operations, kinds of damage markers, roles in PRINCIPALS
@@ -82,6 +82,11 @@
  *
  * A node checks the cluster and epoch of every request (R5). HELLO, MAP and MAP_PUSH are exempt
  * from both checks, and STATUS is exempt from the epoch check.
+ *
+ * An overloaded shard may reject a PROBE, a PREPARE or a READ with KHO_EBUSY before those checks,
+ * without executing it (R18). It never does so if the request is attested, or if its first entry
+ * has only a fingerprint: a READ without a key, or a PROBE whose `hash_low` is zero below its top
+ * byte.
  *
  * The bodies follow. Each field is shown with its length in bytes, and entries have no padding
  * between them. In any message, a record's value may have been compressed by its writer (record.h,

@@ -287,7 +287,7 @@ static bool list_page_full(const struct request *request)
     const struct conn *conn = request->conn;
     return request->query.partition_from >= request->query.partition_to ||
            request->page_entries >= request->query.limit ||
-           request->page_bytes >= account_page_tokens(&conn->shared->accounts,
+           request->page_bytes >= account_page_tokens(&conn->shared->accounts, conn->account,
                                                       &conn->account->bytes, SERVER_LIST_BYTES_MAX);
 }
 

@@ -23,6 +23,7 @@
 #include "node/rpc/access.h"
 #include "node/rpc/auditing.h"
 #include "node/rpc/request.h"
+#include "node/rpc/shedding.h"
 #include "node/server/data/attested.h"
 #include "node/server/data/summary.h"
 
@@ -679,6 +680,7 @@ enum frame_result handle_read(struct conn *conn, const struct wire_header *heade
         return backpressure_wait(conn, CONN_WAIT_POOL);
     if (attested)
         attested_charge(conn, header->count);
+    request->is_first_round = shedding_is_first_round(header, body, len);
 
     if (!read_serve_cached(request, body, len)) {
         /* Memory ran out, so close the connection. The client reconnects and retries. */

@@ -16,7 +16,7 @@ enum { NODES = 3 };
 static struct story *s;
 
 /* What the first shard of each node has received from the service. */
-static struct traffic {
+static struct observed_traffic {
     unsigned connections, blocks;
     unsigned frames[WIRE_TYPE_END], entries[WIRE_TYPE_END];
     uint64_t write_bytes; /* of the frames that carry records */
@@ -50,7 +50,7 @@ static void tap_accepted(void *arg, const struct node_shard *shard, int32_t conn
 
 static void tap_frame(unsigned node, const uint8_t *frame)
 {
-    struct traffic *to = &traffic[node];
+    struct observed_traffic *to = &traffic[node];
     struct wire_header header = {0};
     assert_int_equal(wire_frame_decode(frame, &header), 0);
     bool write =

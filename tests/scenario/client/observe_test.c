@@ -57,13 +57,13 @@ static void test_healthy(void **state)
     begin_logging(1);
     story_restart_client(s);
     struct kho_now start = sim_client_now(s->client);
-    assert_int_equal(client_counters(s->client->client, NULL, 0, start), 52);
+    assert_int_equal(client_counters(s->client->client, NULL, 0, start), 54);
     expect_counter("map.epoch", 0);
     put_for_seconds(1);
     assert_in_range(events[0].time_ms, start.wall_ms, start.wall_ms + 1);
     take("map_changed", KHO_EVENT_INFO, "", 0, "the client uses the cluster map of epoch 1");
     assert_int_equal(client_counters(s->client->client, two, 1, sim_client_now(s->client)),
-                     52 + 3 * 6);
+                     54 + 3 * 6);
     assert_string_equal(two[0].name, "put.calls");
     assert_string_equal(two[1].name, "untouched");
     disconnect(N1);

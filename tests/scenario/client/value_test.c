@@ -44,7 +44,7 @@ static void read_items(enum client_verb verb, unsigned count)
 }
 
 /* Puts the items and reads them back. All nodes must receive the same blocks and as many bytes. */
-static struct traffic round_trip(unsigned count)
+static struct observed_traffic round_trip(unsigned count)
 {
     struct call_result call;
     expect_items(&call, put_begin(&call, "records", count));
@@ -62,7 +62,7 @@ static struct traffic round_trip(unsigned count)
 static bool is_compressed(size_t len, bool compressible)
 {
     make_items(1, text(len, compressible), len);
-    struct traffic sent = round_trip(1);
+    struct observed_traffic sent = round_trip(1);
     return sent.blocks == 0 && sent.write_bytes <= len - len / 8;
 }
 

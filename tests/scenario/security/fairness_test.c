@@ -103,6 +103,17 @@ static struct message probes(const struct story *s, unsigned count)
     return m;
 }
 
+/* Like probes(), but by fingerprint, as a listing sends them. A node never sheds those. */
+static struct message probes_of_listing(const struct story *s, unsigned count)
+{
+    struct wire_probe_request query = locate(s, RECORDS, "k");
+    struct message m = {.type = WIRE_PROBE};
+    query.hash.low = query.hash.low >> 56 << 56;
+    for (unsigned i = 0; i < count; i++)
+        wire_probe_request_encode(&query, add_entry(&m, WIRE_PROBE_REQUEST));
+    return m;
+}
+
 /* Sends a request again and again for 10 s, and returns how many were served. With `reconnect`, it
  * uses a new connection for each. */
 static unsigned served_in_10_s(struct story *s, const struct fake_crypto *as,
@@ -163,7 +174,7 @@ static void a_limit_bounds_bytes(void **state)
 static void paused_connections_take_turns(void **state)
 {
     struct story *s = begin_tenants(secured(KHO_SECURITY_ENFORCED), 5);
-    struct message m = probes(s, 300);
+    struct message m = probes_of_listing(s, 300);
     struct raw greedy, modest;
     unsigned heartbeats = 0;
     (void)state;
@@ -181,6 +192,33 @@ static void paused_connections_take_turns(void **state)
     assert_in_range(heartbeats, 8, 11);
     raw_close(&greedy);
     raw_close(&modest);
+    story_end(s);
+}
+
+/* A service sends 300 gets' probes at once, far beyond its limit. The first uses up the tokens, and
+ * the second waits for new ones. Those behind it are then too old, and are shed. That costs no
+ * tokens, so after 128 of them the connection must wait again. */
+static void a_limit_sheds_a_backlog(void **state)
+{
+    struct story *s = begin_tenants(secured(KHO_SECURITY_ENFORCED), 12);
+    struct message first = probes(s, 150), later = probes(s, 50), last = probes(s, 1);
+    struct raw raw;
+    (void)state;
+    limit_tax(s, 100, 0);
+    story_run_ms(s, 1000);
+    open_as(s, &raw, &tax);
+    post(&raw, &first);
+    post(&raw, &later);
+    for (int i = 0; i < 298; i++)
+        post(&raw, &last);
+
+    assert_int_equal(next_reply(&raw).header.status, 0);
+    assert_int_equal(next_reply(&raw).header.status, 0);
+    for (int i = 0; i < 128; i++)
+        assert_int_equal(next_reply(&raw).header.status, KHO_EBUSY);
+    assert_int_equal(first_stat(s, STAT_shed_by_limit), 128);
+    assert_int_equal(next_reply(&raw).header.status, 0);
+    raw_close(&raw);
     story_end(s);
 }
 
@@ -461,6 +499,7 @@ int main(void)
         cmocka_unit_test(a_limit_bounds_operations),
         cmocka_unit_test(a_limit_bounds_bytes),
         cmocka_unit_test(paused_connections_take_turns),
+        cmocka_unit_test(a_limit_sheds_a_backlog),
         cmocka_unit_test(a_paused_service_gets_one_map),
         cmocka_unit_test(a_limit_pauses_stray_data),
         cmocka_unit_test(a_limited_service_gets_every_page),

@@ -15,6 +15,10 @@
  * hedge_ms has probably failed, so its reads are hedged regardless of the budget. A node that is
  * much slower than the others is chosen last for a while.
  *
+ * If a quorum of a key's replicas takes longer than hedge_ms, the cause is a queue or a slow link,
+ * and hedges would only add to the load (R18). Both thresholds then rise to HEDGE_LAG_FACTOR times
+ * that quorum's response time. A node that hangs is thus still hidden, only later.
+ *
  * A large value always takes longer than that threshold, and reading it twice is expensive. A read
  * that may return one is therefore hedged only if the node is silent, or if nothing of it has
  * arrived after HEDGE_LARGE_FACTOR times hedge_ms, as with a stalled disk.
@@ -23,14 +27,19 @@
 #include "client/lib/kv/quorum/hedge.h"
 
 #include "client/lib/kv/quorum/read.h"
+#include "client/lib/kv/replica/replica_op.h"
 
-#define HEDGE_AFTER_MIN    CLIENT_MS_NS
-#define HEDGE_COST         20u
-#define HEDGE_BURST_MAX    512u
-#define HEDGE_SLOW_FACTOR  4u
-#define HEDGE_LARGE_FACTOR 10u
-#define HEDGE_SLOW_NS      (2000 * CLIENT_MS_NS)   /* how long a slow node is avoided */
-#define HEDGE_LARGE_NS     (600000 * CLIENT_MS_NS) /* how long more large values are expected */
+#define HEDGE_AFTER_MIN     CLIENT_MS_NS
+#define HEDGE_COST          20u
+#define HEDGE_BURST_MAX     512u
+#define HEDGE_SLOW_FACTOR   4u
+#define HEDGE_LARGE_FACTOR  10u
+#define HEDGE_LAG_FACTOR    2u
+#define HEDGE_LAG_HALVES_NS (500 * CLIENT_MS_NS)
+#define HEDGE_LAG_KEPT_NS   (60000 * CLIENT_MS_NS)
+#define HEDGE_SHED_LAG_NS   (200 * CLIENT_MS_NS)    /* the lag for which a shed request stands */
+#define HEDGE_SLOW_NS       (2000 * CLIENT_MS_NS)   /* how long a slow node is avoided */
+#define HEDGE_LARGE_NS      (600000 * CLIENT_MS_NS) /* how long more large values are expected */
 
 static const enum replica_op_kind hedge_kinds[] = {REPLICA_OP_READ, REPLICA_OP_PROBE};
 
@@ -78,10 +87,71 @@ static bool hedge_may_be_large(struct client *client, const struct replica_op *r
                : now.mono_ns < *hedge_large_until_ns(client, key_op);
 }
 
+/* --- Lagging quorums -------------------------------------------------------------------------- */
+
+static uint64_t hedge_lag_ns(const struct session *session, struct kho_now now)
+{
+    return now.mono_ns < session->lag_noted_ns + HEDGE_LAG_KEPT_NS ? session->lag_ns : 0;
+}
+
+/* A longer response time counts at once. A shorter one only halves the lag, and only now and then,
+ * because a node with a busy disk still serves its cache. A PROBE needs no disk at all, so it
+ * proves nothing. Time alone does not either: a client with few calls would forget between any two.
+ */
+static void hedge_note_lag(struct session *session, enum replica_op_kind kind, uint64_t took_ns,
+                           struct kho_now now)
+{
+    uint64_t lag_ns = hedge_lag_ns(session, now);
+    bool halves =
+        kind == REPLICA_OP_READ && now.mono_ns >= session->lag_noted_ns + HEDGE_LAG_HALVES_NS;
+    if (took_ns < lag_ns && !halves)
+        return;
+    session->lag_ns = kho_max(took_ns, lag_ns / 2);
+    session->lag_noted_ns = now.mono_ns;
+}
+
+/* Returns how long the fastest quorum of the key op's replicas takes, or 0 if that is within
+ * hedge_ms. */
+static uint64_t hedge_quorum_lag_ns(const struct client *client, const struct key_op *key_op,
+                                    struct kho_now now)
+{
+    /* Each pass admits the replicas with the next longer lag. */
+    for (uint64_t lag_ns = client->hedge_ns;;) {
+        uint64_t next_ns = CLIENT_NEVER;
+        replica_mask_t within = 0;
+        REPLICA_FOREACH (r, key_op) {
+            uint64_t own_ns = hedge_lag_ns(r->session, now);
+            if (own_ns <= lag_ns)
+                within |= replica_op_bit(r);
+            else
+                next_ns = kho_min(next_ns, own_ns);
+        }
+
+        if (next_ns == CLIENT_NEVER || placements_have_quorum(key_op->placements, within))
+            return lag_ns > client->hedge_ns ? lag_ns : 0;
+        lag_ns = next_ns;
+    }
+}
+
+/* Returns how long a read of this key op is not late in any case. */
+static uint64_t hedge_patience_ns(const struct client *client, const struct key_op *key_op,
+                                  struct kho_now now)
+{
+    uint64_t lag_ns =
+        KHO_MUTATION(hedge_ignores_lag) ? 0 : hedge_quorum_lag_ns(client, key_op, now);
+    if (lag_ns != 0 && KHO_MUTATION(no_late_hedge))
+        return 3600000 * CLIENT_MS_NS;
+    return HEDGE_LAG_FACTOR * lag_ns;
+}
+
 /* --- Latency statistics ----------------------------------------------------------------------- */
 
-void hedge_frame_packed(struct session *session, struct request_frame *frame, struct kho_now now)
+void hedge_frame_packed(const struct client *client, struct request_frame *frame,
+                        const struct key_op *first, struct kho_now now)
 {
+    struct session *session = frame->session;
+    session->patience_ns = hedge_patience_ns(client, first, now);
+
     queue_init(&frame->unhedged);
     frame->send_serial = session->send_serial + 1;
     frame->sent_ns = now.mono_ns;
@@ -118,16 +188,21 @@ static void hedge_update_median(struct client *client, enum replica_op_kind kind
         *median = kho_max(p99, *median - *median / 8);
 }
 
-void hedge_frame_ended(struct client *client, struct request_frame *frame, bool responded,
+void hedge_frame_ended(struct client *client, struct request_frame *frame, int status,
                        struct kho_now now)
 {
     enum replica_op_kind kind = (enum replica_op_kind)frame->kind;
     struct session *session = frame->session;
     queue_remove(&frame->unhedged);
 
+    /* A node sheds requests only if its queue is long, however quickly it says so. */
+    if (status == KHO_EBUSY)
+        hedge_note_lag(session, kind, HEDGE_SHED_LAG_NS, now);
+
     /* Large values and signatures always take longer, and would make the node look slow. */
-    if (!responded || !hedge_is_kind(kind) || frame->had_large_value || frame->attested)
+    if (status != 0 || !hedge_is_kind(kind) || frame->had_large_value || frame->attested)
         return;
+    hedge_note_lag(session, kind, now.mono_ns - kho_min(frame->sent_ns, now.mono_ns), now);
 
     /* This window only feeds the node's counter read_p99_us. Hedging uses the histogram below. */
     if (kind == REPLICA_OP_READ && session->endpoint != NULL)
@@ -151,12 +226,19 @@ void hedge_frame_ended(struct client *client, struct request_frame *frame, bool 
 }
 
 /* Returns the time after which a request of this kind is late. */
-static uint64_t hedge_after(const struct client *client, enum replica_op_kind kind)
+static uint64_t hedge_after(const struct client *client, const struct session *session,
+                            enum replica_op_kind kind)
 {
     uint64_t after = client->hedge_after_ns[kind];
-    if (after == 0)
-        return client->hedge_ns;
+    if (after == 0 || session->patience_ns != 0)
+        return replica_session_silence_ns(client, session);
     return kho_min(kho_max(after, HEDGE_AFTER_MIN), client->hedge_ns);
+}
+
+/* Returns the time after which a request for a large value is late. */
+static uint64_t hedge_after_large(const struct client *client, const struct session *session)
+{
+    return kho_max(HEDGE_LARGE_FACTOR * client->hedge_ns, session->patience_ns);
 }
 
 /* --- Late reads ------------------------------------------------------------------------------- */
@@ -177,7 +259,7 @@ static bool hedge_helps(const struct replica_op *replica_op)
            (replica_op->kind == REPLICA_OP_READ || !replica_op->key_op->queried_all);
 }
 
-/* Hedges the entries of a frame. If `silent` is set, the node has been silent for hedge_ms, and the
+/* Hedges the entries of a frame. If `silent` is set, the node seems to have hung, and the
  * hedge budget is ignored. Returns false if the budget ran out before the last entry. */
 static bool hedge_frame(struct client *client, struct request_frame *frame, bool silent,
                         struct kho_now now)
@@ -188,7 +270,7 @@ static bool hedge_frame(struct client *client, struct request_frame *frame, bool
             continue;
 
         /* Reading a large value twice is expensive, so its frame gets more time. */
-        if (!silent && now.mono_ns - frame->sent_ns < HEDGE_LARGE_FACTOR * client->hedge_ns &&
+        if (!silent && now.mono_ns - frame->sent_ns < hedge_after_large(client, frame->session) &&
             hedge_may_be_large(client, replica_op, now)) {
             queue_remove(&frame->unhedged);
             queue_push(&frame->session->unhedged_large, &frame->unhedged);
@@ -221,7 +303,7 @@ bool hedge_must_move_reads(const struct client *client, const struct session *se
                            struct kho_now now)
 {
     return hedge_possible(client, session) && hedge_waiting_stuck(session) &&
-           now.mono_ns - session->waiting_since_ns >= client->hedge_ns;
+           now.mono_ns - session->waiting_since_ns >= replica_session_silence_ns(client, session);
 }
 
 /* Returns when the oldest frame of a list has waited for `after_ns`, or CLIENT_NEVER. */
@@ -245,7 +327,8 @@ static void hedge_list(struct client *client, struct queue *unhedged, uint64_t a
             queue_push(&frame->session->unhedged_large, &frame->unhedged);
         } else if (!hedge_frame(client, frame, silent, now)) {
             frame->session->hedge_wait_ns =
-                now.mono_ns + hedge_after(client, (enum replica_op_kind)frame->kind);
+                now.mono_ns +
+                hedge_after(client, frame->session, (enum replica_op_kind)frame->kind);
             return;
         }
     }
@@ -255,13 +338,14 @@ void hedge_session(struct client *client, struct session *session, struct kho_no
 {
     if (!hedge_possible(client, session))
         return;
-    bool silent = now.mono_ns - session->waiting_since_ns >= client->hedge_ns;
+    bool silent =
+        now.mono_ns - session->waiting_since_ns >= replica_session_silence_ns(client, session);
     if (!silent && now.mono_ns < session->hedge_wait_ns)
         return;
     for (size_t i = 0; i < KHO_COUNT_OF(hedge_kinds); i++)
-        hedge_list(client, &session->unhedged[hedge_kinds[i]], hedge_after(client, hedge_kinds[i]),
-                   silent, now);
-    hedge_list(client, &session->unhedged_large, silent ? 0 : HEDGE_LARGE_FACTOR * client->hedge_ns,
+        hedge_list(client, &session->unhedged[hedge_kinds[i]],
+                   hedge_after(client, session, hedge_kinds[i]), silent, now);
+    hedge_list(client, &session->unhedged_large, silent ? 0 : hedge_after_large(client, session),
                silent, now);
 }
 
@@ -269,11 +353,11 @@ uint64_t hedge_deadline(const struct client *client, const struct session *sessi
 {
     if (!hedge_possible(client, session))
         return CLIENT_NEVER;
-    uint64_t at = hedge_due_ns(&session->unhedged_large, HEDGE_LARGE_FACTOR * client->hedge_ns);
+    uint64_t at = hedge_due_ns(&session->unhedged_large, hedge_after_large(client, session));
     for (size_t i = 0; i < KHO_COUNT_OF(hedge_kinds); i++)
         at = kho_min(at, hedge_due_ns(&session->unhedged[hedge_kinds[i]],
-                                      hedge_after(client, hedge_kinds[i])));
-    uint64_t silent_at = session->waiting_since_ns + client->hedge_ns;
+                                      hedge_after(client, session, hedge_kinds[i])));
+    uint64_t silent_at = session->waiting_since_ns + replica_session_silence_ns(client, session);
     if (at != CLIENT_NEVER)
         at = kho_max(at, kho_min(session->hedge_wait_ns, silent_at));
     if (hedge_waiting_stuck(session) || !queue_empty(&session->unhedged_large))

@@ -15,6 +15,7 @@
  * restarts after the loss of a replica whose response it depends on. */
 #include "client/lib/kv/quorum/read.h"
 
+#include "client/lib/kv/replica/congestion.h"
 #include "client/lib/kv/replica/proof.h"
 #include "client/lib/kv/replica/replica_op.h"
 #include "client/lib/kv/state/proposer.h"
@@ -87,14 +88,17 @@ static uint32_t reader_place(const struct client *client, const struct replica_o
     return place < 2 ? (place + turn) % 2 : place;
 }
 
-/* Returns the replica's rank as a source; the lowest is preferred. Slow replicas come last, and
- * those in the client's zone come first. The odd tiers are left to reader_choose_source(). */
+/* Returns the replica's rank as a source; the lowest is preferred. Slow and overloaded replicas
+ * come last, and those in the client's zone come first. The odd tiers are left to
+ * reader_choose_source(). */
 static uint32_t reader_rank(const struct client *client, const struct replica_op *replica_op,
                             struct kho_now now)
 {
     const struct session *session = replica_op->session;
-    uint32_t tier =
-        (now.mono_ns < session->slow_until_ns ? 4 : 0) + (session->endpoint->other_zone ? 2 : 0);
+    bool avoided = now.mono_ns < session->slow_until_ns ||
+                   (congestion_possible(client, now) &&
+                    congestion_window_is_full(session, TRAFFIC_READS, now));
+    uint32_t tier = (avoided ? 4 : 0) + (session->endpoint->other_zone ? 2 : 0);
     return reader_place(client, replica_op) + tier * replica_op->key_op->replica_count;
 }
 
@@ -257,6 +261,24 @@ void reader_replace_source(struct client *client, struct replica_op *replica_op,
         replica_op_submit(client, replica_op, REPLICA_OP_PROBE, now);
     if (!reader_read_outstanding(client, replica_op->key_op, NULL, false, now))
         reader_hedge(client, replica_op->key_op, now);
+}
+
+void reader_repeat_shed(struct client *client, struct replica_op *replica_op, struct kho_now now)
+{
+    struct key_op *key_op = replica_op->key_op;
+    KHO_ASSERT(key_op_is_reading(key_op) && replica_op->stage == REPLICA_OP_IDLE);
+
+    /* The same replica is among the candidates, but ranks last until its pause has ended. */
+    if (replica_op->kind == REPLICA_OP_READ && !key_op->have_record &&
+        !reader_read_outstanding(client, key_op, NULL, true, now)) {
+        struct replica_op *source = reader_choose_source(client, key_op, NULL, true, now);
+        replica_op_submit(client, source != NULL ? source : replica_op, REPLICA_OP_READ, now);
+    }
+
+    if (!key_op->queried_all)
+        reader_probe_quorum(client, key_op, now);
+    else if (reader_unqueried(replica_op))
+        replica_op_submit(client, replica_op, REPLICA_OP_PROBE, now);
 }
 
 void reader_forget_record(struct key_op *key_op)

@@ -52,6 +52,9 @@ void reader_hedge(struct client *client, struct key_op *key_op, struct kho_now n
 /* Turns to another source, because this one cannot supply the record. It is still asked to vote. */
 void reader_replace_source(struct client *client, struct replica_op *replica_op,
                            struct kho_now now);
+/* Repeats a request that the replica has shed, at the replica that is now the best for it. Unlike a
+ * hedge, this asks no more replicas than a quorum needs. */
+void reader_repeat_shed(struct client *client, struct replica_op *replica_op, struct kho_now now);
 /* Drops the record, and repeats the outstanding READs to get the value or an attestation too. */
 void reader_read_again(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Selects the replicas that a call's reads ask first. It runs before the key ops start. */

@@ -86,8 +86,20 @@ static bool replica_op_submit_large(struct client *client, struct replica_op *re
     large->request.end = request_ignore_end;
 
     replica_op->large = large;
+    replica_op->session->windows[TRAFFIC_WRITES].sent++;
     request_send_on(client, &large->request, replica_op->session, now);
     return true;
+}
+
+void replica_op_release_large(struct client *client, struct replica_op *replica_op)
+{
+    struct congestion_window *window = &replica_op->session->windows[TRAFFIC_WRITES];
+    KHO_ASSERT(replica_op->large != NULL && window->sent > 0);
+    window->sent--;
+    request_drop(client, &replica_op->large->request);
+    client_release(client, replica_op->large);
+    replica_op->large = NULL;
+    replica_op->stage = REPLICA_OP_IDLE;
 }
 
 /* --- Submitting ------------------------------------------------------------------------------- */
@@ -95,9 +107,7 @@ static bool replica_op_submit_large(struct client *client, struct replica_op *re
 void replica_op_detach(struct client *client, struct replica_op *replica_op)
 {
     if (replica_op->large != NULL) {
-        request_drop(client, &replica_op->large->request);
-        client_release(client, replica_op->large);
-        replica_op->large = NULL;
+        replica_op_release_large(client, replica_op);
     } else if (replica_op->stage == REPLICA_OP_WAITING) {
         queue_remove(&replica_op->link);
         replica_op->session->waiting_count[replica_op->kind]--;

@@ -9,6 +9,8 @@ void replica_op_submit(struct client *client, struct replica_op *replica_op,
                        enum replica_op_kind kind, struct kho_now now);
 /* Withdraws the op's request. A response to it will be ignored. */
 void replica_op_detach(struct client *client, struct replica_op *replica_op);
+/* Frees the op's request for a large value, and withdraws it unless it has ended. */
+void replica_op_release_large(struct client *client, struct replica_op *replica_op);
 /* Notes that the request was packed into a send buffer. */
 void replica_op_mark_sent(struct replica_op *replica_op);
 /* Moves the op from its session's queue to the end of a frame. */
@@ -27,15 +29,22 @@ static inline uint8_t replica_op_frame_flags(const struct replica_op *replica_op
  * the error. */
 void replica_op_note_error(struct client *client, struct replica_op *replica_op, int status);
 
+/* Returns how long a session with requests in flight may be silent before it seems to have hung. */
+static inline uint64_t replica_session_silence_ns(const struct client *client,
+                                                  const struct session *session)
+{
+    return kho_max(client->hedge_ns, session->patience_ns);
+}
+
 /* Returns true if the session is healthy: it is up and available, its key ops are not paused, and
- * no request on it has gone without a response for client->hedge_ns. */
+ * it does not seem to have hung. */
 static inline bool replica_session_healthy(const struct client *client,
                                            const struct session *session, struct kho_now now)
 {
     return session->state == SESSION_UP && !session->incarnation_mismatch &&
            !session->unavailable && session->paused_until_ns == 0 &&
            (session->inflight_count == 0 ||
-            now.mono_ns - session->waiting_since_ns < client->hedge_ns);
+            now.mono_ns - session->waiting_since_ns < replica_session_silence_ns(client, session));
 }
 
 /* --- All replicas of a key op ----------------------------------------------------------------- */

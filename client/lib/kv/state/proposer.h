@@ -76,6 +76,7 @@ struct key_writer {
 struct proposer {
     uint8_t lineage[KHO_LINEAGE_SIZE]; /* the encoded origin and parent of the key op's record */
     uint64_t wake_ns;                  /* when key_op_on_timer() is due, or 0 */
+    uint64_t started_ns;               /* when the key op last left a queue or met a new map */
     uint32_t round_trip_ns;            /* the response time of the latest PREPARE or read */
     struct ballot ballot;
     struct chosen_search search;

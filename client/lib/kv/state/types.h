@@ -61,7 +61,7 @@ struct replica_op {
 /* The predicates below depend on the order of these states. */
 enum key_op_state {
     KEY_OP_UNRESOLVED, /* the collection has not been found in a map yet */
-    KEY_OP_QUEUED,     /* it waits for its key, the rewrite budget or the write window */
+    KEY_OP_QUEUED,     /* it waits for its key, the rewrite budget or a window */
     /* The key op is running. */
     KEY_OP_STARTING,           /* it decides whether an attempt begins with a ballot or a read */
     KEY_OP_AWAITING_CLOCKS,    /* it needs the replicas' time to draw a ballot */
@@ -71,7 +71,7 @@ enum key_op_state {
     KEY_OP_PROPOSING,          /* it has sent a record, and collects acknowledgements */
     KEY_OP_READING,            /* it looks for a chosen version */
     KEY_OP_READING_TO_REWRITE, /* it has found none for too long, and fetches the highest record */
-    KEY_OP_WITHDRAWN,          /* it has no replica ops while the map is being replaced */
+    KEY_OP_WITHDRAWN,          /* it has given up its replica ops, as for a new map */
     /* The key op has its result. */
     KEY_OP_RETAINED,          /* an applied write is still on its way to some replicas */
     KEY_OP_AWAITING_CATCH_UP, /* it will not reach them without a rewrite (catch_up.h) */
@@ -89,7 +89,7 @@ struct key_op {
     /* Hash table links (key_queue.c). They are used only while this key op is first for its key. */
     struct key_op *bucket_next, **bucket_link;
     struct key_hash hash;
-    struct queue link;    /* in some `waiters`, the write window or client->ready_key_ops */
+    struct queue link;    /* in the queue that it waits in while it is KEY_OP_QUEUED */
     struct queue waiters; /* the key ops for the same key that wait for this one to end */
     struct kv_call *call;
     uint32_t index;
@@ -119,6 +119,7 @@ struct key_op {
     bool queried_all : 1; /* read: every replica has been queried, or is about to be */
     bool standalone : 1;  /* write: the record is not sent in a write block */
     bool attested : 1;    /* the record is read and written with attestations (proof.h) */
+    bool held : 1;        /* it is queued in client->held (congestion.h) */
     int error; /* the status if the read or the ballot fails; 0 stands for KHO_EUNAVAILABLE */
     /* A hash of the set of replicas: the sum of their sessions' `id_hash`. Records with equal
      * hashes may share a write block. A collision is harmless, because a session that needs only
