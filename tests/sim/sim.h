@@ -48,6 +48,7 @@ struct sim_event {
     X(clock_back)                                                                                  \
     X(clock_slow)                                                                                  \
     X(clock_all)                                                                                   \
+    X(overload)                                                                                    \
     X(wipe)                                                                                        \
     X(swap)                                                                                        \
     X(clone)                                                                                       \

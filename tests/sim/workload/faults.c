@@ -8,6 +8,7 @@
 #include "tests/sim/workload/actions/authority.h"
 #include "tests/sim/workload/actions/faults_disk.h"
 #include "tests/sim/workload/actions/faults_node.h"
+#include "tests/sim/workload/actions/faults_overload.h"
 #include "tests/sim/workload/actions/faults_snapshot.h"
 #include "tests/sim/workload/actions/membership.h"
 #include "tests/sim/workload/buggy_client.h"
@@ -39,6 +40,7 @@ static const uint8_t interval_factor[SIM_FAULT_COUNT] = {
     [SIM_FAULT_clock_decade] = 20,
     [SIM_FAULT_clock_back] = 20,
     [SIM_FAULT_clock_all] = 40,
+    [SIM_FAULT_overload] = 40,
     [SIM_FAULT_wipe] = 1,
     [SIM_FAULT_swap] = 1,
     [SIM_FAULT_clone] = 1,
@@ -194,6 +196,9 @@ void faults_choose(struct workload *w)
         if (w->plan.rebalancing && fault_is_damaging(injector->fault))
             /* Disable damaging faults in a run with constant rebalancing. With them, a joining node
              * must be the weak node (membership_begin()), so most nodes could never be added. */
+            injector->enabled = false;
+        /* An overload makes most calls fail, so most runs have none. */
+        if (injector->fault == SIM_FAULT_overload && rng_below(&injector->rng, 3) != 0)
             injector->enabled = false;
         /* A snapshot is of no use once its node was reinitialised, so a run has one or the other.
          */
@@ -392,6 +397,9 @@ static void injector_run(struct injector *injector)
     case SIM_FAULT_crowd:
         inject_net_fault(injector);
         break;
+    case SIM_FAULT_overload:
+        inject_overload(injector);
+        break;
     case SIM_FAULT_client_crash:
         inject_client_crash(w, &injector->rng);
         break;
@@ -555,6 +563,7 @@ void faults_heal(struct workload *w)
     membership_update(w);
     vnet_heal(w->cluster->net);
     vnet_options(w->cluster->net)->short_delivery_ppm = 0;
+    overload_heal(w);
     authority_heal(w);
     datadirs_restore(w);
     for (uint32_t i = 0; i < w->cluster->options.nodes && !w->sim->failed; i++)

@@ -20,6 +20,8 @@ enum step {
     STEP_ERASE_PERSONS,
     STEP_AUDITOR,
     STEP_REVOKE_STOLEN,
+    STEP_UNTHROTTLE_WRITERS,
+    STEP_UNTHROTTLE_READERS,
     STEP_NONE
 };
 
@@ -100,6 +102,16 @@ static struct kho_security_change revocation_of(const struct crypto *crypto)
     return change;
 }
 
+/* Returns the change that sets the rate limit which `step` lifts. */
+static struct kho_security_change limit_of(enum step step, uint64_t operations)
+{
+    struct kho_security_change change = {.action = KHO_SECURITY_LIMIT,
+                                         .limit.operations = operations};
+    enum step grant = step == STEP_UNTHROTTLE_WRITERS ? STEP_WRITE_RECORDS : STEP_READ_RECORDS;
+    memcpy(change.limit.service, wanted_grants[grant].service, sizeof change.limit.service);
+    return change;
+}
+
 /* Returns the change of the first pending step. */
 static struct kho_security_change step_begin(struct grants *g)
 {
@@ -110,6 +122,9 @@ static struct kho_security_change step_begin(struct grants *g)
                                             .auditor = AUDITOR_NAME};
     case STEP_REVOKE_STOLEN:
         return revocation_of(g->stolen_admin);
+    case STEP_UNTHROTTLE_WRITERS:
+    case STEP_UNTHROTTLE_READERS:
+        return limit_of(g->step, UINT32_MAX);
     default:
         return (struct kho_security_change){.action = KHO_SECURITY_GRANT,
                                             .grant = wanted_grants[g->step]};
@@ -126,9 +141,23 @@ static struct kho_security_change revoke_some(struct grants *g, bool spy)
     return revocation_of(spy ? g->spy : w->cluster->clients[client].crypto);
 }
 
+/* Gives a service a rate limit that is so low that the nodes shed its requests. */
+static struct kho_security_change throttling_begin(struct grants *g)
+{
+    enum step step = rng_below(&g->rng, 3) != 0 ? STEP_UNTHROTTLE_WRITERS : STEP_UNTHROTTLE_READERS;
+    g->step = STEP_NONE;
+    g->disturbances_left--;
+    g->pending |= 1u << step;
+    g->disturbed |= 1u << step;
+    return limit_of(step, rng_between(&g->rng, 10, 60));
+}
+
 /* Half of the disturbances concern the spy. */
 static struct kho_security_change disturbance_begin(struct grants *g)
 {
+    if (g->w->injectors[SIM_FAULT_overload].enabled && rng_below(&g->rng, 3) != 0)
+        return throttling_begin(g);
+
     bool spy = rng_below(&g->rng, 2) == 0;
     enum step step =
         spy ? STEP_SPY : (enum step)rng_between(&g->rng, STEP_WRITE_RECORDS, STEP_READ_EVENTS);
@@ -273,7 +302,7 @@ void grants_create(struct workload *w)
     struct grants *g = w->grants = calloc(1, sizeof *g);
     KHO_ASSERT(g != NULL);
     g->w = w;
-    g->pending = (1u << STEP_NONE) - 1;
+    g->pending = (1u << STEP_UNTHROTTLE_WRITERS) - 1;
     if (!w->cluster->options.has_persons)
         g->pending &= ~(1u << STEP_SPY_PERSONS | 1u << STEP_ERASE_PERSONS);
     if (!w->plan.lists_auditor)
