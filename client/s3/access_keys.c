@@ -110,7 +110,13 @@ static int read_keys(FILE *file, const char *path, struct access_keys *keys,
     struct line_reader lines = {.in = file};
     int rc = 0;
     while (line_reader_next(&lines)) {
-        const char *problem = lines.has_nul ? LINE_HAS_NUL : parse_line(lines.text, keys);
+        /* As in a configuration file, a stray character only hides the rest of its line. */
+        if (lines.problem != NULL)
+            logger_write(LEVEL_WARNING, "%s, line %d: %s", path, lines.number, lines.problem);
+        if (lines.problem != NULL && lines.follows_cr)
+            continue;
+
+        const char *problem = parse_line(lines.text, keys);
         if (problem != NULL && rc == 0)
             rc = ops_fail(error, OPS_EUSAGE, "%s, line %d: %s", path, lines.number, problem);
     }

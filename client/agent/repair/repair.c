@@ -147,6 +147,9 @@ static bool configure(struct job *job, const struct args *args)
         !args_long_duration(args, "auto-replace", &replace_after_ms))
         return false;
 
+    /* This is an error even in a file, because the admin relies on a replacement. */
+    if (replace_after_ms == 0 && standbys != NULL)
+        return args_fail(args, "--standby requires --auto-replace TIME");
     if (standbys != NULL && !address_list_check(standbys, message, sizeof message))
         return args_fail(args, "%s: %s", args_source(args, "standby"), message);
 
@@ -852,8 +855,7 @@ const struct job_type repair_job = {
                            "or, if there is none, to the other nodes. Its timer restarts when the "
                            "job starts, and whenever the job cannot reach a majority of the nodes.",
                 .examples = "kho-agent repair --auto-replace 2h --standby 10.0.0.4:7700",
-                .options = options,
-                .rules = OPTION_RULES({"standby", OPTION_REQUIRES, "auto-replace"})},
+                .options = options},
     .roles = ROLES_ADMIN,
     .state_size = sizeof(struct repaird),
     .reloadable =

@@ -80,7 +80,8 @@ void connect_init(void)
 
 char *cluster_options_text(const struct args *args)
 {
-    static const char *const options[] = {"cluster", "dir",       "certs",
+    /* --dir comes first, because it is refused after --cluster. */
+    static const char *const options[] = {"dir",     "cluster",   "certs",
                                           "etcd",    "etcd-user", "etcd-password-file",
                                           "etcd-ca", "etcd-cert", "etcd-key"};
     char *text = ops_copy(NULL, 0);

@@ -83,8 +83,8 @@ static int add_lines(struct named_keys *list, const struct args *args, struct li
 {
     bool escaped = args_flag(args, "escaped"), is_table = format_is_csv(format_guess(path));
     while (line_reader_next(lines)) {
-        if (lines->has_nul)
-            return report_error(OPS_EUSAGE, "%s, line %d: " LINE_HAS_NUL, path, lines->number);
+        if (lines->problem != NULL)
+            return report_error(OPS_EUSAGE, "%s, line %d: %s", path, lines->number, lines->problem);
 
         const char *problem = line_problem(lines->text, escaped, is_table);
         if (problem != NULL)

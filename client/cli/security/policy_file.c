@@ -137,8 +137,8 @@ static char *line_cb(char *to, int size, void *arg)
     snprintf(to, (size_t)size, "%s\n", is_comment || *line == '[' ? "" : line);
 
     /* inih's buffer must also have room for "\r\n" and a zero byte. */
-    if (reader->lines.has_nul)
-        reader->status = ops_fail(reader->error, OPS_EUSAGE, LINE_HAS_NUL);
+    if (reader->lines.problem != NULL)
+        reader->status = ops_fail(reader->error, OPS_EUSAGE, "%s", reader->lines.problem);
     else if (!is_comment && len + 3 > (size_t)size)
         reader->status =
             ops_fail(reader->error, OPS_EUSAGE,

@@ -41,7 +41,7 @@ static void print_totals(const struct args *args, const struct export_counts *co
                        human_count(counts->other_keys, &count), plural(counts->other_keys));
     if (counts->other_layouts > 0)
         report_message("%s row%s of earlier imports had another layout, so an import of this file "
-                       "may refuse them; for an exact copy, use --format records",
+                       "may refuse or alter them; for an exact copy, use --format records",
                        human_count(counts->other_layouts, &count), plural(counts->other_layouts));
 }
 

@@ -18,7 +18,8 @@ neither file.
 
 Each line has the form _name_ = _value_, and is at the top of the file or in the
 section *[kho]*. Lines that start with # or ; are comments. A relative path
-starts at the file's directory. An unknown name is an error.
+starts at the file's directory. An unknown name is an error. If two lines give one
+name different values, the later one counts, with a warning.
 
 If the current directory has a local test cluster in _./kho-local_, *kho* uses
 that cluster instead of the one that the files name.

@@ -9,7 +9,7 @@
  *
  * By default, a row is reported and skipped if its quotes are malformed or it has more columns than
  * the first row. The file is refused if its delimiter, its header or its key column is unclear. */
-#include "client/ops/format/format.h"
+#include "client/ops/format/format_csv.h"
 
 #include <ctype.h>
 #include <errno.h>
@@ -22,6 +22,8 @@
 #include <kho/error.h>
 
 enum { SAMPLE_MAX = 64 << 10 };
+
+static const uint8_t MARK[] = {0xEF, 0xBB, 0xBF}; /* the byte order mark of UTF-8 */
 
 static const char COMMON_DELIMITERS[] = "\t;|,";
 /* These characters also occur in ordinary values. One of them is accepted as the delimiter only if
@@ -48,20 +50,40 @@ static enum csv_mode next_mode(const struct csv_dialect *dialect, enum csv_mode 
     return c == '"' && mode != CSV_PLAIN && !dialect->no_quotes ? CSV_QUOTED : CSV_PLAIN;
 }
 
+bool csv_begins_with_mark(const uint8_t *bytes, size_t len)
+{
+    return len >= sizeof MARK && memcmp(bytes, MARK, sizeof MARK) == 0;
+}
+
+bool csv_leaves_quote_open(const struct csv_dialect *dialect, const uint8_t *value, size_t len)
+{
+    enum csv_mode mode = CSV_FIELD;
+    for (size_t at = 0, row = 0; at < len; at++) {
+        if (at == row && csv_begins_with_mark(value + at, len - at)) {
+            row += sizeof MARK;
+            at = row - 1;
+        } else if (mode != CSV_QUOTED && format_is_line_end(value[at])) {
+            row = at + 1;
+            mode = CSV_FIELD;
+        } else {
+            mode = next_mode(dialect, mode, value[at]);
+        }
+    }
+    return mode == CSV_QUOTED;
+}
+
 static bool csv_scan(struct splitter *s)
 {
-    static const uint8_t mark[] = {0xEF, 0xBB, 0xBF};
     for (size_t at = s->scan; at < s->end; at++) {
         uint8_t c = s->bytes[at];
 
         /* Where files were concatenated, a byte order mark would become a part of the next key. */
-        if (c == mark[0] && at == s->begin && !s->overlong && !s->options.checks_export) {
-            bool is_whole = s->end - at >= sizeof mark;
-            if (!is_whole && !s->ended)
+        if (c == MARK[0] && at == s->begin && !s->overlong) {
+            if (s->end - at < sizeof MARK && !s->ended)
                 return false;
-            if (is_whole && memcmp(s->bytes + at, mark, sizeof mark) == 0) {
-                splitter_skip(s, at + sizeof mark);
-                at += sizeof mark - 1;
+            if (csv_begins_with_mark(s->bytes + at, s->end - at)) {
+                splitter_skip(s, at + sizeof MARK);
+                at += sizeof MARK - 1;
                 continue;
             }
         }
@@ -653,19 +675,34 @@ static size_t count_joined_lines(const struct splitter *s, const struct format_r
     if (format_find_line_end(row->value, end) == end)
         return 0;
 
+    enum csv_mode mode = CSV_FIELD;
     for (const uint8_t *at = row->value; at < end; lines++) {
         size_t found = 1;
-        for (; at < end && !format_is_line_end(*at); at++)
+        bool begins_field = false;
+        for (; at < end && !format_is_line_end(*at); at++) {
+            mode = next_mode(&s->csv, mode, *at);
             found += *at == s->csv.delimiter;
+            begins_field |= mode == CSV_FIELD;
+        }
         while (at < end && format_is_line_end(*at))
             at++;
 
-        /* A short row counts too, except in the first and the last line. Those have a part of the
-         * columns even in a valid row. */
-        bool is_inner = lines > 0 && at < end;
-        row_like += found >= columns || (is_inner && found > 1 && 2 * found >= columns);
+        /* The first and the last line have a part of the columns even in a valid row. Between them,
+         * a short row counts too, but not a line that leads from one wrapped field to the next. */
+        if (lines == 0 || at == end)
+            row_like += found >= columns;
+        else
+            row_like += !begins_field && (found >= columns || (found > 1 && 2 * found >= columns));
     }
     return 2 * row_like > lines ? lines : 0;
+}
+
+/* Counts the result of count_joined_lines() for the import's note. */
+static void note_joined_lines(struct splitter *s, const struct format_record *row, size_t joined)
+{
+    if (joined > 0 && s->joined_rows++ == 0)
+        s->first_joined_line = row->line;
+    s->joined_lines += joined;
 }
 
 /* Returns true if a row repeats the header, as it does where files were concatenated. In a file
@@ -692,11 +729,14 @@ static int read_header(struct splitter *s, const struct format_record *row)
                              "\"%.60s\"; give --no-header to store it, or --header to skip it",
                              s->key);
 
-    /* The rows that a stray quote has joined with the header would not be stored at all. */
-    if (!s->options.force_header && count_joined_lines(s, row, (size_t)columns) > 0)
+    /* The rows that a stray quote has joined with the header would not be stored at all. Two lines,
+     * or those of a single column, may as well be a wrapped title, so they only get a note. */
+    size_t joined = s->options.force_header ? 0 : count_joined_lines(s, row, (size_t)columns);
+    if (joined > 2 && columns > 1)
         return splitter_fail(s, row->line, -EINVAL,
                              "quotes join several rows into the header; give --no-quotes, or "
                              "--header if it really is one row");
+    note_joined_lines(s, row, joined);
 
     s->csv.columns = (size_t)columns;
     s->header = malloc(row->value_len);
@@ -760,9 +800,7 @@ static int csv_key(struct splitter *s, struct format_record *record)
         return splitter_fail(s, record->line, KHO_EMALFORMED,
                              "quotes join several complete rows into the one that begins here; "
                              "give --no-quotes, or --accept-ragged if it really is one row");
-    if (joined > 0 && s->joined_rows++ == 0)
-        s->first_joined_line = record->line;
-    s->joined_lines += joined;
+    note_joined_lines(s, record, joined);
     s->short_rows += (size_t)columns < s->csv.columns;
 
     int rc = 1;

@@ -18,6 +18,7 @@
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/lanes.h"
 #include "client/ops/cluster/topology.h"
+#include "client/ops/format/format_csv.h"
 #include "client/ops/format/format_json_text.h"
 
 enum { FILE_BUFFER = 256 << 10 /* holds a typical page of records */ };
@@ -99,6 +100,29 @@ static void append_json_line(struct export_lane *own, const uint8_t *at, const u
         append(own, at, (size_t)(line_end - at));
         for (at = line_end; at < end && json_text_is_space(*at);)
             at++;
+    }
+}
+
+/* Appends a row whose quotes are ordinary characters. Each field that has a quote or a line end is
+ * quoted, so that a CSV reader finds the same fields. */
+static void append_quoted_row(struct export_lane *own, const uint8_t *at, const uint8_t *end)
+{
+    while (at < end) {
+        const uint8_t *delimiter =
+            memchr(at, own->ex->layout.dialect.delimiter, (size_t)(end - at));
+        const uint8_t *field_end = delimiter != NULL ? delimiter : end;
+        bool quoted = memchr(at, '"', (size_t)(field_end - at)) != NULL ||
+                      format_find_line_end(at, field_end) != field_end;
+
+        append(own, "\"", quoted);
+        for (; at < field_end; at++) {
+            append(own, "\"", *at == '"');
+            append(own, at, 1);
+        }
+        append(own, "\"", quoted);
+
+        if (delimiter != NULL)
+            append(own, at++, 1);
     }
 }
 
@@ -199,14 +223,21 @@ static void export_record(struct export_lane *own, const struct kho_result *resu
     bool json_as_row =
         json && format_is_csv(ex->format) && (*record.value == '{' || *record.value == '[');
 
-    /* Only the layout of the last import is known, and it must not disqualify the earlier rows. */
-    bool of_other_layout = fit == FORMAT_INVALID && ex->layout.mixed && may_be_row(&record);
+    /* Only the layout of the last import is known, and it must not disqualify the earlier rows.
+     * Neither must a byte order mark, which the imports of earlier releases have stored. */
+    bool has_mark =
+        format_is_csv(ex->format) && csv_begins_with_mark(record.value, record.value_len);
+    bool of_other_layout =
+        fit == FORMAT_INVALID && (ex->layout.mixed || has_mark) && may_be_row(&record);
     if (json_as_row || (fit == FORMAT_INVALID && !enveloped && !of_other_layout)) {
         omit_record(own, result, json);
         return;
     }
-    own->counts.other_keys += fit == FORMAT_OTHER_KEY && !enveloped;
-    own->counts.other_layouts += of_other_layout;
+
+    bool key_loses_mark =
+        of_other_layout && has_mark && csv_begins_with_mark(record.key, record.key_len);
+    own->counts.other_keys += (fit == FORMAT_OTHER_KEY && !enveloped) || key_loses_mark;
+    own->counts.other_layouts += of_other_layout && !key_loses_mark;
 
     /* A lane cannot know which record will be the array's first, so each gets a comma. write_page()
      * replaces the first one. */
@@ -219,6 +250,9 @@ static void export_record(struct export_lane *own, const struct kho_result *resu
         append_envelope(own, &record);
     if (ex->format == &format_jsonl)
         append_json_line(own, record.value, record.value + record.value_len);
+    else if (of_other_layout &&
+             csv_leaves_quote_open(&ex->layout.dialect, record.value, record.value_len))
+        append_quoted_row(own, record.value, record.value + record.value_len);
     else
         append(own, record.value, record.value_len);
 

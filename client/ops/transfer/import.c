@@ -10,7 +10,8 @@
  * the same key in the current batch. If the earlier one may be in flight, the record waits until
  * all batches have completed. It may then replace what the import itself has stored, but any other
  * record only as the options allow. Unless duplicates are allowed, each replaced record is
- * reported, and the import continues.
+ * reported, and the import continues. A second run cannot tell an earlier row that the first run
+ * has stored from a record that was there before, so it does not replace that either, but says so.
  *
  * Failure: an invalid record is reported and skipped. An error that would affect
  * the next records too, such as an unavailable or full cluster, stops the reading. The batches in
@@ -58,6 +59,8 @@ struct import {
     bool waits_for_batches; /* `record` waits until no batch is in flight */
     uint64_t number;        /* number of the next record */
     uint64_t read_bytes;
+    /* The repeated keys whose different record --if-absent has kept, and the line of the first. */
+    uint64_t kept_repeats, first_kept_line;
     struct batch *current;
     struct batch *waiting;   /* batches that wait for space in the client's buffer */
     struct batch *unchecked; /* batches that wait for check_erasures() */
@@ -115,16 +118,20 @@ static void report_slot(struct import *im, const struct batch *batch, const stru
 
     /* Only the first error that stops the import gets advice and becomes its result. The others are
      * reported per record. */
-    ops_fail(&failure, differs ? OPS_EUSAGE : slot->status, "%s:%llu: %s: %s%s",
-             im->options->splitter.source, (unsigned long long)slot->line,
-             key_escape(batch->bytes + slot->key, slot->key_len, &key),
-             differs                  ? "the collection has a different record with this key"
-             : slot->status == -EBUSY ? "another client keeps writing this key"
-                                      : kho_strerror(slot->status),
-             !first_stop      ? ""
-             : differs        ? "; the import stops here; add --yes to replace such records"
-             : refuses_expiry ? "; or add --no-expiry to drop the file's expiry times"
-                              : "; the import stops here; run it again to continue");
+    ops_fail(
+        &failure, differs ? OPS_EUSAGE : slot->status, "%s:%llu: %s: %s%s",
+        im->options->splitter.source, (unsigned long long)slot->line,
+        key_escape(batch->bytes + slot->key, slot->key_len, &key),
+        differs                  ? "the collection has a different record with this key"
+        : slot->status == -EBUSY ? "another client keeps writing this key"
+                                 : kho_strerror(slot->status),
+        !first_stop ? ""
+        : differs && slot->repeats
+            ? "; an interrupted import may have stored an earlier row of the key; the import stops "
+              "here; add --yes to replace each different record with the last row of its key"
+        : differs        ? "; the import stops here; add --yes to replace such records"
+        : refuses_expiry ? "; or add --no-expiry to drop the file's expiry times"
+                         : "; the import stops here; run it again to continue");
 
     im->stopping |= first_stop;
     if (first_stop)
@@ -170,6 +177,8 @@ static void batch_finish(struct batch *batch)
             break;
         case SLOT_SKIPPED:
             im->counts.skipped++;
+            if (slot->repeats && slot->differs && im->kept_repeats++ == 0)
+                im->first_kept_line = slot->line;
             break;
         case SLOT_ERASED:
             im->counts.erased++;
@@ -529,7 +538,7 @@ static bool add_to_batch(struct import *im)
     bool erased = im->options->guard != NULL &&
                   guard_knows_erased(im->options->guard, im->record.key, im->record.key_len,
                                      (struct kho_version){0});
-    uint64_t own = 0;
+    uint64_t own = 0, repeated_before = im->counts.repeated;
 
     /* An erased record is never written, so its duplicates do not matter. It still joins a batch,
      * whose stat shows whether the collection has kept its value. */
@@ -561,6 +570,7 @@ static bool add_to_batch(struct import *im)
     im->current->has_erased |= erased;
     slot->may_replace = im->options->replace;
     slot->own = own;
+    slot->repeats = im->counts.repeated > repeated_before;
 
     im->throttled_records++;
     audit_pacer_count(&im->pacer, 1);
@@ -863,6 +873,15 @@ static void report_notes(const struct import *im)
                  source, (unsigned long long)s->first_joined_line,
                  human_count(s->joined_lines, &lines), human_count(s->joined_rows, &count),
                  plural(s->joined_rows));
+    if (im->kept_repeats > 0)
+        ops_warn(im->options->observer,
+                 "%s:%llu: note: --if-absent has skipped %s row%s of repeated keys, such as this "
+                 "one, whose "
+                 "stored records differ; if an interrupted import from a pipe has stored those "
+                 "records, they may be earlier rows; to store the last rows, import these keys "
+                 "again with --yes instead",
+                 source, (unsigned long long)im->first_kept_line,
+                 human_count(im->kept_repeats, &count), plural(im->kept_repeats));
     if (s->repeated_headers > 0)
         ops_warn(im->options->observer, "%s: note: skipped %s repeated header row%s", source,
                  human_count(s->repeated_headers, &count), plural(s->repeated_headers));

@@ -163,6 +163,7 @@ void batch_apply_read_results(struct batch *batch, const struct kho_result *resu
         /* An equal hash could be forged, so a record is skipped as equal only after a get. */
         if (status == 0 && batch->if_absent && !is_own) {
             slot->state = SLOT_SKIPPED;
+            slot->differs = !same_value(batch, slot, &results[i]);
         } else if (status == 0 && !batch->store_all && results[i].expires_s == slot->expires_s &&
                    same_value(batch, slot, &results[i])) {
             slot->state = batch->step == BATCH_GET ? SLOT_SKIPPED : SLOT_SAME_HASH;

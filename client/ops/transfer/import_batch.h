@@ -46,6 +46,8 @@ struct slot {
      * 0. That value may always be replaced, because the last record of a key counts. */
     uint64_t own;
     struct kho_version own_version; /* zero unless the latest look-up has found that value */
+    bool repeats;                   /* input that is read only once has had the key before */
+    bool differs;                   /* it was skipped, although the collection has another value */
     struct guard_key guarded;
     struct kho_version stored; /* the version of its put, in SLOT_STORED */
     bool erased;               /* it gets only a stat */

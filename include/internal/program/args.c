@@ -200,7 +200,9 @@ static bool check_rule(const struct args *args, const struct option_rule *rule)
     const char *similar;
     KHO_ASSERT(args_spec_find(args, rule->option, &similar) != NULL);
     KHO_ASSERT(args_spec_find(args, rule->other, &similar) != NULL);
-    if (!args_flag(args, rule->option))
+
+    /* If the option comes from a file, config_read() has warned instead. */
+    if (!args_given(args, rule->option))
         return true;
 
     const char *source = args_source(args, rule->option);

@@ -8,17 +8,20 @@
 
 #include <internal/base/base.h>
 #include <internal/program/lines.h>
+#include <internal/program/logger.h>
 
-/* How the files of the playbooks begin, in every release. */
-#define PLAYBOOK_HEADING "# Ansible overwrites this file."
+/* An option that the file has set, and the latest line that has done so. */
+struct seen_option {
+    const struct option_spec *spec;
+    int line;
+};
 
 struct reader {
     struct args *args;
     const struct config_format *format;
     const char *path;
     struct line_reader lines;
-    bool of_playbooks;                                /* the file begins with PLAYBOOK_HEADING */
-    const struct option_spec *seen[ARGS_OPTIONS_MAX]; /* the options that earlier lines have set */
+    struct seen_option seen[ARGS_OPTIONS_MAX];
     size_t seen_count;
     int prefix_len; /* length of the directory name that was prepended to the first argument */
     int error_line; /* the line of the first error, or 0 */
@@ -47,11 +50,58 @@ __attribute__((format(printf, 2, 3))) static int refuse(struct reader *reader, c
     return 0;
 }
 
+void config_warn(const struct args *args, const char *format, ...)
+{
+    char message[ARGS_ERROR_MAX];
+    va_list list;
+    va_start(list, format);
+    vsnprintf(message, sizeof message, format, list);
+    va_end(list);
+
+    if (logger_started())
+        logger_write(LEVEL_WARNING, "%s", message);
+    else
+        fprintf(stderr, "%s: warning: %s\n", args->program->name, message);
+}
+
+/* Warns about a line of the file. */
+__attribute__((format(printf, 3, 4))) static void warn_about(const struct reader *reader, int line,
+                                                             const char *format, ...)
+{
+    char cause[sizeof reader->cause], *warnings = reader->format->warnings;
+    va_list list;
+    va_start(list, format);
+    vsnprintf(cause, sizeof cause, format, list);
+    va_end(list);
+
+    if (warnings == NULL) {
+        config_warn(reader->args, "%s, line %d: %s", reader->path, line, cause);
+        return;
+    }
+    size_t len = strlen(warnings);
+    snprintf(warnings + len, ARGS_ERROR_MAX - len, "%s%s, line %d: %s", len > 0 ? ". " : "",
+             reader->path, line, cause);
+}
+
 /* Returns true if the text is blank, or only a comment. */
 static bool is_comment(const char *text)
 {
     text += strspn(text, " \t");
     return *text == '\0' || *text == '#' || *text == ';';
+}
+
+/* Advances to the next line that begins after an LF. Returns false if there is none. */
+static bool next_line(struct reader *reader)
+{
+    while (line_reader_next(&reader->lines)) {
+        if (!reader->lines.follows_cr)
+            return true;
+        if (!is_comment(reader->lines.text))
+            warn_about(reader, reader->lines.number,
+                       "the text after a carriage return is ignored; end each line with a line "
+                       "feed");
+    }
+    return false;
 }
 
 /* Reads a line and strips its indentation, which inih would treat as a continuation of the previous
@@ -60,19 +110,20 @@ static bool is_comment(const char *text)
 static char *read_line(char *to, int size, void *arg)
 {
     struct reader *reader = arg;
-    if (!line_reader_next(&reader->lines))
+    if (!next_line(reader))
         return NULL;
 
     const char *line = reader->lines.text + strspn(reader->lines.text, " \t");
-    if (reader->lines.number == 1)
-        reader->of_playbooks = strncmp(line, PLAYBOOK_HEADING, strlen(PLAYBOOK_HEADING)) == 0;
+    int number = reader->lines.number;
     if (reader->lines.has_nul)
-        refuse(reader, LINE_HAS_NUL);
+        warn_about(reader, number, "the text after a zero byte is ignored; save the file as UTF-8");
 
-    /* inih would ignore whatever follows the name of a section. */
+    /* inih would silently ignore whatever follows the name of a section. */
     const char *bracket = *line == '[' ? strchr(line, ']') : NULL;
     if (bracket != NULL && !is_comment(bracket + 1))
-        refuse(reader, "text follows the name of the section; move it to a line of its own");
+        warn_about(reader, number,
+                   "the text after the name of the section is ignored; move it to a line of its "
+                   "own");
 
     if (snprintf(to, (size_t)size, "%s\n", is_comment(line) ? "" : line) < size - 1)
         return to;
@@ -102,15 +153,23 @@ static int add_arguments(struct reader *reader, const char *value)
     return 1;
 }
 
-/* Notes that the file sets an option. Returns true if one of its earlier lines has done so. */
-static bool note_option(struct reader *reader, const struct option_spec *spec)
+/* Notes that the current line sets an option. Returns the previous line that has done so, or 0. */
+static int note_option(struct reader *reader, const struct option_spec *spec)
 {
-    for (size_t i = 0; i < reader->seen_count; i++)
-        if (reader->seen[i] == spec)
-            return true;
-    KHO_ASSERT(reader->seen_count < KHO_COUNT_OF(reader->seen));
-    reader->seen[reader->seen_count++] = spec;
-    return false;
+    size_t i = 0;
+    while (i < reader->seen_count && reader->seen[i].spec != spec)
+        i++;
+    KHO_ASSERT(i < KHO_COUNT_OF(reader->seen));
+    reader->seen_count += i == reader->seen_count;
+
+    int previous = reader->seen[i].line;
+    reader->seen[i] = (struct seen_option){spec, reader->lines.number};
+    return previous;
+}
+
+static bool same_text(const char *a, const char *b)
+{
+    return a != NULL && b != NULL ? strcmp(a, b) == 0 : a == b;
 }
 
 /* Makes a line's value the default of its option. Like an inih callback, it returns 0 on
@@ -134,12 +193,13 @@ static int set_option(struct reader *reader, const struct option_spec *spec, con
     snprintf(source, sizeof source, "%s, line %d: %s", reader->path, reader->lines.number,
              spec->name);
 
+    int earlier_line = note_option(reader, spec);
     const struct args_default *earlier =
-        note_option(reader, spec) ? args_default(reader->args, spec->name) : NULL;
-    if (earlier != NULL && !reader->of_playbooks &&
-        args_values_conflict(reader->args, spec, earlier->text, value))
-        return refuse(reader, "an earlier line gives '%s' another value; keep only one of them",
-                      spec->name);
+        earlier_line != 0 ? args_default(reader->args, spec->name) : NULL;
+    if (earlier != NULL && !args_is_table(spec) && !same_text(earlier->text, value))
+        warn_about(reader, reader->lines.number,
+                   "this value of '%s' overrides the one in line %d; keep only one of them",
+                   spec->name, earlier_line);
 
     /* The lines of a table are joined, because it may not fit on one line (config.h). */
     bool adds_up = earlier != NULL && args_is_table(spec);
@@ -185,6 +245,23 @@ static int setting_cb(void *arg, const char *section, const char *name, const ch
     return set_option(reader, spec, value);
 }
 
+/* Warns if an option that only the file has set breaks a rule of the command. */
+static void check_rules(const struct reader *reader, const struct seen_option *seen)
+{
+    const struct args *args = reader->args;
+    const char *name = seen->spec->name;
+    if (args_given(args, name) || !args_flag(args, name))
+        return;
+
+    for (const struct option_rule *rule = args->command->rules;
+         rule != NULL && rule->option != NULL; rule++) {
+        bool needs_other = rule->relation == OPTION_REQUIRES;
+        if (strcmp(rule->option, name) == 0 && args_flag(args, rule->other) != needs_other)
+            warn_about(reader, seen->line, "'%s' has no effect %s '%s'; remove the line", name,
+                       needs_other ? "without" : "with", rule->other);
+    }
+}
+
 bool config_read(struct args *args, const char *path, const struct config_format *format)
 {
     FILE *file = fopen(path, "re");
@@ -207,6 +284,9 @@ bool config_read(struct args *args, const char *path, const struct config_format
     if (!complete)
         return args_fail(args, "cannot read the configuration file %s: %s; %s", path,
                          strerror(cause), format->remedy);
+
+    for (size_t i = 0; i < reader.seen_count; i++)
+        check_rules(&reader, &reader.seen[i]);
 
     /* The file's arguments apply only if the command line has none. */
     for (char *rest = args->word_count == 0 ? args->file_words : NULL; rest != NULL;) {

@@ -9,12 +9,14 @@
 
 bool line_reader_next(struct line_reader *reader)
 {
-    if (reader->rest == reader->end) {
+    reader->follows_cr = reader->rest != reader->end;
+    if (!reader->follows_cr) {
         ssize_t len = getline(&reader->buffer, &reader->capacity, reader->in);
         if (len <= 0)
             return false;
         reader->rest = reader->buffer;
         reader->end = reader->buffer + len;
+        reader->has_lf |= reader->end[-1] == '\n';
     }
 
     char *line = reader->rest, *line_end = line;
@@ -28,7 +30,17 @@ bool line_reader_next(struct line_reader *reader)
         line += strlen(BYTE_ORDER_MARK);
     reader->text = line;
     reader->has_nul = line + strlen(line) != line_end;
-    reader->number++;
+
+    /* A CR that no text follows, as in CR CR LF, divides nothing. */
+    bool continues_line = reader->follows_cr && reader->has_lf;
+    reader->number += !continues_line;
+    reader->problem = NULL;
+    if (reader->has_nul)
+        reader->problem =
+            "this is not a line of text, because it has a zero byte; save the file as UTF-8";
+    else if (continues_line && *line != '\0')
+        reader->problem = "the line has a carriage return inside it; remove that character, or end "
+                          "all lines in the same way";
     return true;
 }
 

@@ -3,7 +3,10 @@
  * spreadsheet has saved them.
  *
  * A line ends with LF, CRLF or CR, and the last one needs no end. A UTF-8 byte order mark at the
- * start of a line is no part of it. It may begin any line, because files can be concatenated. */
+ * start of a line is no part of it. It may begin any line, because files can be concatenated.
+ *
+ * In a file that has LFs, a lone CR is more likely a stray character than the end of a line. The
+ * text after it is returned separately, under the same number and with a `problem`. */
 #ifndef KHO_INTERNAL_PROGRAM_LINES_H
 #define KHO_INTERNAL_PROGRAM_LINES_H
 
@@ -15,17 +18,16 @@ struct line_reader {
 
     /* The current line, without its end. The caller may modify it until the next call. */
     char *text;
-    int number;   /* counts from 1 */
-    bool has_nul; /* `text` is cut short by a zero byte, so the caller must refuse the line */
+    int number;          /* counts from 1 */
+    const char *problem; /* why `text` may not be the line that its author sees, or NULL */
+    bool has_nul;        /* `text` is cut short by a zero byte */
+    bool follows_cr;     /* a lone CR precedes `text` */
 
     /* Private. */
     char *buffer, *rest, *end;
     size_t capacity;
+    bool has_lf; /* the file has had an LF, up to `end` */
 };
-
-/* Describes a line with `has_nul`, for an error message. */
-#define LINE_HAS_NUL                                                                               \
-    "this is not a line of text, because it has a zero byte; save the file as UTF-8"
 
 /* Reads the next line. Returns false if there is none. Unless feof() is then true, the file could
  * not be read to its end, and errno has the cause. */

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import AGENT, BIN, KHO, NODE, ROOT, path, run
+from harness import AGENT, BIN, KHO, NODE, Node, path, run
 
 S3 = BIN + "/kho-s3"
 USAGE = 2
@@ -76,6 +76,13 @@ def test_redundant_options_keep_working(cluster):
     assert (grant["purpose"], grant["until_s"]) == ("own", 3786912000)
 
 
+def test_advice_repeats_the_options_in_an_order_that_is_accepted(cluster):
+    cluster.kho("collection", "create", "advised")
+    cluster.kho("put", "advised", "lan", "x")
+    options = "--dir", cluster.dir, "--cluster", cluster.seeds(), "--certs", cluster.admin
+    assert " ".join(options) in run(KHO, *options, "erase", "advised", "lan", "--receipt", "receipts").text
+
+
 def test_a_local_cluster_refuses_sizes_that_it_would_not_apply(cluster):
     for option in "--memory", "--segment-size":
         refused("was created with " + option, KHO, "--dir", cluster.dir, "local", "up", option, "99M")
@@ -98,30 +105,47 @@ def node_configuration(content):
 
 
 @pytest.mark.parametrize("content, phrase", [
-    (b"memory = 1G\nmemory = 2G\n", "line 2: an earlier line gives 'memory' another value"),
-    (b"insecure = no\ninsecure = yes\n", "line 2: an earlier line gives 'insecure' another value"),
-    (b"[node] memory = 1G\n", "line 1: text follows the name of the section"),
-    (b"# A comment.\rmemroy = 1G\r", "line 2: unknown option 'memroy'"),
-    (b"memory = 1G\0memory = 2G\n", "line 1: this is not a line of text")])
-def test_no_part_of_a_configuration_file_is_ignored(content, phrase):
+    (b"memory = 1\n\nmemory = 2G\n", "line 3: this value of 'memory' overrides the one in line 1"),
+    (b"insecure = no\ninsecure = yes\n", "line 2: this value of 'insecure' overrides the one in line 1"),
+    (b"[node] memory = 1\n", "line 1: the text after the name of the section is ignored"),
+    (b"# A comment.\rmemroy = 1G\n", "line 1: the text after a carriage return is ignored"),
+    (b"memory = 1G\0memory = 1\n", "line 1: the text after a zero byte is ignored")])
+def test_a_part_of_a_configuration_file_without_an_effect_is_a_warning(content, phrase):
     row = node_configuration(content)
-    assert row["result"] == "failure" and phrase in row["message"], row
+    assert row["result"] == "warning" and phrase in row["message"], row
 
 
-def test_redundant_lines_and_the_overrides_of_an_inventory_keep_working():
-    assert node_configuration(MARK + b"[node] ; mine\r\nmemory = 1G\r\nmemory = 1G")["result"] == "ok"
-    for name in "node", "job", "s3":
-        template = Path(ROOT, "node/dist/ansible/templates/kho-%s.conf.j2" % name)
-        heading = template.read_bytes().splitlines(keepends=True)[0]
-        assert node_configuration(heading + b"memory = 1\nmemory = 1G\n")["result"] == "ok"
+def test_redundant_lines_cause_no_warning():
+    assert node_configuration(MARK + b"[node] ; mine\r\nmemory = 1G\r\r\nmemory = 1G")["result"] == "ok"
 
 
-def test_a_job_chooses_its_cluster_like_a_command():
-    job = AGENT, "repair", "--config", "job.conf"
-    write("job.conf", b"cluster = 127.0.0.1:1\ndir = trial\n")
-    refused("line 2: dir and 'cluster' both choose the cluster", *job)
+def test_a_node_starts_with_the_later_of_two_lines_and_logs_both():
+    write("node.conf", b"log-format = text\nlog-format = json\n")
+    node = Node("twice", "--config", path("node.conf")).start()
+    first = json.loads(node.log().splitlines()[0])
+    assert first["level"] == "warning"
+    assert "line 2: this value of 'log-format' overrides the one in line 1" in first["message"]
+
+
+def test_a_command_uses_the_dir_of_a_file_that_also_names_a_cluster(cluster):
+    write("kho.conf", b"dir = missing\ndir = %s\ncluster = 127.0.0.1:1\n" % cluster.dir.encode())
+    result = run(KHO, "cluster", "map", environment={"KHO_CONFIG": path("kho.conf")})
+    assert "line 2: this value of 'dir' overrides the one in line 1" in result.text
+    assert "line 3: cluster is ignored, because the file also sets 'dir'" in result.text
+
+
+def test_a_job_only_warns_of_the_settings_without_an_effect():
+    """The invalid interval ends the job after it has accepted the other lines."""
+    write("job.conf", b"cluster = 127.0.0.1:1\ndir = trial\nhttps-cert = web.pem\ninterval = 5\n")
+    result = run(AGENT, "backup", "backup", "--config", "job.conf", expect=USAGE)
+    assert "warning job.conf, line 2: dir is ignored, because the file also sets 'cluster'" in result.text
+    assert "warning job.conf, line 3: 'https-cert' has no effect without 'listen'" in result.text
+    assert "line 4: interval: '5' has no unit" in result.text
+
+
+def test_the_dir_of_a_job_overrides_the_cluster_of_its_file():
     write("job.conf", b"cluster = 127.0.0.1:1\n")
-    refused("trial holds no local cluster", *job, "--dir", "trial")
+    refused("trial holds no local cluster", AGENT, "repair", "--config", "job.conf", "--dir", "trial")
 
 
 # --- Keys --------------------------------------------------------------------------------------------
@@ -130,7 +154,8 @@ def test_an_erasure_covers_every_key_of_a_list_from_a_spreadsheet(cluster):
     cluster.kho("import", "listed", "-", "--format", "jsonl", "--create",
                 stdin=b"".join(b'{"id":"00%d"}\n' % n for n in range(1, 8)) + b'{"id":"' + MARK + b'007"}\n')
     erase = "erase", "listed", "--receipt", "receipts", "--keys-from"
-    cluster.kho(*erase, write("keys.csv", MARK + b"001\r\n002\r\n\r\n" + MARK + b"003\r004\r005"))
+    cluster.kho(*erase, write("keys.csv", MARK + b"001\r\n002\r\n\r\n" + MARK + b"003\r\r\n"))
+    cluster.kho(*erase, write("keys.csv", b"004\r005"))
     assert keys(cluster, "listed") == ["%EF%BB%BF007", "006", "007"]
 
     cluster.kho(*erase, "-", "--escaped", stdin=b"%EF%BB%BF007\n")
@@ -140,6 +165,7 @@ def test_an_erasure_covers_every_key_of_a_list_from_a_spreadsheet(cluster):
 @pytest.mark.parametrize("line, phrase", [
     (b'"002"', "is enclosed in quotes"), (b"002 ", "begins or ends with a space"),
     (b"002\xc2\xa0", "begins or ends with a space"), (b"002;Lan", "seems to have several columns"),
+    (b"12\r34", "has a carriage return inside it"),
     (b"002\tLan", "has a tab"), (b"L\xea", "not UTF-8"), ("002".encode("utf-16-le"), "save the file as UTF-8")])
 def test_a_list_with_more_than_keys_is_refused(line, phrase):
     write("keys.csv", b"001\n" + line + b"\n")
@@ -236,10 +262,41 @@ def test_a_pipe_and_a_file_treat_repeated_keys_alike(cluster, source):
     assert outcome("stopped", expect=USAGE)[2] == "kept,old"
 
 
+def test_a_piped_import_that_ended_between_the_rows_of_a_key_says_how_to_continue(cluster):
+    command = "import", "resumed", "-", "--format", "csv", "--create", "--accept-duplicates"
+    cluster.kho(*command, stdin=b"id,v\nk,A\n")
+    whole = b"id,v\nk,A\nk,B\n"
+
+    stopped = cluster.kho(*command, stdin=whole, expect=USAGE).text
+    assert "may have stored an earlier row" in stopped and "add --yes" in stopped and "--if-absent" not in stopped
+    assert ":3: note: --if-absent has skipped 1 row" in cluster.kho(*command, "--if-absent", stdin=whole).text
+    assert values(cluster, "resumed") == {"k": "k,A"}
+
+    cluster.kho(*command, "--yes", stdin=whole)
+    assert values(cluster, "resumed") == {"k": "k,B"}
+    assert "note" not in cluster.kho(*command, "--if-absent", stdin=whole).text
+
+
+def test_an_export_counts_the_rows_whose_byte_order_mark_an_import_would_strip(cluster):
+    cluster.kho("import", "marked", "-", "--format", "csv", "--create", stdin=b"id,v\nk,x\n")
+    cluster.kho("put", "marked", "%EF%BB%BFl", "-", "--escaped", stdin=MARK + b"l,y")
+    cluster.kho("put", "marked", "m", "-", stdin=MARK + b"m,z")
+    counts = cluster.kho("export", "marked", "out.csv", "--json").json()
+    assert (counts["records"], counts["other_keys"], counts["other_layouts"]) == (3, 1, 1)
+
+
+def test_the_unclosed_quotes_of_an_earlier_import_swallow_no_exported_rows(cluster):
+    options = "-", "--format", "csv", "--create"
+    cluster.kho("import", "unclosed", *options, "--no-quotes", stdin=b'id,a,b\nk,"x,\nm,"z,1\n')
+    cluster.kho("import", "unclosed", *options, stdin=b"id,a,b\nn,x,y\n")
+    cluster.kho("import", "reimported", *options, stdin=cluster.kho("export", "unclosed", "-", "--format", "csv").out)
+    assert values(cluster, "reimported") == {"k": 'k,"""x",', "m": 'm,"""z",1', "n": "n,x,y"}
+
+
 @pytest.mark.parametrize("name, format, first, second, row", [
     ("narrower", "csv", (b"id,a,b\n1,x,y\n",), (b"id,a\n2,x\n",), b"1,x,y"),
-    ("quoting", "csv", (b'id,a\n1,"x\n', "--no-quotes"), (b"id,a\n2,x\n",), b'1,"x'),
-    ("detected", "tsv", (b'id\ta\n1\t"x\n3\ty\n',), (b"id\ta\n2\tx\n",), b'1\t"x'),
+    ("quoting", "csv", (b'id,a\n1,"x\n', "--no-quotes"), (b"id,a\n2,x\n",), b'1,"""x"'),
+    ("detected", "tsv", (b'id\ta\n1\t"x\n3\ty\n',), (b"id\ta\n2\tx\n",), b'1\t"""x"'),
     ("unquoted", "csv", (b'id,a\n1,"x\ny"\n',), (b"id,a\n2,x\n", "--no-quotes"), b'1,"x\ny"'),
     ("delimiter", "csv", (b'id;a\n1;"x\ny"\n',), (b"id,a\n2,x\n",), b'1;"x\ny"'),
     ("key", "csv", (b"id,a\n1,\n",), (b"id,a\n2,x\n", "--key", "a"), b"1,"),

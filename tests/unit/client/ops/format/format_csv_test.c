@@ -164,6 +164,7 @@ static void test_csv_joined_rows(void **state)
     const struct splitter_options ragged = {.source = "f", .csv.allow_ragged = true};
     const struct splitter_options headless = {.no_header = true, .csv.delimiter = ','};
     const struct splitter_options single = {.csv.delimiter = CSV_NO_DELIMITER};
+    const struct splitter_options commas = {.csv.delimiter = ','};
     (void)state;
 
     assert_int_equal(joined_lines("a,b,c\nk,\"x,1\nl\nm,y,1\nn,z\",1\n", plain), 4);
@@ -175,6 +176,14 @@ static void test_csv_joined_rows(void **state)
 
     assert_int_equal(joined_lines("a,b,c\nk,\"12 Le Loi\nHue\",1\n", plain), 0);
     assert_int_equal(joined_lines("a,b,c\nk,1,\"one\ntwo\nthree\"\n", plain), 0);
+
+    /* Wrapped titles make a valid header. If they could be two rows, they only get a note. */
+    expect(&format_csv, NULL, "\"a\nb\",\"c\nd\",\"e\nf\",\"g\nh\"\nk,x,y,z\n", "k@6=k,x,y,z|");
+    expect(&format_tsv, NULL, "a\tb\tc\td\n\"k\nl\"\t\"c\nd\"\t\"e\nf\"\t\"g\nh\"\n",
+           "k\nl@2=\"k\nl\"\t\"c\nd\"\t\"e\nf\"\t\"g\nh\"|");
+    expect(&format_csv, NULL, "\"Full\nname\"\nk\n", "k@3=k|");
+    expect(&format_csv, NULL, "id,\"Name\n(last, first)\"\nk,x\n", "k@3=k,x|");
+    assert_int_equal(joined_lines("id,\"Name\n(last, first)\"\nk,x\n", commas), 2);
 
     expect(&format_csv, NULL, "a,\"b\nk,x\nl,y\"\nm,z\n",
            "!f:1: quotes join several rows into the header; give --no-quotes, or --header if it "
