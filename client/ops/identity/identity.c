@@ -305,6 +305,144 @@ const struct sighting *timeline_displaced(const struct timeline *timeline, uint6
     return displaced ? last : NULL;
 }
 
+/* --- Stand-ins and newcomers ------------------------------------------------------------------ */
+
+/* Returns true if the collection in `one` was still in use after the sighting `earlier`. An entry
+ * of the trash is seen long after its use has ended. */
+static bool used_after(const struct sighting *one, const struct sighting *earlier)
+{
+    return seen_later(one, earlier) &&
+           (!is_trashed(one) || one->until_ms + SECOND_MS > earlier->from_ms);
+}
+
+/* Returns the first sighting of the data set's line under each of its names and ids. */
+static struct timeline names_of(const struct timeline *timeline, uint64_t dataset)
+{
+    struct timeline names = {.count = 0};
+    SIGHTING_FOREACH (one, timeline) {
+        if (!counts(one) || !lineage_same_line(one->dataset, dataset))
+            continue;
+
+        size_t at = 0;
+        while (at < names.count && (names.sightings[at].dataset != one->dataset ||
+                                    strcmp(names.sightings[at].name, one->name) != 0))
+            at++;
+        if (at == names.count)
+            timeline_add(&names, one);
+        else if (seen_later(&names.sightings[at], one))
+            names.sightings[at] = *one;
+    }
+    return names;
+}
+
+/* Notes the copies that have got a name of the data set. */
+static void stand_ins_note(const struct timeline *timeline, uint64_t dataset,
+                           struct datasets *found)
+{
+    struct timeline names = names_of(timeline, dataset);
+    SIGHTING_FOREACH (one, timeline) {
+        if (!counts(one) || lineage_is_root(one->dataset) ||
+            lineage_same_line(one->dataset, dataset))
+            continue;
+
+        SIGHTING_FOREACH (former, &names)
+            if (lineage_same_family(one->dataset, former->dataset) &&
+                strcmp(one->name, former->name) == 0 && used_after(one, former))
+                dataset_note(found, one->dataset);
+    }
+    timeline_fini(&names);
+}
+
+struct datasets timeline_stand_ins(const struct timeline *timeline, uint64_t dataset)
+{
+    /* The list begins with the data set and those that continue it, which are no stand-ins. */
+    struct datasets found = {.count = 0};
+    for (unsigned i = 0; dataset != 0 && i <= HEIRS_MAX; i++) {
+        dataset_note(&found, dataset);
+        dataset = successor_of(timeline, dataset);
+    }
+    const size_t own = found.count;
+
+    /* A stand-in can be moved aside or merged in its turn, so the list grows while it is read. */
+    for (size_t i = 0; i < found.count; i++) {
+        uint64_t successor = i >= own ? successor_of(timeline, found.ids[i]) : 0;
+        if (successor != 0)
+            dataset_note(&found, successor);
+        stand_ins_note(timeline, found.ids[i], &found);
+    }
+
+    found.count -= own;
+    if (found.count > 0)
+        memmove(found.ids, found.ids + own, found.count * sizeof *found.ids);
+    return found;
+}
+
+uint64_t timeline_meant(const struct timeline *timeline, uint64_t dataset, const char *name)
+{
+    const uint64_t heir = timeline_heir(timeline, dataset);
+    const struct sighting *last = timeline_last_of(timeline, heir);
+    const struct sighting *holder = timeline_last_named(timeline, name);
+    if (last != NULL && holder != NULL && strcmp(last->name, name) == 0 &&
+        lineage_same_line(holder->dataset, heir))
+        return heir;
+
+    /* Of several stand-ins, the one with the name counts, and otherwise the last. */
+    const struct datasets stand_ins = timeline_stand_ins(timeline, dataset);
+    uint64_t meant = heir;
+    for (size_t i = 0; i < stand_ins.count; i++) {
+        meant = stand_ins.ids[i];
+        if (holder != NULL && lineage_same_line(holder->dataset, meant))
+            break;
+    }
+    free(stand_ins.ids);
+    return timeline_heir(timeline, meant);
+}
+
+/* Returns the latest point of each collection that has any. */
+static struct timeline latest_points(const struct timeline *timeline)
+{
+    struct timeline points = {.count = 0};
+    SIGHTING_FOREACH (one, timeline) {
+        if (!one->saved)
+            continue;
+
+        size_t at = 0;
+        while (at < points.count &&
+               !identity_equal(points.sightings[at].collection, one->collection))
+            at++;
+        if (at == points.count)
+            timeline_add(&points, one);
+        else if (seen_later(one, &points.sightings[at]))
+            points.sightings[at] = *one;
+    }
+    return points;
+}
+
+const struct sighting *timeline_newcomer(const struct timeline *timeline,
+                                         const struct sighting *point)
+{
+    /* A collection without any point is passed over, because a restore could not use it. */
+    struct timeline points = latest_points(timeline);
+    const struct sighting *last = NULL;
+    bool is_newcomer = false;
+    SIGHTING_FOREACH (one, timeline) {
+        if (!counts(one) || !lineage_same_line(one->dataset, point->dataset) ||
+            !used_after(one, point))
+            continue;
+
+        SIGHTING_FOREACH (own, &points) {
+            if (!identity_equal(own->collection, one->collection) || later_of(last, one) != one)
+                continue;
+
+            last = one;
+            is_newcomer = !lineage_same_line(own->dataset, point->dataset) &&
+                          !identity_equal(own->collection, point->collection);
+        }
+    }
+    timeline_fini(&points);
+    return is_newcomer ? last : NULL;
+}
+
 /* --- Times ------------------------------------------------------------------------------------ */
 
 static bool has_role(const struct sighting *one, const struct sighting *point,
@@ -378,21 +516,20 @@ const struct sighting *timeline_rival(const struct timeline *timeline, const str
 
 /* --- Kinship ---------------------------------------------------------------------------------- */
 
-enum kinship timeline_kinship(const struct timeline *timeline, const struct sighting *named,
-                              const struct sighting *other)
+enum kinship identity_kinship(uint64_t dataset, const struct sighting *other)
 {
-    enum kinship kinship = KIN_NONE;
     if (other->kind == KHO_COLLECTION_LEDGER)
-        return other == named ? KIN_MEMBER : KIN_NONE;
+        return KIN_NONE;
+    if (lineage_same_line(other->dataset, dataset))
+        return KIN_MEMBER;
+    return lineage_is_copy(other->dataset, dataset) ? KIN_COPY : KIN_NONE;
+}
 
-    SIGHTING_FOREACH (one, timeline) {
-        if (!identity_equal(one->collection, named->collection))
-            continue;
-
-        if (lineage_same_line(other->dataset, one->dataset))
-            return KIN_MEMBER;
-        if (lineage_is_copy(other->dataset, one->dataset))
-            kinship = KIN_COPY;
-    }
-    return kinship;
+struct datasets timeline_datasets_of(const struct timeline *timeline, struct identity collection)
+{
+    struct datasets datasets = {.count = 0};
+    SIGHTING_FOREACH (one, timeline)
+        if (identity_equal(one->collection, collection))
+            dataset_note(&datasets, one->dataset);
+    return datasets;
 }

@@ -86,6 +86,20 @@ struct datasets {
 struct datasets timeline_successors(const struct timeline *timeline,
                                     const struct sighting *sighting);
 
+/* Returns the *stand-ins* of a data set, and the data sets that continue those. A stand-in is a
+ * copy that has got one of the data set's names, as when an admin moves a damaged collection aside
+ * and restores it. The services then go on with the same records in the stand-in, and erase there.
+ */
+struct datasets timeline_stand_ins(const struct timeline *timeline, uint64_t dataset);
+/* Returns the data set to which the records of `dataset` belong today if an admin asks for them by
+ * `name`. That is a stand-in, unless there is none or `name` is the present name of the heir. */
+uint64_t timeline_meant(const struct timeline *timeline, uint64_t dataset, const char *name);
+
+/* If a collection has taken over the data set of `point`, which is that data set's latest point,
+ * and has points only from before that, this returns a sighting of that collection. */
+const struct sighting *timeline_newcomer(const struct timeline *timeline,
+                                         const struct sighting *point);
+
 /* If the data set has been renamed, and `name` has since been given to another one, this returns
  * the latest sighting of the renamed data set. */
 const struct sighting *timeline_displaced(const struct timeline *timeline, uint64_t dataset,
@@ -103,9 +117,10 @@ enum kinship {
     KIN_MEMBER, /* the collection itself, a predecessor, a successor, or a hold of one of them */
     KIN_COPY    /* a copy of one of those, or a hold of such a copy */
 };
-/* Says what the collection in `other` is to the one in `named`, in any data set that the latter has
- * had. It considers collections of all kinds and states. */
-enum kinship timeline_kinship(const struct timeline *timeline, const struct sighting *named,
-                              const struct sighting *other);
+/* Says what the collection in `other` is to a data set. It considers collections of all kinds and
+ * states, but a ledger is nobody's kin. */
+enum kinship identity_kinship(uint64_t dataset, const struct sighting *other);
+/* Returns all data sets that a collection of any kind has had. */
+struct datasets timeline_datasets_of(const struct timeline *timeline, struct identity collection);
 
 #endif

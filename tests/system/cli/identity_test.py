@@ -69,6 +69,9 @@ def test_a_reused_name_keeps_the_records_and_erasures_of_two_collections_apart(n
     assert target.restore("--at", at) == {"cases": "copy", "cases-2026": "copy"}
     assert (values(target, "cases"), values(target, "cases-2026")) == (["new", "new"], ["old", "old"])
 
+    assert "is of another collection" in refusal(cluster, "cases", "--point", "2", "--take-over",
+                                                 "--distrust-erasures-after", "1")
+
     say("the new collection's points do not replace the last chain of the renamed one")
     assert "cases.000001.full" in prune(cluster)
 
@@ -82,6 +85,41 @@ def test_a_reused_name_keeps_the_records_and_erasures_of_two_collections_apart(n
     target.restore()
     assert (values(target, "cases"), values(target, "cases-2026")) == (["new", ""], ["", "old"])
     assert "cases.000001.full" not in prune(cluster)
+
+
+def test_a_collection_that_is_moved_aside_is_continued_by_its_restored_copy(new, ca):
+    ca.issue("service", "tax")
+    cluster = new()
+    fill(cluster, "cases", "good")
+    back_up(cluster)
+    at = moment()
+    back_up(cluster)
+    cluster.kho("collection", "rename", "cases", "cases-old")
+    cluster.restore("cases")
+
+    say("the copy can be restored again before its first backup")
+    assert cluster.restore("cases", "p1") == {"p1": "same"}
+    cluster.restore("cases", "--take-over")
+
+    say("its erasure spares the collection that was moved aside")
+    cluster.grant("tax", "cases", "read", "tax")
+    cluster.kho("erase", "cases", "p1", "--receipt", "receipts")
+    back_up(cluster)
+    target = new()
+    target.restore("--at", at)
+    assert (values(target, "cases"), values(target, "cases-old")) == (["", "good"], ["good", "good"])
+
+    say("the earlier points of the name get the erasures and the grants of the copy")
+    cluster.kho("collection", "drop", "cases-old", "--yes")
+    for name, words in ("x", ("--point", "1")), ("y", ("--at", at)):
+        cluster.restore("cases", *words, "--as", name)
+        assert values(cluster, name) == ["", "good"]
+    cluster.kho("erase", "cases", "p2", "--receipt", "receipts")
+    assert values(cluster, "x") == ["", ""]
+    target = new()
+    target.restore("cases", "--point", "1")
+    assert values(target, "cases") == ["", "good"]
+    assert target.kho("get", "cases", "p2", who="service/tax").out == b"good"
 
 
 def test_a_time_between_a_take_over_or_a_rename_and_the_next_point_is_refused(new):
@@ -126,6 +164,7 @@ def test_a_collection_that_has_taken_over_a_name_keeps_its_own_points_and_settin
     target = new()
     target.restore()
     assert values(target, "people") == ["own", "own"]
+    assert cluster.restore("people", "p1") == {"p1": "same"}
 
     say("a copy from before the take-over gets the erasures of the name")
     cluster.restore("next", "--as", "look")

@@ -117,30 +117,84 @@ static void witnesses_choose(struct search *search, uint32_t partitions)
     }
 }
 
-/* Returns the name through which the search for `name` covers a sighted collection, or NULL if it
- * does not. A copy, and a data set that has passed the name on to another, keep their own names, so
- * that their accesses are not attributed to the collection that has the name now. */
-static const char *covered_as(const struct timeline *timeline, const struct sighting *other,
-                              const char *name)
+/* Returns true if a collection had left the map before the part of the period that is archived. */
+static bool was_gone(const struct search *search, const struct known_collection *known)
 {
-    const char *covered = NULL;
+    return known->gone_ms != 0 &&
+           known->gone_ms < kho_max(search->period.from_ms, search->head.expired_ms);
+}
+
+/* The collections that have had a name. */
+struct holders {
+    const char *name;
+    struct holder {
+        const struct sighting *named;
+        const struct sighting *renamed; /* NULL unless it has passed the name on to another */
+        struct datasets datasets;
+    } * list;
+    size_t count;
+};
+
+static struct holders holders_find(const struct timeline *timeline, const char *name)
+{
+    struct holders holders = {.name = name};
     for (size_t i = 0; i < timeline->count; i++) {
         const struct sighting *named = &timeline->sightings[i];
-        enum kinship kinship =
-            strcmp(named->name, name) == 0 ? timeline_kinship(timeline, named, other) : KIN_NONE;
-        if (kinship == KIN_NONE)
+        if (strcmp(named->name, name) != 0)
             continue;
 
-        const struct sighting *own = NULL;
-        if (kinship == KIN_COPY)
-            own = timeline_last_of(timeline, other->dataset);
-        else if (named->kind == KHO_COLLECTION_ORDINARY)
-            own = timeline_displaced(timeline, named->dataset, name);
-        if (own == NULL)
-            return name;
-        covered = own->name;
+        struct holder holder = {.named = named,
+                                .datasets = timeline_datasets_of(timeline, named->collection)};
+        if (named->kind == KHO_COLLECTION_ORDINARY)
+            holder.renamed = timeline_displaced(timeline, named->dataset, name);
+        *ARRAY_PUSH(holders.list, holders.count) = holder;
     }
-    return covered;
+    return holders;
+}
+
+static void holders_fini(struct holders *holders)
+{
+    for (size_t i = 0; i < holders->count; i++)
+        free(holders->list[i].datasets.ids);
+    free(holders->list);
+}
+
+static enum kinship kinship_to(const struct holder *holder, const struct sighting *other)
+{
+    enum kinship closest = other == holder->named ? KIN_MEMBER : KIN_NONE;
+    for (size_t i = 0; closest != KIN_MEMBER && i < holder->datasets.count; i++) {
+        enum kinship kinship = identity_kinship(holder->datasets.ids[i], other);
+        closest = kinship != KIN_NONE ? kinship : closest;
+    }
+    return closest;
+}
+
+/* Returns the name through which the search for the holders' name covers the known collection at
+ * `index`, or NULL if it does not. A copy, and a data set that has passed the name on to another,
+ * keep their own names, so that their accesses are not attributed to the collection that has the
+ * name now. */
+static const char *covered_as(const struct search *search, const struct holders *holders,
+                              size_t index)
+{
+    const struct sighting *other = &search->timeline.sightings[index];
+    const char *covered = NULL;
+    bool is_copy = false;
+    for (size_t i = 0; i < holders->count; i++) {
+        const struct holder *one = &holders->list[i];
+        enum kinship kinship = kinship_to(one, other);
+        if (kinship == KIN_MEMBER && one->renamed == NULL)
+            return holders->name;
+        if (kinship == KIN_MEMBER)
+            covered = one->renamed->name;
+        is_copy |= kinship == KIN_COPY;
+    }
+
+    /* Each trial restore leaves a copy in the maps, which matters only while it exists. */
+    if (covered != NULL || !is_copy || was_gone(search, &search->maps.collections[index]))
+        return covered;
+
+    const struct sighting *own = timeline_last_of(&search->timeline, other->dataset);
+    return own != NULL ? own->name : holders->name;
 }
 
 /* Adds a name to search->names, and returns that copy of it. A map must have the name. */
@@ -171,8 +225,7 @@ static uint16_t separator_of(const struct maps *maps, const char *name)
 static void ungrouped_add(struct search *search, const struct known_collection *known,
                           const char *name)
 {
-    uint64_t from_ms = kho_max(search->period.from_ms, search->head.expired_ms);
-    if (known->gone_ms != 0 && known->gone_ms < from_ms)
+    if (was_gone(search, known))
         return;
 
     for (size_t i = 0; i < search->ungrouped_count; i++)
@@ -187,10 +240,10 @@ int search_add(struct search *search, const char *collection, struct crypto_byte
     const uint16_t separator = separator_of(&search->maps, collection);
     int status = KHO_ENOCOLLECTION;
     size_t first = search->target_count;
+    struct holders holders = holders_find(&search->timeline, collection);
     for (size_t i = 0; i < search->maps.collection_count; i++) {
         const struct known_collection *known = &search->maps.collections[i];
-        const char *name =
-            covered_as(&search->timeline, &search->timeline.sightings[i], collection);
+        const char *name = covered_as(search, &holders, i);
         if (name == NULL)
             continue;
 
@@ -229,6 +282,8 @@ int search_add(struct search *search, const char *collection, struct crypto_byte
         witnesses_choose(search, known->scheme.partitions);
         status = 0;
     }
+
+    holders_fini(&holders);
     return status;
 }
 

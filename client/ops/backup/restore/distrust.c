@@ -71,6 +71,19 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
                         item->trusted != NULL ? item->trusted->number : options->trusted_point,
                         options->collection);
 
+    /* The numbers of a name continue when it passes to an unrelated collection. The review would
+     * then count that one's erasures. */
+    const struct timeline *timeline = &inventory->timeline;
+    uint64_t trusted =
+        timeline_heir(timeline, inventory_point(inventory, item->trusted)->header.dataset);
+    uint64_t restored = timeline_heir(timeline, item->chain.point.dataset);
+    if (options->trusted_point != 0 && !lineage_same_line(trusted, restored) &&
+        !lineage_same_family(trusted, restored))
+        return ops_fail(error, OPS_EUSAGE,
+                        "point %u of %s is of another collection than point %u, which you restore; "
+                        "give --distrust-erasures-after a point of the same collection",
+                        options->trusted_point, options->collection, item->chain.point.number);
+
     for (size_t i = 0; i < target->collection_count; i++)
         if (target->collections[i].kind == KHO_COLLECTION_ORDINARY &&
             lineage_is_copy(item->settings.dataset, target->collections[i].dataset))

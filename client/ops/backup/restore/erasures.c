@@ -13,6 +13,7 @@
 #include <internal/base/lineage.h>
 
 #include "client/ops/backup/restore/distrust.h"
+#include "client/ops/backup/restore/selection.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
 #include "client/ops/erasure/forgery.h"
@@ -26,15 +27,30 @@ static void note_dataset(uint64_t **datasets, size_t *count, uint64_t dataset)
         *ARRAY_PUSH(*datasets, *count) = dataset;
 }
 
-/* Notes the data sets whose erasures concern the records of a point. */
-static void note_successors(const struct inventory *inventory, const struct catalog_entry *entry,
+/* Notes the present ids of the data sets in `more`, and frees that. */
+static void note_all(const struct inventory *inventory, struct datasets more, uint64_t **datasets,
+                     size_t *count)
+{
+    for (size_t i = 0; i < more.count; i++)
+        note_dataset(datasets, count, inventory_current(inventory, more.ids[i]));
+    free(more.ids);
+}
+
+/* Notes the data sets whose erasures concern the records of an item's point. */
+static void note_successors(const struct restore_plan *plan, const struct restore_item *item,
                             uint64_t **datasets, size_t *count)
 {
-    const struct sighting saved = inventory_sighting(inventory, entry);
-    const struct datasets successors = timeline_successors(&inventory->timeline, &saved);
-    for (size_t i = 0; i < successors.count; i++)
-        note_dataset(datasets, count, inventory_current(inventory, successors.ids[i]));
-    free(successors.ids);
+    const struct inventory *inventory = &plan->inventory;
+    const struct timeline *timeline = &inventory->timeline;
+    const struct sighting saved = inventory_sighting(inventory, item->chain.last);
+    note_all(inventory, timeline_successors(timeline, &saved), datasets, count);
+
+    /* The erasures in a stand-in spare only the collection that was moved aside, as they do in a
+     * running cluster. */
+    const char *name = plan->options->collection != NULL ? plan->options->collection : item->name;
+    if (!lineage_same_line(selection_dataset(inventory, &item->chain, name, item->name),
+                           timeline_heir(timeline, saved.dataset)))
+        note_all(inventory, timeline_stand_ins(timeline, saved.dataset), datasets, count);
 }
 
 /* Returns true if the item's ledger omits those that the target has for this data set. */
@@ -175,7 +191,7 @@ static int load_ledgers(struct restore_plan *plan, struct restore_item *item, st
     note_dataset(&datasets, &count, item->settings.dataset);
     if (item->chain.last != NULL) {
         note_dataset(&datasets, &count, named);
-        note_successors(inventory, item->chain.last, &datasets, &count);
+        note_successors(plan, item, &datasets, &count);
     }
 
     int rc = 0;

@@ -428,6 +428,13 @@ static int find_chain(struct restore_plan *plan, struct ops_error *error)
     return rc;
 }
 
+/* Returns the data set to which the records of the single collection belong today. */
+static uint64_t dataset_meant(const struct restore_plan *plan)
+{
+    return selection_dataset(&plan->inventory, &plan->items[0].chain, plan->options->collection,
+                             plan->options->name);
+}
+
 /* Fails if the records would go under the name that their collection has passed on to another. */
 static int check_displaced(const struct restore_plan *plan, struct ops_error *error)
 {
@@ -437,7 +444,7 @@ static int check_displaced(const struct restore_plan *plan, struct ops_error *er
         timeline_displaced(&plan->inventory.timeline, chain->point.dataset, options->name);
     uint64_t named = ledger_dataset_of(plan->remote.connection, options->name);
     if (strcmp(options->name, options->collection) != 0 || renamed == NULL || named == 0 ||
-        lineage_same_family(named, selection_dataset(&plan->inventory, chain)))
+        lineage_same_family(named, dataset_meant(plan)))
         return 0;
 
     ops_fail(error, OPS_EUSAGE,
@@ -476,8 +483,7 @@ static int check_name(const struct restore_plan *plan, struct ops_error *error)
      * every take-over. */
     if (strcmp(options->name, options->collection) != 0 && !options->keys_only &&
         (existing == NULL || options->take_over) &&
-        ledger_check_name(plan->remote.connection,
-                          selection_dataset(&plan->inventory, &plan->items[0].chain), options->name,
+        ledger_check_name(plan->remote.connection, dataset_meant(plan), options->name,
                           options->observer, error) < 0)
         return error->status;
 
@@ -537,7 +543,7 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
         return 0;
     }
 
-    uint64_t dataset = selection_dataset(inventory, &item->chain);
+    uint64_t dataset = dataset_meant(plan);
     const struct inventory_head *head = inventory_decider(inventory, dataset);
     const struct kho_collection_info *listed = head != NULL ? ruler_of(plan, head, dataset) : NULL;
 

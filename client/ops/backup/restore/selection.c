@@ -205,6 +205,50 @@ static int name_at(const struct inventory *inventory, const char *name, uint64_t
     return rc;
 }
 
+/* Returns true if the name has passed from the data set to a stand-in. */
+static bool has_stand_in(const struct inventory *inventory, uint64_t dataset, const char *name)
+{
+    const struct timeline *timeline = &inventory->timeline;
+    const struct sighting *holder = timeline_last_named(timeline, name);
+    const uint64_t meant = timeline_meant(timeline, dataset, name);
+    return holder != NULL && meant != timeline_heir(timeline, dataset) &&
+           lineage_same_line(meant, timeline_heir(timeline, holder->dataset));
+}
+
+/* Returns the last point of a collection that has taken over from the one in `last`, and has had no
+ * backup since. Without such a collection, it returns `last`. */
+static const struct catalog_entry *point_of_newcomer(const struct inventory *inventory,
+                                                     const struct catalog_entry *last)
+{
+    const struct sighting saved = inventory_sighting(inventory, last);
+    const struct sighting *newcomer = timeline_newcomer(&inventory->timeline, &saved);
+    return newcomer != NULL ? point_of(inventory, newcomer->collection, 0, true) : last;
+}
+
+/* Returns the latest point of the collection that has the name of `named`, which is the last point
+ * under that name. The collection may have got the name later, or have got it back. */
+static const struct catalog_entry *latest_of_name(const struct inventory *inventory,
+                                                  const struct catalog_entry *named)
+{
+    const char *name = named->collection;
+    const uint64_t dataset = header_of(inventory, named)->dataset;
+    const struct catalog_entry *last = NULL;
+    if (has_stand_in(inventory, dataset, name))
+        last = point_of_holder(inventory, name, 0);
+    else if (strcmp(timeline_last_of(&inventory->timeline, dataset)->name, name) == 0)
+        last = inventory_latest(inventory, dataset);
+    if (last == NULL)
+        return named;
+
+    const struct catalog_entry *own = point_of_newcomer(inventory, last);
+    if (own != last)
+        ops_warn(inventory->observer,
+                 "warning: %s has taken over the name %s, so its point %u is used; for the "
+                 "collection that it has replaced, restore '%s --point %u'",
+                 own->collection, name, own->number, last->collection, last->number);
+    return own;
+}
+
 int selection_of_name(const struct inventory *inventory, const char *name, uint32_t number,
                       uint64_t at_ms, struct point_chain *ret_chain, struct ops_error *error)
 {
@@ -221,14 +265,13 @@ int selection_of_name(const struct inventory *inventory, const char *name, uint3
 
     if (number == 0 && is_readable) {
         const struct sighting *renamed = timeline_displaced(timeline, point->dataset, name);
-        if (renamed != NULL)
+        if (renamed != NULL && !has_stand_in(inventory, point->dataset, name))
             return refuse_name(inventory, last, renamed, error);
 
-        /* A collection that has got its name back may have later points under another one. */
-        if (strcmp(timeline_last_of(timeline, point->dataset)->name, name) == 0)
-            last = inventory_latest(inventory, point->dataset);
+        last = latest_of_name(inventory, last);
     } else if (number == 0 && last == NULL) {
         last = point_of_holder(inventory, name, 0);
+        last = last != NULL ? point_of_newcomer(inventory, last) : NULL;
     }
 
     return last != NULL ? catalog_chain(&inventory->catalog, last, ret_chain, error)
@@ -259,12 +302,37 @@ static const struct catalog_entry *latest_of_listed(const struct inventory *inve
         !identity_equal(present->collection, identity))
         return last;
 
+    last = point_of_newcomer(inventory, last);
     if (own == NULL)
         ops_warn(inventory->observer,
                  "warning: %s has replaced another collection, and has no backup yet, so it gets "
                  "the records that its predecessor had at point %u of %s",
                  listed->name, last->number, last->collection);
     return own != NULL ? own : last;
+}
+
+/* Returns the last point before `at_ms`, or the latest one if that is 0, of the collection for
+ * which a listed one stands in. Returns NULL if it is no stand-in. */
+static const struct catalog_entry *point_of_original(const struct inventory *inventory,
+                                                     const struct kho_collection_info *listed,
+                                                     uint64_t at_ms)
+{
+    const struct catalog_entry *named =
+        named_before(inventory, listed->name, at_ms != 0 ? at_ms : UINT64_MAX);
+    if (named == NULL || lineage_is_root(listed->dataset))
+        return NULL;
+
+    uint64_t dataset = header_of(inventory, named)->dataset;
+    uint64_t meant = timeline_meant(&inventory->timeline, dataset, listed->name);
+    if (!lineage_same_line(meant, listed->dataset) ||
+        !has_stand_in(inventory, dataset, listed->name))
+        return NULL;
+
+    ops_warn(inventory->observer,
+             "warning: %s is a copy that has got its original's name, and has no point to restore, "
+             "so it gets the records that the original had under that name",
+             listed->name);
+    return named;
 }
 
 int selection_of_listed(const struct inventory *inventory, const struct inventory_head *head,
@@ -276,6 +344,9 @@ int selection_of_listed(const struct inventory *inventory, const struct inventor
         is_hold      ? catalog_find(&inventory->catalog, listed->name, 0)
         : at_ms != 0 ? inventory_latest_before(inventory, listed->dataset, at_ms)
                      : latest_of_listed(inventory, head, listed);
+    const bool stands_in = last == NULL && !is_hold;
+    if (stands_in)
+        last = point_of_original(inventory, listed, at_ms);
     if (last == NULL) {
         *ret_chain = (struct point_chain){.last = NULL};
         return 0;
@@ -283,14 +354,25 @@ int selection_of_listed(const struct inventory *inventory, const struct inventor
     if (is_hold || at_ms == 0)
         return catalog_chain(&inventory->catalog, last, ret_chain, error);
 
-    int rc = chain_at(inventory, last, at_ms, ret_chain, error);
+    int rc = stands_in ? name_at(inventory, listed->name, at_ms, ret_chain, error)
+                       : chain_at(inventory, last, at_ms, ret_chain, error);
     if (rc == OPS_EUSAGE)
         ops_detail(error, "first restore that point with '--as %s', and then repeat this command",
                    listed->name);
     return rc;
 }
 
-uint64_t selection_dataset(const struct inventory *inventory, const struct point_chain *chain)
+uint64_t selection_dataset(const struct inventory *inventory, const struct point_chain *chain,
+                           const char *name, const char *new_name)
 {
-    return inventory_current(inventory, timeline_heir(&inventory->timeline, chain->point.dataset));
+    const struct timeline *timeline = &inventory->timeline;
+    const uint64_t saved = chain->point.dataset, heir = timeline_heir(timeline, saved);
+
+    /* Records that go back into the collection which was moved aside belong to that one. */
+    const struct sighting *last = timeline_last_of(timeline, heir);
+    const struct inventory_head *head = inventory_decider(inventory, heir);
+    bool goes_back = last != NULL && strcmp(last->name, new_name) == 0 && head != NULL &&
+                     policy_current(&head->policy, inventory_current(inventory, heir)) != NULL;
+    return inventory_current(inventory,
+                             timeline_meant(timeline, saved, goes_back ? new_name : name));
 }

@@ -24,7 +24,9 @@ int selection_of_listed(const struct inventory *inventory, const struct inventor
                         const struct kho_collection_info *listed, uint64_t at_ms,
                         struct point_chain *ret_chain, struct ops_error *error);
 
-/* Returns the data set to which the records of a chain belong today. */
-uint64_t selection_dataset(const struct inventory *inventory, const struct point_chain *chain);
+/* Returns the data set to which the records of a chain belong today, if the admin asks for them by
+ * `name` and restores them as `new_name`. */
+uint64_t selection_dataset(const struct inventory *inventory, const struct point_chain *chain,
+                           const char *name, const char *new_name);
 
 #endif

@@ -110,6 +110,72 @@ static void a_take_over_merges_data_sets_but_a_copy_leaves_its_own(void **state)
     assert_successors(&people, copy);
 }
 
+/* Checks the stand-ins of FIRST. An expected id is 0 if there are fewer. */
+static void assert_stand_ins(uint64_t first, uint64_t second)
+{
+    struct datasets found = timeline_stand_ins(&timeline, FIRST);
+    assert_int_equal(found.count, (first != 0) + (second != 0));
+    for (size_t i = 0; i < found.count; i++)
+        assert_int_equal(found.ids[i], i == 0 ? first : second);
+    free(found.ids);
+}
+
+static void a_copy_that_gets_a_name_of_its_original_stands_in_for_it(void **state)
+{
+    (void)state;
+    const uint64_t copy = lineage_copy_id(FIRST, 2), next = lineage_copy_id(copy, 4);
+    saved(10, 1, "files", FIRST);
+    seen(15, 1, "cases", FIRST);
+    seen(20, 1, "cases-old", FIRST);
+    seen(20, 2, "look", copy);
+    assert_stand_ins(0, 0);
+
+    seen(30, 2, "cases", copy);
+    assert_stand_ins(copy, 0);
+    assert_int_equal(timeline_meant(&timeline, FIRST, "cases"), copy);
+    assert_int_equal(timeline_meant(&timeline, FIRST, "files"), copy);
+    assert_int_equal(timeline_meant(&timeline, FIRST, "cases-old"), FIRST);
+
+    /* The stand-in is moved aside in its turn, and its own one is seen only in the trash. */
+    seen(40, 2, "cases-older", copy);
+    trashed(50, 3, "cases", next);
+    assert_stand_ins(copy, next);
+    assert_int_equal(timeline_meant(&timeline, FIRST, "cases"), next);
+
+    /* The original gets its name back. */
+    seen(60, 1, "cases", FIRST);
+    assert_int_equal(timeline_meant(&timeline, FIRST, "cases"), FIRST);
+}
+
+static void a_copy_that_had_the_name_earlier_is_no_stand_in(void **state)
+{
+    (void)state;
+    saved(20, 1, "cases", FIRST);
+    struct sighting *copy = seen(30, 2, "cases", lineage_copy_id(FIRST, 2));
+    copy->state = KHO_COLLECTION_TRASHED;
+    copy->from_ms = copy->until_ms = 10000;
+    seen(40, 3, "cases", lineage_copy_id(SECOND, 2));
+    assert_stand_ins(0, 0);
+}
+
+static void a_take_over_counts_before_the_next_point(void **state)
+{
+    (void)state;
+    saved(10, 2, "cases-new", SECOND);
+    const struct sighting point = saved(11, 1, "cases", FIRST);
+    assert_null(timeline_newcomer(&timeline, &point));
+
+    trashed(20, 1, "cases", FIRST);
+    seen(20, 2, "cases", FIRST);
+    assert_int_equal(timeline_newcomer(&timeline, &point)->collection.id, 2);
+
+    /* A restored collection has no points yet, but the first collection does when it returns. */
+    seen(30, 3, "cases", FIRST);
+    assert_int_equal(timeline_newcomer(&timeline, &point)->collection.id, 2);
+    seen(40, 1, "cases", FIRST);
+    assert_null(timeline_newcomer(&timeline, &point));
+}
+
 static void the_trash_dates_a_take_over_to_a_second(void **state)
 {
     (void)state;
@@ -149,6 +215,9 @@ int main(void)
         cmocka_unit_test_teardown(a_rename_passes_nothing_on, reset),
         cmocka_unit_test_teardown(a_vanished_collection_passes_its_name_on_in_one_direction, reset),
         cmocka_unit_test_teardown(a_take_over_merges_data_sets_but_a_copy_leaves_its_own, reset),
+        cmocka_unit_test_teardown(a_copy_that_gets_a_name_of_its_original_stands_in_for_it, reset),
+        cmocka_unit_test_teardown(a_copy_that_had_the_name_earlier_is_no_stand_in, reset),
+        cmocka_unit_test_teardown(a_take_over_counts_before_the_next_point, reset),
         cmocka_unit_test_teardown(the_trash_dates_a_take_over_to_a_second, reset),
         cmocka_unit_test_teardown(only_a_later_point_rules_out_a_failover, reset),
     };

@@ -531,6 +531,24 @@ static void copies_and_renamed_collections_keep_their_own_names(void **state)
     }
 }
 
+static void a_copy_that_was_gone_before_the_period_is_not_searched(void **state)
+{
+    (void)state;
+    site.collections[0].dataset = 0x700000001;
+    site.collections[1].dataset = lineage_copy_id(site.collections[0].dataset, 2);
+    site_map(&site);
+    site.collections[1] = site.collections[2];
+    site.collections[2] = (struct map_collection){.name = "boats", .id = SITE_COLLECTIONS + 1};
+    site_map(&site);
+    find("people", "an/1", false);
+    assert_non_null(search_collection(&search, SITE_CARS));
+
+    period.from_ms = site.writer.now_ms + 1;
+    find("people", "an/1", false);
+    assert_null(search_collection(&search, SITE_CARS));
+    assert_int_equal(search.name_count, 1);
+}
+
 static void a_group_search_reports_where_the_group_does_not_exist(void **state)
 {
     (void)state;
@@ -940,6 +958,7 @@ int main(void)
         TEST(listings_count_if_they_covered_the_key),
         TEST(a_name_stands_for_every_collection_that_had_it),
         TEST(copies_and_renamed_collections_keep_their_own_names),
+        TEST(a_copy_that_was_gone_before_the_period_is_not_searched),
         TEST(a_group_search_reports_where_the_group_does_not_exist),
         TEST(the_period_selects_accesses_and_gaps),
         TEST(the_maps_show_when_auditing_was_off),
