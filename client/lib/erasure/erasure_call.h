@@ -176,8 +176,9 @@ bool erasure_holds_request(const struct client *client, const struct erasure_cal
 void erasure_holds_frame(const struct client *client, struct erasure_call *call,
                          struct erasure_shard *shard, const struct wire_header *header,
                          const uint8_t *body, size_t len);
-/* Returns 0, or KHO_EUNAVAILABLE if too few replicas have responded to rule out a held record. */
-int erasure_holds_end(const struct client *client, const struct erasure_call *call);
+/* Returns 0, or KHO_EUNAVAILABLE if too few replicas have responded to rule out a held record. If
+ * one of them has denied the search, it returns KHO_EDENIED, and sets the text of the refusal. */
+int erasure_holds_end(const struct client *client, struct erasure_call *call);
 
 /* --- erase_records.c -------------------------------------------------------------------------- */
 
