@@ -1,7 +1,8 @@
 /* layout.c: see layout.h. The record is copied as it is, under the id of the copy.
  *
  * Failure: a mirror needs no grant on the layouts. Without one, the copy has no header, and an
- * export in the target says so. */
+ * export in the target says so. An error therefore only causes a warning, and never stops the
+ * records. */
 #include "client/ops/mirror/layout.h"
 
 #include <internal/base/hash.h>
@@ -11,7 +12,9 @@
 #include "client/ops/copy/copy.h"
 #include "client/ops/transfer/csv_layout.h"
 
-enum { READ_INTERVAL_S = 10, DENIED_INTERVAL_S = 3600 };
+/* Each read is audited. A layout mostly appears soon after its collection and then stays, so the
+ * interval doubles with each read. */
+enum { INTERVAL_MIN_S = 10, INTERVAL_MAX_S = 3600 };
 
 /* Returns false if there is no layout that the mirror could read. A request would then only add a
  * denial to the audit log. */
@@ -64,28 +67,36 @@ static int store(struct track *track, const struct kho_result *layout)
 
     if (rc == 0)
         track->layout_digest = digest;
-    return session_fail(track->mirror, target, rc);
+    return rc;
 }
 
-int layout_copy(struct track *track)
+void layout_copy(struct track *track)
 {
     struct mirror *mirror = track->mirror;
-    if (track->records.from_id == 0 || copy_now_s() < track->layout_due_s ||
-        !may_read(&mirror->source))
-        return 0;
+    if (track->records.from_id == 0 || copy_now_s() < track->layout_due_s)
+        return;
+
+    track->layout_due_s = copy_now_s() + INTERVAL_MIN_S;
+    if (!may_read(&mirror->source))
+        return;
 
     char key[CSV_LAYOUT_KEY_SIZE];
     const struct kho_item item = csv_layout_item(track->records.from_id, key);
     struct kho_completion got;
-    int status = call(&mirror->source, KHO_OP_GET, &item, &got), rc = 0;
-    if (status == 0)
-        rc = store(track, got.records);
-    else if (status != KHO_ENOTFOUND && status != KHO_EDENIED)
-        rc = session_fail(mirror, &mirror->source, status);
+    struct side *side = &mirror->source;
+    int status = call(side, KHO_OP_GET, &item, &got);
+    if (status == 0) {
+        side = &mirror->target;
+        status = store(track, got.records);
+    }
     kho_completions_release(&got, 1);
 
-    if (rc == 0)
-        track->layout_due_s =
-            copy_now_s() + (status == KHO_EDENIED ? DENIED_INTERVAL_S : READ_INTERVAL_S);
-    return rc;
+    if (status != 0 && status != KHO_ENOTFOUND && status != KHO_EDENIED)
+        ops_warn(mirror->options->observer,
+                 "warning: the CSV header of %s was not copied; in the %s cluster: %s",
+                 track->records.to, side->role, remote_strerror(&side->remote, status));
+
+    track->layout_interval_s =
+        kho_min(kho_max(2 * track->layout_interval_s, INTERVAL_MIN_S), INTERVAL_MAX_S);
+    track->layout_due_s = copy_now_s() + (double)track->layout_interval_s;
 }

@@ -6,7 +6,7 @@
 #include "client/ops/mirror/session.h"
 
 /* Gives the track's complete copy the layout of its source, if that is due. It does nothing if the
- * mirror may not read the source's layouts. Returns 0 or an error of a cluster. */
-int layout_copy(struct track *track);
+ * mirror may not read the source's layouts, and only warns of an error. */
+void layout_copy(struct track *track);
 
 #endif

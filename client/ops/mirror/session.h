@@ -77,8 +77,9 @@ struct track {
     double ledger_read_s, erased_s;
     uint64_t denied_serial; /* mirror->maps_serial when the source last refused its ledger */
 
-    double layout_due_s;    /* when to read the source's CSV layout again (layout.h) */
-    uint64_t layout_digest; /* of the layout that the copy has got, or 0 */
+    double layout_due_s;        /* when to read the source's CSV layout again (layout.h) */
+    uint64_t layout_interval_s; /* between the last read and the next one, or 0 */
+    uint64_t layout_digest;     /* of the layout that the copy has got, or 0 */
 };
 
 struct mirror {

@@ -541,12 +541,14 @@ static int follow(struct track *track)
         track->staging_full = true;
         track->maps_serial = 0;
         track->layout_due_s = 0;
+        track->layout_interval_s = 0;
         return 0;
     }
 
     rc = erase(track, track->records.to);
-    int copied = rc > 0 ? layout_copy(track) : 0;
-    return copied != 0 ? copied : rc;
+    if (rc > 0)
+        layout_copy(track);
+    return rc;
 }
 
 /* Copies the ledgers of a collection that the source has dropped, and repeats the erasures in the
