@@ -145,6 +145,22 @@ static void test_listings_beyond_a_limit(void **state)
 
 /* --- Recovery and hedging --------------------------------------------------------------------- */
 
+/* A loss leaves a window room for one request. Each prompt success then adds half of one, and the
+ * limit ends after five seconds in which it has held nothing back. */
+static void test_window_reopens(void **state)
+{
+    (void)state;
+    struct congestion_window window = {0};
+    congestion_window_note_loss(&window, 1, 10 * SIM_S);
+    assert_true(congestion_window_full(&window, 1, 10 * SIM_S));
+
+    for (int i = 0; i < 20; i++)
+        congestion_window_note_success(&window, 1, SIM_MS, SIM_S, 11 * SIM_S);
+    assert_false(congestion_window_full(&window, 10, 11 * SIM_S));
+    assert_true(congestion_window_full(&window, 11, 11 * SIM_S));
+    assert_false(congestion_window_full(&window, 1000, 15 * SIM_S));
+}
+
 /* At 60 % load, all disks stall for 3 s, and later a node freezes for 5 s. */
 static void test_recovery_from_stalls(void **state)
 {
@@ -415,6 +431,7 @@ int main(void)
         cmocka_unit_test(test_puts_beyond_the_cpus),
         cmocka_unit_test(test_surge_beyond_the_cpus),
         cmocka_unit_test(test_listings_beyond_a_limit),
+        cmocka_unit_test(test_window_reopens),
         cmocka_unit_test(test_recovery_from_stalls),
         cmocka_unit_test(test_slow_link),
         cmocka_unit_test(test_burst_within_its_deadline),
