@@ -38,6 +38,9 @@
 #define BACKLOG_NS (SECOND_NS / 5)
 /* This exceeds the longest pause between a client's attempts to connect, which is 2 s. */
 #define RECONNECT_NS (3 * SECOND_NS)
+/* After this time, a backlog is no longer due to the node's start. One thread needs a quarter of it
+ * for 2,000 clients on 16 shards. The playbooks wait longer (tasks/ok-to-stop.yml). */
+#define STARTUP_NS (300 * SECOND_NS)
 
 enum {
     WORKERS_MAX = 16,
@@ -104,6 +107,7 @@ struct worker {
 struct tls_handshaker {
     struct mailboxes *mailboxes;
     _Atomic uint64_t reconnected_ns; /* until this time, clients may be about to connect again */
+    _Atomic uint64_t startup_end_ns; /* 0 until the node accepts clients */
 
     pthread_mutex_t log_lock; /* protects `logs` */
     struct listen_log logs[KHO_COUNT_OF(logged_causes) + 1];
@@ -166,7 +170,7 @@ static void waiting_remove(struct worker *worker, struct pending *pending)
     /* This order leaves no moment at which tls_handshake_is_behind() would miss the backlog. */
     uint64_t now_ns = clock_ns();
     if (now_ns >= worker->backlog_ns)
-        tls_handshake_expect_clients(worker->handshaker, now_ns);
+        worker->handshaker->reconnected_ns = now_ns + RECONNECT_NS;
     worker->backlog_ns = UINT64_MAX;
 }
 
@@ -521,7 +525,7 @@ void tls_handshake_submit(struct tls_handshaker *handshaker, int fd, const struc
 
     if (dropped == NULL)
         return;
-    tls_handshake_expect_clients(handshaker, now_ns);
+    handshaker->reconnected_ns = now_ns + RECONNECT_NS;
     mailbox_count_failed_handshake(handshaker->mailboxes);
     listen_log_refusal(&handshaker->overflow_log, now_ns, &dropped->peer,
                        "too many TLS handshakes are waiting, and this address has the most");
@@ -531,10 +535,14 @@ void tls_handshake_submit(struct tls_handshaker *handshaker, int fd, const struc
 void tls_handshake_expect_clients(struct tls_handshaker *handshaker, uint64_t now_ns)
 {
     handshaker->reconnected_ns = now_ns + RECONNECT_NS;
+    handshaker->startup_end_ns = now_ns + STARTUP_NS;
 }
 
 bool tls_handshake_is_behind(const struct tls_handshaker *handshaker, uint64_t now_ns)
 {
+    if (now_ns >= handshaker->startup_end_ns)
+        return false;
+
     for (uint32_t i = 0; i < handshaker->worker_count; i++)
         if (now_ns >= handshaker->workers[i].backlog_ns)
             return true;

@@ -24,7 +24,9 @@ void tls_handshake_expect_clients(struct tls_handshaker *handshaker, uint64_t no
 /* Returns true if some clients may still lack their connections. That is the case while sockets
  * keep waiting for their handshakes. It remains so for a few seconds after that, after a socket was
  * dropped for lack of room, and after tls_handshake_expect_clients(), because a client pauses
- * between its attempts. It takes no lock, and any thread may call it. */
+ * between its attempts. It is only true in the five minutes after that call, because a later
+ * backlog comes from new clients, for which waiting would never end. It takes no lock, and any
+ * thread may call it. */
 bool tls_handshake_is_behind(const struct tls_handshaker *handshaker, uint64_t now_ns);
 
 #endif

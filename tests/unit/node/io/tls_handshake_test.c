@@ -171,20 +171,23 @@ static void test_behind_after_start(void **state)
     node_stop();
 }
 
-/* A node is behind for as long as a socket waits, and for 3 s after that. All threads count the
- * handshakes that fail. */
+/* In its first five minutes, a node is behind for as long as a socket waits, and for 3 s after
+ * that. All threads count the handshakes that fail. */
 static void test_behind_with_backlog(void **state)
 {
     enum { THREADS = 2, SILENT = THREADS * STARTED_PER_SOURCE + 1 };
     int silent[SILENT];
     (void)state;
     node_start(SHARDS, 2 * THREADS);
+    uint64_t started_ns = clock_ns();
+    tls_handshake_expect_clients(handshaker, started_ns);
     for (int i = 0; i < SILENT; i++)
         silent[i] = node_connect();
 
     usleep(250000);
     uint64_t waiting_ns = clock_ns();
-    assert_true(tls_handshake_is_behind(handshaker, waiting_ns + 3600 * SECOND_NS));
+    assert_true(tls_handshake_is_behind(handshaker, started_ns + 300 * SECOND_NS - 1));
+    assert_false(tls_handshake_is_behind(handshaker, started_ns + 300 * SECOND_NS));
 
     for (int i = 0; i < SILENT; i++)
         close(silent[i]);
