@@ -20,6 +20,7 @@ enum {
     QUERY_DEADLINE_MS = 2000,
     WAITING_QUERY_MS = 250,   /* the interval between queries while the job waits */
     WRITING_QUERY_MS = 10000, /* the longest one while it writes, because others fill the log too */
+    STALL_MS = 15000,         /* a working collector asks each shard at least every 3 s */
     WARNING_INTERVAL_MS = 300000
 };
 
@@ -28,6 +29,7 @@ struct backlog {
     struct waited_status waited;
     uint64_t percent; /* of the fullest log */
     struct kho_map_node node;
+    uint64_t bytes;       /* on that node */
     uint64_t limit_bytes; /* of the smallest log; UINT64_MAX if no node has responded */
 };
 
@@ -40,7 +42,16 @@ void audit_pacer_init(struct audit_pacer *pacer, enum audit_pace pace)
 {
     *pacer = (struct audit_pacer){.pace = pace,
                                   .allowed = pace == AUDIT_PACE_NONE ? UINT64_MAX : 2 * STEP_MIN,
-                                  .step = 2 * STEP_MIN};
+                                  .step = 2 * STEP_MIN,
+                                  .backlog_bytes = UINT64_MAX};
+}
+
+void audit_pacer_set_pace(struct audit_pacer *pacer, enum audit_pace pace)
+{
+    /* A pacer without a pace makes no queries, so it has to start again. */
+    if ((pace == AUDIT_PACE_NONE) != (pacer->pace == AUDIT_PACE_NONE))
+        audit_pacer_init(pacer, pace);
+    pacer->pace = pace;
 }
 
 void audit_pacer_count(struct audit_pacer *pacer, uint64_t records)
@@ -77,6 +88,7 @@ static void status_cb(struct kho *client, int status, const struct kho_node_stat
         if (percent > backlog->percent) {
             backlog->percent = percent;
             backlog->node = entry;
+            backlog->bytes = node_stat(&nodes[i], STAT_audit_backlog_bytes);
         }
     }
     waited_status_cb(client, status, &backlog->waited);
@@ -93,10 +105,32 @@ static bool query_is_due(const struct audit_pacer *pacer)
     uint64_t records = pacer->written - pacer->queried_records;
     if (pacer->allowed == UINT64_MAX)
         return false;
-    if (pacer->allowed == 0)
+
+    /* A backlog lacks the entries of the last 100 ms. Near the limit, several steps must not fit
+     * into that time. */
+    if (pacer->allowed == 0 || pacer->stalled)
         return clock_ms() - pacer->queried_ms >= WAITING_QUERY_MS;
     return records >= pacer->step / 2 ||
            (records >= STEP_MIN && clock_ms() - pacer->queried_ms >= WRITING_QUERY_MS);
+}
+
+/* Notes whether a collector frees the fullest log. */
+static void watch_backlog(struct audit_pacer *pacer, const struct backlog *backlog,
+                          const struct ops_observer *observer)
+{
+    if (backlog->percent < pacer->pace || backlog->bytes < pacer->backlog_bytes) {
+        pacer->fell_ms = clock_ms();
+        pacer->stalled = false;
+    } else if (!pacer->stalled && clock_ms() - pacer->fell_ms >= STALL_MS &&
+               backlog->percent < AUDIT_PACE_URGENT) {
+        pacer->stalled = true;
+        pacer->warning_due_ms = 0;
+        ops_warn(observer,
+                 "no collector frees the audit log of node %s, so the work continues until that "
+                 "log is %d %% full; start the collector, or check it with 'kho status'",
+                 backlog->node.name, AUDIT_PACE_URGENT);
+    }
+    pacer->backlog_bytes = backlog->bytes;
 }
 
 static void warn_of_wait(struct audit_pacer *pacer, const struct backlog *backlog,
@@ -105,10 +139,11 @@ static void warn_of_wait(struct audit_pacer *pacer, const struct backlog *backlo
     if (clock_ms() < pacer->warning_due_ms)
         return;
     pacer->warning_due_ms = clock_ms() + WARNING_INTERVAL_MS;
-    ops_warn(observer,
-             "waiting for the audit collector, whose backlog takes %u %% of the audit log of node "
-             "%s; if the work does not continue, check the collector with 'kho status'",
-             (unsigned)backlog->percent, backlog->node.name);
+    ops_warn(
+        observer,
+        "waiting for the audit collector, whose backlog takes %u %% of the audit log of node "
+        "%s; if the work does not continue, start the collector, or raise the nodes' audit-max",
+        (unsigned)backlog->percent, backlog->node.name);
 }
 
 bool audit_pacer_poll(struct audit_pacer *pacer, struct connection *connection,
@@ -129,12 +164,16 @@ bool audit_pacer_poll(struct audit_pacer *pacer, struct connection *connection,
     pacer->queried_records = pacer->written;
     pacer->queried_ms = clock_ms();
 
+    /* The usual minimum would carry a tiny log from the urgent pace to the first refusals. */
+    uint64_t step_min = backlog.percent < AUDIT_PACE_BULK ? STEP_MIN : 2;
     if (backlog.limit_bytes != UINT64_MAX)
-        pacer->step = kho_max(backlog.limit_bytes / LOG_BYTES_PER_STEP_RECORD, STEP_MIN);
+        pacer->step = kho_max(backlog.limit_bytes / LOG_BYTES_PER_STEP_RECORD, step_min);
 
+    watch_backlog(pacer, &backlog, observer);
+    enum audit_pace pace = pacer->stalled ? AUDIT_PACE_URGENT : pacer->pace;
     if (rc == KHO_EDENIED) {
         pacer->allowed = UINT64_MAX;
-    } else if (backlog.percent < pacer->pace) {
+    } else if (backlog.percent < pace) {
         pacer->allowed = pacer->queried_records + pacer->step;
     } else {
         pacer->allowed = 0;

@@ -5,6 +5,10 @@
  * therefore allows a job a number of records at a time, and asks the nodes for their backlog before
  * it allows more. The first few thousand records need no query, so a small job never waits.
  *
+ * Waiting helps only while a collector frees the logs. None may run yet after a disaster, and one
+ * that doubts its directory acknowledges nothing until a log is 60 % full. If the backlog has not
+ * fallen for 15 s, the job therefore continues at AUDIT_PACE_URGENT, until the backlog falls again.
+ *
  * A job does not wait if no auditor is listed, or for a node that does not respond. Nor does it
  * with a service's certificate, which may not query the nodes. A node refuses such a service before
  * the others, because it has used the most of the log. */
@@ -30,12 +34,16 @@ struct audit_pacer {
     _Atomic uint64_t written, allowed; /* in records since the start */
     uint64_t step;                     /* the records that the latest query has allowed */
     uint64_t queried_records, queried_ms;
+    uint64_t backlog_bytes, fell_ms; /* the latest backlog, and when it last fell or was small */
+    bool stalled;                    /* the backlog has not fallen for too long */
     uint64_t warning_due_ms;
 };
 
 /* Returns the pace of a bulk job that writes to a collection. NULL counts as audited. */
 enum audit_pace audit_pace_of(const struct kho_collection_info *collection);
 void audit_pacer_init(struct audit_pacer *pacer, enum audit_pace pace);
+/* Changes the pace from the next query on. Only the thread that polls may call it. */
+void audit_pacer_set_pace(struct audit_pacer *pacer, enum audit_pace pace);
 
 /* Any thread may call these two. A writer counts the records that it sends, and starts no further
  * batch unless the pacer allows it. */
@@ -43,8 +51,9 @@ void audit_pacer_count(struct audit_pacer *pacer, uint64_t records);
 bool audit_pacer_allows(const struct audit_pacer *pacer);
 
 /* Queries the nodes if that is due, and returns audit_pacer_allows(). It warns if the job must
- * wait. The thread of `connection` calls it often, also while the job waits, but not from a
- * callback of its loop. A query runs that loop, for at most two seconds. */
+ * wait, and if it stops waiting for a backlog that does not fall. The thread of `connection` calls
+ * it often, also while the job waits, but not from a callback of its loop. A query runs that loop,
+ * for at most two seconds. */
 bool audit_pacer_poll(struct audit_pacer *pacer, struct connection *connection,
                       const struct ops_observer *observer);
 

@@ -127,17 +127,17 @@ static void publish_page(struct copy_lane *own)
 /* Returns 1 if a page was copied, 0 if none has arrived or may be written yet, or an error. */
 static int copy_page(struct copy_lane *own)
 {
-    if (!audit_pacer_allows(&own->job->pacer)) {
-        uv_sleep(AUDIT_PACER_POLL_MS);
-        return 0;
-    }
-
-    /* A page whose write has failed is still here, and is written again. */
+    /* A page is still here if it had to wait, or if its write has failed. */
     int rc =
         own->page.completion.feed_cursor != NULL ? 1 : pages_next(&own->pages, POLL_MS, &own->page);
     bool in_source = follower_remote(&own->pages.follower) == &own->source.remote;
     own->used = in_source ? &own->source : &own->target;
     rc = check_names(own, rc);
+
+    if (rc > 0 && own->page.completion.count > 0 && !audit_pacer_allows(&own->job->pacer)) {
+        uv_sleep(AUDIT_PACER_POLL_MS);
+        return 0;
+    }
 
     if (rc <= 0 || (own->page.completion.count > 0 && (rc = write_page(own)) != 0))
         return rc;

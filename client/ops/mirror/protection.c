@@ -240,7 +240,7 @@ int protection_match_holds(struct track *track)
         if (state->hold_id != copy->id)
             state->hold_cursor = (struct kho_feed_cursor){{0}};
         state->hold_id = copy->id;
-        stream_open(mirror, &track->hold, hold, copy, &state->hold_cursor);
+        stream_open(track, &track->hold, hold, copy, &state->hold_cursor);
         return 0;
     }
 

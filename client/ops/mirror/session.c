@@ -290,14 +290,27 @@ void stream_close(struct stream *stream)
     stream->from_id = 0;
 }
 
-void stream_open(struct mirror *mirror, struct stream *stream,
-                 const struct kho_collection_info *from, const struct kho_collection_info *to,
-                 const struct kho_feed_cursor *cursor)
+/* A mirror with a complete copy falls behind its source while it waits for the audit collector, so
+ * it waits as late as it can. That includes its holds, although their copies are still filling. */
+static enum audit_pace stream_pace(const struct track *track, const struct stream *stream,
+                                   const struct kho_collection_info *to)
 {
-    uint32_t to_id = to != NULL ? to->id : 0;
+    bool complete = stream == &track->hold ? track->claim.state.copy_id != 0
+                                           : to != NULL && to->state != KHO_COLLECTION_FILLING;
+    enum audit_pace pace = audit_pace_of(to);
+    return pace == AUDIT_PACE_BULK && complete ? AUDIT_PACE_URGENT : pace;
+}
 
-    /* The copy's name is updated even in an open stream, because a rename in the target does not
-     * affect the feed. */
+void stream_open(struct track *track, struct stream *stream, const struct kho_collection_info *from,
+                 const struct kho_collection_info *to, const struct kho_feed_cursor *cursor)
+{
+    struct mirror *mirror = track->mirror;
+    uint32_t to_id = to != NULL ? to->id : 0;
+    enum audit_pace pace = stream_pace(track, stream, to);
+
+    /* The copy's name and the pace are updated even in an open stream, because neither a rename in
+     * the target nor the completion of the copy affects the feed. */
+    audit_pacer_set_pace(&stream->pacer, pace);
     snprintf(stream->to, sizeof stream->to, "%s", to != NULL ? to->name : "");
     if (stream->from_id == from->id && stream->to_id == to_id &&
         strcmp(stream->from, from->name) == 0)
@@ -308,11 +321,6 @@ void stream_open(struct mirror *mirror, struct stream *stream,
     stream->from_id = from->id;
     stream->to_id = to_id;
     stream->pages_read = 0;
-
-    /* A complete copy falls behind its source while it waits, so it waits as late as it can. */
-    enum audit_pace pace = audit_pace_of(to);
-    if (pace == AUDIT_PACE_BULK && to != NULL && to->state != KHO_COLLECTION_FILLING)
-        pace = AUDIT_PACE_URGENT;
     audit_pacer_init(&stream->pacer, pace);
 
     /* `from->name` points into a policy that the next refresh frees. */
@@ -351,13 +359,7 @@ int stream_read(struct track *track, struct stream *stream,
         if (rc != 0)
             return rc;
 
-        if (!audit_pacer_poll(&stream->pacer, mirror->target.remote.connection,
-                              mirror->options->observer)) {
-            uv_sleep(AUDIT_PACER_POLL_MS);
-            return 0;
-        }
-
-        /* A page whose write has failed temporarily is still here, and is written again. */
+        /* A page is still here if it had to wait, or if its write has failed temporarily. */
         rc = page->completion.feed_cursor != NULL ? 1 : pages_next(&stream->pages, POLL_MS, page);
 
         /* The follower can also read from the copy, so its error may come from the target. */
@@ -370,6 +372,11 @@ int stream_read(struct track *track, struct stream *stream,
             /* A rename can be the cause, and then the cursor is still valid. */
             int changed = stream_check(mirror, stream);
             rc = changed != 0 ? changed : rc;
+        } else if (rc > 0 && page->completion.count > 0 &&
+                   !audit_pacer_poll(&stream->pacer, mirror->target.remote.connection,
+                                     mirror->options->observer)) {
+            uv_sleep(AUDIT_PACER_POLL_MS);
+            return 0;
         } else if (rc > 0) {
             rc = handle(track, page);
             if (copy_is_transient(rc))

@@ -139,9 +139,8 @@ void session_report(const struct track *track, bool wait);
 int session_heartbeat(struct mirror *mirror);
 
 /* Opens the stream at `cursor`, unless it is open for the same collections. `to` may be NULL. */
-void stream_open(struct mirror *mirror, struct stream *stream,
-                 const struct kho_collection_info *from, const struct kho_collection_info *to,
-                 const struct kho_feed_cursor *cursor);
+void stream_open(struct track *track, struct stream *stream, const struct kho_collection_info *from,
+                 const struct kho_collection_info *to, const struct kho_feed_cursor *cursor);
 /* A closed stream is allowed. */
 void stream_close(struct stream *stream);
 /* Passes the next pages to `handle`, for about a second. Returns 1 at the end of a round, 0 before

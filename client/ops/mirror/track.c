@@ -404,7 +404,7 @@ static int match_copy(struct track *track, const struct view *view)
 
     if (filling && track->staging_full)
         return publish(track, view);
-    stream_open(track->mirror, &track->records, view->source, to, &state->cursor);
+    stream_open(track, &track->records, view->source, to, &state->cursor);
     return 0;
 }
 

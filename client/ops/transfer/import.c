@@ -739,12 +739,13 @@ static void advance(struct import *im)
     ops_progress(im->options->observer, &progress);
 
     while (!im->stopping && !im->polling && !im->finished && has_room_for_batch(im)) {
+        /* Reading comes first, so that an import at the end of its input waits for nothing. */
+        if (!im->have_record && !read_next_record(im))
+            break;
         if (!audit_pacer_allows(&im->pacer) || !rate_allows_record(im)) {
             uv_timer_start(&im->throttle, throttle_cb, THROTTLE_MS, 0);
             break;
         }
-        if (!im->have_record && !read_next_record(im))
-            break;
 
         /* A duplicate waits until all batches have ended, so that the earlier record cannot
          * overtake it. */

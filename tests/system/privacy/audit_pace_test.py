@@ -3,15 +3,17 @@
 import os
 import select
 import signal
+import subprocess
 from pathlib import Path
 
 import pytest
 
 from clusters import issue
-from harness import BIN, KHO, Program, path, run
+from harness import BIN, KHO, Program, path, run, wait_for
 
 RECORDS = 40000  # Their entries exceed the whole log.
 WAITING = b"waiting for the audit collector"
+CONTINUING = b"no collector frees the audit log"
 
 
 class Site:
@@ -95,6 +97,94 @@ def test_a_service_imports_although_it_may_not_query_the_backlog(site):
     result = run(KHO, "import", "records", "-", "--format", "jsonl", "--key", "id", "--json", "--cluster", site.cluster.cluster,
                  environment=site.cluster.as_service(), stdin=lines.encode())
     assert (result.json()["stored"], result.err) == (10000, b"")
+
+
+def stats(cluster):
+    node, = cluster.status().values()
+    return node["stats"]
+
+
+def new_cluster(clusters, name, audit_max):
+    """Returns a cluster whose auditor has no collector, as after a disaster."""
+    cluster = clusters.loopback(name, options=("--audit-max", audit_max))
+    cluster.kho("auditor", "add", "main")
+    return cluster
+
+
+def test_jobs_without_a_working_collector_go_on_as_far_as_is_safe(site, clusters):
+    """The jobs run side by side, because each first waits for 15 s."""
+    roomy, tight, doubted = (new_cluster(clusters, *node) for node in (("b", "4M"), ("c", "2M"), ("d", "2M")))
+    for cluster in (tight, doubted):
+        cluster.kho("put", "records", "k", "v")
+
+    # A collector that finds another directory acknowledges nothing below 60 %.
+    def collect(cluster, directory):
+        return Program(KHO, "audit", "collect", path(directory), "--certs", site.auditor, "--cluster", cluster.cluster)
+
+    collect(doubted, "mounted").wait()
+    collector = Program(os.path.join(BIN, "kho-agent"), "audit", path("unmounted"), "--certs", site.auditor,
+                        "--cluster", doubted.cluster)
+    fitting, large, withheld = (
+        Program(KHO, "restore", site.backup, "people", "--as", "again", "--lanes", "1", *site.key, "--cluster", cluster.cluster)
+        for cluster in (roomy, tight, doubted))
+
+    assert CONTINUING in fitting.wait().err
+    assert CONTINUING in withheld.wait().err
+    assert "may now free its blocks" in collector.stop().text
+
+    # A restore that does not fit leaves room for the services, and ends once the collector runs.
+    wait_for("the second pause", lambda: stats(tight)["audit_percent"] >= 70)
+    with pytest.raises(subprocess.TimeoutExpired):
+        large.process.wait(1)
+    assert stats(tight)["audit_full"] == 0, str(stats(tight))
+    while large.running():
+        collect(tight, "late").wait()
+    large.wait()
+
+    for cluster in (roomy, tight, doubted):
+        assert len(cluster.kho("ls", "again").out.splitlines()) == RECORDS
+        assert stats(cluster)["audit_refusals"] == 0
+
+
+def fill_a_fifth(site):
+    """Raises the backlog above the level at which a bulk job waits, with jobs that are too small to wait."""
+    site.collect()
+    while stats(site.cluster)["audit_percent"] <= 20:
+        lines = "".join('{"id":"%s"}\n' % os.urandom(8).hex() for _ in range(4000)).encode()
+        run(KHO, "import", "records", "-", "--format", "jsonl", "--key", "id", "--cluster", site.cluster.cluster,
+            stdin=lines)
+
+
+def test_an_import_does_not_wait_after_its_last_record(site):
+    """The pacer's first query follows record 4,096. A job that waited for it would continue only with a warning."""
+    fill_a_fifth(site)
+
+    job = site.start("import", "piped", "-", "--format", "jsonl", "--key", "id", "--create")
+    job.process.stdin.write("".join('{"id":"%d"}\n' % number for number in range(4096)).encode())
+    job.process.stdin.flush()
+    await_waiting(job)
+
+    assert CONTINUING not in job.wait().err
+    assert site.count("piped") == 4096
+
+
+def test_a_complete_mirror_copies_a_hold_despite_a_backlog(site):
+    def sync():
+        return Program(KHO, "mirror", "sync", "cases", "--cluster", site.source, "--to", site.cluster.cluster,
+                       "--to-certs", os.environ["KHO_CERTS"])
+
+    lines = "".join('{"id":"%d"}\n' % number for number in range(12000)).encode()
+    run(KHO, "import", "cases", "-", "--format", "jsonl", "--key", "id", "--create", "--cluster", site.source, stdin=lines)
+    site.collect()
+    job = sync()
+    while job.running():
+        site.collect()
+    job.wait()
+
+    hold = run(KHO, "hold", "add", "lawsuit", "cases", "--json", "--cluster", site.source).json()["copy"]
+    fill_a_fifth(site)
+    assert WAITING not in sync().wait().err
+    assert site.count(hold) == 12000
 
 
 @pytest.mark.unsanitized

@@ -36,6 +36,7 @@ struct load {
     struct ledger replaced; /* suppresses the objects that a later point replaces or deletes */
     struct lanes lanes;
     struct audit_pacer pacer; /* the supervisor polls it */
+    _Atomic uint64_t unread;  /* the chain's records that no lane has taken yet */
 
     /* Only the supervisor uses these. */
     double checkpoint_s; /* when the next checkpoint is due */
@@ -99,6 +100,7 @@ static int slot_take(struct loader *loader, struct slot *slot, struct ops_error 
     int rc = load->ended ? 0 : read_block(load, &slot->block, error);
     load->ended = rc <= 0;
     if (rc > 0) {
+        load->unread -= slot->block.count;
         point_block_keep_before(&slot->block, &load->file.reader.point,
                                 load->item->chain.before_ms);
 
@@ -161,14 +163,19 @@ static int slots_finish(struct loader *loader, bool all, struct ops_error *error
                               loader->load->item->chain.point.collection, ops_strerror(rc));
 }
 
-/* Waits while the audit collector is behind. The blocks in flight end first, because they could not
- * be repeated after a long wait. */
+static bool must_wait(const struct load *load)
+{
+    return load->unread > 0 && !audit_pacer_allows(&load->pacer);
+}
+
+/* Waits while the audit collector is behind, unless no record remains. A block could not be written
+ * after a long wait, so those in flight end first, and the next one is read only afterwards. */
 static int await_collector(struct loader *loader, struct ops_error *error)
 {
     int rc = 0;
-    while (rc == 0 && !audit_pacer_allows(&loader->load->pacer)) {
+    while (rc == 0 && must_wait(loader->load)) {
         rc = slots_finish(loader, true, error);
-        if (rc == 0 && !audit_pacer_allows(&loader->load->pacer))
+        if (rc == 0 && must_wait(loader->load))
             uv_sleep(AUDIT_PACER_POLL_MS);
     }
     return rc;
@@ -317,6 +324,7 @@ static int run_lanes(struct load *load, struct ops_error *error)
 
         /* The points that an earlier restore has finished are not read again, and count as done. */
         progress.done += entry < load->start.point ? point.records : 0;
+        load->unread += entry < load->start.point ? 0 : point.records;
     }
 
     /* If the user has chosen a number of lanes, that applies even to a small chain. */
