@@ -130,7 +130,7 @@ static int check_loaded(const struct collections *collections, struct connection
 {
     struct kho_verify_result found = {0};
     const char *name = collections->names[0];
-    int error = collection_verify(connection, name, &found);
+    int error = connection_verify(connection, name, &found);
     if (error != 0)
         return report_error(name, error);
     if (found.records >= collections->records)
@@ -227,7 +227,7 @@ int collections_prepare(struct collections *collections)
         error = create_all(collections, connection);
     if (error == 0)
         error = facts_read(collections, connection);
-    connection_close(connection);
+    connection_release(connection);
     return error;
 }
 

@@ -8,11 +8,6 @@
 #include "bench/util/message.h"
 #include "client/ops/cluster/node_conditions.h"
 
-struct status_call {
-    struct waited_status waited;
-    struct node_stats *stats;
-};
-
 static void node_add(struct node_stats *sum, const struct kho_node_status *node)
 {
 #define ADD(name) (sum->name += (double)node_stat(node, STAT_##name))
@@ -40,30 +35,38 @@ static void node_add(struct node_stats *sum, const struct kho_node_status *node)
 static void on_status(struct kho *client, int status, const struct kho_node_status *nodes,
                       size_t count, void *arg)
 {
-    struct status_call *call = arg;
+    struct node_stats_query *query = arg;
     for (size_t i = 0; i < count; i++) {
-        if (nodes[i].status != 0 && call->stats->failed_name[0] == '\0')
-            snprintf(call->stats->failed_name, sizeof call->stats->failed_name, "%s",
+        if (nodes[i].status != 0 && query->stats.failed_name[0] == '\0')
+            snprintf(query->stats.failed_name, sizeof query->stats.failed_name, "%s",
                      nodes[i].name);
         if (nodes[i].status != 0)
             continue;
-        node_add(call->stats, &nodes[i]);
+        node_add(&query->stats, &nodes[i]);
     }
-    call->stats->nodes = count;
-    call->stats->complete = count > 0 && call->stats->responded == count;
-    if (status == 0 && call->stats->responded == 0)
+    query->stats.nodes = count;
+    query->stats.complete = count > 0 && query->stats.responded == count;
+    if (status == 0 && query->stats.responded == 0)
         status = KHO_EUNAVAILABLE;
-    waited_status_cb(client, status, &call->waited);
+    waited_status_cb(client, status, &query->waited);
+}
+
+int node_stats_start(struct connection *connection, uint32_t deadline_ms,
+                     struct node_stats_query *query)
+{
+    *query = (struct node_stats_query){.waited.done = false};
+    uv_update_time(&connection->loop);
+    return kho_status(connection->client, deadline_ms, on_status, query);
 }
 
 int node_stats_read(struct connection *connection, uint32_t deadline_ms,
                     struct node_stats *ret_stats)
 {
-    struct status_call call = {.stats = ret_stats};
-    *ret_stats = (struct node_stats){.nodes = 0};
-    uv_update_time(&connection->loop);
-    int error = kho_status(connection->client, deadline_ms, on_status, &call);
-    return connection_await(connection, error, &call.waited);
+    struct node_stats_query query;
+    int error = node_stats_start(connection, deadline_ms, &query);
+    error = connection_await_or_abandon(connection, error, &query.waited);
+    *ret_stats = query.stats;
+    return error;
 }
 
 bool node_stats_report_failed(const struct node_stats *stats, const char *remedy)

@@ -34,4 +34,14 @@ static inline bool node_stats_continue(const struct node_stats *before,
            before->compaction_read_bytes <= after->compaction_read_bytes;
 }
 
+/* A reading that nobody waits for. `stats` is valid once `waited.done` is set. */
+struct node_stats_query {
+    struct waited_status waited;
+    struct node_stats stats;
+};
+
+/* Starts a reading, and borrows `query` until it is done. Returns 0 or an error of kho_status(). */
+int node_stats_start(struct connection *connection, uint32_t deadline_ms,
+                     struct node_stats_query *query);
+
 #endif

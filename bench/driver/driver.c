@@ -3,12 +3,14 @@
 
 #include <string.h>
 
+#include <internal/base/clock.h>
+
 #include "bench/util/chart.h"
 #include "bench/util/interrupt.h"
 #include "bench/util/message.h"
 #include "bench/util/page.h"
 
-enum { LOCAL_STATS_MS = 30000 };
+enum { LOCAL_STATS_MS = 30000, USAGE_INTERVAL_MS = 200 };
 
 bool driver_fail(struct driver *d, const char *format, ...)
 {
@@ -147,9 +149,10 @@ bool driver_connect(struct driver *d, struct connection **ret_connection)
 
 bool driver_connect_admin(struct driver *d)
 {
-    connection_close(d->admin);
+    connection_release(d->admin);
     d->admin = NULL;
-    return driver_check(d, connection_open(&d->admin, d->seeds, d->collections.certs), d->seeds);
+    return !interrupt_overdue() &&
+           driver_check(d, connection_open(&d->admin, d->seeds, d->collections.certs), d->seeds);
 }
 
 void driver_read_nodes(struct driver *d, uint32_t cluster_ms, struct node_stats *ret_stats)
@@ -170,6 +173,21 @@ void driver_read_nodes(struct driver *d, uint32_t cluster_ms, struct node_stats 
                      "cannot read the status of every local node");
 }
 
+bool driver_watch_usage(struct driver *d, struct connection *connection)
+{
+    if (d->options.cluster == NULL || !driver_running(d))
+        return driver_running(d);
+
+    if (d->usage.pending && d->usage.query.waited.done) {
+        d->usage.pending = false;
+        d->failures += collections_check_usage(&d->collections, &d->usage.query.stats) != 0;
+    } else if (!d->usage.pending && clock_ms() >= d->usage.due_ms) {
+        d->usage.pending = node_stats_start(connection, COLLECTIONS_CHECK_MS, &d->usage.query) == 0;
+        d->usage.due_ms = clock_ms() + USAGE_INTERVAL_MS;
+    }
+    return driver_running(d);
+}
+
 void driver_kill_node(struct driver *d)
 {
     if (driver_running(d) && !d->node_killed)
@@ -182,7 +200,7 @@ int driver_finish(struct driver *d)
     const struct driver_options *o = &d->options;
     d->failures += interrupt_report();
     json_object_set_new(d->report.root, "interrupted", json_boolean(interrupt_requested()));
-    connection_close(d->admin);
+    connection_release(d->admin);
     if (o->cluster != NULL && collections_cleanup(&d->collections, o->keep) != 0)
         d->failures++;
     if (o->html != NULL && page_write(&d->report, d->failures == 0, o->html) != 0)

@@ -20,6 +20,11 @@ struct driver {
     const char *seeds;
     const char *load_certs;   /* the certificates of the measured clients, or NULL */
     struct connection *admin; /* the admin's client; NULL until driver_connect_admin() */
+    struct {
+        struct node_stats_query query;
+        bool pending;
+        uint64_t due_ms;
+    } usage; /* the state of driver_watch_usage() */
     bool node_killed;
     int failures;
 };
@@ -44,6 +49,10 @@ bool driver_connect_admin(struct driver *driver);
  * and fails the run if that has used too much free capacity. With local nodes, it uses a fixed
  * deadline, and fails the run if a node does not respond. */
 void driver_read_nodes(struct driver *driver, uint32_t cluster_ms, struct node_stats *ret_stats);
+/* Keeps a fill within its share of an existing cluster, which others may fill at the same time.
+ * Call it often, and run the loop of `connection`, an admin's client, between the calls. It does
+ * not wait for the nodes. Returns driver_running(). */
+bool driver_watch_usage(struct driver *driver, struct connection *connection);
 /* Kills the last local node with SIGKILL, unless it has done so before. From then on,
  * driver_read_nodes() returns an empty, incomplete reading. */
 void driver_kill_node(struct driver *driver);

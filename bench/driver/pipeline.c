@@ -15,6 +15,7 @@
 
 #include <internal/base/base.h>
 
+#include "bench/cluster/connection.h"
 #include "bench/util/interrupt.h"
 #include "bench/util/message.h"
 
@@ -156,9 +157,14 @@ void pipeline_complete(struct pipeline_call *call, uint64_t now_ns)
     }
 }
 
+static bool abandoned(const struct pipeline *p)
+{
+    return p->abandons && interrupt_overdue();
+}
+
 static void run_until_done(struct pipeline *p, uv_loop_t *loop)
 {
-    while (!p->stopping || p->in_flight > 0 || p->waiting != NULL)
+    while ((!p->stopping || p->in_flight > 0 || p->waiting != NULL) && !abandoned(p))
         uv_run(loop, UV_RUN_ONCE);
 }
 
@@ -212,8 +218,17 @@ static void run_paced(struct pipeline *p, uv_loop_t *loop)
             uv_run(loop, UV_RUN_ONCE);
         else if (!allowed)
             connection_sleep(connection, AUDIT_PACER_POLL_MS);
-        p->stopping |= !allowed && interrupt_requested();
+        p->stopping |= (!allowed && interrupt_requested()) || abandoned(p);
     }
+}
+
+static void run_closed_loop(struct pipeline *p, uv_loop_t *loop)
+{
+    if (p->pacing.connection != NULL)
+        run_paced(p, loop);
+    while (!p->stopping && p->idle != NULL)
+        start(p, uv_hrtime());
+    run_until_done(p, loop);
 }
 
 int pipeline_run(struct pipeline *p, uv_loop_t *loop)
@@ -221,13 +236,15 @@ int pipeline_run(struct pipeline *p, uv_loop_t *loop)
     KHO_ASSERT(p->idle != NULL);
     p->waiting_end = &p->waiting;
     audit_pacer_init(&p->pacer, AUDIT_PACE_NONE);
-    if (p->calls_per_second > 0)
-        return run_open_loop(p, loop);
+    if (abandoned(p))
+        return -EINTR;
 
-    if (p->pacing.connection != NULL)
-        run_paced(p, loop);
-    while (!p->stopping && p->idle != NULL)
-        start(p, uv_hrtime());
-    run_until_done(p, loop);
-    return 0;
+    int error = 0;
+    uv_timer_t *waker = p->abandons ? connection_waker_start(loop) : NULL;
+    if (p->calls_per_second > 0)
+        error = run_open_loop(p, loop);
+    else
+        run_closed_loop(p, loop);
+    connection_waker_stop(waker);
+    return abandoned(p) ? -EINTR : error;
 }

@@ -55,6 +55,7 @@ struct pipeline {
     bool fixed_intervals;    /* an open loop uses equal intervals instead of Poisson arrivals */
     uint64_t seed;           /* seed of the Poisson arrivals */
     struct pipeline_pacing pacing;
+    bool abandons; /* The run does not wait for its calls once a stop is overdue. */
 
     /* Results. */
     int call_error;   /* the error of `submit` that ended the run, or 0 */
@@ -74,7 +75,8 @@ struct pipeline {
 /* Adds a slot before the run. The slot is borrowed until pipeline_run() returns. */
 void pipeline_add(struct pipeline *pipeline, struct pipeline_call *call);
 /* Runs the client's loop until no more calls start and all calls have completed. Returns 0, or
- * -errno if the timer of an open loop cannot be created. */
+ * -errno if the timer of an open loop cannot be created. With `abandons`, it may
+ * return -EINTR, after which the loop must never run again (bench/cluster/connection.h). */
 int pipeline_run(struct pipeline *pipeline, uv_loop_t *loop);
 
 /* The callback of each library call must end with one of these two functions. The first frees the

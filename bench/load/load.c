@@ -111,6 +111,17 @@ static bool in_window(const struct load_window *window, uint64_t at_ns)
     return window != NULL && at_ns >= window->begin_ns && at_ns < load_window_end_ns(window);
 }
 
+/* Returns true if the latency of a call belongs to the window. A closed loop starts no calls during
+ * a stall, so the calls in flight are the only evidence of it, even if they end after the window.
+ */
+static bool is_timed(const struct load_plan *plan, uint64_t began_ns, uint64_t now_ns)
+{
+    const struct load_window *window = plan->window;
+    if (plan->calls_per_second > 0)
+        return in_window(window, began_ns);
+    return window != NULL && now_ns >= window->begin_ns && began_ns < load_window_end_ns(window);
+}
+
 static void record_completion(struct load *load, const struct call *call, struct outcome outcome,
                               uint64_t now_ns)
 {
@@ -125,7 +136,7 @@ static void record_completion(struct load *load, const struct call *call, struct
         f->failed_in_window += outcome.failed;
     }
 
-    if (!in_window(plan->window, plan->calls_per_second > 0 ? call->slot.began_ns : now_ns))
+    if (!is_timed(plan, call->slot.began_ns, now_ns))
         return;
 
     /* A cluster that refuses calls at once must not look fast. */

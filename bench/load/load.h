@@ -16,8 +16,8 @@ struct load_figures {
          * only the records that succeeded, and `bytes` their keys and values. */
         uint64_t calls, records, bytes;
         /* Latencies in ns, without the calls in which every record failed. A closed loop records
-         * the calls that completed in the window. An open loop records the calls that were
-         * scheduled to start in the window, and measures from that scheduled start. */
+         * the calls that were in flight at any time in the window. An open loop records the calls
+         * that were scheduled to start in the window, and measures from that scheduled start. */
         struct histogram latency;
     } ops[OPS];
     /* The records that completed in the window with an error or a wrong result, and the latency in

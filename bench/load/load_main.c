@@ -302,8 +302,7 @@ static void window_stop(struct bench *b)
     __atomic_store_n(&window->end_ns, now_ns, __ATOMIC_RELAXED);
     b->round.stopped = true;
     b->round.seconds = now_ns > window->begin_ns ? (double)(now_ns - window->begin_ns) / 1e9 : 0;
-    if (interrupt_requested())
-        warnx("stopping; the calls in flight and the read-back get up to %d s", INTERRUPT_GRACE_S);
+    (void)interrupt_overdue(); /* After a signal, this announces the stop and starts its grace. */
 }
 
 /* Runs a warm-up, measures for `seconds`, and stores the results in b->round. If `charted` is set,
@@ -379,7 +378,7 @@ static void figures_check(struct bench *b, const struct load_figures *f, bool to
 }
 
 /* Waits until the clients have written their records and read them once, and shows the progress.
- * That can take hours, so the first error ends it. */
+ * That can take hours, so the first error ends it. So does a lack of free capacity. */
 static void preload_await(struct bench *b)
 {
     const struct load_options *o = b->options;
@@ -390,6 +389,9 @@ static void preload_await(struct bench *b)
 
     while (driver_running(&b->driver) && load_figures_errors(f) == 0 && !b->clients_idle &&
            clients_poll(b)) {
+        uv_run(&b->driver.admin->loop, UV_RUN_NOWAIT);
+        driver_watch_usage(&b->driver, b->driver.admin);
+
         if (!load_reads_records(o) || o->loaded ||
             uv_hrtime() - shown_ns < PROGRESS_S * 1000000000ull)
             continue;
@@ -529,8 +531,10 @@ static void clients_run(struct bench *b)
     if (!driver_check(&b->driver, workers_start(&b->workers, count, bytes, client_main, b),
                       "cannot start the client processes"))
         return;
+    if (!driver_connect_admin(&b->driver))
+        return;
     preload_await(b);
-    if (!driver_running(&b->driver) || !driver_connect_admin(&b->driver))
+    if (!driver_running(&b->driver))
         return;
     nodes_await(b);
     if (o->target.name != NULL)

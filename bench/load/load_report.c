@@ -60,7 +60,7 @@ static void report_operations(struct report *report, const struct load_round *ro
     const struct load_figures *f = &round->figures;
     for (size_t op = 0; op < OPS; op++) {
         const char *prefix = work_op_names[op];
-        if (f->ops[op].calls == 0)
+        if (f->ops[op].calls == 0 && f->ops[op].latency.count == 0)
             continue;
         report_subrow(report, prefix, "rate", (double)f->ops[op].records / round->seconds,
                       "records/s");

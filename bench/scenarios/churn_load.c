@@ -239,7 +239,7 @@ static int client_run(struct workers *workers, size_t index, void *arg)
         error = run_operations(c);
         if (error == 0)
             error = read_back(c);
-        connection_close(c->connection);
+        connection_release(c->connection);
     }
 
     if (error != 0)

@@ -146,10 +146,11 @@ static int consume_round(struct bench *b)
     struct consumer *consumer = &b->consumer;
     int error;
     do {
-        error = connection_await(consumer->connection,
-                                 kho_feed_next(consumer->connection->client, consumer->feed,
-                                               CONNECTION_DEADLINE_MS, on_page, b, NULL),
-                                 &consumer->waited);
+        error =
+            connection_await_or_abandon(consumer->connection,
+                                        kho_feed_next(consumer->connection->client, consumer->feed,
+                                                      CONNECTION_DEADLINE_MS, on_page, b, NULL),
+                                        &consumer->waited);
     } while (error == 0 && !consumer->caught_up && !interrupt_requested());
     return interrupt_requested() ? -EINTR : error;
 }
@@ -220,7 +221,8 @@ static int write_on_schedule(struct bench *b)
                                 .prepare = write_prepare,
                                 .submit = write_submit,
                                 .calls_per_second = (double)b->options->rate,
-                                .seed = 1};
+                                .seed = 1,
+                                .abandons = true};
     for (size_t i = 0; i < WRITES_IN_FLIGHT; i++)
         pipeline_add(&pipeline, &calls[i]);
     b->writer.next = b->options->records;
@@ -360,8 +362,8 @@ int feed_main(const struct args *args)
     (void)run(&b);
     report_print(&b.driver.report);
 
-    connection_close(b.consumer.connection);
-    connection_close(b.writer.connection);
+    connection_release(b.consumer.connection);
+    connection_release(b.writer.connection);
     values_fini(&b.values);
     free(b.writer.bytes);
     free(b.writer.acknowledged_ns);

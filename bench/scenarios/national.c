@@ -313,9 +313,9 @@ static void scan_citizens(struct national *n)
     int error = kho_scan_open(p->connection->client, POPULATION, 0, &scan);
     for (uint64_t shown_s = 0; error == 0 && !n->scan_done && !interrupt_requested();) {
         char done[32], total[32];
-        error = connection_await(p->connection,
-                                 kho_scan_next(p->connection->client, scan, 0, on_scanned, n, NULL),
-                                 &p->waited);
+        error = connection_await_or_abandon(
+            p->connection, kho_scan_next(p->connection->client, scan, 0, on_scanned, n, NULL),
+            &p->waited);
 
         uint64_t elapsed_s = (uv_hrtime() - began_ns) / 1000000000;
         if (elapsed_s > shown_s)
@@ -326,7 +326,8 @@ static void scan_citizens(struct national *n)
         shown_s = elapsed_s;
     }
 
-    kho_scan_close(p->connection->client, scan);
+    if (error != -EINTR) /* An abandoned call still uses the scan. */
+        kho_scan_close(p->connection->client, scan);
     double seconds = (double)(uv_hrtime() - began_ns) / 1e9;
     driver_check(&p->driver, error, "cannot scan " POPULATION);
     if (!n->scan_done)
@@ -349,7 +350,7 @@ static void scan_citizens(struct national *n)
  * reconnect to the node only after a delay. */
 static void node_crash(struct population *p, uint64_t records)
 {
-    connection_close(p->connection);
+    connection_release(p->connection);
     p->connection = NULL;
     fprintf(stderr, "killing node %s with SIGKILL, and waiting for its restart\n",
             p->driver.local.layout.nodes[0].name);

@@ -131,6 +131,9 @@ static bool batch_prepare(struct pipeline_call *slot)
     uint64_t left = plan->total - run->next;
     if (left == 0 || interrupt_requested())
         return false;
+    if (plan->may_continue != NULL && !plan->may_continue(plan->owner))
+        return false;
+
     batch->first = run->next;
     batch->count = left < plan->batch ? (size_t)left : plan->batch;
     run->next += batch->count;
@@ -174,7 +177,8 @@ int phase_run(struct connection *connection, const struct phase_plan *plan,
                                    .owner = &run,
                                    .prepare = batch_prepare,
                                    .submit = batch_submit,
-                                   .pacing = {connection, plan->collection, plan->batch}},
+                                   .pacing = {connection, plan->collection, plan->batch},
+                                   .abandons = true},
                       .plan = plan,
                       .figures = ret_figures,
                       .terminal = isatty(STDERR_FILENO) == 1};

@@ -17,6 +17,8 @@ struct phase_plan {
     /* Checks the result of record `i`, and returns true if it is correct. If `check` is NULL, the
      * result must be that of an applied write. */
     bool (*check)(void *owner, uint64_t i, const struct kho_result *result);
+    /* Is asked before each call, unless it is NULL. The phase ends early if it returns false. */
+    bool (*may_continue)(void *owner);
     void *owner;
     size_t record_max;
     size_t batch, inflight;
@@ -43,8 +45,9 @@ void phase_numbered_record(const struct values *values, uint64_t number, uint32_
                            struct kho_item *item, char **at);
 
 /* Runs `plan` until all calls have completed. It waits for the audit collector if that is behind,
- * and stops early after a signal (see interrupt.h). Returns 0, -ENOMEM, or the error of a call that
- * the library has rejected. */
+ * and stops early after a signal (see interrupt.h). Returns 0, -ENOMEM, the error of a call that
+ * the library has rejected, or -EINTR if it has abandoned its calls (bench/cluster/connection.h).
+ */
 int phase_run(struct connection *connection, const struct phase_plan *plan,
               struct phase_figures *ret_figures);
 

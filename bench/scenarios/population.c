@@ -2,6 +2,7 @@
  * record that is read is compared with a regenerated copy. */
 #include "bench/scenarios/population.h"
 
+#include <errno.h>
 #include <math.h>
 #include <stdio.h>
 #include <string.h>
@@ -11,7 +12,6 @@
 
 #include "bench/util/interrupt.h"
 #include "bench/util/proc_stats.h"
-#include "client/ops/cluster/collection.h"
 #include "client/ops/cluster/node_conditions.h"
 
 enum { LATENCIES = 3, MEMORY_ROW_RECORDS_MIN = 1000000, CLUSTER_STATS_MS = 2000 };
@@ -85,6 +85,12 @@ static struct node_stats nodes_read(struct population *p)
     return stats;
 }
 
+static bool may_continue(void *owner)
+{
+    struct population *p = owner;
+    return driver_watch_usage(&p->driver, p->connection);
+}
+
 const struct phase_figures *population_measure(struct population *p, struct phase_plan plan)
 {
     KHO_ASSERT(p->phase_count < POPULATION_PHASES_MAX);
@@ -92,6 +98,7 @@ const struct phase_figures *population_measure(struct population *p, struct phas
     struct node_stats before = nodes_read(p);
     uint64_t client_ns = clock_cpu_ns();
     plan.owner = p;
+    plan.may_continue = may_continue;
     plan.record_max = CITIZEN_NUMBER + CITIZEN_RECORD_MAX;
     plan.batch = p->batch;
     plan.inflight = p->inflight;
@@ -114,8 +121,9 @@ void population_verify(struct population *p, const char *name, uint64_t records)
     int error = 0;
     uint64_t began_ns = uv_hrtime();
     for (size_t i = 0; error == 0 && i < p->driver.collections.count; i++)
-        error = collection_verify(p->driver.admin, p->driver.collections.names[i], &sum);
-    driver_check(&p->driver, error, "cannot verify the replicas");
+        error = connection_verify(p->driver.admin, p->driver.collections.names[i], &sum);
+    if (!driver_check(&p->driver, error, "cannot verify the replicas") && error == -EINTR)
+        return;
 
     double differing = sum.partitions_differing, found = (double)sum.records;
     double unreached = sum.partitions_unreached, damaged = sum.partitions_damaged;
@@ -187,7 +195,7 @@ void population_measure_space(struct population *p)
 {
     if (!driver_connect_admin(&p->driver))
         return;
-    int error = connection_await(
+    int error = connection_await_or_abandon(
         p->driver.admin, kho_status(p->driver.admin->client, CONNECTION_DEADLINE_MS, on_status, p),
         &p->waited);
     driver_check(&p->driver, error, "cannot read the status of the nodes");
@@ -233,7 +241,7 @@ static void print_phase_cpu(const struct population *p)
 
 int population_finish(struct population *p, const char *success)
 {
-    connection_close(p->connection);
+    connection_release(p->connection);
     census_fini(&p->census);
     if (p->phase_count > 0) {
         print_phases(p);

@@ -13,7 +13,9 @@ void interrupt_catch(void);
 /* Returns true if a signal has asked the program to stop. */
 bool interrupt_requested(void);
 /* Returns true if a stopped run must not wait any longer for its calls and its checks. That is
- * INTERRUPT_GRACE_S after this function has first seen the signal. */
+ * INTERRUPT_GRACE_S after this function has first seen the signal. At that first time,
+ * the process that has called interrupt_catch() says that it is stopping. Any thread may call it.
+ */
 bool interrupt_overdue(void);
 /* Like interrupt_requested(), but also prints on stderr which signal has stopped the run. */
 bool interrupt_report(void);

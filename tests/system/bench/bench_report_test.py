@@ -6,6 +6,7 @@ import json
 import os
 import re
 import signal
+import time
 from pathlib import Path
 
 import pytest
@@ -118,6 +119,44 @@ def test_wrong_records_and_hanging_calls_are_reported(cluster):
     rows = read_report()[1]
     assert "no errors" not in result.text and "INCOMPLETE" in result.text and rows["unfinished"] == 1, str(result)
     assert rows["sampled"] > 0 and "Read back  0 of %d sampled writes" % rows["sampled"] in result.text, str(result)
+
+
+@pytest.mark.slow
+def test_closed_loop_reports_a_stall_that_outlasts_the_window(cluster):
+    stall_seconds = 3
+    running = bench(cluster, "put", *LOAD, "--batch", "1", "--inflight", "1", "--seconds", "1h")
+    await_points(running, 1)
+    cluster.pause("a", "b", "c")
+    assert any(re.match(rb" +\d+\.\d +0 ", line) for line in running.process.stdout), "an interval has no records"
+
+    say("the window ends while the call hangs, and the nodes continue only later")
+    running.process.send_signal(signal.SIGINT)
+    assert any(b"stopping" in line for line in running.process.stderr)
+    time.sleep(stall_seconds)
+    for name in "abc":
+        cluster.signal(name, signal.SIGCONT)
+    running.wait(expect=1)
+
+    report, rows = read_report()
+    assert rows["max"] >= stall_seconds * 1e6, "the latencies include the stall: %s" % rows
+    assert report["series"][-1]["rate"] == 0, "the rate omits the late call: %s" % report["series"]
+
+
+@pytest.mark.slow
+def test_national_ends_after_a_signal_although_its_calls_hang(cluster):
+    running = bench(cluster, "national", "--citizens", "1000000", "--batch", "1", "--inflight", "1", "--keep")
+    assert any(b"load.population" in line for line in running.process.stderr)
+    cluster.pause("a", "b", "c")
+    time.sleep(1)
+    running.process.send_signal(signal.SIGINT)
+    result = running.wait(expect=1)
+    for name in "abc":
+        cluster.signal(name, signal.SIGCONT)
+
+    report, rows = read_report()
+    assert "stopping;" in result.text and "stopped by SIGINT" in result.text and report["interrupted"], str(result)
+    assert rows["load.population.records"] > 0, rows
+    assert rows["load.population.failed"] == 0, "the run did not wait for the deadline of its call: %s" % rows
 
 
 def test_rates_count_only_stored_records(cluster):

@@ -2,9 +2,11 @@
 writes, and removes what it has created, even if it is interrupted. Every command has --help."""
 
 import glob
+import json
 import os
 import re
 import signal
+from pathlib import Path
 
 import pytest
 
@@ -46,7 +48,12 @@ def epoch(cluster):
 
 
 def read_until(pipe, text):
-    assert any(text in line for line in pipe), "the benchmark prints %r" % text
+    lines = []
+    for line in pipe:
+        if text in line:
+            return
+        lines.append(line)
+    pytest.fail("the benchmark did not print %r, but %r" % (text, b"".join(lines)))
 
 
 @pytest.mark.slow
@@ -96,6 +103,33 @@ def test_run_of_unknown_size_stops_at_half_of_the_free_memory(clusters):
                  "--value", "40", expect=1, within=120)
     assert "stopped: the run has used" in result.text and "of index memory" in result.text, str(result)
     assert collections(small) == [], "it has cleaned up"
+
+
+@pytest.mark.slow
+def test_fills_stop_if_another_run_takes_the_free_memory(clusters):
+    small = clusters.loopback("a", options=("--memory", "96M"), secure=False)
+    target = ["--cluster", small.cluster]
+
+    say("two fills, each of which fits, are held up")
+    national = Program(BENCH, "national", *target, "--citizens", "30000", "--batch", "1", "--inflight", "1",
+                       "--json", path("national.json"))
+    read_until(national.process.stderr, b"load.population")
+    national.process.send_signal(signal.SIGSTOP)
+    load = Program(BENCH, "get", *target, "--records", "30000", "--value", "40", "--rate", "10", "--seconds", "1h")
+    children = Path("/proc/{0}/task/{0}/children".format(load.process.pid))
+    read_until(load.process.stdout, b"Security")
+    wait_for("the client process", children.read_text)
+    os.kill(int(children.read_text()), signal.SIGSTOP)
+
+    say("a third run takes half of the memory, and neither fill continues to its end")
+    run(BENCH, "append", *target, "--collection", "bench.other", "--keep", "--seconds", "200", "--rate", "40000",
+        "--value", "40", expect=1, within=120)
+    national.process.send_signal(signal.SIGCONT)
+    for running in (load, national):
+        result = running.wait(expect=1)
+        assert "stopped: the run has used" in result.text, str(result)
+    rows = {row["name"]: row["value"] for row in json.loads(Path(path("national.json")).read_bytes())["rows"]}
+    assert rows["load.population.records"] < 30000, rows
 
 
 def test_dir_that_names_a_real_local_cluster_neither_uses_nor_stops_it(cluster, target):
