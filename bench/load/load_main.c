@@ -250,7 +250,7 @@ static void point_add(struct bench *b, double seconds)
     b->totals.errors = load_figures_errors(f);
     b->totals.nodes = b->round.after;
     load_figures_latency(f, &b->totals.latency);
-    const json_t *point = timeline_add(&b->timeline, &b->totals);
+    const json_t *point = timeline_add_interval(&b->timeline, &b->totals);
     if (point != NULL && b->options->target.name == NULL)
         load_text_point(point);
 }

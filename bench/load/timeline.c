@@ -19,7 +19,7 @@ static void point_set(json_t *point, const char *name, double value)
     json_object_set_new(point, name, json_real(value));
 }
 
-const json_t *timeline_add(struct timeline *timeline, const struct timeline_totals *totals)
+const json_t *timeline_add_interval(struct timeline *timeline, const struct timeline_totals *totals)
 {
     const struct timeline_totals *previous = &timeline->previous;
     const struct node_stats *before = &previous->nodes, *after = &totals->nodes;

@@ -38,7 +38,8 @@ struct timeline {
 /* Starts a measurement window. Its points follow those of the earlier windows. */
 void timeline_start(struct timeline *timeline, const struct node_stats *nodes);
 /* Adds the point for the time since the previous call. Returns it, or NULL if memory is short. */
-const json_t *timeline_add(struct timeline *timeline, const struct timeline_totals *totals);
+const json_t *timeline_add_interval(struct timeline *timeline,
+                                    const struct timeline_totals *totals);
 /* Adds the rows that compare the intervals with each other, if there are at least three. */
 void timeline_report(const struct timeline *timeline, struct report *report);
 

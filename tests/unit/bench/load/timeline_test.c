@@ -36,7 +36,7 @@ static const json_t *interval(uint64_t calls, uint64_t us)
     totals.records += calls;
     totals.nodes.cpu_us += 1e6;
     histogram_add(&totals.latency, us * 1000, calls);
-    return timeline_add(&timeline, &totals);
+    return timeline_add_interval(&timeline, &totals);
 }
 
 static bool near(double value, double expected)
