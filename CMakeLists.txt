@@ -118,10 +118,6 @@ if(KHO_FUZZ)
   target_link_options(kho_flags INTERFACE -fsanitize=address,undefined)
 endif()
 
-# The user kho must be able to read the installation, whatever the umask of the admin who has made it.
-install(CODE "set(CMAKE_INSTALL_DEFAULT_DIRECTORY_PERMISSIONS
-  OWNER_READ OWNER_WRITE OWNER_EXECUTE GROUP_READ GROUP_EXECUTE WORLD_READ WORLD_EXECUTE)")
-
 # Installation never overwrites an existing configuration file. With the prefix /usr, the files go to
 # /etc. With any other prefix, they follow `cmake --install --prefix`.
 set(KHO_CONF_DIR ${CMAKE_INSTALL_FULL_SYSCONFDIR}/kho)
