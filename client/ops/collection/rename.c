@@ -44,7 +44,7 @@ static char *note_text(uint32_t id, const struct rename *rename)
 static void note_store(struct connection *connection, uint32_t id, const struct rename *rename)
 {
     char key[HEALTH_KEY_SIZE], *text = note_text(id, rename);
-    if (connection_has_collection(connection, HEALTH_COLLECTION))
+    if (connection_create_collection(connection, HEALTH_COLLECTION) == 0)
         (void)reserved_store(connection, health_key(HEALTH_PREFIX_RENAMED, rename->to, key), text);
     free(text);
 }

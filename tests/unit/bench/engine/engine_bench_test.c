@@ -127,7 +127,8 @@ static void refusals(void **state)
          "lists them"},
         {{"--rows", "append,"}, "--rows: there is no row ''; 'kho-bench help engine' lists them"},
         {{"--rows"}, "--rows needs a value: --rows LIST"},
-        {{"--json", "--rows"}, "--json needs a value"},
+        {{"--json", "--rows"}, "--json needs a value: --json FILE"},
+        {{"--json", "--rowz"}, "--json needs a value"},
         {{"--speed", "1"}, "unknown option '--speed'; see 'kho-bench help engine'"},
         {{"fast"}, "engine takes no argument 'fast'"},
     };
