@@ -59,7 +59,7 @@ void config_warn(const struct args *args, const char *format, ...)
     va_end(list);
 
     if (logger_started())
-        logger_write(LEVEL_WARNING, "%s", message);
+        logger_event(LEVEL_WARNING, "config_ignored", 0, NULL, "%s", message);
     else
         fprintf(stderr, "%s: warning: %s\n", args->program->name, message);
 }
