@@ -3,6 +3,7 @@
 import contextlib
 import datetime
 import os
+import re
 import pty
 import subprocess
 import time
@@ -166,7 +167,7 @@ def test_time_is_shown_with_its_zone_and_must_be_covered(old):
     at = moment()
     old.back_up()
     old.back_up("--full")
-    assert "+07:00.\nThis is not a snapshot across keys" in plan(at).text
+    assert re.search(r"\+07:00 \(\d+ \w+ ago\)\.\nThis is not a snapshot across keys", plan(at).text)
     assert "Erased records stay erased" in plan(at).text
     assert plan(at, "--json").json()["at"].endswith(" +07:00")
     for text in "2020-01-31 14:05", "2020-01-31T07:05:00Z", "2020-01-31 07:05 UTC", "2020-01-31 02:05:00.000 -05:00":
