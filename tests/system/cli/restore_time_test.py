@@ -3,8 +3,8 @@
 import contextlib
 import datetime
 import os
-import re
 import pty
+import re
 import subprocess
 import time
 
