@@ -280,7 +280,8 @@ def test_a_collection_of_the_audit_logs(cluster, sweep):
             cluster.kho("audit", "collect", directory, *auditor)
         assert run(KHO, "audit", "verify", directory, "--json").json()["gaps"] == []
         assert cluster.kho("get", "kho.health", "volumes/main").json()["code"] == "", "no volume counts as lost"
-        if len(files(directory, r".*\.log")) > 1:  # The next copy lacks the new volume.
-            cluster.kho("waiver", "add", "volumes/main")
+
+        # The next copy lacks this run's blocks, so the collector would otherwise find it outdated.
+        cluster.kho("waiver", "add", "volumes/main")
 
     sweep.check("audit collect", auditor, judge)
