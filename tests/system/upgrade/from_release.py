@@ -190,7 +190,8 @@ def test_the_backup_directory_changes_hands_with_an_alarm_a_finding_and_an_unfin
     interrupt_check(release, "interrupted-old")
     assert take_over(PRESENT, "upgraded-again") == standing
 
-    # The release completes a check without saving what it finds, so this tree must not rely on that check.
+    # Before 0.3.0, a release completes a check without saving what it finds, so this tree must repeat that check.
+    # A later release leaves its finding to this tree.
     for file in directory / "checked", *directory.glob("finding.*"):
         file.unlink()
     time.sleep(1)  # The time of a check counts in seconds.
@@ -198,7 +199,14 @@ def test_the_backup_directory_changes_hands_with_an_alarm_a_finding_and_an_unfin
     wait_for("the release's check", lambda: job.events("backups_checked") and job.events("backups_current"), 120)
     job.stop()
     assert (directory / "checked").read_text() == ""
-    assert [one["subject"] for one in take_over(PRESENT, "rechecked")["findings"]] == ["lost.000003.full"]
+    if is_at_least(release.number, "0.3.0"):
+        job = start(PRESENT, "inheriting")
+        wait_for("a round", lambda: job.events("backups_current"), 120)
+        job.stop()
+        standing = site.next("backup", "status", backup[0], "--json", expect=8).json()
+    else:
+        standing = take_over(PRESENT, "rechecked")
+    assert [one["subject"] for one in standing["findings"]] == ["lost.000003.full"]
 
     site.old("restore", *backup, "--as", "found", "--yes")
     assert copies.records(old, "found") == copies.records(old, "lost")
