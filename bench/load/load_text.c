@@ -214,7 +214,8 @@ static void summary_speed(struct report *r, const struct load_options *o)
     report_line(r, "Rate", "%s records/s, %s MB/s", count(row(r, "rate")).s,
                 figure(row(r, "bandwidth")).s);
     if (row(r, "rate.failed") > 0)
-        report_line(r, "Failures", "another %s records/s FAILED", figure(row(r, "rate.failed")).s);
+        report_line(r, "Failures", "another %s records/s FAILED or were wrong",
+                    figure(row(r, "rate.failed")).s);
     if (row(r, "failed.max") > 0)
         report_line(r, row(r, "rate.failed") > 0 ? "" : "Failures",
                     "the latency omits calls that failed; the slowest of them took %s ms",
