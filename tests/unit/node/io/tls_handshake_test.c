@@ -181,8 +181,14 @@ static void test_behind_with_backlog(void **state)
     node_start(SHARDS, 2 * THREADS);
     uint64_t started_ns = clock_ns();
     tls_handshake_expect_clients(handshaker, started_ns);
-    for (int i = 0; i < SILENT; i++)
+    for (int i = 0; i < SILENT - 1; i++)
         silent[i] = node_connect();
+
+    /* With 1,024 open files, the queues have no room for the last socket until these have started.
+     */
+    while (tls_handshake_is_behind(handshaker, started_ns + 299 * SECOND_NS))
+        usleep(1000);
+    silent[SILENT - 1] = node_connect();
 
     usleep(250000);
     uint64_t waiting_ns = clock_ns();
