@@ -25,7 +25,7 @@ if(KHO_SANITIZE MATCHES address AND CMAKE_C_COMPILER_ID STREQUAL GNU)
   list(APPEND KHO_TEST_CODE --param=asan-use-after-return=0)
 endif()
 
-# Linking hundreds of test programs takes the default linker five times as long as mold.
+# There are hundreds of test programs to link, so the tests use the faster linker mold if it is installed.
 include(CheckLinkerFlag)
 check_linker_flag(C -fuse-ld=mold KHO_HAS_MOLD)
 if(KHO_HAS_MOLD)
