@@ -136,6 +136,15 @@ static int set_run(const struct args *args)
     if (connection == NULL)
         return code;
 
+    const struct kho_collection_info *found = connection_collection(connection, settings.name);
+    if (found != NULL && found->state == KHO_COLLECTION_MIRRORED) {
+        connection_close(connection);
+        return report_error(OPS_EUSAGE,
+                            "'%s' is a mirror's copy, so it would get its source's settings back; "
+                            "change them in the source, or promote the copy first",
+                            settings.name);
+    }
+
     /* Measuring the harm may read the whole collection, so --yes skips that too. */
     char harm[HARM_TEXT_SIZE];
     if (!args_flag(args, "yes") &&

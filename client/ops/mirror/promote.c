@@ -138,7 +138,7 @@ static int choose_policy(struct promotion *promotion, struct kho_policy *ret_pol
 /* --- The plan --------------------------------------------------------------------------------- */
 
 /* Access that only one cluster gives, and what the promotion does with it. */
-enum difference { NOT_ADOPTED, REMOVED, KEPT };
+enum difference { NOT_ADOPTED, NOT_COVERED, REMOVED, KEPT };
 
 /* Warns of a difference. `words` follow "kho NOUN add" or "kho NOUN rm" in the command that
  * reverses the outcome. */
@@ -147,11 +147,14 @@ static void warn_of(const struct promotion *promotion, enum difference differenc
 {
     static const char *const outcomes[] = {
         [NOT_ADOPTED] = "is not adopted, because the target may have withdrawn it; to adopt it",
+        [NOT_COVERED] = "is not adopted, because a promotion leaves that collection alone; to "
+                        "adopt it",
         [REMOVED] = "is withdrawn, because the source does not have it; to undo that afterwards",
         [KEPT] = "stays, although the source may have withdrawn it; to remove it"};
+    bool of_source = difference == NOT_ADOPTED || difference == NOT_COVERED;
     ops_warn(promotion->options->observer, "warning: the %s's %s %s %s, run: kho %s %s %s%s",
-             difference == NOT_ADOPTED ? "source" : "target", noun, subject, outcomes[difference],
-             noun, difference == KEPT ? "rm" : "add", words, promotion->options->cluster_options);
+             of_source ? "source" : "target", noun, subject, outcomes[difference], noun,
+             difference == KEPT ? "rm" : "add", words, promotion->options->cluster_options);
 }
 
 /* Warns of a grant on the collection `name`, unless it has expired. Returns true if it has
@@ -233,6 +236,14 @@ static void want_copy(struct promotion *promotion, const struct kho_policy *targ
         want_grants(promotion, target, name, source, model->name);
 }
 
+static void warn_of_hold(const struct promotion *promotion, const char *name)
+{
+    ops_warn(promotion->options->observer,
+             "warning: the hold %s was not copied completely; place it again with 'kho hold add' "
+             "before its records expire",
+             name);
+}
+
 /* Gives the holds of the promoted data sets their grants. If all copies are promoted, that includes
  * the holds that have outlived their collections. */
 static void want_holds(struct promotion *promotion, const struct kho_policy *target,
@@ -248,10 +259,7 @@ static void want_holds(struct promotion *promotion, const struct kho_policy *tar
             continue;
 
         if (copy == NULL || copy->state != KHO_COLLECTION_LIVE) {
-            ops_warn(promotion->options->observer,
-                     "warning: the hold %s was not copied completely; place it again with 'kho "
-                     "hold add' before its records expire",
-                     hold->name);
+            warn_of_hold(promotion, hold->name);
             continue;
         }
 
@@ -332,10 +340,11 @@ static void want_auditors(struct promotion *promotion, const struct kho_policy *
     }
 }
 
-/* Adds the grants on a reserved collection, such as those with which the jobs report. */
-static void want_reserved(struct promotion *promotion, const struct kho_policy *target,
-                          const struct kho_policy *source, const char *name)
+/* Adds the grants with which the jobs report. */
+static void want_health(struct promotion *promotion, const struct kho_policy *target,
+                        const struct kho_policy *source)
 {
+    const char *name = HEALTH_COLLECTION;
     const struct kho_collection_info *reserved = policy_collection(target, name);
     struct kho_policy *wanted = &promotion->wanted;
     if (reserved == NULL || promotion->options->without_rules)
@@ -362,6 +371,52 @@ static void want_reserved(struct promotion *promotion, const struct kho_policy *
     }
 }
 
+/* The grants on the CSV headers stay as they are. A cluster has that collection only once it needs
+ * it, so a failback would otherwise withdraw grants that the spare site could never have had. */
+static void warn_of_layout_grants(const struct promotion *promotion,
+                                  const struct kho_policy *target, const struct kho_policy *source)
+{
+    if (policy_collection(target, LAYOUT_COLLECTION) == NULL)
+        return;
+
+    for (size_t i = 0; i < source->grant_count; i++) {
+        const struct kho_grant *grant = &source->grants[i].grant;
+        if (strcmp(source->grants[i].collection, LAYOUT_COLLECTION) == 0 &&
+            policy_grant(target, LAYOUT_COLLECTION, grant) == NULL)
+            warn_of_grant(promotion, NOT_COVERED, LAYOUT_COLLECTION, grant);
+    }
+}
+
+static void warn_of_collection(const struct promotion *promotion, const char *name)
+{
+    ops_warn(promotion->options->observer,
+             "warning: %s has no complete copy here; restore it from a backup", name);
+}
+
+/* Without the source's policy, only the target's unfinished copies show what is missing. */
+static void warn_of_unfinished(struct promotion *promotion, const struct kho_policy *target)
+{
+    bool promotes_all = promotion->options->names[0] == NULL;
+    for (size_t i = 0; i < target->collection_count; i++) {
+        const struct kho_collection_info *one = &target->collections[i];
+        if (one->state != KHO_COLLECTION_FILLING)
+            continue;
+
+        bool is_promoted = policy_current(&promotion->wanted, one->dataset) != NULL;
+        if (one->kind == KHO_COLLECTION_HOLD && (is_promoted || promotes_all))
+            warn_of_hold(promotion, one->name);
+
+        /* A first copy has a reserved name, and only its state has that of the collection. */
+        char staging[COLLECTION_NAME_SIZE];
+        struct mirror_claim claim = {.holder = &promotion->holder, .dataset = one->dataset};
+        if (promotes_all && policy_current(target, one->dataset) == NULL &&
+            strcmp(one->name, mirror_staging_name(one->dataset, staging)) == 0) {
+            bool is_named = mirror_claim_load(&claim) == 0 && claim.state.name[0] != '\0';
+            warn_of_collection(promotion, is_named ? claim.state.name : one->name);
+        }
+    }
+}
+
 static void warn_of_uncopied(const struct promotion *promotion, const struct kho_policy *target,
                              const struct kho_policy *source)
 {
@@ -369,8 +424,7 @@ static void warn_of_uncopied(const struct promotion *promotion, const struct kho
         const struct kho_collection_info *one = &source->collections[i];
         if (one->state == KHO_COLLECTION_LIVE && !collection_is_reserved(one->name) &&
             policy_current(target, one->dataset) == NULL)
-            ops_warn(promotion->options->observer,
-                     "warning: %s has no complete copy here; restore it from a backup", one->name);
+            warn_of_collection(promotion, one->name);
     }
 }
 
@@ -406,6 +460,8 @@ int promotion_init(struct promotion *promotion, struct remote *remote,
     /* The connection's loop has not run since, so its map is still that of `target`. */
     for (size_t i = 0; rc == 0 && i < promotion->copy_count; i++)
         want_copy(promotion, &target, &source, promotion->copies[i].name);
+    if (rc == 0 && options->without_rules)
+        warn_of_unfinished(promotion, &target);
     if (rc == 0) {
         warn_of_uncopied(promotion, &target, &source);
         warn_of_unfenced(promotion, &source);
@@ -427,8 +483,8 @@ int promotion_init(struct promotion *promotion, struct remote *remote,
     if (rc == 0) {
         want_cluster_wide(promotion, &target, &source);
         want_auditors(promotion, &target, &source);
-        want_reserved(promotion, &target, &source, HEALTH_COLLECTION);
-        want_reserved(promotion, &target, &source, LAYOUT_COLLECTION);
+        want_health(promotion, &target, &source);
+        warn_of_layout_grants(promotion, &target, &source);
         adapt_grants(promotion);
 
         /* libuv caches the time while its loop is idle, and new timers would count from that. */

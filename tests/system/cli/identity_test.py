@@ -1,6 +1,9 @@
 """A name can pass from one collection to another. Restores, undos, pruning, holds, mirrors and exports keep the two
 apart, or refuse and list the choices."""
 
+import re
+import shlex
+
 import pytest
 
 from copies import collections
@@ -243,5 +246,14 @@ def test_the_csv_header_stays_with_the_records(new, ca):
     for service in "mirror", "tax":
         source.grant(service, "kho.imports", "read", service)
     mirror(source, target, "people", who="service/mirror")
-    target.kho("mirror", "promote", "--accept-grants", "--yes")
+    text = target.kho("mirror", "promote", "--accept-grants", "--yes").text
+    assert export(target) == (ROWS, False)
+
+    say("a promotion leaves the grants on the headers alone, and says how to add the source's")
+    target.kho(*shlex.split(re.search(r"run: kho (grant add tax kho.imports .*'\S+ \S+')", text)[1]))
     assert export(target, who="service/tax") == (ROWS, False)
+    mirror(target, source, "people", "--take-over")
+    source.kho("collection", "drop", "look", "--yes")  # A site with live collections would keep its own grants anyway.
+    source.kho("mirror", "promote", "--yes")
+    grants = source.kho("grant", "ls", "--json").json()["grants"]
+    assert sorted(one["service"] for one in grants if one["collection"] == "kho.imports") == ["mirror", "tax"]
