@@ -19,8 +19,9 @@
       vars:
         problems: "{{ lookup('template', 'inventory-problems.j2').splitlines() | map('trim') | select | list }}"
 
+    # The playbooks use kho_admin's certificate, so the one in the environment must not decide.
     - name: Check the placement
-      command: kho cluster init --plan {{ init_arguments }}
+      command: env -u KHO_CERTS kho cluster init --plan {{ init_arguments }}
       changed_when: false
 
     # The command reads the whole file, and exits with 2 if it is invalid, before it finds no node.

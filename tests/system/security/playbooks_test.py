@@ -121,6 +121,43 @@ def test_a_new_ca_reuses_no_secret_of_a_robbed_cluster(site):
     site.play("site.yml", "--check")
 
 
+def test_an_off_site_copy_must_have_something_to_copy(site):
+    Path("offsite.conf").touch()
+    site.agents["vault"] = {"ansible_host": site.net + "9", "kho_jobs": ["backup"]}
+    site.agents["ops"]["kho_offsite"] = {"to": "far:copies", "lock_days": 90}
+    assert "nothing would be copied" in site.play("check.yml", expect=2)
+    site.agents["vault"]["kho_offsite"] = site.agents["ops"]["kho_offsite"]
+    site.play("check.yml")
+
+
+@pytest.mark.parametrize("start", ["\ufeff[collection people]", "[collection kho.imports]\n[collection\tpeople]"])
+def test_the_jobs_get_their_grants_however_the_policy_is_written(site, start):
+    site.agents["ops"].update(kho_jobs=["repair", "backup", "mirror"], kho_job_options={"mirror": {"to": "127.0.0.1:1"}})
+    Path("policy.conf").write_text(start + "\r\n[end]\r\n", encoding="utf-8")
+    site.play("policy.yml")
+    grants = site.kho("grant", "ls", "--json").json()["grants"]
+    assert sorted((one["service"], one["collection"]) for one in grants) == [
+        ("kho-backup", "kho.health"), ("kho-backup", "people"),
+        ("kho-mirror", "kho.health"), ("kho-mirror", "kho.imports"), ("kho-mirror", "people")]
+
+
+def test_an_option_of_the_inventory_replaces_the_playbooks_line():
+    if not shutil.which("ansible"):
+        pytest.skip("Ansible is not installed; run tests/lib/install-deps --full")
+    own = dict.fromkeys(("certs", "cluster", "data", "etcd", "etcd-ca", "etcd-cert", "etcd-key"), "own")
+    Path(path("inventory.yml")).write_text(json.dumps({"all": {"vars": {"cluster_id": "1", "kho_memory": "1G"}}, "servers": {"hosts": {
+        "srv1": {"kho_address": "10.0.0.1", "kho_zone": "z", "kho_disks": {1: "/dev/x"}, "kho_jobs": ["repair"],
+                 "kho_node_options": own, "kho_job_options": {"repair": own}, "kho_gateways": {"tax": own}}}},
+        "etcd": {"hosts": {"srv1": {}}}}))
+
+    for name, item in ("kho-node", "nodes[0]"), ("kho-job", "jobs[0]"), ("kho-s3", "gateways[0]"):
+        run("ansible", "srv1", "-i", "inventory.yml", "--playbook-dir", str(BOOKS), "-c", "local", "-m", "template",
+            "-e", json.dumps({"item": "{{ %s }}" % item}), "-a", "src=%s.conf.j2 dest='%s'" % (name, path(name)),
+            within=600, environment={"HOME": path(), "LC_ALL": "C.UTF-8"})
+        lines = re.findall(r"^(\S+) = (.*)", Path(path(name)).read_text(), re.M)
+        assert [line for line in lines if line[0] in own] == list(own.items()), name
+
+
 def test_only_the_other_site_accepts_a_mirrors_key_for_etcd():
     def issue(holder):
         pem = run(sys.executable, str(BOOKS / "etcd_ca.py"), "pki/etcd", "etcd-holders.json", "issue", holder, stdin=request).out

@@ -152,8 +152,12 @@ job_defaults:
   receipts: {arguments: /srv/receipts}
   mirror: {to-certs: /etc/kho/certs/mirror-target}
 
-# The right that a job needs on every collection, besides writing its reports.
+# The right that a job needs on each of the admin's collections.
 job_rights: {backup: list, receipts: null, mirror: list}
+# The jobs also write their reports, and a mirror copies the headers of imported CSV files.
+reserved_rights:
+  kho.health: {backup: write, receipts: write, mirror: write}
+  kho.imports: {mirror: read}
 
 offsite_jobs: "{{ ['backup', 'audit'] | select('in', jobs) | list if kho_offsite is defined else [] }}"
 offsite_remote: "{{ kho_offsite.to }}/{{ inventory_hostname }}"
