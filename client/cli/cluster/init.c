@@ -4,10 +4,13 @@
  * With --etcd, `cluster init` creates the cluster as usual and then moves the authority to etcd. If
  * it is interrupted in between, the cluster works, and `cluster set-authority etcd` finishes the
  * job. */
+#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include <internal/base/address.h>
+#include <internal/base/base.h>
 
 #include "client/cli/cluster/zone_warning.h"
 #include "client/cli/common/commands.h"
@@ -163,6 +166,19 @@ static int create_cluster(const struct args *args, const struct target *target,
     return rc;
 }
 
+/* The move to etcd comes last, so its files are checked before the cluster exists. */
+static int check_etcd_files(const struct args *args, struct ops_error *error)
+{
+    static const char *const options[] = {"etcd-ca", "etcd-cert", "etcd-key"};
+    for (size_t i = 0; args_given(args, "etcd") && i < KHO_COUNT_OF(options); i++) {
+        const char *file = args_text(args, options[i]);
+        if (file != NULL && access(file, R_OK) != 0)
+            return ops_fail(error, OPS_EUSAGE, "%s: cannot read %s: %s",
+                            args_source(args, options[i]), file, strerror(errno));
+    }
+    return 0;
+}
+
 static int init_run(const struct args *args)
 {
     uint64_t partitions = 0, replicas = 0;
@@ -185,8 +201,11 @@ static int init_run(const struct args *args)
                                           .partitions = (uint32_t)partitions,
                                           .replicas = (unsigned)replicas};
 
+    int rc = check_etcd_files(args, &error);
+
     /* A real run needs the preview too, because the warning about unequal zones comes from it. */
-    int rc = cluster_preview(&target, plan, &preview, &error);
+    if (rc == 0)
+        rc = cluster_preview(&target, plan, &preview, &error);
     if (rc == 0 && args_flag(args, "plan"))
         print_preview(args, &preview);
     else if (rc == 0)

@@ -483,12 +483,9 @@ int client_cluster_init(struct client *client, const struct kho_cluster_plan *pl
     rc = bootstrap_spec_read(plan, &init->plan, init->message, sizeof init->message);
     init->has_names = plan->names != NULL;
     init->has_zones = plan->zones != NULL;
-    if (rc == 0 && client->crypto != NULL && !signing_is_admin(client)) {
-        snprintf(init->message, sizeof init->message,
-                 "the certificate of %s '%s' cannot create a cluster; use an admin's certificate",
-                 kho_role_name(client->crypto->self.role), client->crypto->self.name);
-        rc = KHO_EDENIED;
-    }
+    if (rc == 0)
+        rc = bootstrap_spec_check_signer(&init->plan, client->crypto, init->message,
+                                         sizeof init->message);
 
     if (rc == 0)
         rc = init_connect(client, init, now);

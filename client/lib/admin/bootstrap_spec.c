@@ -9,6 +9,7 @@
 
 #include <internal/base/address.h>
 
+#include "client/lib/map/signing.h"
 #include "client/lib/placement/placement.h"
 
 struct plan_list {
@@ -253,6 +254,32 @@ int bootstrap_spec_read(const struct kho_cluster_plan *from, struct plan *ret_pl
     }
     *ret_plan = plan;
     return 0;
+}
+
+int bootstrap_spec_check_signer(const struct plan *plan, const struct crypto *signer, char *message,
+                                size_t size)
+{
+    if (signer == NULL)
+        return 0;
+    if (signer->self.role != KHO_ROLE_ADMIN) {
+        snprintf(message, size,
+                 "the certificate of %s '%s' cannot create a cluster; use an admin's certificate",
+                 kho_role_name(signer->self.role), signer->self.name);
+        return KHO_EDENIED;
+    }
+
+    /* A signed map also holds its signer's certificates, and keeps room for revocations. */
+    struct map_parts parts = bootstrap_spec_parts(plan, NULL, NULL);
+    parts.security.level = KHO_SECURITY_ENFORCED;
+    map_parts_set_signer(&parts, signer);
+    if (map_size(&parts) <= signing_size_max(&parts))
+        return 0;
+
+    snprintf(message, size,
+             "the signed map for %u nodes and %u partitions needs %zu bytes, but the limit is %zu; "
+             "use fewer partitions",
+             plan->node_count, plan->partitions, map_size(&parts), signing_size_max(&parts));
+    return KHO_ETOOLARGE;
 }
 
 void bootstrap_spec_fini(struct plan *plan)

@@ -6,6 +6,8 @@
 #include <internal/api/admin.h>
 #include <internal/proto/map.h>
 
+struct crypto;
+
 struct plan {
     /* node_count entries; each node's HELLO supplies its incarnation and shard count later. */
     struct map_node *nodes;
@@ -27,6 +29,11 @@ void bootstrap_spec_fini(struct plan *plan);
  * KHO_EADDRESS and writes an explanation to `message`, a buffer of `size` bytes. */
 int bootstrap_spec_check_loopback(const struct plan *plan, uint32_t routable, char *message,
                                   size_t size);
+
+/* Checks that `signer`, which is NULL for an insecure cluster, can sign the plan's map. Returns 0,
+ * or KHO_EDENIED or KHO_ETOOLARGE with a `message`. */
+int bootstrap_spec_check_signer(const struct plan *plan, const struct crypto *signer, char *message,
+                                size_t size);
 
 /* Fills the first map's assignment table, and the epoch in which each entry was assigned. Both
  * arrays have partitions * replicas elements. Returns 0 or -ENOMEM. */

@@ -5,8 +5,21 @@
 #include <internal/api/admin.h>
 
 #include "client/lib/admin/bootstrap_spec.h"
+#include "client/lib/api/options.h"
 #include "client/lib/placement/domain.h"
 #include "client/lib/placement/targets.h"
+
+static int check_signer(const struct kho_cluster_plan *plan, const struct plan *parsed,
+                        char *message, size_t size)
+{
+    struct client_options options;
+    int rc = options_resolve_identity(plan->options, &options);
+    if (rc == 0)
+        return bootstrap_spec_check_signer(parsed, options.crypto, message, size);
+
+    snprintf(message, size, "%s", kho_options_error(plan->options));
+    return rc;
+}
 
 int kho_cluster_preview(const struct kho_cluster_plan *plan, void *ret_map, char *ret_message,
                         size_t message_size)
@@ -15,6 +28,12 @@ int kho_cluster_preview(const struct kho_cluster_plan *plan, void *ret_map, char
     int rc = bootstrap_spec_read(plan, &parsed, ret_message, message_size);
     if (rc != 0)
         return rc;
+
+    rc = check_signer(plan, &parsed, ret_message, message_size);
+    if (rc != 0) {
+        bootstrap_spec_fini(&parsed);
+        return rc;
+    }
 
     size_t cells = (size_t)parsed.partitions * parsed.replicas;
     uint16_t *table = calloc(cells, sizeof *table);

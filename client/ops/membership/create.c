@@ -3,11 +3,13 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <netdb.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <internal/base/address.h>
 #include <internal/base/base.h>
 #include <uv.h>
 
@@ -186,6 +188,44 @@ static struct preview measure_preview(const struct kho_map *map)
     return preview;
 }
 
+static bool is_name_of_other_machine(const char *host)
+{
+    const struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
+    struct addrinfo *results;
+    if (address_scope(host) != ADDRESS_NAME || getaddrinfo(host, NULL, &hints, &results) != 0)
+        return false;
+
+    bool has_loopback = false;
+    for (const struct addrinfo *result = results; result != NULL; result = result->ai_next)
+        has_loopback |= address_scope_socket(result->ai_addr) == ADDRESS_LOOPBACK;
+    freeaddrinfo(results);
+    return !has_loopback;
+}
+
+/* Fails if the map mixes a loopback address with a name that resolves to none. The library notices
+ * that only when it connects. Other maps need no look-up. */
+static int check_host_names(const struct kho_map *map, struct ops_error *error)
+{
+    struct kho_map_node node;
+    struct address_text loopback = {.text = ""}, other;
+    for (uint32_t i = 0; i < map->node_count && loopback.text[0] == '\0'; i++) {
+        kho_map_node(map, i, &node);
+        if (address_scope(node.address) == ADDRESS_LOOPBACK)
+            address_format(node.address, node.port, &loopback);
+    }
+
+    for (uint32_t i = 0; i < map->node_count && loopback.text[0] != '\0'; i++) {
+        kho_map_node(map, i, &node);
+        if (is_name_of_other_machine(node.address))
+            return ops_fail(error, KHO_EADDRESS,
+                            "cannot create the cluster: %s is a loopback address, but %s is not: "
+                            "other machines could not reach the first node; use loopback "
+                            "addresses for all nodes or for none",
+                            loopback.text, address_format(node.address, node.port, &other));
+    }
+    return 0;
+}
+
 int cluster_preview(const struct target *target, struct kho_cluster_plan plan,
                     struct preview *ret_preview, struct ops_error *error)
 {
@@ -204,6 +244,8 @@ int cluster_preview(const struct target *target, struct kho_cluster_plan plan,
     if (rc != 0)
         return fail(error, rc, message);
 
-    *ret_preview = measure_preview(&map);
-    return 0;
+    rc = check_host_names(&map, error);
+    if (rc == 0)
+        *ret_preview = measure_preview(&map);
+    return rc;
 }

@@ -23,8 +23,8 @@ struct preview {
 
 /* The next two functions take the addresses and options from `target`, the rest from `plan`. */
 
-/* Computes the first map without contacting a node. Returns 0 or an error of kho_cluster_preview().
- */
+/* Computes the first map without contacting a node. It may block while it resolves host names.
+ * Returns 0 or an error of kho_cluster_preview(). */
 int cluster_preview(const struct target *target, struct kho_cluster_plan plan,
                     struct preview *ret_preview, struct ops_error *error);
 /* Creates the cluster, and writes a copy of its map to `map_file`. Returns 1, or an error of

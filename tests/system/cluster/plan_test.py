@@ -5,6 +5,7 @@ import os
 
 import pytest
 
+from clusters import issue
 from harness import KHO, STATUS, path, run
 
 
@@ -35,6 +36,15 @@ def test_a_plan_predicts_fault_tolerance_and_overloaded_nodes(zones, options, to
 def test_a_plan_is_checked_like_the_real_command():
     result = run(KHO, "cluster", "init", "127.0.0.1:1", "--zones", "x,y", "--plan", expect=2)
     assert "one zone per node" in result.text
+
+    for mode in (), ("--plan",):
+        result = run(KHO, "cluster", "init", "127.0.0.1:1", "--etcd", "127.0.0.1:2", "--etcd-ca", "missing", *mode, expect=2)
+        assert "cannot read missing" in result.text
+
+    # This map fits only without a signature.
+    large = KHO, "cluster", "init", *["127.0.0.1:%d" % (1 + i) for i in range(110)], "--partitions", "8192", "--replicas", "5"
+    for mode in (), ("--plan",):
+        assert "the signed map" in run(*large, "--certs", issue("admin", "lan"), *mode, expect=None).text
 
 
 @pytest.fixture
