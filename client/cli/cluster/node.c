@@ -145,11 +145,34 @@ static int set_zone_run(const struct args *args)
     return run(args, &wanted, "zone set");
 }
 
+/* Reports the nodes that respond neither at their addresses in the map nor at a seed. They may be
+ * down, but they may also have moved, so the command's work is not known to be done. Returns an
+ * exit code. */
+static int report_unlocated(struct connection *connection, bool some_moved)
+{
+    char *names;
+    int rc = node_list_unreachable(connection, &names);
+    if (rc != 0)
+        return report_error(rc, "cannot query the nodes: %s", ops_strerror(rc));
+    if (names == NULL)
+        return EXIT_OK;
+
+    int code = report_error(some_moved ? OPS_EUNHEALTHY : KHO_EUNAVAILABLE,
+                            "these nodes were found at no address: %s; if they have moved, start "
+                            "them, and list their new addresses in --cluster",
+                            names);
+    free(names);
+    return code;
+}
+
 /* Finds the nodes that respond at a seed address instead of their address in the map, and commits
  * each one's new address to the map. */
 static int set_all_addresses(const struct args *args)
 {
     int code;
+    if (!certs_role_check(args, "certs", ROLES_ADMIN))
+        return EXIT_DENIED;
+
     struct rebalance rebalance = {.observer = &terminal_observer,
                                   .connection = connection_open(args, &code)};
     if (rebalance.connection == NULL)
@@ -179,10 +202,14 @@ static int set_all_addresses(const struct args *args)
                    (unsigned long long)rebalance.change.epoch);
     }
 
-    if (code == EXIT_OK && args_flag(args, "json"))
+    if (code == EXIT_OK) {
         print_json_result(json_pack("{s:O}", "moved", moved), false);
-    else if (code == EXIT_OK && json_object_size(moved) == 0)
-        printf("no node was found at a new address; --cluster must list the new addresses\n");
+        print_flush();
+        code = report_unlocated(rebalance.connection, json_object_size(moved) > 0);
+    }
+    if (code == EXIT_OK && json_object_size(moved) == 0)
+        report_message("nothing to do: every node responds at its address in the map; to record "
+                       "another address of a node, give its NAME and HOST:PORT instead of --all");
 
     /* The warnings about addresses that other machines cannot use follow the result. */
     for (size_t i = 0; i < peers.count; i++)
@@ -386,7 +413,8 @@ const struct command command_node_set_address = {
         "tunnel.\n\n"
         "If several nodes have moved, list their new addresses in --cluster. The command "
         "recognises each node by the id of its data directory, so the nodes can be recorded in any "
-        "order.",
+        "order. With --all, the command fails if a node responds at no address. The exit code is "
+        "then 8 if it has recorded other nodes, and otherwise 3.",
     .examples = "kho node set-address b 10.0.1.2:7700\n"
                 "kho node set-address --all --cluster 10.0.1.1,10.0.1.2,10.0.1.3",
     .options = set_address_options,

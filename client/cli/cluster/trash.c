@@ -109,6 +109,8 @@ static int rename_collection(const struct args *args, struct connection *connect
     if (replaced != 0)
         report_message("the previous '%s' stays in the trash for 7 days, as " KHO_TRASH_PREFIX "%u",
                        to, replaced);
+    else if (changes && rename.take_over)
+        report_message("no collection had the name '%s', so nothing was replaced", to);
     print_json_result(json_pack("{s:s, s:b}", "collection", to, "changed", changes), false);
 
     /* A node without the new map would still serve the replaced collection. */

@@ -13,6 +13,7 @@
 #include "client/cli/output/print.h"
 #include "client/cli/output/progress.h"
 #include "client/cli/output/table.h"
+#include "client/ops/base/directory.h"
 #include "client/ops/base/escape.h"
 #include "client/ops/local/lifecycle.h"
 #include "client/ops/local/process.h"
@@ -226,6 +227,33 @@ static bool size_is_unchanged(const struct args *args, const char *name, const c
                      local_dir_option(args), name, saved);
 }
 
+/* A node may have refused a size, so that the cluster was never created. This saves the given sizes
+ * in place of those that are not in use yet. Returns 0 or an exit code. */
+static int correct_sizes(const struct args *args, struct local *local)
+{
+    char path[PATH_MAX];
+    uint64_t size;
+    if (!path_is_missing(local_path(local, NULL, "map", path)))
+        return 0;
+    if (!args_size(args, "memory", &size) || !args_size(args, "segment-size", &size))
+        return EXIT_USAGE;
+
+    bool has_data = false, is_running = false;
+    for (size_t i = 0; i < local->count; i++) {
+        has_data |= !path_is_missing(local_path(local, &local->nodes[i], "data/node", path));
+        is_running |= local_pid(local, &local->nodes[i], NULL) != 0;
+    }
+
+    if (!is_running && args_flag(args, "memory"))
+        snprintf(local->memory, sizeof local->memory, "%s", args_text(args, "memory"));
+    if (!has_data && args_flag(args, "segment-size"))
+        snprintf(local->segment_size, sizeof local->segment_size, "%s",
+                 args_text(args, "segment-size"));
+
+    struct ops_error error;
+    return local_save(local, &error) == 0 ? 0 : report_local(&error);
+}
+
 /* Rejects options that contradict the settings of an existing cluster. Returns 0 or an exit code.
  */
 static int check_directory(const struct args *args, const struct local *local)
@@ -309,9 +337,11 @@ static int up_run(const struct args *args)
     struct local local;
     struct ops_error error;
     int rc = local_load(local_dir_option(args), &local, &error);
-    int code = rc == 0         ? check_directory(args, &local)
+    int code = rc == 0         ? correct_sizes(args, &local)
                : rc == -ENOENT ? create_directory(args, &local)
                                : report_local(&error);
+    if (rc == 0 && code == 0)
+        code = check_directory(args, &local);
 
     /* The setting is saved, so that it also applies whenever a node is started later. */
     if (code == 0 && args_flag(args, "publish")) {
@@ -401,8 +431,10 @@ static int down_run(const struct args *args)
 
     /* The result is set first, so that JSON is printed even if there is no cluster to stop. */
     print_json_result(json_object(), false);
-    if (rc == -ENOENT)
+    if (rc == -ENOENT) {
+        report_message("nothing to do: there is no local cluster in %s", local_dir_option(args));
         return EXIT_OK;
+    }
 
     /* In a script, --destroy is confirmation enough, because the cluster is only a trial. */
     if (rc == 0 && args_flag(args, "destroy") && isatty(STDIN_FILENO) &&

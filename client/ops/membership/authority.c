@@ -102,14 +102,20 @@ bool authority_successor(struct kho *client, const struct kho_node_change *chang
     return found;
 }
 
-/* Checks that each name in the list "a,b,..." is in the map. */
-static int check_lost_names(struct kho *client, const char *lost, struct ops_error *error)
+/* Checks that each node that is said to be lost is in the map, and is not the new authority. */
+static int check_lost_names(struct kho *client, const struct kho_node_change *wanted,
+                            struct ops_error *error)
 {
-    char *names = abort_if_null(strdup(lost)), *rest = names;
+    char *names = abort_if_null(strdup(wanted->lost)), *rest = names;
     int rc = 0;
     for (const char *name; rc == 0 && (name = strsep(&rest, ",")) != NULL;)
         if (*name != '\0' && !topology_has_node(client, name))
             rc = ops_fail(error, OPS_ENONODE, "--lost: the cluster has no node named '%s'", name);
+        else if (strcmp(name, wanted->name) == 0)
+            rc = ops_fail(error, OPS_EUSAGE,
+                          "--lost lists %s, which would become the map authority; name a running "
+                          "node as the authority, and list only the lost ones",
+                          name);
     free(names);
     return rc;
 }
@@ -161,7 +167,7 @@ static bool authority_is_healthy(struct connection *connection)
 int authority_check_force(struct connection *connection, struct kho_node_change *wanted,
                           const struct ops_observer *observer, struct ops_error *error)
 {
-    int rc = wanted->lost != NULL ? check_lost_names(connection->client, wanted->lost, error) : 0;
+    int rc = wanted->lost != NULL ? check_lost_names(connection->client, wanted, error) : 0;
     if (rc == 0)
         rc = check_not_moved(connection->client, error);
     if (rc != 0)

@@ -17,8 +17,9 @@ bool authority_is_drained(struct kho *client, const struct kho_node_change *chan
 bool authority_successor(struct kho *client, const struct kho_node_change *change,
                          struct kho_map_node *ret_node);
 /* Checks a forced handover between two nodes, after peers_locate(). It fails if a node that is said
- * to be lost is not in the map, or if the authority runs at another address. If an ordinary
- * handover would work, it clears wanted->force. It tells the observer whether force is used. */
+ * to be lost is not in the map or would take over, or if the authority runs at another address. If
+ * an ordinary handover would work, it clears wanted->force. It tells the observer whether force is
+ * used. */
 int authority_check_force(struct connection *connection, struct kho_node_change *wanted,
                           const struct ops_observer *observer, struct ops_error *error);
 

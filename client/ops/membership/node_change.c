@@ -37,6 +37,31 @@ void node_address_warn(struct kho *client, const char *address, const struct ops
     free(all);
 }
 
+struct unreachable_query {
+    struct waited_status waited;
+    char *names;
+};
+
+static void unreachable_cb(struct kho *client, int status, const struct kho_node_status *nodes,
+                           size_t count, void *arg)
+{
+    struct unreachable_query *query = arg;
+    for (size_t i = 0; status == 0 && i < count; i++)
+        if (nodes[i].status != 0 && nodes[i].status != KHO_EFEATURE)
+            name_list_add(&query->names, nodes[i].name);
+    waited_status_cb(client, status, &query->waited);
+}
+
+int node_list_unreachable(struct connection *connection, char **ret_names)
+{
+    struct unreachable_query query = {.names = NULL};
+    int rc = kho_status(connection->client, connection->deadline_ms, unreachable_cb, &query);
+    rc = connection_await(connection, rc, &query.waited);
+    if (rc == 0)
+        *ret_names = query.names;
+    return rc;
+}
+
 /* If the new node of an add or replace is already in the map, the library assumes that the same
  * command is being run again, and leaves the node's entry unchanged. This function checks that the
  * entry matches the command. Returns 0 if it does, if the node is not in the map yet, or if the
@@ -117,6 +142,15 @@ static int check_nodes(struct rebalance *rebalance, const struct kho_node_change
     return rc;
 }
 
+/* Returns true if the drain names an unknown node, or would leave too few. */
+static bool drain_is_invalid(struct connection *connection, struct kho_node_change drain)
+{
+    struct rebalance trial = {.connection = connection, .accept_full = true};
+    drain.plan = 1;
+    int rc = rebalance_run(&trial, &drain);
+    return rc == -ENOENT || rc == -EINVAL;
+}
+
 /* If the drain includes the map authority, and another node can take over, makes that node the
  * authority. It uses force unless an ordinary handover works. */
 static int replace_lost_authority(const struct rebalance *rebalance,
@@ -127,6 +161,10 @@ static int replace_lost_authority(const struct rebalance *rebalance,
     struct kho_map_node node;
     if (!authority_is_drained(connection->client, drain) ||
         !authority_successor(connection->client, drain, &node))
+        return 0;
+
+    /* A drain that is about to be refused must not move an authority that works. */
+    if (connection->refresh_error == 0 && drain_is_invalid(connection, *drain))
         return 0;
 
     /* If the authority has not responded, all drained nodes are declared lost, because they may be

@@ -13,6 +13,10 @@ int node_address_check(const char *text, struct ops_error *error);
 void node_address_warn(struct kho *client, const char *address,
                        const struct ops_observer *observer);
 
+/* Queries all nodes, and lists those that do not respond in *ret_names, as "a,b" or NULL, for the
+ * caller to free. Returns 0 or an error of kho_status(). */
+int node_list_unreachable(struct connection *connection, char **ret_names);
+
 /* Checks a change against the map, commits it and moves the data, or only plans it. The caller has
  * called connection_refresh(). `rebalance` supplies the settings and receives the results. A change
  * that the map already contains succeeds. A removal may list several nodes, like a drain. A drain

@@ -84,12 +84,15 @@ def test_second_cluster_has_its_own_port_and_keeps_its_size(cluster, kho):
     assert "created with 1 node" in result.text, "up does not add nodes: %s" % result
     kho("local", "down", "--destroy")
     assert not os.path.exists(path("manual")), "--destroy removes the directory"
-    kho("local", "down")
+    assert "no local cluster" in kho("local", "down").text
     kho("local", "status", expect=7)
 
 
 @pytest.mark.quick
 def test_up_resumes_after_an_interruption_during_the_creation_of_a_data_directory(kho):
+    # A size that the node refuses can be corrected.
+    kho("local", "up", "--nodes", "1", "--memory", "1M", "--segment-size", "1M", expect=6)
+    kho("local", "up", "--segment-size", "32M", expect=6)
     kho("local", "up", "--nodes", "1", "--memory", "128M")
     kho("local", "down")
     shutil.rmtree(path("manual", "a", "data"))

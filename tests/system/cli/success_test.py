@@ -57,6 +57,9 @@ def test_only_the_same_rename_or_drop_counts_as_done(cluster):
     for mistaken in "nxet", "records":
         cluster.kho(*rename, mistaken, "people", "--take-over", "--yes", expect=MISSING)
 
+    cluster.kho("collection", "create", "next")
+    assert "nothing was replaced" in cluster.kho(*rename, "next", "poeple", "--take-over").text
+
     drop = "collection", "drop", "people", "--yes"
     for _ in range(2):
         cluster.kho(*drop)
@@ -147,6 +150,14 @@ def test_plans_fail_without_an_admin_a_collector_a_node_or_the_authority(cluster
     for change in changes:
         refused_alike(cluster, DENIED, "EDENIED", *change, "--certs", monitor)
 
+    refused_alike(cluster, DENIED, "EDENIED", "cluster", "init", d.address, "--certs", monitor)
+
+    # A refused change leaves the authority where it is.
+    refused_alike(cluster, MISSING, "ENONODE", "node", "drain", "typo", "a", "--force")
+    refused_alike(cluster, OTHER, "EFAILED", "node", "drain", "a", "b", "--force")
+    cluster.kho("cluster", "set-authority", "b", "--force", "--lost", "b", expect=USAGE)
+    assert cluster.kho("cluster", "map", "--json").json()["authority"] == "a"
+
     cluster.kho("node", "drain", "d")
     cluster.kho("auditor", "add", "main")
     assert "would not be removed" in cluster.kho("node", "rm", "d", "--plan", expect=UNAVAILABLE).text
@@ -178,6 +189,8 @@ def test_a_sync_in_the_wrong_direction_is_refused(clusters):
     assert "may be swapped" in run(KHO + "-agent", "mirror", "--cluster", spare.cluster, "--to", main.cluster, expect=USAGE).text
     assert refused_alike(spare, USAGE, "EUSAGE", "mirror", "promote", "--yes").json()["collections"][0]["name"] == "records"
 
+    assert "in the source" in spare.kho("collection", "set", "records", "--retention", "5y", expect=USAGE).text
+
     # A collection of the spare site's own must not hide the mistake.
     spare.kho("collection", "create", "own")
     assert "may be swapped" in sync(spare, main, expect=USAGE)
@@ -189,3 +202,20 @@ def test_a_sync_in_the_wrong_direction_is_refused(clusters):
     main.kho("cluster", "fence", "--yes")
     assert "may be swapped" in sync(spare, main, expect=USAGE)
     sync(main, spare)
+
+
+def test_a_promotion_names_what_the_mirror_has_not_finished(clusters):
+    main, spare = one_node(clusters, "a"), one_node(clusters, "b")
+    spare.kho("collection", "drop", "records", "--permanent", "--yes")
+    main.kho("collection", "create", "secret")
+    main.kho("put", "records", "lan", "value")
+    main.kho("mirror", "sync", "records", "--to", spare.cluster)
+    hold = main.kho("hold", "add", "case", "records", "--json").json()["copy"]
+    main.kho("grant", "add", "copier", "records", "list", "--purpose", "other", "--until", "1d")
+    main.kho("mirror", "sync", "--to", spare.cluster, "--certs", issue("service", "copier"),
+             "--to-certs", issue("admin", "target"), expect=DENIED)
+
+    # That purpose does not reach the hold, and the service cannot read the other collection.
+    for rules in "--accept-grants", "--no-rules":
+        text = spare.kho("mirror", "promote", rules, "--plan").text
+        assert "secret has no complete copy" in text and f"the hold {hold} was not copied" in text, rules

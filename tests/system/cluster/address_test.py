@@ -204,8 +204,13 @@ def test_every_node_can_restart_at_another_address(nodes, no_stalls):
     assert "the map authority, node a, is not lost: it is running at " + a.address in result.text, \
         str(result)
     kho(nodes, "node", "set-address", "b", b.address)
-    moved = kho(nodes, "node", "set-address", "--all", "--json").json()["moved"]
-    assert moved == {"a": a.address, "c": c.address}, "the other two were recorded: %s" % moved
+
+    # The command fails as long as the seeds lack a node that has moved.
+    record = "node", "set-address", "--all", "--json"
+    assert "at no address: a,c;" in kho([b], *record, expect=3).text
+    assert kho([a, b], *record, expect=8).json()["moved"] == {"a": a.address}
+    for moved in {"c": c.address}, {}:
+        assert kho(nodes, *record).json()["moved"] == moved
     assert listed(nodes) == {node.name: node.address for node in nodes}, \
         "the map has the new addresses"
     assert as_service(nodes, "get", "t", "k").out.strip() == b"v", "the record is still there"
