@@ -11,6 +11,7 @@
 #include <malloc.h>
 
 #include <internal/base/clock.h>
+#include <internal/program/config.h>
 
 #include "client/s3/protocol/cors.h"
 #include "client/s3/server.h"
@@ -28,11 +29,29 @@ enum {
     MALLOC_TRIM_BYTES_MIN = 16 << 20
 };
 
+/* Refuses a domain that no request's host can end with. The gateway would take the first part of an
+ * object's name for its bucket. In a file, this is only a warning, as for any ineffective line. */
+static bool check_domain(const struct args *args)
+{
+    static const char rule[] = "give a host name such as s3.example.org, without a scheme, a port "
+                               "or a leading '*' or '.'";
+    const char *domain = args_text(args, "domain");
+    if (domain == NULL || (domain[0] != '.' && strpbrk(domain, ":/*, ") == NULL))
+        return true;
+    if (args_given(args, "domain"))
+        return args_fail(args, "--domain: %s", rule);
+
+    config_warn(args, "%s has no effect; %s", args_source(args, "domain"), rule);
+    return true;
+}
+
 static bool configure(struct job *job, const struct args *args)
 {
     struct s3_server *server = job->state;
     server->memory_bytes = 0;
     if (!args_size_within(args, "memory", S3_MEMORY_MIN, UINT64_C(1) << 40, &server->memory_bytes))
+        return false;
+    if (!check_domain(args))
         return false;
     if (!cors_origins_valid(args_text(args, "cors-origins")))
         return args_fail(args,

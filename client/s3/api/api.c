@@ -69,6 +69,9 @@ static const struct route {
     {KEY, S3_DELETE, S3_CHANGE, NULL, "versionId", NULL, delete_object},
 };
 
+#define COPY_HEADERS                                                                               \
+    COPY_SOURCE "," COPY_SOURCE "-if-match," COPY_SOURCE "-if-none-match," COPY_SOURCE             \
+                "-if-modified-since," COPY_SOURCE "-if-unmodified-since"
 #define ENCRYPTION "x-amz-server-side-encryption"
 
 /* The headers that may ask for something which kho does not do. The first match applies. */
@@ -90,7 +93,6 @@ static const struct feature {
     {"x-amz-storage-class", "STANDARD"},
     {"x-amz-website-redirect-location", NULL},
     {"x-amz-write-offset-bytes", NULL},
-    {"x-amz-if-match-initiated-time", NULL},
     {"content-range", NULL},
     {"content-digest", NULL},
     {"repr-digest", NULL},
@@ -134,7 +136,12 @@ static bool header_is_honoured(const struct call *call, const struct s3_field *h
     /* These headers need a copy. Only that of a part, whose route has a selector, takes a range. */
     if (fnmatch(COPY_SOURCE "*", header->name, 0) == 0)
         return route->finish == put_finish && s3_header(call->request, COPY_SOURCE) != NULL &&
-               (route->selectors != NULL || strcmp(header->name, COPY_SOURCE "-range") != 0);
+               (name_list_has(COPY_HEADERS, header->name) ||
+                (route->selectors != NULL && strcmp(header->name, COPY_SOURCE "-range") == 0));
+
+    /* Any other condition, such as a misspelt one, must not become an unconditional write. */
+    if (fnmatch("x-amz-if-*", header->name, 0) == 0)
+        return name_list_has("x-amz-if-match-size,x-amz-if-match-last-modified-time", header->name);
     return true;
 }
 

@@ -28,8 +28,8 @@ static bool seconds_after(const struct object_info *current, const char *text, i
     return true;
 }
 
-/* Returns true if the list has "*" or the object's ETag. Many clients omit the quotes. A weak ETag
- * (W/"...") counts only if `weak` is set. */
+/* Returns true if the list has "*" or the object's ETag. Many clients omit the quotes, and some add
+ * them to "*". A weak ETag (W/"...") counts only if `weak` is set. */
 static bool etag_listed(const char *list, const struct object_info *current, bool weak)
 {
     char etag[OBJECT_ETAG_SIZE];
@@ -38,7 +38,7 @@ static bool etag_listed(const char *list, const struct object_info *current, boo
         const char *tag = list + (weak && strncmp(list, "W/", 2) == 0 ? 2 : 0);
         size_t len = strcspn(tag, ", \t");
         size_t quote = len >= 2 && tag[0] == '"' && tag[len - 1] == '"';
-        if (kho_bytes_equal(tag, len, "*", 1) ||
+        if (kho_bytes_equal(tag + quote, len - 2 * quote, "*", 1) ||
             kho_bytes_equal(tag + quote, len - 2 * quote, etag, etag_len))
             return true;
         list = tag + len;

@@ -74,6 +74,26 @@ static bool parse_token(struct listing *listing)
            refuse(listing, "continuation-token", "a token from an earlier page");
 }
 
+/* Refuses a bound that belongs to another kind of listing. If it were ignored, the caller would get
+ * keys that it has excluded, or the same page for ever. */
+static bool check_bounds(struct listing *listing)
+{
+    static const struct {
+        const char *name;
+        unsigned kind;
+        const char *rule;
+    } bounds[] = {{"marker", LISTING_OBJECTS, "omitted with list-type or versions"},
+                  {"start-after", LISTING_OBJECTS_V2, "used with list-type=2"},
+                  {"continuation-token", LISTING_OBJECTS_V2, "used with list-type=2"},
+                  {"key-marker", LISTING_VERSIONS, "used with versions"},
+                  {"version-id-marker", LISTING_VERSIONS, "used with versions"}};
+    for (size_t i = 0; i < KHO_COUNT_OF(bounds); i++)
+        if (bounds[i].kind != listing->kind &&
+            s3_parameter_or(listing->request, bounds[i].name, "")[0] != '\0')
+            return refuse(listing, bounds[i].name, bounds[i].rule);
+    return true;
+}
+
 static bool parse(struct call *call, struct listing *listing)
 {
     static const char *const markers[] = {[LISTING_OBJECTS] = "marker",
@@ -81,7 +101,7 @@ static bool parse(struct call *call, struct listing *listing)
                                           [LISTING_VERSIONS] = "key-marker"};
     const char *encoding = s3_parameter_or(listing->request, "encoding-type", NULL);
     const char *version = s3_parameter_or(listing->request, "version-id-marker", "");
-    if (!call_key_parameter(call, "prefix", &listing->prefix) ||
+    if (!check_bounds(listing) || !call_key_parameter(call, "prefix", &listing->prefix) ||
         !call_key_parameter(call, "delimiter", &listing->delimiter) ||
         !call_key_parameter(call, markers[listing->kind], &listing->marker) ||
         !call_number(call, "max-keys", PAGE_ENTRIES_MAX, &listing->entries_max))

@@ -328,6 +328,18 @@ static bool result_check(struct s3_request *request, const struct part_list *lis
     return whole_check(request, info);
 }
 
+/* Checks that the object has the requested expiry time, if another request has completed it. */
+static bool expiry_check(struct call *call)
+{
+    if (call->written.counter != 0 || s3_header(call->request, EXPIRES_HEADER) == NULL)
+        return true;
+    return record_open(call, &call->bucket, call->name, false) &&
+           (call->source.expires_s == call->expires_s ||
+            s3_fail_with(call->request, S3_INVALID_REQUEST,
+                         "The upload was completed with another expiry time. To change that, copy "
+                         "the object onto itself."));
+}
+
 static bool list_lacks_part(const struct part_list *list)
 {
     for (size_t i = 0; i < list->count; i++)
@@ -368,7 +380,8 @@ bool multipart_complete(struct call *call)
     /* The upload may be gone because an earlier request has completed it. */
     if (status == KHO_ENOUPLOAD)
         status = object_upload_completed(&call->bucket.store, call->name, &id, &info);
-    if (!call_check(call, status) || !result_check(call->request, &list, &info))
+    if (!call_check(call, status) || !result_check(call->request, &list, &info) ||
+        !expiry_check(call))
         return false;
 
     version_add_headers(call, call->written, call->expires_s);

@@ -96,6 +96,14 @@ static bool read_length(struct s3_request *request, const struct s3_decoder *dec
     bool is_plain = decoder->stage == STAGE_PLAIN;
     const char *name = is_plain ? "content-length" : "x-amz-decoded-content-length";
     const char *text = s3_header(request, name);
+
+    /* If the client has sent chunks without saying so, their framing would be stored as data. */
+    const char *decoded = s3_header(request, "x-amz-decoded-content-length");
+    if (decoded != NULL && (text == NULL || strcmp(decoded, text) != 0))
+        return s3_fail_with(request, S3_INVALID_ARGUMENT,
+                            "x-amz-decoded-content-length needs an x-amz-content-sha256 that "
+                            "begins with STREAMING-.");
+
     if (text != NULL)
         return s3_parse_number(text, &request->body.declared_len) ||
                s3_fail_with(request, S3_INVALID_ARGUMENT, "%s must be a number.", name);

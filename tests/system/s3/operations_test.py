@@ -133,7 +133,7 @@ def test_conditions(site, s3, bucket):
     etag, second = head["ETag"], datetime.timedelta(seconds=1)
     for method, condition in itertools.product(("PUT", "DELETE"), (
             {"if_none_match": "*"}, {"if_none_match": etag}, {"if_match": '"other"'}, {"if_match": "W/" + etag},
-            {"if_unmodified_since": "Sat, 29 Oct 1994 19:43:31 GMT"})):
+            {"if_none_match": '"*"'}, {"if_unmodified_since": "Sat, 29 Oct 1994 19:43:31 GMT"})):
         assert send(site, method, target, b"2", **condition) == (412, "PreconditionFailed")
     assert send(site, "DELETE", target, x_amz_if_match_size="2") == (412, "PreconditionFailed")
     assert send(site, "GET", target, if_match='"other", ' + etag) == (200, b"1")
@@ -305,6 +305,10 @@ def test_no_condition_or_checksum_is_ignored(site, s3, objects):
             (400, "PUT", key + "2", b"", {**copy, "x_amz_copy_source_if_unmodified_since": "1994"}),
             (501, "PUT", key + "2", b"", {**copy, "x_amz_copy_source_range": "bytes=0-0"}),
             (400, "PUT", key + "2", b"body", copy),
+            (501, "PUT", key + "2", b"", {**copy, "x_amz_copy_source_if_version": "1-00000000"}),
+            (501, "DELETE", key, b"", {"x_amz_if_version": "1-00000000"}),
+            (501, "DELETE", upload, b"", {"x_amz_if_match_initiated_time": "Fri, 01 Jan 2100 00:00:00 GMT"}),
+            (400, "PUT", key, b"1\r\nv\r\n0\r\n\r\n", {"content_encoding": "aws-chunked", "x_amz_decoded_content_length": "1"}),
             (501, "POST", "/%s?delete" % objects, b"<Delete><Object><Key>k</Key></Object></Delete>", {"if_match": "a"}),
             (501, "POST", key + "?uploads", b"", {"if_none_match": "*"}),
             (501, "PUT", upload + "&partNumber=1", b"", {"if_none_match": "*"}),
@@ -315,8 +319,17 @@ def test_no_condition_or_checksum_is_ignored(site, s3, objects):
         assert send(site, method, target, body, **headers)[0] == status, (method, target, headers)
     assert keys(s3, objects) == ["k"] and read(s3, objects, "k") == b"old"
     assert send(site, "POST", upload, parts())[0] == 200
+    assert send(site, "POST", upload, parts(), x_amz_kho_expires="0")[0] == 200
+    assert send(site, "POST", upload, parts(), x_amz_kho_expires="4000000000") == (400, "InvalidRequest")
     assert send(site, "POST", upload, parts(b"other")) == (400, "InvalidPart")
     assert send(site, "POST", upload, parts(), x_amz_checksum_crc32="AAAAAA==") == (400, "BadDigest")
+
+
+def test_no_bound_of_a_listing_is_ignored(site, records):
+    for query in ("start-after=k", "continuation-token=6b", "key-marker=k", "list-type=2&marker=k",
+                  "marker=k&versions=", "list-type=2&start-after=k&versions="):
+        assert send(site, "GET", "/%s?%s" % (records, query)) == (400, "InvalidArgument"), query
+    assert send(site, "GET", "/%s?list-type=2&marker=" % records)[0] == 200
 
 
 def test_keys_cannot_name_the_records_of_an_upload(site, s3, objects):

@@ -49,8 +49,11 @@ def test_unsafe_settings_are_refused(cluster):
     assert "pass --insecure" in refusal("--access-keys", write("keys", line, 0o640), "--listen", "0.0.0.0:0")
     for origin in "*", "null", "https://a.example/", "https://a.example:443":
         assert "list origins such as" in refusal("--cors-origins", origin)
-    config = write("s3.conf", "[serve]\naccess-keys = keys\nhttps-cert = web.pem\n")
-    assert "needs both --https-cert and --https-key" in refusal("--config", config)
+    for domain in "https://s3.example", "s3.example:7790", "*.s3.example", ".s3.example":
+        assert "give a host name such as" in refusal("--domain", domain)
+    config = write("s3.conf", "[serve]\naccess-keys = keys\nhttps-cert = web.pem\ndomain = s3.example:7790\n")
+    message = refusal("--config", config)
+    assert "needs both --https-cert and --https-key" in message and "has no effect; give a host name" in message
 
 
 def test_access_keys_are_added_and_revoked_while_the_gateway_runs(cluster, gateway):
