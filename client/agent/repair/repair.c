@@ -13,7 +13,8 @@
  *
  * If several daemons run, only the lease holder repairs, and another takes over when the lease
  * expires. If no node can grant the lease, all daemons repair. That duplicates some work, but is
- * safe.
+ * safe. A daemon for one collection cannot stand in for the others. It therefore writes no job
+ * record, and leaves the lease to them.
  *
  * Failure: an unreachable node or cluster is logged once, and the daemon waits for it. If etcd is
  * unreachable, everything continues except map changes. With --auto-replace, the lease holder
@@ -324,7 +325,7 @@ static void update_has_work(struct repaird *repaird)
 static void publish_record(struct repaird *repaird)
 {
     struct record *record = &repaird->record;
-    if (repaird->role != ROLE_ACTIVE || !record->inherited ||
+    if (repaird->role != ROLE_ACTIVE || repaird->options.collection != NULL || !record->inherited ||
         !record_due(record, repaird->writes_accepted, now_ms(repaird)))
         return;
     struct repair_record stored = record_get(record, repaird->name, wall_clock_ms());
@@ -450,21 +451,23 @@ static void set_role(struct repaird *repaird, enum role role, const char *holder
 }
 
 /* Returns how long to hold the lease. A daemon that lacks a feature for repairs leaves it to a
- * newer one. Until there is one, it stays active, and reports its failures. */
-static uint32_t lease_ms(struct kho *client)
+ * newer one. Until there is one, it stays active, and reports its failures. Likewise, a daemon for
+ * one collection leaves it to one for all, unless it needs the lease to replace nodes. */
+static uint32_t lease_ms(const struct repaird *repaird)
 {
     struct kho_map map;
+    bool partial = repaird->options.collection != NULL && repaird->replace_after_ms == 0;
     bool outdated =
-        topology_map(client, &map) &&
+        topology_map(repaird->connection->client, &map) &&
         features_lacking(&map.additions, FEATURE_USERS | FEATURE_ADMINS, FEATURE_ANYWHERE);
-    return outdated ? 0 : LEASE_MS;
+    return outdated || partial ? 0 : LEASE_MS;
 }
 
 static void on_lease(struct kho *client, int status, const struct kho_lease *lease, void *arg)
 {
     struct repaird *repaird = arg;
     bool held_by_other = status == 0 && !lease->held;
-    repaird->holds_lease = status == 0 && lease->held && lease_ms(client) > 0;
+    repaird->holds_lease = status == 0 && lease->held && lease_ms(repaird) > 0;
     if (!repaird->stopping)
         set_role(repaird, held_by_other ? ROLE_PASSIVE : ROLE_ACTIVE, lease->name);
     repaird->polling =
@@ -475,9 +478,8 @@ static void on_tick(uv_timer_t *timer)
 {
     struct repaird *repaird = timer->data;
     if (!repaird->polling && !repaird->stopping)
-        repaird->polling = kho_lease(repaird->connection->client, repaird->name,
-                                     lease_ms(repaird->connection->client), REQUEST_TIMEOUT_MS,
-                                     on_lease, repaird) == 0;
+        repaird->polling = kho_lease(repaird->connection->client, repaird->name, lease_ms(repaird),
+                                     REQUEST_TIMEOUT_MS, on_lease, repaird) == 0;
 }
 
 static void on_lease_released(struct kho *client, int status, const struct kho_lease *lease,
@@ -845,15 +847,18 @@ const struct job_type repair_job = {
     .command = {.words = "repair",
                 .arguments = "[COLLECTION]",
                 .summary = "Repair differences between replicas as they appear.",
-                .details = "The job compares the digests (checksums) of all replicas periodically, "
-                           "and logs a line when a repair starts and when it ends. If several run, "
-                           "only the lease holder repairs. It also deletes expired records once "
-                           "per hour, as 'kho expire' does, the unused records of objects, as 'kho "
-                           "sweep' does, and collections after 7 days in the "
-                           "trash. It needs an admin's certificate.\n\n"
-                           "--auto-replace moves the partitions of a lost node to a standby node "
-                           "or, if there is none, to the other nodes. Its timer restarts when the "
-                           "job starts, and whenever the job cannot reach a majority of the nodes.",
+                .details =
+                    "The job compares the digests (checksums) of all replicas periodically, "
+                    "and logs a line when a repair starts and when it ends. If several run, "
+                    "only the lease holder repairs. It also deletes expired records once "
+                    "per hour, as 'kho expire' does, the unused records of objects, as 'kho "
+                    "sweep' does, and collections after 7 days in the "
+                    "trash. It needs an admin's certificate.\n\n"
+                    "With COLLECTION, the job neglects all other collections, so 'kho status' "
+                    "does not count it as the cluster's repair daemon.\n\n"
+                    "--auto-replace moves the partitions of a lost node to a standby node "
+                    "or, if there is none, to the other nodes. Its timer restarts when the "
+                    "job starts, and whenever the job cannot reach a majority of the nodes.",
                 .examples = "kho-agent repair --auto-replace 2h --standby 10.0.0.4:7700",
                 .options = options},
     .roles = ROLES_ADMIN,

@@ -5,12 +5,13 @@
 #include "client/ops/health/snapshot_take.h"
 
 /* Returns true if `word` is the protection's key, or the part before the slash of one that is in
- * use. */
+ * use or waived. */
 static bool names(const char *word, const struct protection *protection)
 {
     const char *key = protection->key;
+    bool is_current = protection_in_use(protection) || protection->waived;
     return strcmp(word, key) == 0 ||
-           (protection_in_use(protection) && strcmp(word, strndupa(key, strcspn(key, "/"))) == 0);
+           (is_current && strcmp(word, strndupa(key, strcspn(key, "/"))) == 0);
 }
 
 /* Adds or removes the waivers that the argument names, and lists them in `done`. Returns an exit

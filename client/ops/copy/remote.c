@@ -272,6 +272,17 @@ int remote_read_report(struct remote *remote, const char *prefix, const char *na
     return rc;
 }
 
+int remote_resume_report(struct remote *remote, const char *prefix, const char *name,
+                         struct run_record *record)
+{
+    uint64_t dataset = record->dataset;
+    int rc = remote_read_report(remote, prefix, name, record);
+    if (!job_report_is_of(record->dataset, dataset))
+        *record = (struct run_record){.point = 0};
+    record->dataset = dataset;
+    return rc;
+}
+
 static bool is_waived(struct remote *remote, const char *prefix, const char *name,
                       const struct run_record *record)
 {

@@ -74,6 +74,10 @@ int remote_report(struct remote *remote, const char *prefix, const char *collect
 /* Reads such a status. *ret_record is zero if there is no valid one. */
 int remote_read_report(struct remote *remote, const char *prefix, const char *name,
                        struct run_record *ret_record);
+/* Does the same for a report that the caller updates. It keeps record->dataset, and treats a report
+ * about another data set as missing. */
+int remote_resume_report(struct remote *remote, const char *prefix, const char *name,
+                         struct run_record *record);
 /* Tries to report about a job's target. `prefix` is a HEALTH_TARGET_*. A new target takes an unused
  * number, or else a waived one. If two take the same, the loser's next report takes another. If no
  * number is left, the report says only that, because any target that it displaced could fail. */

@@ -2,12 +2,14 @@
  * decoder trusts nothing in them. */
 #include "client/ops/health/job_record.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include <jansson.h>
 
 #include <internal/base/base.h>
 #include <internal/base/clock.h>
+#include <internal/base/lineage.h>
 
 #include "client/ops/base/directory.h"
 #include "client/ops/base/error.h"
@@ -100,6 +102,23 @@ static struct pass_progress progress_decode(json_t *json, const char *name)
     return progress;
 }
 
+/* Returns NULL for 0. The id is stored in hex, because it may not fit a signed JSON integer. */
+static json_t *dataset_encode(uint64_t dataset)
+{
+    return dataset != 0 ? json_sprintf("%016llx", (unsigned long long)dataset) : NULL;
+}
+
+static uint64_t dataset_decode(json_t *record)
+{
+    const char *text = json_string_value(json_object_get(record, "dataset"));
+    return text != NULL ? strtoull(text, NULL, 16) : 0;
+}
+
+bool job_report_is_of(uint64_t reported, uint64_t dataset)
+{
+    return reported == 0 || lineage_same_line(reported, dataset);
+}
+
 /* Returns the text if it is short and in printable ASCII, and "" otherwise. */
 static const char *printable(const char *text)
 {
@@ -187,14 +206,15 @@ static json_t *alarms_encode(const struct alarm_report *report)
 char *run_record_encode(const struct run_record *record)
 {
     json_t *position = record->position != 0 ? json_integer((json_int_t)record->position) : NULL;
-    return encode(json_pack("{s:s, s:s, s:I, s:I, s:I, s:I, s:s*, s:o*, s:o*}", "code",
+    return encode(json_pack("{s:s, s:s, s:I, s:I, s:I, s:I, s:s*, s:o*, s:o*, s:o*}", "code",
                             printable(record->code), "target", printable(record->target),
                             "rotation_ms", (json_int_t)record->rotation_ms, "volume_percent",
                             (json_int_t)record->volume_percent, "offsite_at_ms",
                             (json_int_t)record->offsite_at_ms, "offsite_due_ms",
                             (json_int_t)record->offsite_due_ms, "subject",
                             record->subject[0] != '\0' ? printable(record->subject) : NULL,
-                            "alarms", alarms_encode(record->alarms), "position", position),
+                            "alarms", alarms_encode(record->alarms), "position", position,
+                            "dataset", dataset_encode(record->dataset)),
                   run_numbers, record);
 }
 
@@ -217,6 +237,7 @@ bool run_record_decode(const void *bytes, size_t len, struct run_record *ret_rec
     ret_record->rotation_ms = rotation_ms > 0 ? (uint64_t)rotation_ms : 0;
     json_int_t position = json_integer_value(json_object_get(json, "position"));
     ret_record->position = position > 0 ? (uint64_t)position : 0;
+    ret_record->dataset = dataset_decode(json);
     if (!decode_numbers(json, offsite_numbers, ret_record))
         ret_record->offsite_at_ms = ret_record->offsite_due_ms = 0;
     ret_record->alarms = NULL;
@@ -272,8 +293,10 @@ struct alarm_report run_record_decode_alarms(const void *bytes, size_t len)
 
 char *mirror_record_encode(const struct mirror_record *record)
 {
-    return encode(json_pack("{s:s, s:b, s:b}", "role", record->is_target ? "target" : "source",
-                            "filling", record->filling, "promoted", record->promoted),
+    return encode(json_pack("{s:s, s:b, s:b, s:o*}", "role",
+                            record->is_target ? "target" : "source", "filling", record->filling,
+                            "promoted", record->promoted, "dataset",
+                            dataset_encode(record->dataset)),
                   mirror_numbers, record);
 }
 
@@ -288,6 +311,7 @@ bool mirror_record_decode(const void *bytes, size_t len, struct mirror_record *r
         ret_record->is_target = strcmp(role, "target") == 0;
         ret_record->filling = filling;
         ret_record->promoted = json_is_true(json_object_get(json, "promoted"));
+        ret_record->dataset = dataset_decode(json);
     }
     json_decref(json);
     return valid;

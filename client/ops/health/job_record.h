@@ -58,6 +58,7 @@ struct run_record {
     uint64_t valid_ms;          /* the next success is overdue this long after that; 0 for never */
     uint64_t failed_at_ms;      /* when a later run last failed, or 0 */
     uint64_t directory;         /* the id of a watched directory (directory_watch.h), or 0 */
+    uint64_t dataset;           /* see job_report_is_of() */
     uint64_t position;          /* how far an audit archive has been written, or 0 */
     uint64_t volume_percent;    /* how full its file system is; 0 if the stored record lacks it */
     char code[JOB_TEXT_SIZE];   /* status_code_name() of that failure, or "" */
@@ -88,7 +89,13 @@ struct mirror_record {
     bool filling;   /* all records are being copied */
     uint64_t updated_at_ms;
     uint64_t copied_until_ms; /* the copy has every write from before this time; 0 if unknown */
+    uint64_t dataset;         /* see job_report_is_of() */
 };
+
+/* The key of a collection's report has its name, which may pass to another collection. The report
+ * therefore names the data set too. This returns false if that member, `reported`, shows that the
+ * report is not about `dataset`. It is 0 in other reports, and in those of release 0.3.0. */
+bool job_report_is_of(uint64_t reported, uint64_t dataset);
 
 /* These return the stored form, for the caller to free. */
 char *repair_record_encode(const struct repair_record *record);

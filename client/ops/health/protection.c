@@ -135,6 +135,49 @@ static void observe_repair(struct snapshot *snapshot, struct run_record *ret_rep
     memcpy(ret_report->code, repair->code, sizeof ret_report->code);
 }
 
+/* Returns true if a report is about another collection that had the protection's name. */
+static bool is_inherited(const struct snapshot *snapshot, const struct protection *protection,
+                         uint64_t reported)
+{
+    return protection->kind <= PROTECTION_MIRROR &&
+           !job_report_is_of(reported, snapshot_collection(snapshot, protection->subject)->dataset);
+}
+
+static void observe_mirror(struct snapshot *snapshot, struct protection *protection,
+                           struct snapshot_copy copy)
+{
+    /* A report to a mirror's target does not show that this cluster relies on mirrors. */
+    if (is_inherited(snapshot, protection, copy.mirror.dataset)) {
+        protection->inherited = !copy.mirror.is_target;
+        return;
+    }
+
+    snapshot_add_mirror(snapshot, copy);
+    protection->report.started_at_ms = copy.mirror.copied_until_ms;
+    protection->report.valid_ms = MIRROR_LAG_MS;
+    protection->promoted = copy.mirror.promoted;
+
+    /* A first copy excuses the lag only while the mirror is alive and keeps reporting. */
+    protection->filling =
+        copy.mirror.filling && !job_is_stale(copy.mirror.updated_at_ms, snapshot->taken_at_ms);
+}
+
+static void observe_run(struct snapshot *snapshot, struct protection *protection,
+                        struct snapshot_copy copy, struct kho_item report)
+{
+    protection->inherited = is_inherited(snapshot, protection, copy.backup.dataset);
+    if (protection->inherited)
+        return;
+
+    protection->report = copy.backup;
+    if (protection->kind == PROTECTION_BACKUP)
+        snapshot_add_backup(snapshot, copy);
+    if (protection->kind == PROTECTION_ALARM_TARGET) {
+        free(protection->alarms.items);
+        protection->alarms = run_record_decode_alarms(report.value, report.value_len);
+    }
+}
+
 void protection_observe(struct snapshot *snapshot, struct protection *protection,
                         struct kho_item report, struct kho_item waiver)
 {
@@ -143,24 +186,10 @@ void protection_observe(struct snapshot *snapshot, struct protection *protection
         if (repair_record_decode(report.value, report.value_len, &snapshot->repair))
             observe_repair(snapshot, &protection->report);
     } else if (protection->kind == PROTECTION_MIRROR) {
-        if (mirror_record_decode(report.value, report.value_len, &copy.mirror)) {
-            snapshot_add_mirror(snapshot, copy);
-            protection->report.started_at_ms = copy.mirror.copied_until_ms;
-            protection->report.valid_ms = MIRROR_LAG_MS;
-            protection->promoted = copy.mirror.promoted;
-
-            /* A first copy excuses the lag only while the mirror is alive and keeps reporting. */
-            protection->filling = copy.mirror.filling &&
-                                  !job_is_stale(copy.mirror.updated_at_ms, snapshot->taken_at_ms);
-        }
+        if (mirror_record_decode(report.value, report.value_len, &copy.mirror))
+            observe_mirror(snapshot, protection, copy);
     } else if (run_record_decode(report.value, report.value_len, &copy.backup)) {
-        protection->report = copy.backup;
-        if (protection->kind == PROTECTION_BACKUP)
-            snapshot_add_backup(snapshot, copy);
-        if (protection->kind == PROTECTION_ALARM_TARGET) {
-            free(protection->alarms.items);
-            protection->alarms = run_record_decode_alarms(report.value, report.value_len);
-        }
+        observe_run(snapshot, protection, copy, report);
     }
 
     protection->waived = run_record_is_waived(&protection->report, waiver.value, waiver.value_len);
@@ -168,7 +197,7 @@ void protection_observe(struct snapshot *snapshot, struct protection *protection
 
 bool protection_in_use(const struct protection *protection)
 {
-    return protection->granted || protection->report.started_at_ms != 0 ||
+    return protection->granted || protection->inherited || protection->report.started_at_ms != 0 ||
            protection->report.failed_at_ms != 0;
 }
 
@@ -477,9 +506,16 @@ void protections_judge(struct snapshot *snapshot, bool audit_blocked)
         /* A mirror reports to both clusters. Until a promotion, the collection is LIVE only in its
          * source. */
         reliance.mirrors |=
-            one->kind == PROTECTION_MIRROR && !one->waived && one->report.started_at_ms != 0 &&
+            one->kind == PROTECTION_MIRROR && !one->waived &&
+            (one->report.started_at_ms != 0 || one->inherited) &&
             snapshot_collection(snapshot, one->subject)->state == KHO_COLLECTION_LIVE;
     }
+
+    /* If all collections with a backup have been renamed, only the job's target is left to show. */
+    LIST_EACH (one, snapshot->protections)
+        reliance.backups |= in_use[PROTECTION_BACKUP] == 0 &&
+                            one->kind == PROTECTION_BACKUP_TARGET && !one->waived &&
+                            protection_in_use(one);
 
     reliance.settled = snapshot->local_dir == NULL &&
                        snapshot->taken_at_ms > snapshot->map_changed_at_ms + SETUP_MS;

@@ -47,6 +47,7 @@ struct protection {
     bool granted; /* a service may list the collection for this purpose */
     bool mute;    /* that service may not write its reports */
     bool waived;
+    bool inherited;             /* the job has reported on another collection with this name */
     bool optional;              /* it is of an unused copy, which need never be protected */
     bool promoted;              /* the mirror has found that its copy was promoted */
     bool filling;               /* the mirror is copying all records, so its lag is expected */
@@ -59,7 +60,7 @@ void protections_list(struct snapshot *snapshot, const struct kho_map *map);
 /* Takes the stored report and waiver of a protection. Both are untrusted, and may be empty. */
 void protection_observe(struct snapshot *snapshot, struct protection *protection,
                         struct kho_item report, struct kho_item waiver);
-/* Returns true if the protection has a report, or a grant for its job. */
+/* Returns true if the protection has a report, even an inherited one, or a grant for its job. */
 bool protection_in_use(const struct protection *protection);
 /* Returns true if it is a watched directory that has had an off-site copy, and is not waived. */
 bool protection_has_offsite(const struct protection *protection);

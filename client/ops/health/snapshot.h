@@ -62,6 +62,7 @@ struct snapshot_partition {
 
 struct snapshot_collection {
     char name[SNAPSHOT_NAME_SIZE];
+    uint64_t dataset;
     unsigned replicas;
     uint8_t state; /* enum kho_collection_state */
     bool unaudited, fenced, quarantined;

@@ -126,6 +126,7 @@ static void copy_settings(struct snapshot *snapshot, const struct kho_cluster_in
 
         struct snapshot_collection *collection = LIST_PUSH(snapshot->collections);
         snprintf(collection->name, sizeof collection->name, "%s", from->name);
+        collection->dataset = from->dataset;
         collection->replicas = from->replicas;
         collection->state = from->state;
         collection->fenced = from->fenced;

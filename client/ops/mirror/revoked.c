@@ -17,7 +17,6 @@ static bool is_promoted(const struct kho_policy *target, const struct kho_collec
 
 void revoked_report_promotions(struct mirror *mirror)
 {
-    const struct mirror_record record = {.promoted = true, .updated_at_ms = wall_clock_ms()};
     struct target as_service = mirror->options->target;
     struct connection *connection;
     if (mirror->source.remote.connection == NULL || copy_now_s() < mirror->revoked_due_s)
@@ -35,6 +34,8 @@ void revoked_report_promotions(struct mirror *mirror)
                     memcmp(info.cluster, mirror->source.remote.cluster, sizeof info.cluster) != 0;
     for (size_t i = 0; is_other && i < mirror->source.policy.collection_count; i++) {
         const struct kho_collection_info *one = &mirror->source.policy.collections[i];
+        const struct mirror_record record = {
+            .promoted = true, .updated_at_ms = wall_clock_ms(), .dataset = one->dataset};
         if (collection_names_select(mirror->options->names, one->name) && is_promoted(&target, one))
             (void)remote_report(&mirror->source.remote, HEALTH_PREFIX_MIRROR, one->name,
                                 mirror_record_encode(&record), true);

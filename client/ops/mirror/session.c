@@ -235,6 +235,7 @@ void session_report(const struct track *track, bool wait)
     struct mirror_record record = {
         .filling = state->staging_id != 0 || track->hold_since_ms != 0,
         .promoted = track->promoted,
+        .dataset = track->claim.dataset,
         .updated_at_ms = wall_clock_ms(),
         .copied_until_ms = state->copy_id != 0 ? state->copied_until_ms : track->filling_since_ms};
     if (track->records.to_id == 0 && track->hold_since_ms == 0 && !track->promoted)

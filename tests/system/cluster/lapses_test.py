@@ -14,6 +14,7 @@ from advice import PATIENT, findings, snapshot
 from clusters import issue
 from harness import AGENT, KHO, PROBE, ROOT, Program, path, run, say, wait_for
 from members import free_ports
+from passing_time import Job
 from preloading import clock_ahead
 
 DAY_NS = 86400 * 10 ** 9
@@ -85,8 +86,56 @@ def test_collection_without_a_backup_is_degraded_until_it_is_waived(cluster):
     cluster.kho("waiver", "rm", "backup/cache")
     cluster.kho(*PATIENT, expect=8)
     cluster.kho(*waive)
+    assert "backup/cache" in cluster.kho("waiver", "rm", "backup", "--json").json()["protections"]
+    cluster.kho(*waive)
     cluster.kho("backup", "create", path("backup"), "--unencrypted")
     assert snapshot(cluster)["jobs"]["waived"] == [], "a success ends the waiver"
+
+
+def test_reports_do_not_pass_on_with_a_name(clusters, cluster):
+    def credited():
+        jobs = snapshot(cluster)["jobs"]
+        return [[one["collection"] for one in jobs[kind]] for kind in ("backups", "mirrors")]
+
+    spare = clusters.loopback("b")
+    spare.kho("collection", "drop", "records", "--permanent", "--yes")
+    backup = job(cluster, "backup", path("backup"), "records", "--unencrypted")
+    await_report(cluster, "backup/to:1")
+    backup.stop()
+    cluster.kho("mirror", "sync", "records", "--to", spare.cluster)
+    assert credited() == [["records"], ["records"]]
+
+    say("the job's name no longer covers the collection")
+    cluster.kho("collection", "rename", "records", "old", "--yes")
+    assert findings(snapshot(cluster)) == ["backup_lapsed backup/old"]
+
+    say("a new collection has neither a backup nor a mirror, even after a failed attempt")
+    cluster.kho("collection", "create", "records")
+    cluster.admit("records")
+    cluster.kho("put", "records", "k", "new")
+    report = snapshot(cluster)
+    assert findings(report) == ["backup_lapsed backup/old", "backup_lapsed backup/records"]
+    assert "mirror_lapsed mirror/records" in findings(report, "warnings") and credited() == [[], []]
+    cluster.kho("backup", "create", path("backup"), "--unencrypted", expect=6)
+    assert credited() == [["old"], []]
+
+    cluster.kho("backup", "create", path("backup"), "records", "--unencrypted", "--accept-new")
+    assert findings(snapshot(cluster)) == [] and sorted(credited()[0]) == ["old", "records"]
+
+
+def test_daemon_for_one_collection_does_not_stand_in_for_the_others(cluster):
+    def start(*names):
+        daemon = Job("repair%d" % len(names), "repair", *names, "--cluster", cluster.cluster).start()
+        wait_for("the daemon's first check", lambda: daemon.events("expiry_ended") or daemon.events("standing_by"), 60)
+        return daemon
+
+    cluster.kho("collection", "set", "records", "--retention", "30d", "--yes")
+    cluster.kho("collection", "create", "sessions", "--retention", "30d")
+    start("records")
+    assert findings(status_later(cluster, 8)) == ["repair_lapsed job/repair"]
+    assert snapshot(cluster)["jobs"]["repair"] is None
+    assert not start().events("standing_by")
+    await_report(cluster, "job/repair")
 
 
 def test_lapse_does_not_block_a_restart(clusters):

@@ -127,13 +127,14 @@ static const char *report_strerror(int status)
  * full point is `outstanding`, the incremental ones must not hide its failure. */
 static void report_point(struct backup *backup, const struct point *point, bool outstanding)
 {
-    struct run_record record = {.point = 0};
+    struct run_record record = {.dataset = point->dataset};
     if (point->kind != KHO_COLLECTION_ORDINARY)
         return;
 
     int rc = 0;
     if (outstanding)
-        rc = remote_read_report(&backup->remote, HEALTH_PREFIX_BACKUP, point->collection, &record);
+        rc =
+            remote_resume_report(&backup->remote, HEALTH_PREFIX_BACKUP, point->collection, &record);
     record.point = point->number;
     record.started_at_ms = point->started_ms;
     record.valid_ms = valid_ms_of(backup->options->every_ms);
@@ -153,8 +154,8 @@ static void report_point(struct backup *backup, const struct point *point, bool 
  * in any case, so errors are ignored here. */
 static void report_failure(struct backup *backup, const char *prefix, const char *name, int status)
 {
-    struct run_record record;
-    if (remote_read_report(&backup->remote, prefix, name, &record) != 0)
+    struct run_record record = {.dataset = dataset_of(backup, name)};
+    if (remote_resume_report(&backup->remote, prefix, name, &record) != 0)
         return;
     record.failed_at_ms = wall_clock_ms();
     snprintf(record.code, sizeof record.code, "%s", status_code_name(status));
