@@ -2,8 +2,7 @@
  *
  * advance() moves records from the reader into the current batch. It sends the batch when it is
  * full, or when no other batch is in flight. Every completed read, batch or timer calls advance()
- * again. A regular file is read synchronously. A pipe or a terminal is polled, so that slow input
- * does not delay the handling of responses.
+ * again.
  *
  * Duplicate keys: for a regular file, a first pass (the look-ahead) finds the last record of each
  * key. With input that can be read only once, such as a pipe, a record replaces an earlier one with
@@ -19,12 +18,8 @@
 #include "client/ops/transfer/import.h"
 
 #include <errno.h>
-#include <fcntl.h>
-#include <poll.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
 #include <internal/base/clock.h>
 
@@ -34,8 +29,8 @@
 #include "client/ops/cluster/audit_pacer.h"
 #include "client/ops/cluster/topology.h"
 #include "client/ops/format/format_json_text.h"
-#include "client/ops/format/format_reader.h"
 #include "client/ops/transfer/import_batch.h"
+#include "client/ops/transfer/import_source.h"
 #include "client/ops/transfer/key_set.h"
 
 enum { BATCH_RECORDS = 1000, BATCHES_MIN = 8, THROTTLE_MS = 10 };
@@ -44,10 +39,8 @@ struct import {
     struct connection *connection;
     const struct import_options *options;
     struct import_counts counts;
-    struct import_result *plan;         /* NULL, or the result of a run that writes nothing */
-    struct encrypted_reader *decrypter; /* NULL without a master key */
-    struct format_reader reader;
-    uint64_t size; /* the input's size in bytes; 0 if it is unknown */
+    struct import_result *plan; /* NULL, or the result of a run that writes nothing */
+    struct import_source source;
     /* Each key has the number of its last record. In input that is read only once, a key whose
      * record this import has stored has that value's fingerprint instead. */
     struct key_set key_set;
@@ -58,7 +51,6 @@ struct import {
     bool first_wraps_array; /* the first record is a JSON object around an array of objects */
     bool waits_for_batches; /* `record` waits until no batch is in flight */
     uint64_t number;        /* number of the next record */
-    uint64_t read_bytes;
     /* The repeated keys whose different record --if-absent has kept, and the line of the first. */
     uint64_t kept_repeats, first_kept_line;
     struct batch *current;
@@ -75,11 +67,6 @@ struct import {
     double begun;
     double throttle_begun; /* start of the rate measurement; reset after a stall to avoid a burst */
     uint64_t throttled_records; /* records added to batches since `throttle_begun` */
-    bool uses_poll;             /* the input is a pipe, a terminal or a socket */
-    bool polling;
-    bool readable;  /* the poll has fired since the last read */
-    int file_flags; /* the input's flags before libuv changed them */
-    uv_poll_t poll;
     uv_timer_t throttle;
     struct audit_pacer pacer;
 };
@@ -581,87 +568,9 @@ static bool add_to_batch(struct import *im)
 
 /* --- Reading ---------------------------------------------------------------------------------- */
 
-/* The reader's callback. A pipe or terminal is read only once per poll event, so that the event
- * loop can handle responses in between. */
-static ssize_t read_cb(void *arg, uint8_t *to, size_t space)
+static void readable_cb(void *arg)
 {
-    struct import *im = arg;
-    if (im->uses_poll && !im->readable)
-        return -EAGAIN;
-    im->readable = false;
-    for (;;) {
-        ssize_t got = read(im->options->fd, to, space);
-        if (got >= 0) {
-            im->read_bytes += (uint64_t)got;
-            return got;
-        }
-        if (errno == EAGAIN && !im->uses_poll)
-            poll(&(struct pollfd){.fd = im->options->fd, .events = POLLIN}, 1, -1);
-        else if (errno != EINTR)
-            return -errno;
-    }
-}
-
-/* The reader's callback for an encrypted file. */
-static ssize_t decrypt_cb(void *arg, uint8_t *to, size_t space)
-{
-    struct import *im = arg;
-    const char *problem;
-    if (im->decrypter == NULL) {
-        int rc = encrypted_reader_create(&im->options->keyring, read_cb, im, &im->decrypter);
-        if (rc != 0)
-            return rc;
-    }
-    ssize_t got = encrypted_reader_read(im->decrypter, to, space);
-    if (encrypted_reader_error(im->decrypter, &problem) != 0)
-        im->reader.read_problem = problem;
-    return got;
-}
-
-static void start_reader(struct import *im)
-{
-    im->read_bytes = 0;
-    format_reader_init(&im->reader, &im->options->splitter, im->options->encoding,
-                       im->options->keyring.count > 0 ? decrypt_cb : read_cb, im);
-}
-
-static void end_reader(struct import *im)
-{
-    format_reader_fini(&im->reader);
-    encrypted_reader_destroy(im->decrypter);
-    im->decrypter = NULL;
-}
-
-static void readable_cb(uv_poll_t *poll, int status, int events)
-{
-    struct import *im = poll->data;
-    (void)status; /* read() reports the error */
-    (void)events;
-    uv_poll_stop(poll);
-    im->polling = false;
-    im->readable = true;
-    advance(im);
-}
-
-/* Sets up polling of the input. If libuv cannot poll it because it is always readable, it is read
- * like a regular file. */
-static void open_source(struct import *im)
-{
-    if (im->looked_ahead)
-        return;
-    im->file_flags = fcntl(im->options->fd, F_GETFL);
-    im->uses_poll = uv_poll_init(&im->connection->loop, &im->poll, im->options->fd) == 0;
-    im->poll.data = im;
-}
-
-static void close_source(struct import *im)
-{
-    if (!im->uses_poll)
-        return;
-    uv_close((uv_handle_t *)&im->poll, NULL);
-    /* Restore the flags, because other processes share the terminal or pipe. */
-    if (im->file_flags >= 0)
-        fcntl(im->options->fd, F_SETFL, im->file_flags);
+    advance(arg);
 }
 
 /* Reports an error of format_reader_next. */
@@ -671,8 +580,8 @@ static void count_bad_input(struct import *im, int rc)
     /* A CSV file that is refused as a whole needs other options, so that is a usage error. */
     bool usage = rc == -EINVAL && format_is_csv(im->options->splitter.format);
     im->counts.failed++;
-    ops_fail(&failure, usage ? OPS_EUSAGE : OPS_EFAILED, "%s", im->reader.splitter.message);
-    if (rc == -EIO && im->number > 0 && im->reader.compression == READER_GZIP)
+    ops_fail(&failure, usage ? OPS_EUSAGE : OPS_EFAILED, "%s", im->source.reader.splitter.message);
+    if (rc == -EIO && im->number > 0 && im->source.reader.compression == READER_GZIP)
         ops_detail(&failure, "records were already imported from this stream; corrupt gzip data "
                              "may have altered them, so import an intact copy");
     if (rc == -EINVAL || rc == -EIO)
@@ -686,12 +595,9 @@ static void count_bad_input(struct import *im, int rc)
 static bool read_next_record(struct import *im)
 {
     while (!im->stopping) {
-        int rc = format_reader_next(&im->reader, &im->record);
-        if (rc == -EAGAIN) {
-            im->polling = true;
-            uv_poll_start(&im->poll, UV_READABLE, readable_cb);
+        int rc = import_source_next(&im->source, &im->record);
+        if (rc == -EAGAIN)
             return false;
-        }
 
         if (rc >= 0) {
             im->have_record = rc == 1;
@@ -700,7 +606,7 @@ static bool read_next_record(struct import *im)
             /* If this turns out to be the only record, report_notes() warns that its array may hold
              * the real ones. */
             if (rc == 1 && im->counts.records == 0 &&
-                im->reader.splitter.json_position == JSON_IN_SEQUENCE)
+                im->source.reader.splitter.json_position == JSON_IN_SEQUENCE)
                 im->first_wraps_array = json_text_wraps_array(
                     (struct json_text){im->record.value, im->record.value + im->record.value_len});
             return im->have_record;
@@ -720,7 +626,7 @@ static void finish(struct import *im)
     im->counts.seconds = seconds_now() - im->begun;
     im->finished = true;
     uv_close((uv_handle_t *)&im->throttle, NULL);
-    close_source(im);
+    import_source_stop_polling(&im->source);
     if (im->looked_ahead && !im->stopping && im->number != im->expected && im->error->status == 0)
         ops_fail(im->error, OPS_EFAILED,
                  "%s changed while it was read: it has %llu records, but had %llu in the "
@@ -733,12 +639,12 @@ static void advance(struct import *im)
 {
     const struct ops_progress progress = {.what = "import",
                                           .records = im->counts.stored + im->counts.skipped,
-                                          .bytes = im->read_bytes,
-                                          .done = im->read_bytes,
-                                          .total = im->size};
+                                          .bytes = im->source.read_bytes,
+                                          .done = im->source.read_bytes,
+                                          .total = im->source.size};
     ops_progress(im->options->observer, &progress);
 
-    while (!im->stopping && !im->polling && !im->finished && has_room_for_batch(im)) {
+    while (!im->stopping && !im->source.polling && !im->finished && has_room_for_batch(im)) {
         /* Reading comes first, so that an import at the end of its input waits for nothing. */
         if (!im->have_record && !read_next_record(im))
             break;
@@ -771,17 +677,6 @@ static void advance(struct import *im)
 
 /* --- Running an import ------------------------------------------------------------------------ */
 
-/* Sets the size of the input. Returns true if it is a file that can be read twice. */
-static bool inspect_source(struct import *im)
-{
-    struct stat file;
-    off_t position = lseek(im->options->fd, 0, SEEK_CUR);
-    if (position < 0 || fstat(im->options->fd, &file) != 0 || !S_ISREG(file.st_mode))
-        return false;
-    im->size = (uint64_t)(file.st_size - position);
-    return position == 0;
-}
-
 /* Reads a regular file once before the import. This finds the last record of each key, so that
  * repeated runs store the same records. Returns false if the file cannot be read or decoded to its
  * end, or if it has errors and no valid record. */
@@ -790,7 +685,7 @@ static bool look_ahead(struct import *im)
     bool has_errors = false;
     const char *source = im->options->splitter.source;
     int rc;
-    while ((rc = format_reader_next(&im->reader, &im->record)) != 0) {
+    while ((rc = import_source_next(&im->source, &im->record)) != 0) {
         has_errors |= rc < 0;
 
         /* The import ends here if the file cannot be read or decoded, or is refused before its
@@ -806,11 +701,10 @@ static bool look_ahead(struct import *im)
     }
 
     im->looked_ahead = true;
-    end_reader(im);
-    start_reader(im);
-    if (lseek(im->options->fd, 0, SEEK_SET) != 0)
+    rc = import_source_rewind(&im->source);
+    if (rc != 0)
         ops_fail(im->error, OPS_EFAILED, "cannot seek to the start of %s: %s", source,
-                 strerror(errno));
+                 strerror(-rc));
     return im->expected > 0 || !has_errors;
 }
 
@@ -823,7 +717,8 @@ static void store_records(struct import *im)
     im->throttle.data = im;
     audit_pacer_init(&im->pacer,
                      audit_pace_of(connection_collection(connection, im->options->collection)));
-    open_source(im);
+    if (!im->looked_ahead)
+        import_source_start_polling(&im->source, &connection->loop, readable_cb, im);
     connection_on_interrupt(connection, interrupted_cb, im);
 
     advance(im);
@@ -851,14 +746,14 @@ static struct import *import_create(const struct import_options *options, struct
     im->options = options;
     im->error = error;
     error->status = 0;
-    start_reader(im);
+    import_source_init(&im->source, options);
     return im;
 }
 
 /* Warns about input that is valid, but may not be what the file's author meant. */
 static void report_notes(const struct import *im)
 {
-    const struct splitter *s = &im->reader.splitter;
+    const struct splitter *s = &im->source.reader.splitter;
     const char *source = s->options.source;
     struct small_text count, lines;
     if (s->short_rows > 0 && !s->csv.allow_ragged)
@@ -898,7 +793,7 @@ static void report_notes(const struct import *im)
  * import, and returns its status. */
 static int report_and_destroy(struct import *im, struct import_result *ret_result)
 {
-    struct splitter *s = &im->reader.splitter;
+    struct splitter *s = &im->source.reader.splitter;
     report_notes(im);
     struct small_text count;
     struct ops_error *error = im->error;
@@ -911,7 +806,7 @@ static int report_and_destroy(struct import *im, struct import_result *ret_resul
             s->options.source, human_count(im->counts.repeated, &count));
 
     /* An end marker shows that the file is the export of an empty collection, which is valid. */
-    if (error->status == 0 && im->counts.records == 0 && im->reader.offset > 0 &&
+    if (error->status == 0 && im->counts.records == 0 && im->source.reader.offset > 0 &&
         !splitter_saw_end_marker(s))
         ops_fail(error, OPS_EFAILED, "%s: the file is not empty, but it contains no records; %s",
                  s->options.source,
@@ -925,10 +820,10 @@ static int report_and_destroy(struct import *im, struct import_result *ret_resul
     if (!key_template_by_columns(&s->key_template, s->columns, ret_result->layout.key))
         *ret_result->layout.key = '\0';
 
-    /* The result now owns the header, so end_reader() must not free it. */
+    /* The result now owns the header, so the source must not free it. */
     s->header = NULL;
 
-    end_reader(im);
+    import_source_fini(&im->source);
     key_set_fini(&im->key_set);
     free(im);
     return error->status;
@@ -945,7 +840,7 @@ int import_run(struct connection *connection, const struct import_options *optio
     im->connection = connection;
     im->plan = options->plan ? ret_result : NULL;
     ret_result->key_count = 0;
-    bool usable = !inspect_source(im) || look_ahead(im);
+    bool usable = !import_source_inspect(&im->source) || look_ahead(im);
 
     if (error->status == 0 && usable && options->create) {
         int rc = connection_create_collection(connection, options->collection);
