@@ -169,7 +169,7 @@ static int rotate_ca(const struct args *args, uint32_t lifetime_s)
     if (status != 0)
         return cert_exit_code(status, &error);
 
-    status = begin ? ca_rotate(&ca, lifetime_s, &terminal_observer, &error)
+    status = begin ? ca_rotate(&ca, lifetime_s, &error)
                    : ca_drop_old(&ca, args_flag(args, "stolen"), &terminal_observer, &error);
     if (status == 0 && args_flag(args, "json"))
         print_json_result(
@@ -281,7 +281,7 @@ const struct command command_ca_rotate = {
         "Only then renew and install the certificates. Sign the map with a renewed admin "
         "certificate by running 'kho cluster sign'. Finally run 'kho ca retire', and copy ca.pem "
         "again. Both commands update the certificate directories within DIR.\n\n"
-        "During a rotation, the command creates no further key. If that is what you need, for "
+        "During a rotation, the command fails, and creates no further key. If you need one, for "
         "example after a theft, first move DIR/ca-key.old.pem to DIR/ca-key.pem.",
     .examples = "kho ca rotate pki",
     .options = rotate_options,

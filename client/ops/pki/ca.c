@@ -598,25 +598,7 @@ static int write_roots(const struct ca *ca, const char *directory, struct ops_er
     return cert_files_write(directory, &file, 1, error);
 }
 
-/* Returns true if the current root has issued a certificate, or if that is unknown. */
-static bool has_issued(const struct ca *ca)
-{
-    struct path_list copies = {0};
-    struct ops_error ignored;
-    bool found = list_entries(ca->directory, CA_ISSUED, "*.pem", &copies, &ignored) != 0;
-    for (size_t i = 0; !found && i < copies.count; i++) {
-        X509 *copy = NULL;
-        found = cert_file_read(copies.paths[i], &copy, &ignored) == 0 &&
-                X509_verify(copy, ca->issuer.key) == 1;
-        X509_free(copy);
-    }
-
-    path_list_fini(&copies);
-    return found;
-}
-
-int ca_rotate(struct ca *ca, uint32_t lifetime_s, const struct ops_observer *observer,
-              struct ops_error *error)
+int ca_rotate(struct ca *ca, uint32_t lifetime_s, struct ops_error *error)
 {
     bool has_begun = issuer_position(ca) != 0;
     int status = has_begun ? 0 : add_root(ca, lifetime_s, error);
@@ -628,17 +610,11 @@ int ca_rotate(struct ca *ca, uint32_t lifetime_s, const struct ops_observer *obs
     /* After a theft, the admin must not take the present key for a new one. With the old key in its
      * place, the rotation counts as not begun, and the next one retires both roots. */
     const struct key_text word = shell_word(ca->directory);
-    char *text = ops_format(
-        "a rotation has already begun, so no new key was created; end it with 'kho ca retire'. If "
-        "its key is stolen or unwanted, run 'mv %s/" CA_OLD_KEY " %s/" CA_KEY "', and rotate again",
-        word.text, word.text);
-
-    if (has_issued(ca) || !x509_has_lifetime(ca->issuer.certificate, lifetime_s))
-        status = ops_fail(error, -EBUSY, "%s", text);
-    else
-        ops_warn(observer, "warning: %s", text);
-    free(text);
-    return status;
+    return ops_fail(error, -EBUSY,
+                    "a rotation has already begun, so no new key was created; %s/" CREDENTIALS_CAS
+                    " has its root, so continue as 'kho help ca rotate' says. If its key is stolen "
+                    "or unwanted, run 'mv %s/" CA_OLD_KEY " %s/" CA_KEY "', and rotate again",
+                    word.text, word.text, word.text);
 }
 
 static int check_renewed(const struct ca *ca, const char *directory, struct ops_error *error)

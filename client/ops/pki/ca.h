@@ -71,11 +71,9 @@ int ca_ensure(const char *directory, enum kho_role role, const char *name,
               const struct ops_observer *observer, struct ops_error *error);
 
 /* Begins a rotation: creates a root that issues all further certificates, and adds it to ca.pem
- * here and in each ROLE/NAME. If a rotation has already begun, it only updates those files. It then
- * fails with -EBUSY unless the call is a mere repetition: the new root has this lifetime, and has
- * not issued any certificate. */
-int ca_rotate(struct ca *ca, uint32_t lifetime_s, const struct ops_observer *observer,
-              struct ops_error *error);
+ * here and in each ROLE/NAME. If a rotation has already begun, it completes those files, and then
+ * fails with -EBUSY, because it has created no key. */
+int ca_rotate(struct ca *ca, uint32_t lifetime_s, struct ops_error *error);
 /* Ends a rotation: removes the old root from the same files, and deletes its key. It refuses while
  * a ROLE/NAME has an unexpired certificate from the old root. It also refuses while issued/ has one
  * whose party was not renewed. If the root is `stolen`, it only warns of those. */

@@ -26,23 +26,10 @@ static bool set_serial(X509 *certificate)
     return done;
 }
 
-static uint32_t backdating_s(uint32_t lifetime_s)
-{
-    return kho_min(lifetime_s / 10, BACKDATE_MAX_S);
-}
-
-bool x509_has_lifetime(const X509 *certificate, uint32_t lifetime_s)
-{
-    uint64_t from_s, until_s;
-    return certificate_time(X509_get0_notBefore(certificate), &from_s) &&
-           certificate_time(X509_get0_notAfter(certificate), &until_s) &&
-           until_s - from_s == (uint64_t)lifetime_s + backdating_s(lifetime_s);
-}
-
 /* Sets the fields that all certificates have. */
 static bool set_basics(X509 *certificate, EVP_PKEY *key, uint64_t now_s, uint32_t lifetime_s)
 {
-    time_t from = (time_t)(now_s - backdating_s(lifetime_s));
+    time_t from = (time_t)(now_s - kho_min(lifetime_s / 10, BACKDATE_MAX_S));
     return X509_set_version(certificate, X509_VERSION_3) == 1 && set_serial(certificate) &&
            ASN1_TIME_set(X509_getm_notBefore(certificate), from) != NULL &&
            ASN1_TIME_set(X509_getm_notAfter(certificate), (time_t)(now_s + lifetime_s)) != NULL &&

@@ -21,8 +21,6 @@ X509 *x509_make_root(EVP_PKEY *key, const char *domain, uint64_t now_s, uint32_t
 X509 *x509_make_certificate(const struct issuer *issuer, const struct certificate_name *name,
                             EVP_PKEY *key, uint64_t now_s, uint32_t lifetime_s);
 
-/* Returns true if the certificate was made with this `lifetime_s`. */
-bool x509_has_lifetime(const X509 *certificate, uint32_t lifetime_s);
 /* Reads the domain that x509_make_root() has recorded. Returns false if there is no valid one. */
 bool x509_root_domain(const X509 *root, char ret_domain[CERTIFICATE_DOMAIN_MAX + 1]);
 

@@ -154,8 +154,13 @@ def test_each_directory_is_usable_at_every_step_of_a_ca_rotation():
     request("tax", "ec", "-pkeyopt", "ec_paramgen_curve:P-256")
     cert(*ISSUE, "service", "tax", "--csr", "tax.csr", "--out", "tax")
     old_key = read("pki/ca-key.pem")
-    for _ in range(2):
-        assert cert("ca", "rotate", "pki")["roots"] == 2, "a repeated rotation adds no third root"
+    old_roots = read("pki/ca.pem")
+    assert cert("ca", "rotate", "pki")["roots"] == 2
+
+    # A repetition creates no key, but completes what an interruption has left undone.
+    with open(path("pki/node/b/ca.pem"), "wb") as file:
+        file.write(old_roots)
+    assert "no new key was created" in run(KHO, "ca", "rotate", "pki", expect=6).text
     assert len(shown("pki/node/b")) == 3 and read("pki/ca-key.old.pem") == old_key, \
         "the node trusts both roots, and the old key is kept"
     cert(*ISSUE, "node", "a", "b", "c", "--renew")
