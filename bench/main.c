@@ -93,6 +93,10 @@ int main(int argc, char **argv)
         return 0;
     }
     if (strcmp(command, "version") == 0 || strcmp(command, "--version") == 0) {
+        if (argc > 2) {
+            warnx("too many arguments: kho-bench version");
+            return 2;
+        }
         printf("kho-bench %s\n", kho_version_string());
         return 0;
     }

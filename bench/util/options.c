@@ -6,6 +6,17 @@
 
 #include <internal/base/units.h>
 
+/* Returns true if the latest option would discard the value that it was given before. */
+static bool last_value_conflicts(const struct args *args)
+{
+    size_t last = args->given_count - 1;
+    for (size_t i = 0; i < last; i++)
+        if (args->given[i].spec == args->given[last].spec &&
+            strcmp(args->given[i].text, args->given[last].text) != 0)
+            return true;
+    return false;
+}
+
 bool options_parse(struct args *args, int argc, char **argv)
 {
     for (int at = 1; at < argc;) {
@@ -17,6 +28,9 @@ bool options_parse(struct args *args, int argc, char **argv)
         const char *text = args_text(args, spec->name);
         if (spec->value != NULL && (*text == '\0' || strncmp(text, "--", 2) == 0))
             return args_fail(args, "--%s needs a value", spec->name);
+        if (last_value_conflicts(args))
+            return args_fail(args, "--%s is given twice, with different values; give it once",
+                             spec->name);
     }
     return true;
 }

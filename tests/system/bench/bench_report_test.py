@@ -16,7 +16,9 @@ from harness import BIN, Program, path, run, say
 pytestmark = pytest.mark.unsanitized
 
 BENCH = os.path.join(BIN, "kho-bench")
-LOAD = ["--records", "2000", "--distribution", "uniform", "--warmup", "0", "--interval", "0.2"]
+TIMING = ["--warmup", "0", "--interval", "0.2"]
+UNIFORM = ["--distribution", "uniform", *TIMING]
+LOAD = ["--records", "2000", *UNIFORM]
 
 
 @pytest.fixture
@@ -56,14 +58,14 @@ def press_ctrl_c(running):
 
 def test_interrupted_runs_report_lost_updates_and_nothing_else(cluster):
     say("an earlier run updates every record with its first eight calls, and the result is exported")
-    running = bench(cluster, "put", *LOAD, "--distribution", "sequential", "--batch", "250", "--inflight", "8",
-                    "--seconds", "1h", "--audit", "--keep")
+    running = bench(cluster, "put", *TIMING, "--records", "2000", "--distribution", "sequential", "--batch", "250",
+                    "--inflight", "8", "--seconds", "1h", "--audit", "--keep")
     await_points(running, 1)
     press_ctrl_c(running)
     cluster.kho("export", "bench.load", path("original.kho"))
 
     say("two load machines overwrite the same few records, and neither raises an alarm")
-    shared = ["mixed", *LOAD, "--records", "20", "--loaded", "--shared", "--clients", "2", "--rate", "200",
+    shared = ["mixed", *UNIFORM, "--records", "20", "--loaded", "--shared", "--clients", "2", "--rate", "200",
               "--seconds", "1h"]
     machines = {name: bench(cluster, *shared, report=name) for name in ("first.json", "second.json")}
     for running in machines.values():
@@ -110,7 +112,8 @@ def test_wrong_records_and_hanging_calls_are_reported(cluster):
     assert "kho collection set bench.load --audit on" in result.text and read_report()[0]["audit"] is False, str(result)
 
     say("a run whose calls hang still ends after Ctrl-C, and does not claim to have checked them")
-    running = bench(cluster, "put", *LOAD, "--records", "100", "--loaded", "--batch", "1", "--inflight", "1", "--seconds", "1h")
+    running = bench(cluster, "put", *UNIFORM, "--records", "100", "--loaded", "--batch", "1", "--inflight", "1",
+                    "--seconds", "1h")
     await_points(running, 1)
     cluster.pause("b", "c")
     result = press_ctrl_c(running)

@@ -42,7 +42,7 @@ static void defaults(void **state)
     assert_int_equal(options.records, 100000);
 }
 
-/* Options accept "--name value", "--name=value" and units, and the last occurrence wins. */
+/* Options accept "--name value", "--name=value" and units, and may repeat a value. */
 static void both_spellings(void **state)
 {
     (void)state;
@@ -58,7 +58,7 @@ static void both_spellings(void **state)
     assert_int_equal(options.records, 5);
     assert_int_equal(options.seed, 9);
     assert_string_equal(options.driver.json, "-");
-    assert_int_equal(parse(LOAD_PUT, "--batch 3 --batch 4"), 0);
+    assert_int_equal(parse(LOAD_PUT, "--batch 4 --batch=4"), 0);
     assert_int_equal(options.batch, 4);
     assert_int_equal(parse(LOAD_PUT, "--seconds 2m --warmup 500ms --value 1K..1.5KiB"), 0);
     assert_true(options.seconds == 120 && options.warmup == 0.5);
@@ -139,6 +139,7 @@ static void refused(void **state)
         {LOAD_PUT, "--batch 12x", "--batch"},
         {LOAD_PUT, "--batch -1", "--batch"},
         {LOAD_PUT, "--batch", "--batch"},
+        {LOAD_PUT, "--batch 3 --batch 4", "--batch is given twice"},
         {LOAD_PUT, "--seconds nan", "--seconds"},
         {LOAD_PUT, "--seconds 0", "--seconds"},
         {LOAD_PUT, "--value 39", "--value"},
