@@ -253,12 +253,10 @@ static int run_command(struct args *args, int argc, char **argv, int at)
 static int dispatch(struct args *args, int argc, char **argv)
 {
     int at = 1;
-    if (at < argc && strcmp(argv[at], "--version") == 0)
-        return print_version(args);
 
     /* Global options may precede the command. An overview would spoil the output for a JSON
      * reader. */
-    while (at < argc && argv[at][0] == '-')
+    while (at < argc && argv[at][0] == '-' && strcmp(argv[at], "--version") != 0)
         if (!args_parse_option(args, argc, argv, &at))
             return EXIT_USAGE;
 
@@ -271,7 +269,7 @@ static int dispatch(struct args *args, int argc, char **argv)
 
     if (at == argc || strcmp(argv[at], "help") == 0)
         return run_help(argc, argv, at == argc ? at : at + 1);
-    if (strcmp(argv[at], "version") == 0) {
+    if (strcmp(argv[at], "version") == 0 || strcmp(argv[at], "--version") == 0) {
         for (at++; at < argc && argv[at][0] == '-';)
             if (!args_parse_option(args, argc, argv, &at))
                 return EXIT_USAGE;

@@ -22,6 +22,21 @@ static int print_help(const struct job_program *jobs, const struct args *args, c
     return EXIT_OK;
 }
 
+/* Runs the command "version", whose options begin at argv[at]. */
+static int print_version(struct args *args, int argc, char **argv, int at)
+{
+    static const struct command command = {.words = "version", .arguments = ""};
+    args->command = &command;
+    if (!args_parse_argv(args, argc, argv, at) || !args_check_usage(args, &command))
+        return EXIT_USAGE;
+
+    if (args_flag(args, "json"))
+        printf("{\"code\":\"OK\",\"version\":\"%s\"}\n", kho_version_string());
+    else
+        printf("%s %s\n", args->program->name, kho_version_string());
+    return EXIT_OK;
+}
+
 static int run_job(const struct job_type *job, const struct args *args)
 {
     struct ops_error error;
@@ -37,12 +52,7 @@ static int run_job(const struct job_type *job, const struct args *args)
 static int dispatch(const struct job_program *jobs, struct args *args, int argc, char **argv)
 {
     int at = 1;
-    if (argc > 1 && (strcmp(argv[1], "version") == 0 || strcmp(argv[1], "--version") == 0)) {
-        printf("%s %s\n", jobs->program->name, kho_version_string());
-        return EXIT_OK;
-    }
-
-    while (at < argc && argv[at][0] == '-')
+    while (at < argc && argv[at][0] == '-' && strcmp(argv[at], "--version") != 0)
         if (!args_parse_option(args, argc, argv, &at))
             return EXIT_USAGE;
 
@@ -50,6 +60,8 @@ static int dispatch(const struct job_program *jobs, struct args *args, int argc,
         jobs->print_overview();
         return args_flag(args, "help") ? EXIT_OK : EXIT_USAGE;
     }
+    if (strcmp(argv[at], "version") == 0 || strcmp(argv[at], "--version") == 0)
+        return print_version(args, argc, argv, at + 1);
     if (strcmp(argv[at], "help") == 0)
         return print_help(jobs, args, argv[at + 1]);
 

@@ -504,6 +504,8 @@ int main(int argc, char **argv)
         strcmp(command, "-h") == 0)
         return help_print();
     if (strcmp(command, "version") == 0 || strcmp(command, "--version") == 0) {
+        if (argc > 2)
+            return usage_refuse("too many arguments: kho-node version");
         printf("kho-node %s (protocol %u, data format %d)\n", this_release.version, KHO_PROTOCOL,
                DATADIR_FORMAT);
         return fflush(stdout) == 0 ? EXIT_DONE : EXIT_FAILED;

@@ -689,5 +689,6 @@ const struct command command_append = {
     .examples = "kho append events 'user 17 logged in'\n"
                 "kho append photos @cat.jpg",
     .options = append_options,
+    .rules = OPTION_RULES({"key", OPTION_REQUIRES, "token"}),
     .run = append_run,
 };

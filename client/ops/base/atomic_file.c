@@ -67,6 +67,16 @@ static FILE *open_part(const char *part, const struct stat *existing, bool for_j
     return out;
 }
 
+/* Opens a pipe, a device or a dangling link. A file that this creates is private to its owner. */
+static FILE *open_in_place(const char *file)
+{
+    int fd = open(file, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    FILE *out = fd >= 0 ? fdopen(fd, "w") : NULL;
+    if (out == NULL && fd >= 0)
+        close(fd);
+    return out;
+}
+
 static int open_file(struct atomic_file *atomic, const char *file, bool for_job)
 {
     /* For a job, a link or a special file counts as absent. It is then replaced, and never
@@ -88,8 +98,8 @@ static int open_file(struct atomic_file *atomic, const char *file, bool for_job)
 
     if (!in_place)
         atomic->part = ops_format("%s.part", atomic->file);
-    atomic->out =
-        in_place ? fopen(file, "we") : open_part(atomic->part, exists ? &existing : NULL, for_job);
+    atomic->out = in_place ? open_in_place(file)
+                           : open_part(atomic->part, exists ? &existing : NULL, for_job);
     if (atomic->out != NULL)
         return 0;
 

@@ -7,8 +7,9 @@
  * sample is parsed with each candidate delimiter. The winner is the one with which the most rows
  * have as many columns as the first row, but a tab that divides the first row wins at once.
  *
- * By default, a row is reported and skipped if its quotes are malformed or it has more columns than
- * the first row. The file is refused if its delimiter, its header or its key column is unclear. */
+ * By default, a row is reported and skipped if its quotes are malformed or evidently join several
+ * rows, or if it has more columns than the first row. The file is refused if its delimiter, its
+ * header or its key column is unclear. */
 #include "client/ops/format/format_csv.h"
 
 #include <ctype.h>
@@ -20,6 +21,8 @@
 
 #include <internal/base/base.h>
 #include <kho/error.h>
+
+#include "client/ops/format/format_csv_joined.h"
 
 enum { SAMPLE_MAX = 64 << 10 };
 
@@ -791,9 +794,19 @@ static int csv_key(struct splitter *s, struct format_record *record)
                              "delimiters, or give --accept-ragged",
                              columns, s->csv.columns);
 
-    /* Two stray quotes turn the rows between them into one field. That is an error in TSV, which is
-     * rarely quoted. In CSV it may be intended, so it is only counted. */
-    size_t joined = count_joined_lines(s, record, kho_min((size_t)columns, s->csv.columns));
+    /* Two stray quotes turn the rows between them into one field. */
+    size_t line_columns = kho_min((size_t)columns, s->csv.columns);
+    size_t swallowed =
+        s->options.checks_export ? 0 : csv_count_swallowed_lines(s, record, line_columns);
+    if (swallowed > 0)
+        return splitter_fail(s, record->line, KHO_EMALFORMED,
+                             "quotes join %zu lines that are rows of their own into the one that "
+                             "begins here; give --no-quotes, or, if it really is one row, enclose "
+                             "its key in quotes too",
+                             swallowed);
+
+    /* Weaker signs are an error in TSV, which is rarely quoted. In CSV they are only counted. */
+    size_t joined = count_joined_lines(s, record, line_columns);
     bool refuses_joined = s->csv.delimiter == '\t' && columns > 1 && !s->csv.allow_ragged &&
                           !s->options.checks_export;
     if (joined > 0 && refuses_joined)

@@ -154,7 +154,8 @@ static int choose_decoding(struct format_reader *reader, const uint8_t *sample, 
 {
     if (len > sizeof ENCRYPTED_START - 1 &&
         memcmp(sample, ENCRYPTED_START, sizeof ENCRYPTED_START - 1) == 0)
-        return fail(reader, "the file is encrypted; give its master key with --key-file");
+        return fail(reader, "the file is encrypted; %sgive its master key with --key-file",
+                    reader->compression == READER_GZIP ? "unpack it with gunzip, and " : "");
 
     if (reader->encoding == NULL)
         reader->encoding = detect_utf16(sample, len);

@@ -25,9 +25,13 @@
 enum { VERSION = 2, FIXED_LEN = 12 };
 enum { NO_QUOTES = 1, ALLOW_RAGGED = 2, SEP_LINE = 4, MIXED = 8, TRIM_KEY = 16 };
 
+/* A put loses only against that of another import, so this many imports can end at once. */
+enum { SAVE_TRIES_MAX = 64 };
+
 struct layout_call {
     struct waited_status waited;
-    struct csv_layout *layout; /* receives the result of a get; NULL for a put */
+    struct csv_layout *layout;  /* receives the result of a get; NULL for a put */
+    struct kho_version version; /* of the record that a get has found */
 };
 
 static int decode(const uint8_t *value, size_t len, struct csv_layout *ret_layout)
@@ -82,8 +86,10 @@ static void result_cb(struct kho *client, const struct kho_result *results, size
     struct layout_call *call = arg;
     (void)count;
     int status = results[0].status;
-    if (status == 0 && call->layout != NULL)
+    if (status == 0 && call->layout != NULL) {
+        call->version = results[0].version;
         status = decode(results[0].value, results[0].value_len, call->layout);
+    }
     waited_status_cb(client, status, &call->waited);
 }
 
@@ -93,29 +99,32 @@ struct kho_item csv_layout_item(uint32_t collection_id, char ret_key[CSV_LAYOUT_
     return (struct kho_item){.key = ret_key, .key_len = (size_t)key_len};
 }
 
-/* Puts `value` as the layout of a collection or, if `value` is NULL, gets that layout. */
-static int call_and_wait(struct connection *connection, uint32_t collection_id,
-                         const uint8_t *value, size_t value_len, struct csv_layout *ret_layout)
+/* Reads the layout of a collection. Returns 0, KHO_ENOTFOUND or another error. The layout and its
+ * version are all zeros if there is none. */
+static int fetch(struct connection *connection, uint32_t collection_id,
+                 struct csv_layout *ret_layout, struct kho_version *ret_version)
 {
     char key[CSV_LAYOUT_KEY_SIZE];
-    struct kho_item item = csv_layout_item(collection_id, key);
-    item.value = value;
-    item.value_len = value_len;
-
+    const struct kho_item item = csv_layout_item(collection_id, key);
     struct layout_call call = {.layout = ret_layout};
-    int rc = (value != NULL ? kho_put : kho_get)(connection->client, LAYOUT_COLLECTION, &item, 1,
-                                                 connection->deadline_ms, result_cb, &call, NULL);
-    return connection_await(connection, rc, &call.waited);
+    *ret_layout = (struct csv_layout){0};
+    *ret_version = (struct kho_version){0};
+    if (connection_collection_id(connection, LAYOUT_COLLECTION) == 0)
+        return KHO_ENOTFOUND;
+
+    int rc = kho_get(connection->client, LAYOUT_COLLECTION, &item, 1, connection->deadline_ms,
+                     result_cb, &call, NULL);
+    rc = connection_await(connection, rc, &call.waited);
+    *ret_version = call.version;
+    return rc;
 }
 
 int csv_layout_load(struct connection *connection, const char *collection,
                     struct csv_layout *ret_layout, struct ops_error *error)
 {
-    *ret_layout = (struct csv_layout){0};
-    if (connection_collection_id(connection, LAYOUT_COLLECTION) == 0)
-        return 0;
-    int rc = call_and_wait(connection, connection_collection_id(connection, collection), NULL, 0,
-                           ret_layout);
+    struct kho_version version;
+    int rc =
+        fetch(connection, connection_collection_id(connection, collection), ret_layout, &version);
     if (rc == 0 || rc == KHO_ENOTFOUND)
         return 0;
     return ops_fail(error, rc,
@@ -135,56 +144,96 @@ static const char *denial_remedy(const struct connection *connection)
            "then to grant write on it";
 }
 
-/* Writes the layout of a collection to the cluster. Returns 0 or a negative error code. */
+/* Writes the layout of a collection if its record still has the version `replaced`, which is zero
+ * for none. Returns 0, KHO_ECHANGED or another error. */
 static int store(struct connection *connection, uint32_t collection_id,
-                 const struct csv_layout *layout)
+                 const struct csv_layout *layout, struct kho_version replaced)
 {
     int rc = connection_collection_id(connection, LAYOUT_COLLECTION) != 0
                  ? 0
                  : connection_create_collection(connection, LAYOUT_COLLECTION);
-    size_t len;
-    uint8_t *value = encode(layout, &len);
-    if (rc == 0)
-        rc = call_and_wait(connection, collection_id, value, len, NULL);
+    if (rc != 0)
+        return rc;
+
+    char key[CSV_LAYOUT_KEY_SIZE];
+    struct kho_item item = csv_layout_item(collection_id, key);
+    uint8_t *value = encode(layout, &item.value_len);
+    item.value = value;
+    item.condition = replaced.counter != 0 ? KHO_IF_VERSION : KHO_IF_ABSENT;
+    item.version = replaced;
+
+    struct layout_call call = {.layout = NULL};
+    rc = kho_put(connection->client, LAYOUT_COLLECTION, &item, 1, connection->deadline_ms,
+                 result_cb, &call, NULL);
+    rc = connection_await(connection, rc, &call.waited);
     free(value);
     return rc;
 }
 
-void csv_layout_save(struct connection *connection, const char *collection,
-                     const struct csv_layout *layout, const struct ops_observer *observer)
+static bool replaces_header(const struct csv_layout *old, const struct csv_layout *merged)
 {
-    struct csv_layout old, merged = *layout;
-    int rc = csv_layout_load(connection, collection, &old, NULL);
+    return old->header != NULL &&
+           !kho_bytes_equal(old->header, old->header_len, merged->header, merged->header_len);
+}
+
+/* Returns the layout of a collection after another import. It borrows the header of an argument. */
+static struct csv_layout merge(const struct csv_layout *old, const struct csv_layout *imported)
+{
+    struct csv_layout merged = *imported;
 
     /* A file without a header keeps the stored one, if its rows have the same shape. */
-    bool same_shape = old.dialect.delimiter == merged.dialect.delimiter &&
-                      old.dialect.columns == merged.dialect.columns;
+    bool same_shape = old->dialect.delimiter == merged.dialect.delimiter &&
+                      old->dialect.columns == merged.dialect.columns;
     if (merged.header == NULL && same_shape) {
-        merged.header = old.header;
-        merged.header_len = old.header_len;
+        merged.header = old->header;
+        merged.header_len = old->header_len;
     }
 
     /* The ragged rows of an earlier import may still be in the collection. */
-    merged.dialect.allow_ragged |= old.dialect.allow_ragged;
+    merged.dialect.allow_ragged |= old->dialect.allow_ragged;
 
     /* Remember if the files have differed, so that an export can warn that its header may not fit
      * all rows, and does not omit those that only another layout can parse. */
-    bool same_rows = same_shape && old.dialect.no_quotes == merged.dialect.no_quotes &&
-                     strcmp(old.key, merged.key) == 0;
-    merged.mixed = old.mixed || (old.dialect.delimiter != 0 && !same_rows);
-    if (old.header != NULL && (merged.header == NULL || merged.header_len != old.header_len ||
-                               memcmp(merged.header, old.header, old.header_len) != 0)) {
-        struct key_text text;
-        merged.mixed = true;
+    bool same_rows = same_shape && old->dialect.no_quotes == merged.dialect.no_quotes &&
+                     strcmp(old->key, merged.key) == 0;
+    merged.mixed =
+        old->mixed || (old->dialect.delimiter != 0 && !same_rows) || replaces_header(old, &merged);
+    return merged;
+}
+
+/* Merges a layout into the stored one. Returns KHO_ECHANGED if another import came in between. */
+static int try_save(struct connection *connection, const char *collection, uint32_t collection_id,
+                    const struct csv_layout *layout, const struct ops_observer *observer)
+{
+    struct csv_layout old;
+    struct kho_version version;
+    int rc = fetch(connection, collection_id, &old, &version);
+    if (rc != 0 && rc != KHO_ENOTFOUND)
+        return rc;
+
+    const struct csv_layout merged = merge(&old, layout);
+    rc = store(connection, collection_id, &merged, version);
+
+    struct key_text text;
+    if (rc == 0 && replaces_header(&old, &merged))
         ops_warn(observer,
                  "warning: %s was imported before with another header (%s); an export now uses the "
                  "columns of this file, which may not describe the older records",
-                 collection,
-                 bytes_escape(old.header, old.header_len < 200 ? old.header_len : 200, &text));
-    }
+                 collection, bytes_escape(old.header, kho_min(old.header_len, 200), &text));
 
-    if (rc == 0)
-        rc = store(connection, connection_collection_id(connection, collection), &merged);
+    free(old.header);
+    return rc;
+}
+
+void csv_layout_save(struct connection *connection, const char *collection, uint32_t collection_id,
+                     const struct csv_layout *layout, const struct ops_observer *observer)
+{
+    /* Merging twice does no harm, so a put whose outcome later puts have hidden is repeated too. */
+    int rc, tries = 0;
+    do
+        rc = try_save(connection, collection, collection_id, layout, observer);
+    while ((rc == KHO_ECHANGED || rc == KHO_EUNDECIDABLE) && ++tries < SAVE_TRIES_MAX);
+
     if (rc != 0)
         ops_warn(
             observer,
@@ -192,22 +241,20 @@ void csv_layout_save(struct connection *connection, const char *collection,
             "the collection " LAYOUT_COLLECTION
             ": %s; run the import again later, or export with --columns",
             collection, rc == KHO_EDENIED ? denial_remedy(connection) : kho_strerror(rc));
-    free(old.header);
 }
 
 void csv_layout_inherit(struct connection *connection, uint32_t from_id, uint32_t to_id,
                         const struct ops_observer *observer)
 {
-    struct csv_layout layout = {0};
-    if (connection_collection_id(connection, LAYOUT_COLLECTION) == 0)
-        return;
-
-    int rc = call_and_wait(connection, to_id, NULL, 0, &layout);
-    if (rc == KHO_ENOTFOUND && (rc = call_and_wait(connection, from_id, NULL, 0, &layout)) == 0)
-        rc = store(connection, to_id, &layout);
+    struct csv_layout layout;
+    struct kho_version version;
+    int rc = fetch(connection, from_id, &layout, &version);
+    if (rc == 0)
+        rc = store(connection, to_id, &layout, (struct kho_version){0});
     free(layout.header);
 
-    if (rc != 0 && rc != KHO_ENOTFOUND)
+    /* KHO_ECHANGED means that the collection has its own layout. */
+    if (rc != 0 && rc != KHO_ENOTFOUND && rc != KHO_ECHANGED)
         ops_warn(observer,
                  "warning: a CSV header in the collection " LAYOUT_COLLECTION
                  " could not be passed on: %s; a CSV export may need --columns",

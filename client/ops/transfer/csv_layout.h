@@ -28,8 +28,9 @@ int csv_layout_load(struct connection *connection, const char *collection,
 
 /* Stores the layout of a collection, and warns if it replaces a different header. If `layout` has
  * no header, the stored header is kept, provided that the delimiter and the number of columns are
- * the same. A failure is only a warning, because the records are stored regardless. */
-void csv_layout_save(struct connection *connection, const char *collection,
+ * the same. Several imports may call it at once. `collection` is the name for messages. A failure
+ * is only a warning, because the records are stored regardless. */
+void csv_layout_save(struct connection *connection, const char *collection, uint32_t collection_id,
                      const struct csv_layout *layout, const struct ops_observer *observer);
 
 /* Gives the collection `to_id` the layout of `from_id`, unless it has its own. The latter need no

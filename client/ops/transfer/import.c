@@ -10,7 +10,9 @@
  * all batches have completed. It may then replace what the import itself has stored, but any other
  * record only as the options allow. Unless duplicates are allowed, each replaced record is
  * reported, and the import continues. A second run cannot tell an earlier row that the first run
- * has stored from a record that was there before, so it does not replace that either, but says so.
+ * has stored from a record that was there before, so it does not replace that either. If it
+ * is to skip existing records, it fails each key whose record equals an earlier row but not the
+ * last.
  *
  * Failure: an invalid record is reported and skipped. An error that would affect
  * the next records too, such as an unavailable or full cluster, stops the reading. The batches in
@@ -28,8 +30,8 @@
 #include "client/ops/base/text.h"
 #include "client/ops/cluster/audit_pacer.h"
 #include "client/ops/cluster/topology.h"
-#include "client/ops/format/format_json_text.h"
 #include "client/ops/transfer/import_batch.h"
+#include "client/ops/transfer/import_forecast.h"
 #include "client/ops/transfer/import_source.h"
 #include "client/ops/transfer/key_set.h"
 
@@ -39,20 +41,21 @@ struct import {
     struct connection *connection;
     const struct import_options *options;
     struct import_counts counts;
-    struct import_result *plan; /* NULL, or the result of a run that writes nothing */
+    struct import_result *plan;      /* NULL, or the result of a run that writes nothing */
+    struct import_forecast forecast; /* only for a plan */
+    uint32_t collection_id;          /* what the name meant at the start */
     struct import_source source;
     /* Each key has the number of its last record. In input that is read only once, a key whose
-     * record this import has stored has that value's fingerprint instead. */
+     * record this import has stored has that value's fingerprint instead, and one whose
+     * record it has skipped may have BATCH_KEPT_ROW. */
     struct key_set key_set;
     bool looked_ahead;
     uint64_t expected;           /* number of records found by the look-ahead */
     struct format_record record; /* read, but not yet in a batch */
     bool have_record;
-    bool first_wraps_array; /* the first record is a JSON object around an array of objects */
-    bool waits_for_batches; /* `record` waits until no batch is in flight */
-    uint64_t number;        /* number of the next record */
-    /* The repeated keys whose different record --if-absent has kept, and the line of the first. */
-    uint64_t kept_repeats, first_kept_line;
+    bool waits_for_batches;      /* `record` waits until no batch is in flight */
+    uint64_t number;             /* number of the next record */
+    bool has_rows_in_collection; /* a record was stored, or was found with the same value */
     struct batch *current;
     struct batch *waiting;   /* batches that wait for space in the client's buffer */
     struct batch *unchecked; /* batches that wait for check_erasures() */
@@ -140,15 +143,36 @@ static void report_survivor(struct import *im, const struct batch *batch, const 
     im->options->failed(im->options->arg, &failure);
 }
 
-/* Remembers the value that the import has stored under a slot's key, because a duplicate may still
- * follow. That is not needed if any record may be replaced. */
+/* Remembers whether the collection has a row of the input under a slot's key, because a duplicate
+ * may still follow. That is not needed if any record may be replaced. */
 static void note_own_value(struct import *im, const struct batch *batch, const struct slot *slot)
 {
     if (im->looked_ahead || im->options->replace || im->options->store_all)
         return;
-    uint64_t own = slot->state == SLOT_STORED ? batch_fingerprint(batch, slot) : slot->own;
+
+    uint64_t own = batch_own_after(batch, slot);
     if (own != 0)
         key_set_insert(&im->key_set, batch->bytes + slot->key, slot->key_len)->number = own;
+}
+
+/* Fails the last row of each key whose skipped record equals an earlier row. */
+static void report_kept_rows(struct import *im)
+{
+    for (size_t i = 0; i < im->key_set.capacity; i++) {
+        uint64_t number = im->key_set.entries[i].number;
+        if (!batch_is_kept_row(number) || number == BATCH_KEPT_ROW)
+            continue;
+
+        struct ops_error failure;
+        ops_fail(&failure, OPS_EFAILED,
+                 "%s:%llu: the collection has an earlier row of this key, which an interrupted "
+                 "import may have stored; to replace it, import this row with --yes; to keep such "
+                 "records, import from a file instead of a pipe",
+                 im->options->splitter.source, (unsigned long long)(number - BATCH_KEPT_ROW));
+        im->options->failed(im->options->arg, &failure);
+        im->counts.skipped--;
+        im->counts.failed++;
+    }
 }
 
 static void batch_finish(struct batch *batch)
@@ -161,11 +185,11 @@ static void batch_finish(struct batch *batch)
         case SLOT_STORED:
             im->counts.stored++;
             im->counts.bytes += slot->value_len;
+            im->has_rows_in_collection = true;
             break;
         case SLOT_SKIPPED:
             im->counts.skipped++;
-            if (slot->repeats && slot->differs && im->kept_repeats++ == 0)
-                im->first_kept_line = slot->line;
+            im->has_rows_in_collection |= !slot->differs;
             break;
         case SLOT_ERASED:
             im->counts.erased++;
@@ -231,6 +255,11 @@ static int batch_call(struct batch *batch)
     uint32_t deadline_ms = im->connection->deadline_ms;
     size_t count = batch->item_count;
 
+    /* If the name passes on, the import must not leave a part of the file in each collection. */
+    const struct kho_collection_info *named = connection_collection(im->connection, name);
+    if (named != NULL && named->id != im->collection_id)
+        return KHO_ECOLLECTIONGONE;
+
     if (batch_writes(batch))
         return kho_put(client, name, batch->items, count, deadline_ms, results_cb, batch, NULL);
     if (batch->step == BATCH_GET)
@@ -239,17 +268,14 @@ static int batch_call(struct batch *batch)
 }
 
 /* Stands in for the put of a batch in a plan. */
-static void batch_plan_put(const struct import *im, struct batch *batch)
+static void batch_plan_put(struct import *im, struct batch *batch)
 {
-    const struct kho_collection_info *collection =
-        connection_collection(im->connection, im->options->collection);
     for (struct slot *slot = batch->slots; slot < batch->slots + batch->count; slot++) {
         if (slot->state != SLOT_WAITING)
             continue;
 
-        bool refused = slot->expires_s != 0 && collection != NULL && !collection->expiry;
-        slot->state = refused ? SLOT_FAILED : SLOT_PLANNED;
-        slot->status = refused ? KHO_ENOEXPIRY : 0;
+        slot->status = import_forecast_put(&im->forecast, slot);
+        slot->state = slot->status != 0 ? SLOT_FAILED : SLOT_PLANNED;
     }
 }
 
@@ -396,10 +422,11 @@ static void send_current(struct import *im)
     batch->if_absent = im->options->if_absent;
     batch->store_all = im->options->store_all;
 
-    /* An erased key needs a stat, which shows whether its value has survived. A plain put needs
+    /* An erased key needs a stat, which shows whether its value has survived. So does a
+     * plan, for the sizes of the records. A plain put needs
      * none if all records are stored without the guard. If the keys are probably new, a conditional
      * put saves the round trip of the stat. */
-    batch->step = batch->has_erased                     ? BATCH_STAT
+    batch->step = batch->has_erased || im->plan != NULL ? BATCH_STAT
                   : batch->store_all && !batch->guarded ? BATCH_PUT
                   : im->keys_are_new                    ? BATCH_CREATE
                                                         : BATCH_STAT;
@@ -429,9 +456,8 @@ static void count_duplicate(struct import *im, const char *other)
     im->options->failed(im->options->arg, &failure);
 }
 
-/* Marks the record with the same key in the current batch as replaced. Returns the `own` of its
- * slot. */
-static uint64_t replace_in_current(struct import *im)
+/* Marks the record with the same key in the current batch as replaced. Returns its slot or NULL. */
+static const struct slot *replace_in_current(struct import *im)
 {
     for (size_t i = im->current->count; i > 0; i--) {
         struct slot *slot = &im->current->slots[i - 1];
@@ -439,16 +465,16 @@ static uint64_t replace_in_current(struct import *im)
                     memcmp(im->current->bytes + slot->key, im->record.key, slot->key_len) == 0;
         if (same) {
             slot->state = SLOT_REPEATED;
-            return slot->own;
+            return slot;
         }
     }
-    return 0;
+    return NULL;
 }
 
 /* Checks the current record for a duplicate key. Returns 1 to import it, 0 to skip it, or -1 if it
  * must wait for the batches in flight. For a duplicate in input that is read only once,
- * *ret_own gets the fingerprint of any value that the import has stored under its key. */
-static int resolve_duplicate(struct import *im, uint64_t *ret_own)
+ * *ret_own and *ret_earlier get the members `own` and `earlier` of its slot. */
+static int resolve_duplicate(struct import *im, uint64_t *ret_own, const struct slot **ret_earlier)
 {
     /* The look-ahead has found as many keys as records, so there are no duplicates. */
     if (im->looked_ahead && im->key_set.count == im->expected)
@@ -464,7 +490,7 @@ static int resolve_duplicate(struct import *im, uint64_t *ret_own)
         return 0;
     }
 
-    if (batch_is_fingerprint(entry->number)) {
+    if (batch_is_fingerprint(entry->number) || batch_is_kept_row(entry->number)) {
         *ret_own = entry->number;
         count_duplicate(im, "an earlier");
     } else if (entry->number != UINT64_MAX) {
@@ -473,7 +499,8 @@ static int resolve_duplicate(struct import *im, uint64_t *ret_own)
         if (!in_current && im->in_flight > 0)
             return -1;
 
-        *ret_own = in_current ? replace_in_current(im) : 0;
+        *ret_earlier = in_current ? replace_in_current(im) : NULL;
+        *ret_own = *ret_earlier != NULL ? (*ret_earlier)->own : 0;
         count_duplicate(im, "an earlier");
     }
     entry->number = im->number;
@@ -526,10 +553,11 @@ static bool add_to_batch(struct import *im)
                   guard_knows_erased(im->options->guard, im->record.key, im->record.key_len,
                                      (struct kho_version){0});
     uint64_t own = 0, repeated_before = im->counts.repeated;
+    const struct slot *earlier = NULL;
 
     /* An erased record is never written, so its duplicates do not matter. It still joins a batch,
      * whose stat shows whether the collection has kept its value. */
-    int decision = erased ? 1 : resolve_duplicate(im, &own);
+    int decision = erased ? 1 : resolve_duplicate(im, &own, &earlier);
     if (decision < 0) {
         im->waits_for_batches = true;
         send_current(im);
@@ -557,6 +585,7 @@ static bool add_to_batch(struct import *im)
     im->current->has_erased |= erased;
     slot->may_replace = im->options->replace;
     slot->own = own;
+    slot->earlier = earlier;
     slot->repeats = im->counts.repeated > repeated_before;
 
     im->throttled_records++;
@@ -602,13 +631,6 @@ static bool read_next_record(struct import *im)
         if (rc >= 0) {
             im->have_record = rc == 1;
             im->reached_eof = rc == 0;
-
-            /* If this turns out to be the only record, report_notes() warns that its array may hold
-             * the real ones. */
-            if (rc == 1 && im->counts.records == 0 &&
-                im->source.reader.splitter.json_position == JSON_IN_SEQUENCE)
-                im->first_wraps_array = json_text_wraps_array(
-                    (struct json_text){im->record.value, im->record.value + im->record.value_len});
             return im->have_record;
         }
         count_bad_input(im, rc);
@@ -627,6 +649,11 @@ static void finish(struct import *im)
     im->finished = true;
     uv_close((uv_handle_t *)&im->throttle, NULL);
     import_source_stop_polling(&im->source);
+
+    /* Only the end of the input shows which row of a key is the last. */
+    if (!im->stopping && !im->looked_ahead && im->options->if_absent)
+        report_kept_rows(im);
+
     if (im->looked_ahead && !im->stopping && im->number != im->expected && im->error->status == 0)
         ops_fail(im->error, OPS_EFAILED,
                  "%s changed while it was read: it has %llu records, but had %llu in the "
@@ -711,6 +738,10 @@ static bool look_ahead(struct import *im)
 static void store_records(struct import *im)
 {
     struct connection *connection = im->connection;
+    im->collection_id = connection_collection_id(connection, im->options->collection);
+    if (im->plan != NULL)
+        import_forecast_init(&im->forecast, connection, im->options->collection);
+
     im->bulk_records = topology_bulk_records(connection->client);
     im->begun = im->throttle_begun = seconds_now();
     uv_timer_init(&connection->loop, &im->throttle);
@@ -750,51 +781,12 @@ static struct import *import_create(const struct import_options *options, struct
     return im;
 }
 
-/* Warns about input that is valid, but may not be what the file's author meant. */
-static void report_notes(const struct import *im)
-{
-    const struct splitter *s = &im->source.reader.splitter;
-    const char *source = s->options.source;
-    struct small_text count, lines;
-    if (s->short_rows > 0 && !s->csv.allow_ragged)
-        ops_warn(im->options->observer,
-                 "%s: note: %s %s fewer columns than the first; each row is a record of its own",
-                 source, human_count(s->short_rows, &count),
-                 s->short_rows == 1 ? "row has" : "rows have");
-    if (s->joined_rows > 0)
-        ops_warn(im->options->observer,
-                 "%s:%llu: note: starting here, quotes join %s lines that look like rows into %s "
-                 "record%s; "
-                 "if the quotes are ordinary characters, give --no-quotes",
-                 source, (unsigned long long)s->first_joined_line,
-                 human_count(s->joined_lines, &lines), human_count(s->joined_rows, &count),
-                 plural(s->joined_rows));
-    if (im->kept_repeats > 0)
-        ops_warn(im->options->observer,
-                 "%s:%llu: note: --if-absent has skipped %s row%s of repeated keys, such as this "
-                 "one, whose "
-                 "stored records differ; if an interrupted import from a pipe has stored those "
-                 "records, they may be earlier rows; to store the last rows, import these keys "
-                 "again with --yes instead",
-                 source, (unsigned long long)im->first_kept_line,
-                 human_count(im->kept_repeats, &count), plural(im->kept_repeats));
-    if (s->repeated_headers > 0)
-        ops_warn(im->options->observer, "%s: note: skipped %s repeated header row%s", source,
-                 human_count(s->repeated_headers, &count), plural(s->repeated_headers));
-    if (im->first_wraps_array && im->counts.records == 1)
-        ops_warn(
-            im->options->observer,
-            "%s: note: the whole file is one record; if the array in it holds the records, extract "
-            "the array first, for example with jq",
-            source);
-}
-
 /* Reports the final notes, and fails if the file has no records. Fills in the result, frees the
  * import, and returns its status. */
 static int report_and_destroy(struct import *im, struct import_result *ret_result)
 {
     struct splitter *s = &im->source.reader.splitter;
-    report_notes(im);
+    import_source_report_notes(&im->source);
     struct small_text count;
     struct ops_error *error = im->error;
 
@@ -852,14 +844,16 @@ int import_run(struct connection *connection, const struct import_options *optio
      * them. */
     if (error->status == 0)
         store_records(im);
+    bool has_rows = im->has_rows_in_collection;
+    uint32_t collection_id = im->collection_id;
     int rc = report_and_destroy(im, ret_result);
 
     /* Do not save the CSV layout after an outage. The import has to be run again, and saves it
      * then. */
     bool outage = kho_error_classify(rc) == KHO_CLASS_UNAVAILABLE || rc == KHO_EINDOUBT;
-    if (format_is_csv(options->splitter.format) && !outage && !options->plan &&
-        ret_result->counts.stored + ret_result->counts.skipped > 0)
-        csv_layout_save(connection, options->collection, &ret_result->layout, options->observer);
+    if (format_is_csv(options->splitter.format) && !outage && !options->plan && has_rows)
+        csv_layout_save(connection, options->collection, collection_id, &ret_result->layout,
+                        options->observer);
     return rc;
 }
 
@@ -879,6 +873,16 @@ int import_dry_run(const struct import_options *options, struct import_result *r
             count_duplicate(im, "an earlier");
         entry->number = im->counts.records++;
         preview_key(im, ret_result);
+
+        /* The import creates a collection with the default settings, which allow no expiry. */
+        if (options->create && im->record.expires_s != 0 && !options->drop_expiry) {
+            im->counts.failed++;
+            im->stopping = true;
+            ops_fail(error, KHO_ENOEXPIRY,
+                     "%s:%llu: the record has an expiry time; create the collection with '--expiry "
+                     "on' first, or add --no-expiry",
+                     options->splitter.source, (unsigned long long)im->record.line);
+        }
     }
 
     im->counts.seconds = seconds_now() - begun;

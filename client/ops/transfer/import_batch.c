@@ -72,11 +72,23 @@ static uint64_t fingerprint_of(const uint8_t *hash)
     return UINT64_C(1) << 63 | kho_load64(hash) >> 2;
 }
 
-uint64_t batch_fingerprint(const struct batch *batch, const struct slot *slot)
+static uint64_t slot_fingerprint(const struct batch *batch, const struct slot *slot)
 {
     XXH128_canonical_t hash;
     XXH128_canonicalFromHash(&hash, XXH3_128bits(batch->bytes + slot->value, slot->value_len));
     return fingerprint_of(hash.digest);
+}
+
+uint64_t batch_own_after(const struct batch *batch, const struct slot *slot)
+{
+    if (slot->state == SLOT_STORED)
+        return slot_fingerprint(batch, slot);
+    if (slot->state != SLOT_SKIPPED || !batch->if_absent || batch_is_fingerprint(slot->own))
+        return slot->own;
+
+    if (!slot->differs)
+        return BATCH_KEPT_ROW;
+    return batch_is_kept_row(slot->own) || slot->has_earlier_row ? BATCH_KEPT_ROW | slot->line : 0;
 }
 
 size_t batch_collect_waiting(struct batch *batch)
@@ -129,6 +141,15 @@ static bool same_value(const struct batch *batch, const struct slot *slot,
     return memcmp(hash.digest, result->hash, sizeof result->hash) == 0;
 }
 
+static bool same_as_earlier(const struct batch *batch, const struct slot *slot,
+                            const struct kho_result *result)
+{
+    for (slot = slot->earlier; slot != NULL; slot = slot->earlier)
+        if (same_value(batch, slot, result))
+            return true;
+    return false;
+}
+
 void batch_apply_read_results(struct batch *batch, const struct kho_result *results, size_t count)
 {
     bool needs_get = false;
@@ -155,6 +176,7 @@ void batch_apply_read_results(struct batch *batch, const struct kho_result *resu
          * get. */
         slot->state = SLOT_WAITING;
         batch->found_keys |= status == 0;
+        slot->found_bytes = status == 0 ? BATCH_RECORD_OVERHEAD_BYTES + results[i].value_len : 0;
         guard_observe(&slot->guarded, &results[i]);
 
         bool is_own = status == 0 && fingerprint_of(results[i].hash) == slot->own;
@@ -164,6 +186,7 @@ void batch_apply_read_results(struct batch *batch, const struct kho_result *resu
         if (status == 0 && batch->if_absent && !is_own) {
             slot->state = SLOT_SKIPPED;
             slot->differs = !same_value(batch, slot, &results[i]);
+            slot->has_earlier_row = slot->differs && same_as_earlier(batch, slot, &results[i]);
         } else if (status == 0 && !batch->store_all && results[i].expires_s == slot->expires_s &&
                    same_value(batch, slot, &results[i])) {
             slot->state = batch->step == BATCH_GET ? SLOT_SKIPPED : SLOT_SAME_HASH;

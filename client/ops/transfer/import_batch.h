@@ -20,6 +20,9 @@
 
 enum { BATCH_BYTES_MAX = 1 << 20, BATCH_TRIES_MAX = 4, BATCH_CONFLICTS_MAX = 16 };
 
+/* What a record counts towards a quota besides its value (client/doc/access.md). */
+enum { BATCH_RECORD_OVERHEAD_BYTES = 48 };
+
 enum batch_step { BATCH_CREATE, BATCH_STAT, BATCH_GET, BATCH_PUT };
 
 enum slot_state {
@@ -43,11 +46,15 @@ struct slot {
     int status;
     bool may_replace; /* the record may replace a different one */
     /* The fingerprint of the value that an earlier record of the input has stored under the key, or
-     * 0. That value may always be replaced, because the last record of a key counts. */
+     * 0. That value may always be replaced, because the last record of a key counts. It may
+     * also have BATCH_KEPT_ROW instead. */
     uint64_t own;
+    const struct slot *earlier;     /* the slot of the same batch that this one replaces, or NULL */
     struct kho_version own_version; /* zero unless the latest look-up has found that value */
     bool repeats;                   /* input that is read only once has had the key before */
     bool differs;                   /* it was skipped, although the collection has another value */
+    bool has_earlier_row; /* that other value is the one of a slot in the chain `earlier` */
+    size_t found_bytes;   /* what the key's existing record counts towards a quota, or 0 */
     struct guard_key guarded;
     struct kho_version stored; /* the version of its put, in SLOT_STORED */
     bool erased;               /* it gets only a stat */
@@ -86,13 +93,23 @@ void batch_destroy(struct batch *batch);
 void batch_add(struct batch *batch, const struct format_record *record, uint64_t number);
 bool batch_full(const struct batch *batch);
 
-/* Returns the *fingerprint* of a slot's value: 62 bits of its hash, below the bits 1 and 0. It thus
- * differs from 0, from UINT64_MAX and from the number of any record. */
-uint64_t batch_fingerprint(const struct batch *batch, const struct slot *slot);
+/* The *fingerprint* of a value is 62 bits of its hash, below the bits 1 and 0. It thus differs from
+ * 0, from UINT64_MAX and from the number of any record. */
 static inline bool batch_is_fingerprint(uint64_t number)
 {
     return number >> 62 == 2;
 }
+
+/* The mark of a key whose skipped record equals one of the key's rows. The lower bits are 0 if that
+ * is the latest row, and otherwise the line of the latest row. */
+#define BATCH_KEPT_ROW (UINT64_C(1) << 62)
+static inline bool batch_is_kept_row(uint64_t number)
+{
+    return number >> 62 == 1;
+}
+
+/* Returns the `own` for the next row with the key of a slot that has ended. */
+uint64_t batch_own_after(const struct batch *batch, const struct slot *slot);
 
 static inline bool batch_writes(const struct batch *batch)
 {

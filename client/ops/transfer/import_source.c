@@ -8,6 +8,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "client/ops/base/text.h"
+
 /* The reader's callback. A pipe or terminal is read only once per poll event, so that the event
  * loop can handle responses in between. */
 static ssize_t read_cb(void *arg, uint8_t *to, size_t space)
@@ -52,6 +54,7 @@ void import_source_init(struct import_source *source, const struct import_option
 {
     source->options = options;
     source->read_bytes = 0;
+    source->records = 0;
     format_reader_init(&source->reader, &options->splitter, options->encoding,
                        options->keyring.count > 0 ? decrypt_cb : read_cb, source);
 }
@@ -121,5 +124,45 @@ int import_source_next(struct import_source *source, struct format_record *ret_r
         source->polling = true;
         uv_poll_start(&source->poll, UV_READABLE, readable_cb);
     }
+
+    /* If the first record turns out to be the only one, its array may hold the real records. */
+    if (rc == 1 && source->records++ == 0 &&
+        source->reader.splitter.json_position == JSON_IN_SEQUENCE)
+        source->first_wraps_array = json_text_wraps_array(
+            (struct json_text){ret_record->value, ret_record->value + ret_record->value_len});
     return rc;
+}
+
+void import_source_report_notes(const struct import_source *source)
+{
+    const struct splitter *s = &source->reader.splitter;
+    const struct ops_observer *observer = source->options->observer;
+    const char *name = s->options.source;
+    struct small_text count, lines;
+
+    if (s->short_rows > 0 && !s->csv.allow_ragged)
+        ops_warn(observer,
+                 "%s: note: %s %s fewer columns than the first; each row is a record of its own",
+                 name, human_count(s->short_rows, &count),
+                 s->short_rows == 1 ? "row has" : "rows have");
+
+    if (s->joined_rows > 0)
+        ops_warn(observer,
+                 "%s:%llu: note: starting here, quotes join %s lines that look like rows into %s "
+                 "record%s; "
+                 "if the quotes are ordinary characters, give --no-quotes",
+                 name, (unsigned long long)s->first_joined_line,
+                 human_count(s->joined_lines, &lines), human_count(s->joined_rows, &count),
+                 plural(s->joined_rows));
+
+    if (s->repeated_headers > 0)
+        ops_warn(observer, "%s: note: skipped %s repeated header row%s", name,
+                 human_count(s->repeated_headers, &count), plural(s->repeated_headers));
+
+    if (source->first_wraps_array && source->records == 1)
+        ops_warn(
+            observer,
+            "%s: note: the whole file is one record; if the array in it holds the records, extract "
+            "the array first, for example with jq",
+            name);
 }

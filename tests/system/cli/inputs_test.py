@@ -1,13 +1,15 @@
 """Every option, argument and part of a file is used or refused, and means the same in every command."""
 
+import gzip
 import json
+import os
 import re
 import time
 from pathlib import Path
 
 import pytest
 
-from harness import AGENT, BIN, KHO, NODE, Node, path, run
+from harness import AGENT, BIN, KHO, NODE, Node, path, run, wait_for
 
 S3 = BIN + "/kho-s3"
 USAGE = 2
@@ -45,6 +47,7 @@ def keys(cluster, collection, *options):
     (KHO, "node add d h:1 --zone east e h:2 --zone west", "zone"),
     (AGENT, "mirror --to h:1 --to h:2", "to"),
     (S3, "add-key keys scanner --buckets scans --buckets photos", "buckets"),
+    (BIN + "/kho-bench", "put --seconds 1 --seconds 0", "seconds"),
     (NODE, "run data --listen 127.0.0.1:1 --listen 127.0.0.1:2", "listen")])
 def test_two_values_for_one_option_are_refused(program, command, option):
     refused("--%s is given twice, with different values" % option, program, *command.split())
@@ -60,7 +63,9 @@ def test_two_values_for_one_option_are_refused(program, command, option):
     (KHO, "export people out.jsonl --columns id,name", "--columns applies only to csv and tsv"),
     (KHO, "export people out.kho --no-header", "--no-header applies only to csv and tsv"),
     (KHO, "import people in.jsonl --no-quotes", "--no-quotes applies only to csv and tsv"),
-    (KHO, "version 2", "too many arguments"),
+    (KHO, "append events x --key " + UUID, "--key requires --token"),
+    (KHO, "--version 2", "too many arguments"),
+    *((program, "version 2", "too many arguments") for program in (KHO, AGENT, S3, NODE, BIN + "/kho-bench")),
     (AGENT, "repair --standby h:1", "--standby requires --auto-replace"),
     (AGENT, "backup dir --https-cert cert --https-key key", "--https-cert requires --listen")])
 def test_an_option_that_would_have_no_effect_is_refused(program, command, phrase):
@@ -238,8 +243,9 @@ def test_an_import_reports_the_rows_that_stray_quotes_have_joined():
     names = {100: '"Sao Mai', 900: 'pipe 5"'}
     rows = "".join("k%d,%s%s\n" % (n, names.get(n, "name"), "" if n == 500 else ",x") for n in range(1, 1001))
     for options in (), ("--accept-ragged",):
-        result = run(KHO, "import", "c", write("in.csv", ("id,name,note\n" + rows).encode()), "--plan", *options)
-        assert "in.csv:101: note: starting here, quotes join 801 lines that look like rows into 1 record" in result.text
+        result = run(KHO, "import", "c", write("in.csv", ("id,name,note\n" + rows).encode()), "--plan", *options, expect=6)
+        assert "in.csv:101: quotes join 801 lines that are rows of their own" in result.text
+    assert run(KHO, "import", "c", "in.csv", "--plan", "--no-quotes", "--json").json()["records"] == 1000
 
 
 @pytest.mark.parametrize("source", ("in.csv", "-"))
@@ -257,7 +263,8 @@ def test_a_pipe_and_a_file_treat_repeated_keys_alike(cluster, source):
         stored = values(cluster, name)
         return [stored[key] for key in ("near", "far", "kept")]
 
-    assert outcome("absent", "--if-absent") == ["near,new", "far,new", "kept,old"]
+    # A pipe cannot tell the record of `kept` from a row that an interrupted import has stored.
+    assert outcome("absent", "--if-absent", expect=6 if source == "-" else 0) == ["near,new", "far,new", "kept,old"]
     assert outcome("replaced", "--yes") == ["near,new", "far,new", "kept,new"]
     assert outcome("stopped", expect=USAGE)[2] == "kept,old"
 
@@ -269,12 +276,66 @@ def test_a_piped_import_that_ended_between_the_rows_of_a_key_says_how_to_continu
 
     stopped = cluster.kho(*command, stdin=whole, expect=USAGE).text
     assert "may have stored an earlier row" in stopped and "add --yes" in stopped and "--if-absent" not in stopped
-    assert ":3: note: --if-absent has skipped 1 row" in cluster.kho(*command, "--if-absent", stdin=whole).text
+    for rate in (), ("--rate", "99"):  # The rate gives each row a batch of its own.
+        kept = cluster.kho(*command, "--if-absent", *rate, stdin=whole + b"k,C\n", expect=6).text
+        assert "-:4: the collection has an earlier row of this key" in kept
+        cluster.kho(*command, "--if-absent", *rate, stdin=whole + b"k,A\n")
+        cluster.kho(*command, "--if-absent", *rate, stdin=b"id,v\nk,B\nk,C\n")
     assert values(cluster, "resumed") == {"k": "k,A"}
 
     cluster.kho(*command, "--yes", stdin=whole)
     assert values(cluster, "resumed") == {"k": "k,B"}
     assert "note" not in cluster.kho(*command, "--if-absent", stdin=whole).text
+
+
+def start_import(cluster, collection, header, row):
+    """Returns a piped import that has stored one row, and waits for more."""
+    running = cluster.kho_background("import", collection, "-", "--format", "csv")
+    running.process.stdin.write(b"%s\n%s\n" % (header, row))
+    running.process.stdin.flush()
+    wait_for("the row", lambda: row.decode() in values(cluster, collection).values())
+    return running
+
+
+def test_imports_that_end_together_record_that_their_layouts_differ(cluster):
+    cluster.kho("collection", "create", "together")
+    imports = [start_import(cluster, "together", *rows) for rows in ((b"id,a,b", b"k,x,y"), (b"id,a", b"l,x"))]
+    for running in imports:
+        running.process.stdin.close()
+        running.process.stdin = None
+    assert ["another header" in running.wait(stdin=None).text for running in imports].count(True) == 1
+
+    result = cluster.kho("export", "together", "out.csv", "--json")
+    assert result.json()["records"] == 2 and "different columns" in result.text
+
+
+def test_an_import_stops_if_its_name_passes_to_another_collection(cluster):
+    cluster.kho("collection", "create", "passed")
+    running = start_import(cluster, "passed", b"id,v", b"first,x")
+    cluster.kho("collection", "rename", "passed", "passed-2026")
+    cluster.kho("collection", "create", "passed")
+
+    rest = b"".join(b"k%d,x\n" % n for n in range(3))
+    assert "dropped or renamed" in running.wait(stdin=rest, expect=6).text
+    assert keys(cluster, "passed") == []
+
+
+def test_an_import_that_keeps_every_record_keeps_the_header(cluster):
+    command = "import", "headed", "-", "--format", "csv", "--create", "--if-absent"
+    cluster.kho(*command, stdin=b"id,name\nk,An\n")
+    cluster.kho(*command, stdin=b"id,province\nk,Hue\n")
+    assert cluster.kho("export", "headed", "-", "--format", "csv").out == b"id,name\nk,An\n"
+
+
+def test_an_export_through_a_dangling_link_is_private_and_says_how_to_import_it_compressed(cluster):
+    cluster.kho("import", "linked", "-", "--format", "csv", "--create", stdin=b"id,name\nk,An\n")
+    run(KHO, "key", "add", "keys")
+    os.symlink("target", path("link.csv"))
+    cluster.kho("export", "linked", "link.csv", "--key-file", "keys")
+    assert os.stat(path("target")).st_mode & 0o777 == 0o600
+
+    packed = write("packed.csv.gz", gzip.compress(Path(path("target")).read_bytes()))
+    assert "unpack it with gunzip" in run(KHO, "import", "linked", packed, "--plan", expect=6).text
 
 
 def test_an_export_counts_the_rows_whose_byte_order_mark_an_import_would_strip(cluster):

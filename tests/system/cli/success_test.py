@@ -138,6 +138,34 @@ def test_the_plan_of_an_import_meets_the_collection(cluster):
     assert cluster.kho("get", "records", "2").out == b"2,Binh"
 
 
+def test_the_plan_of_an_import_checks_the_grant_the_quota_and_the_expiry(cluster):
+    Path(path("rows.csv")).write_text("id,name\n" + "".join("k%d,%s\n" % (n, 100 * "x") for n in range(10)))
+    rows, reader = ("import", "records", "rows.csv"), ("--certs", issue("service", "reader"))
+    cluster.grant("reader", "records", "list")
+    refused_alike(cluster, DENIED, "EDENIED", *rows, *reader)
+
+    cluster.kho("grant", "add", "reader", "records", "write", "--purpose", "load", "--until", "1d")
+    refused_alike(cluster, DENIED, "EDENIED", *rows, *reader, "--purpose", "test")
+    cluster.kho(*rows, *reader, "--plan")
+
+    # The records count as 1,510 bytes, and replacing them takes no more.
+    cluster.kho("collection", "set", "records", "--quota", "1K")
+    refused(cluster.kho(*rows, "--plan", "--json", expect=OTHER), "EQUOTA")
+    cluster.kho("collection", "set", "records", "--quota", "off")
+    cluster.kho(*rows)
+    cluster.kho("collection", "set", "records", "--quota", "1511B")
+    cluster.kho(*rows, "--no-compare", "--plan")
+    cluster.kho("collection", "set", "records", "--quota", "1K", "--yes")
+    cluster.kho(*rows, "--plan")
+    refused_alike(cluster, OTHER, "EQUOTA", *rows, "--no-compare")
+
+    cluster.kho("collection", "create", "sessions", "--expiry", "on")
+    cluster.kho("put", "sessions", "lan", "x", "--expires", "1d")
+    cluster.kho("export", "sessions", "sessions.kho")
+    cluster.kho("import", "copy", "sessions.kho", "--create", "--no-expiry", "--plan")
+    refused_alike(cluster, USAGE, "ENOEXPIRY", "import", "copy", "sessions.kho", "--create")
+
+
 def test_plans_fail_without_an_admin_a_collector_a_node_or_the_authority(clusters):
     cluster = clusters.of([clusters.member(name) for name in "abcd"], partitions=16)
     a, _, _, d = cluster

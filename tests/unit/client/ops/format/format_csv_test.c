@@ -2,6 +2,8 @@
  * files. */
 #include "tests/unit/client/ops/format/transcript.h"
 
+#include <internal/base/base.h>
+
 /* The CSV delimiter is detected, and options override the detection. */
 static void test_csv_dialects(void **state)
 {
@@ -167,11 +169,11 @@ static void test_csv_joined_rows(void **state)
     const struct splitter_options commas = {.csv.delimiter = ','};
     (void)state;
 
-    assert_int_equal(joined_lines("a,b,c\nk,\"x,1\nl\nm,y,1\nn,z\",1\n", plain), 4);
-    assert_int_equal(joined_lines("a,b,c\nk,\"x\nl,y\nm,z\"\n", plain), 3);
-    assert_int_equal(joined_lines("a,b,c,d\nk,\"x,1,1\nl,y\nm,y,1\nn,z\",1,1\n", plain), 4);
-    assert_int_equal(joined_lines("a,b\nk,\"x,\nl,y,,\nm,z\",\n", ragged), 3);
-    assert_int_equal(joined_lines("k,\"x\nl,y\nm,z\"\n", headless), 3);
+    assert_int_equal(joined_lines("a,b,c\n1,\"x,1\nl\nm,y,1\nn,z\",1\n", plain), 4);
+    assert_int_equal(joined_lines("a,b,c\n1,\"x\nl,y\nm,z\"\n", plain), 3);
+    assert_int_equal(joined_lines("a,b,c,d\n1,\"x,1,1\nl,y\nm,y,1\nn,z\",1,1\n", plain), 4);
+    assert_int_equal(joined_lines("a,b\n1,\"x,\nl,y,,\nm,z\",\n", ragged), 3);
+    assert_int_equal(joined_lines("1,\"x\nl,y\nm,z\"\n", headless), 3);
     assert_int_equal(joined_lines("a\n\"k\nl\nm\"\n", single), 3);
 
     assert_int_equal(joined_lines("a,b,c\nk,\"12 Le Loi\nHue\",1\n", plain), 0);
@@ -188,6 +190,32 @@ static void test_csv_joined_rows(void **state)
     expect(&format_csv, NULL, "a,\"b\nk,x\nl,y\"\nm,z\n",
            "!f:1: quotes join several rows into the header; give --no-quotes, or --header if it "
            "really is one row|");
+}
+
+/* Lines with the table's columns and with similar keys are refused, unless the key is quoted. */
+static void test_csv_swallowed_rows(void **state)
+{
+    static const char *const damaged[] = {
+        "a,b,c\nk,\"x,1\nl\nm,y,1\nn,z\",1\n", "a,b,c\nk,\"x\nl,y\nm,z\"\n",
+        "a,b,c\r\nk1,\"x,1\r\nk2,y,5\"\r\n",   "a;b\n\"17;x\n18;y\n19;z\"\n",
+        "a,b\nk,\"x,\nl,y,,\nm,z\",\n",        "a\tb\tc\n7\t\"x\t1\n8\ty\"\t1\n"};
+    static const char *const valid[] = {
+        "a,b\n17,\"An\n12, Le Loi\n3, Hue\"\n", "a,b\n17,\"An\nLe Loi,Hue\nHue,Vietnam\"\n",
+        "a,b\nk,\"{\n \"\"x\"\": 1,\n \"\"y\"\": 2,\n \"\"z\"\": 3}\"\n",
+        "a,b,c\nk,x,\"Street\nWard, District, City\"\n", "a,b\n\"k\",\"x\nl,y\nm,z\"\n"};
+    const struct splitter_options options = {
+        .format = &format_csv, .force_header = true, .csv.allow_ragged = true};
+    static struct transcript transcript;
+    (void)state;
+
+    for (size_t i = 0; i < KHO_COUNT_OF(damaged) + KHO_COUNT_OF(valid); i++) {
+        bool is_damaged = i < KHO_COUNT_OF(damaged);
+        const char *file = is_damaged ? damaged[i] : valid[i - KHO_COUNT_OF(damaged)];
+        split(&options, file, strlen(file), 0, 1, &transcript);
+
+        assert_int_equal(transcript.text[0] == '!', is_damaged);
+        assert_int_equal(strstr(transcript.text, "rows of their own") != NULL, is_damaged);
+    }
 }
 
 /* The byte order mark of a concatenated file is no part of the next key. */
@@ -277,17 +305,12 @@ static void test_csv_refusals(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_csv_dialects),
-        cmocka_unit_test(test_csv_unclear),
-        cmocka_unit_test(test_csv_missing_header),
-        cmocka_unit_test(test_csv_unknown_delimiter),
-        cmocka_unit_test(test_csv_notes),
-        cmocka_unit_test(test_csv_padded_names),
-        cmocka_unit_test(test_csv_other_text),
-        cmocka_unit_test(test_csv),
-        cmocka_unit_test(test_csv_refusals),
-        cmocka_unit_test(test_csv_joined_rows),
-        cmocka_unit_test(test_csv_inner_byte_order_mark),
+        cmocka_unit_test(test_csv_dialects),       cmocka_unit_test(test_csv_unclear),
+        cmocka_unit_test(test_csv_missing_header), cmocka_unit_test(test_csv_unknown_delimiter),
+        cmocka_unit_test(test_csv_notes),          cmocka_unit_test(test_csv_padded_names),
+        cmocka_unit_test(test_csv_other_text),     cmocka_unit_test(test_csv),
+        cmocka_unit_test(test_csv_refusals),       cmocka_unit_test(test_csv_joined_rows),
+        cmocka_unit_test(test_csv_swallowed_rows), cmocka_unit_test(test_csv_inner_byte_order_mark),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,28 @@
+/* import_forecast.h: predicts which puts of an import the nodes would refuse, for a plan that sends
+ * none. It checks the client's grant, and the collection's expiry setting and quota.
+ *
+ * The quota is checked for the collection as a whole. The nodes may refuse a put earlier if the
+ * records are spread unevenly, or later because they do not count the writes in flight. */
+#ifndef KHO_CLIENT_OPS_TRANSFER_IMPORT_FORECAST_H
+#define KHO_CLIENT_OPS_TRANSFER_IMPORT_FORECAST_H
+
+#include "client/ops/cluster/connection.h"
+#include "client/ops/transfer/import_batch.h"
+
+struct import_forecast {
+    bool may_write;
+    bool takes_expiry;
+    uint64_t quota_bytes; /* 0 if there is no quota */
+    uint64_t used_bytes;  /* including the puts that the forecast has admitted */
+};
+
+/* Initialises the forecast for an existing collection. If that has a quota, the call blocks to
+ * measure it. Records that are unreachable, or that the client may not list, count as 0. */
+void import_forecast_init(struct import_forecast *forecast, struct connection *connection,
+                          const char *collection);
+
+/* Returns 0, KHO_EDENIED, KHO_ENOEXPIRY or KHO_EQUOTA for the put of a slot that has had its stat.
+ * With 0, it counts the record towards the quota. */
+int import_forecast_put(struct import_forecast *forecast, const struct slot *slot);
+
+#endif
