@@ -767,10 +767,29 @@ static int csv_key(struct splitter *s, struct format_record *record)
         return 0;
     }
 
+    /* Each of the concatenated files may also begin with Excel's line for the delimiter. */
+    if (s->header != NULL && s->csv.columns > 1 && record->value_len == 5 &&
+        strncasecmp((const char *)record->value, "sep=", 4) == 0 &&
+        record->value[4] == s->csv.delimiter)
+        return 0;
+
     struct field keys[KEY_FIELDS_MAX] = {0};
     int columns = split_row(s, record, keys);
     if (columns < 0)
         return columns;
+
+    /* The rows below another file's header would get their keys from the wrong column. */
+    enum csv_row_kind kind = s->header != NULL && keys[0].begin != NULL
+                                 ? csv_classify_row(s, record, keys[0].begin, keys[0].end)
+                                 : CSV_RECORD;
+    if (kind == CSV_OTHER_HEADER)
+        return splitter_fail(s, record->line, -EINVAL,
+                             "this row is a header with other columns than the first, so the rest "
+                             "of the file is skipped; import concatenated files one by one");
+    if (kind == CSV_SAME_HEADER) {
+        s->repeated_headers++;
+        return 0;
+    }
 
     /* The header can be compared with a record only now that the first one has been read. */
     if (s->header != NULL && s->unverified_header_line != 0 && header_resembles_record(s, record))

@@ -1,5 +1,5 @@
-/* format_csv_joined.h: tells the rows that two stray quotes have joined from a field with line
- * breaks. Both are valid CSV. */
+/* format_csv_joined.h: recognises valid CSV that has evidently been joined by mistake: the rows
+ * between two stray quotes, and concatenated files with different columns. */
 #ifndef KHO_CLIENT_OPS_FORMAT_FORMAT_CSV_JOINED_H
 #define KHO_CLIENT_OPS_FORMAT_FORMAT_CSV_JOINED_H
 
@@ -11,5 +11,17 @@
  * row. */
 size_t csv_count_swallowed_lines(const struct splitter *s, const struct format_record *row,
                                  size_t columns);
+
+/* What a row is if it is compared with s->header. */
+enum csv_row_kind {
+    CSV_RECORD,
+    CSV_SAME_HEADER, /* it has the same names in the same order, perhaps with other quotes */
+    CSV_OTHER_HEADER /* it has the name of the key's column, and mostly the header's names */
+};
+
+/* Classifies a row of a file that has a header. [key, key_end) is its field in the key's first
+ * column, as it is written. */
+enum csv_row_kind csv_classify_row(const struct splitter *s, const struct format_record *row,
+                                   const uint8_t *key, const uint8_t *key_end);
 
 #endif

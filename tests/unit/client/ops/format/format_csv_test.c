@@ -218,6 +218,18 @@ static void test_csv_swallowed_rows(void **state)
     }
 }
 
+/* The header of a concatenated file is no record, and must have the columns of the first. */
+static void test_csv_further_headers(void **state)
+{
+    (void)state;
+    expect(&format_csv, NULL, "id,name\na,An\nsep=,\n\"id\",\"name\"\nb,Vu\n",
+           "a@2=a,An|b@5=b,Vu|");
+    expect(&format_csv, NULL, "id,name\na,An\nname,id\nVu,b\n",
+           "a@2=a,An|!f:3: this row is a header with other columns than the first, so the rest of "
+           "the file is skipped; import concatenated files one by one|");
+    expect(&format_csv, NULL, "state,a,b\na,b,a\nstate,x,y\n", "a@2=a,b,a|state@3=state,x,y|");
+}
+
 /* The byte order mark of a concatenated file is no part of the next key. */
 static void test_csv_inner_byte_order_mark(void **state)
 {
@@ -305,12 +317,19 @@ static void test_csv_refusals(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_csv_dialects),       cmocka_unit_test(test_csv_unclear),
-        cmocka_unit_test(test_csv_missing_header), cmocka_unit_test(test_csv_unknown_delimiter),
-        cmocka_unit_test(test_csv_notes),          cmocka_unit_test(test_csv_padded_names),
-        cmocka_unit_test(test_csv_other_text),     cmocka_unit_test(test_csv),
-        cmocka_unit_test(test_csv_refusals),       cmocka_unit_test(test_csv_joined_rows),
-        cmocka_unit_test(test_csv_swallowed_rows), cmocka_unit_test(test_csv_inner_byte_order_mark),
+        cmocka_unit_test(test_csv_dialects),
+        cmocka_unit_test(test_csv_unclear),
+        cmocka_unit_test(test_csv_missing_header),
+        cmocka_unit_test(test_csv_unknown_delimiter),
+        cmocka_unit_test(test_csv_notes),
+        cmocka_unit_test(test_csv_padded_names),
+        cmocka_unit_test(test_csv_other_text),
+        cmocka_unit_test(test_csv),
+        cmocka_unit_test(test_csv_refusals),
+        cmocka_unit_test(test_csv_joined_rows),
+        cmocka_unit_test(test_csv_swallowed_rows),
+        cmocka_unit_test(test_csv_further_headers),
+        cmocka_unit_test(test_csv_inner_byte_order_mark),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
