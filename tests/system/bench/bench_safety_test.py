@@ -17,7 +17,7 @@ pytestmark = pytest.mark.unsanitized
 BENCH = os.path.join(BIN, "kho-bench")
 SHORT = ["--seconds", "1", "--warmup", "0", "--records", "100"]
 NATIONAL = ["national", "--citizens", "1200", "--identities"]
-ENDLESS = ["put", "--seconds", "200", "--warmup", "0", "--rate", "20", "--batch", "1"]
+TRICKLE = ["put", "--warmup", "0", "--rate", "20", "--batch", "1"]
 
 
 @pytest.fixture
@@ -150,7 +150,7 @@ def test_keep_leaves_the_data_of_local_nodes():
 
 @pytest.mark.slow
 def test_local_node_that_dies_is_named():
-    running = Program(BENCH, *ENDLESS, "--dir", path("dying"))
+    running = Program(BENCH, *TRICKLE, "--seconds", "200", "--dir", path("dying"))
     read_until(running.process.stdout, b"time s")
     with open(glob.glob(path("dying", "*", "b", "pid"))[0], encoding="ascii") as file:
         os.kill(int(file.read()), signal.SIGKILL)
@@ -161,7 +161,7 @@ def test_local_node_that_dies_is_named():
 @pytest.mark.slow
 def test_dead_node_of_a_running_cluster_is_named(cluster, target):
     cluster.kill("c")
-    running = Program(BENCH, *ENDLESS, *target, "--seconds", "5")
+    running = Program(BENCH, *TRICKLE, *target, "--seconds", "5")
     read_until(running.process.stderr, b"node c does not respond")
     running.process.terminate()
     running.wait(expect=1)
