@@ -40,7 +40,7 @@ static bool replaces_collection(const struct restore_plan *plan)
 static bool erasures_are_accepted(const struct args *args, const struct restore_plan *plan)
 {
     for (size_t i = 0; i < plan->item_count; i++)
-        if (plan->items[i].at_stake > 0 && !args_flag(args, "accept-erasures"))
+        if (plan->items[i].at_stake > 0 && !plan->options->accept_erasures)
             return args_fail(args,
                              "erasures cover live records of %s; add "
                              "--accept-erasures only if receipts explain them",
@@ -95,6 +95,9 @@ static int carry_out(const struct args *args, struct restore_plan *plan, struct 
         print_json_result(restore_json(plan, keys), true);
     if (!erasures_are_accepted(args, plan))
         return EXIT_USAGE;
+
+    if (dry_run && restore_verify(plan, &error) != 0)
+        return report_failure(&error);
 
     /* A restore of keys normally leaves the map as it is, and so works without the authority. */
     if (dry_run && plan->policy.change_count == 0)
@@ -194,6 +197,7 @@ static int restore_command(const struct args *args)
         .without_rules = args_flag(args, "no-rules"),
         .allow_empty = args_flag(args, "accept-empty"),
         .plan_only = args_flag(args, "plan"),
+        .accept_erasures = args_flag(args, "accept-erasures"),
         .take_over = args_flag(args, "take-over"),
         .keys_only = args->word_count > 2 || args_flag(args, "keys-from"),
         .proceed = proceed_until_signal,
@@ -261,7 +265,7 @@ static const struct option_spec restore_options[] = {
     {"distrust-erasures-after", "N",
      "Like --trust-until, but only for the erasures that were not saved by point N of COLLECTION "
      "(see 'kho backup ls'), which is also the default of --point."},
-    {"plan", NULL, "Show what the restore would do, and change nothing."},
+    {"plan", NULL, "Show what the restore would do, check its points, and change nothing."},
     YES_OPTION,
     BULK_RATE_OPTION,
     LANES_OPTION,

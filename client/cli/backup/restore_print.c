@@ -27,6 +27,10 @@ static const struct wording item_wordings[] = {
          "it had not been backed up; --accept-empty creates a collection without records",
          OPS_EUNHEALTHY},
     [RESTORE_UNUSED] = {"unused", "it was a copy without grants or a backup, and is left out", 0},
+    [RESTORE_SUCCESSOR] = {"missing",
+                           "it had replaced another collection, and had not been backed up since; "
+                           "to get the records of the replaced one, name it",
+                           OPS_EUNHEALTHY},
     [RESTORE_TAKEN] = {"taken",
                        "another collection has its name; drop that, or name it and add --take-over",
                        OPS_EUNHEALTHY}};

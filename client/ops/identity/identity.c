@@ -164,7 +164,8 @@ void timeline_add_map(struct timeline *timeline, const struct kho_map *map, bool
     for (uint32_t i = 0; i < map->collection_count; i++) {
         struct kho_map_collection one;
         kho_map_collection(map, i, &one);
-        if (!is_complete(one.kind, one.state))
+        bool is_ledger_of_copy = one.kind == KHO_COLLECTION_LEDGER && !lineage_is_root(one.dataset);
+        if (!is_complete(one.kind, one.state) && !is_ledger_of_copy)
             continue;
 
         /* The periodic changes since `configured_ms` have not touched any collection. */
@@ -335,19 +336,41 @@ static struct timeline names_of(const struct timeline *timeline, uint64_t datase
     return names;
 }
 
+/* Returns true if `ledger` has outlived a collection that had the name in `earlier` after that
+ * sighting. If no saved map lists that collection, this is its only trace. */
+static bool outlived_later_holder(const struct timeline *timeline, const struct sighting *ledger,
+                                  const struct sighting *earlier)
+{
+    if (ledger->kind != KHO_COLLECTION_LEDGER || !ledger_is_orphan_of(ledger->name, earlier->name))
+        return false;
+
+    /* A ledger stays for ever, so only its first sighting under this name dates the drop. */
+    SIGHTING_FOREACH (one, timeline)
+        if (strcmp(one->name, ledger->name) == 0 && !seen_later(one, earlier))
+            return false;
+    return true;
+}
+
+/* Returns true if `one` shows that a collection had the name in `earlier` after that sighting. */
+static bool got_name(const struct timeline *timeline, const struct sighting *one,
+                     const struct sighting *earlier)
+{
+    return counts(one) ? strcmp(one->name, earlier->name) == 0 && used_after(one, earlier)
+                       : outlived_later_holder(timeline, one, earlier);
+}
+
 /* Notes the copies that have got a name of the data set. */
 static void stand_ins_note(const struct timeline *timeline, uint64_t dataset,
                            struct datasets *found)
 {
     struct timeline names = names_of(timeline, dataset);
     SIGHTING_FOREACH (one, timeline) {
-        if (!counts(one) || lineage_is_root(one->dataset) ||
-            lineage_same_line(one->dataset, dataset))
+        if (lineage_is_root(one->dataset) || lineage_same_line(one->dataset, dataset))
             continue;
 
         SIGHTING_FOREACH (former, &names)
             if (lineage_same_family(one->dataset, former->dataset) &&
-                strcmp(one->name, former->name) == 0 && used_after(one, former))
+                got_name(timeline, one, former))
                 dataset_note(found, one->dataset);
     }
     timeline_fini(&names);

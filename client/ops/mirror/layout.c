@@ -6,7 +6,6 @@
 #include "client/ops/mirror/layout.h"
 
 #include <internal/base/hash.h>
-#include <internal/security/credentials.h>
 
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/copy/copy.h"
@@ -15,28 +14,6 @@
 /* Each read is audited. A layout mostly appears soon after its collection and then stays, so the
  * interval doubles with each read. */
 enum { INTERVAL_MIN_S = 10, INTERVAL_MAX_S = 3600 };
-
-/* Returns false if there is no layout that the mirror could read. A request would then only add a
- * denial to the audit log. */
-static bool may_read(const struct side *source)
-{
-    const char *certs = target_certs(source->target);
-    char problem[CREDENTIALS_ERROR_SIZE];
-    struct principal own;
-    if (policy_collection(&source->policy, LAYOUT_COLLECTION) == NULL)
-        return false;
-    if (certs == NULL || credentials_read_principal(certs, &own, problem) != 0 ||
-        own.role != KHO_ROLE_SERVICE)
-        return true;
-
-    for (size_t i = 0; i < source->policy.grant_count; i++) {
-        const struct kho_policy_grant *one = &source->policy.grants[i];
-        if (strcmp(one->collection, LAYOUT_COLLECTION) == 0 &&
-            strcmp(one->grant.service, own.name) == 0)
-            return true;
-    }
-    return false;
-}
 
 static int call(struct side *side, int operation, const struct kho_item *item,
                 struct kho_completion *ret_completion)
@@ -77,7 +54,7 @@ void layout_copy(struct track *track)
         return;
 
     track->layout_due_s = copy_now_s() + INTERVAL_MIN_S;
-    if (!may_read(&mirror->source))
+    if (!csv_layout_is_readable(mirror->source.target, &mirror->source.policy))
         return;
 
     char key[CSV_LAYOUT_KEY_SIZE];

@@ -17,10 +17,12 @@
 #include <string.h>
 
 #include <internal/base/base.h>
+#include <internal/security/credentials.h>
 
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"
+#include "client/ops/policy/document.h"
 
 enum { VERSION = 2, FIXED_LEN = 12 };
 enum { NO_QUOTES = 1, ALLOW_RAGGED = 2, SEP_LINE = 4, MIXED = 8, TRIM_KEY = 16 };
@@ -243,15 +245,13 @@ void csv_layout_save(struct connection *connection, const char *collection, uint
             collection, rc == KHO_EDENIED ? denial_remedy(connection) : kho_strerror(rc));
 }
 
-void csv_layout_inherit(struct connection *connection, uint32_t from_id, uint32_t to_id,
-                        const struct ops_observer *observer)
+/* Stores a layout that was read with this status, unless the collection has its own. It frees the
+ * layout's header. */
+static void pass_on(struct connection *connection, int status, struct csv_layout *layout,
+                    uint32_t to_id, const struct ops_observer *observer)
 {
-    struct csv_layout layout;
-    struct kho_version version;
-    int rc = fetch(connection, from_id, &layout, &version);
-    if (rc == 0)
-        rc = store(connection, to_id, &layout, (struct kho_version){0});
-    free(layout.header);
+    int rc = status == 0 ? store(connection, to_id, layout, (struct kho_version){0}) : status;
+    free(layout->header);
 
     /* KHO_ECHANGED means that the collection has its own layout. */
     if (rc != 0 && rc != KHO_ENOTFOUND && rc != KHO_ECHANGED)
@@ -259,4 +259,41 @@ void csv_layout_inherit(struct connection *connection, uint32_t from_id, uint32_
                  "warning: a CSV header in the collection " LAYOUT_COLLECTION
                  " could not be passed on: %s; a CSV export may need --columns",
                  kho_strerror(rc));
+}
+
+void csv_layout_inherit(struct connection *connection, uint32_t from_id, uint32_t to_id,
+                        const struct ops_observer *observer)
+{
+    struct csv_layout layout;
+    struct kho_version version;
+    int rc = fetch(connection, from_id, &layout, &version);
+    pass_on(connection, rc, &layout, to_id, observer);
+}
+
+void csv_layout_adopt(struct connection *connection, const void *value, size_t value_len,
+                      uint32_t to_id, const struct ops_observer *observer)
+{
+    struct csv_layout layout = {0};
+    int rc = decode(value, value_len, &layout);
+    pass_on(connection, rc, &layout, to_id, observer);
+}
+
+bool csv_layout_is_readable(const struct target *target, const struct kho_policy *policy)
+{
+    const char *certs = target_certs(target);
+    char problem[CREDENTIALS_ERROR_SIZE];
+    struct principal own;
+    if (policy_collection(policy, LAYOUT_COLLECTION) == NULL)
+        return false;
+    if (certs == NULL || credentials_read_principal(certs, &own, problem) != 0 ||
+        own.role != KHO_ROLE_SERVICE)
+        return true;
+
+    for (size_t i = 0; i < policy->grant_count; i++) {
+        const struct kho_policy_grant *one = &policy->grants[i];
+        if (strcmp(one->collection, LAYOUT_COLLECTION) == 0 &&
+            strcmp(one->grant.service, own.name) == 0)
+            return true;
+    }
+    return false;
 }

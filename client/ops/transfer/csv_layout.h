@@ -5,7 +5,7 @@
  * applications would mistake it for one of their records. It is a record in the collection
  * "kho.imports", which the first such import creates. Its key is the collection's id, which
  * survives a rename and is never reused. Whoever fills a collection with the records of another, or
- * lets it take over a name, therefore passes the layout on. No backup has it. */
+ * lets it take over a name, therefore passes the layout on. A backup saves it with the policy. */
 #ifndef KHO_CLIENT_OPS_TRANSFER_CSV_LAYOUT_H
 #define KHO_CLIENT_OPS_TRANSFER_CSV_LAYOUT_H
 
@@ -37,6 +37,14 @@ void csv_layout_save(struct connection *connection, const char *collection, uint
  * longer exist. A failure is only a warning, because an export says that the header is unknown. */
 void csv_layout_inherit(struct connection *connection, uint32_t from_id, uint32_t to_id,
                         const struct ops_observer *observer);
+
+/* Does the same with the value of a layout's record, which a backup has saved. */
+void csv_layout_adopt(struct connection *connection, const void *value, size_t value_len,
+                      uint32_t to_id, const struct ops_observer *observer);
+
+/* Returns false if a cluster with this policy has no layout that the target's certificate could
+ * read. A request would then only add a denial to the audit log. */
+bool csv_layout_is_readable(const struct target *target, const struct kho_policy *policy);
 
 enum { CSV_LAYOUT_KEY_SIZE = 16 };
 /* Returns the item of a collection's layout in LAYOUT_COLLECTION. It points to `ret_key`. */

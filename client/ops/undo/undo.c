@@ -6,6 +6,7 @@
 
 #include <internal/base/clock.h>
 
+#include "client/ops/backup/create/recovery_point.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
 #include "client/ops/repair/repair_run.h"

@@ -113,7 +113,8 @@ def test_existing_collection_and_damaged_chain_are_refused_and_change_nothing(cl
         shutil.copytree(path(DIR), bad)
         damage(os.path.join(bad, name))
         refused(run(KHO, "backup", "verify", bad, "--json", expect=5), code, word)
-        refused(cluster.kho("restore", bad, "people", "--take-over", "--yes", "--json", expect=5), code, word)
+        for mode in "--plan", "--yes":
+            refused(cluster.kho("restore", bad, "people", "--take-over", mode, "--json", expect=5), code, word)
     refused(cluster.kho("backup", "create", PLAIN, bad, "people", "--json", expect=5), "EDAMAGED", "--full")
     assert cluster.kho("backup", "create", PLAIN, bad, "people", "--full", "--json").json()["points"][0]["full"], \
         "--full starts a new chain"

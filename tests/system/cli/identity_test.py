@@ -7,7 +7,7 @@ import shlex
 import pytest
 
 from copies import collections
-from harness import moment, say
+from harness import KHO, moment, run, say
 from preloading import clock_ahead
 from restore_test import DIR, KEY, ca, new, points  # noqa: F401 (fixtures)
 
@@ -125,6 +125,58 @@ def test_a_collection_that_is_moved_aside_is_continued_by_its_restored_copy(new,
     assert target.kho("get", "cases", "p2", who="service/tax").out == b"good"
 
 
+def test_the_erasures_of_a_copy_that_had_the_name_between_two_backups_count(new):
+    cluster = new()
+    fill(cluster, "cases", "good")
+    back_up(cluster)
+    cluster.restore("cases", "--as", "trial")
+    cluster.kho("collection", "rename", "cases", "cases-old")
+    cluster.restore("cases")
+    for name, key in ("cases", "p1"), ("trial", "p2"):
+        cluster.kho("erase", name, key, "--receipt", "receipts")
+        cluster.kho("collection", "drop", name, "--permanent", "--yes")
+
+    cluster.restore("cases", "--as", "look")
+    assert values(cluster, "look") == ["", "good"]
+    cluster.kho("collection", "drop", "look", "--permanent", "--yes")
+    back_up(cluster)
+    target = new()
+    target.restore()
+    target.restore("cases")
+    assert (values(target, "cases"), values(target, "cases-old")) == (["", "good"], ["good", "good"])
+
+
+def test_a_lost_cluster_gets_the_records_of_a_replaced_collection_only_on_request(new):
+    cluster = new()
+    for name in "people", "cases", "cars":
+        fill(cluster, name, "damaged", ["p1"])
+    back_up(cluster)
+    cluster.restore("people", "--take-over")
+    cluster.kho("collection", "rename", "cases", "cases-old")
+    cluster.restore("cases")
+    back_up(cluster, "cars")
+
+    target = new()
+    actions = {"people": "missing", "cases": "missing", "cases-old": "copy", "cars": "copy"}
+    assert target.restore(expect=8) == actions
+    assert "records of the replaced one, name it" in " ".join(
+        target.kho("restore", DIR, *KEY, "--yes", "--accept-empty", expect=8).text.split())
+    for name in "people", "cases":
+        assert "no backup since it replaced" in " ".join(target.kho("restore", DIR, name, *KEY, "--yes").text.split())
+        assert values(target, name, ["p1"]) == ["damaged"]
+    target.restore()
+
+    say("single records leave their erasures behind in another collection")
+    assert "no longer get the erasures" in " ".join(
+        target.kho("restore", DIR, "people", "p1", "--as", "cars", *KEY, "--plan").text.split())
+
+    say("a backup with a wrong key leaves no policy that would stop the next restore")
+    saved = points()
+    run(KHO, "key", "add", "other.keys")
+    assert cluster.kho("backup", "create", DIR, "--key-file", "other.keys", expect=None).code != 0
+    assert points() == saved
+
+
 def test_a_time_between_a_take_over_or_a_rename_and_the_next_point_is_refused(new):
     cluster = new()
     fill(cluster, "people", "good")
@@ -236,6 +288,21 @@ def test_the_csv_header_stays_with_the_records(new, ca):
     hold, = source.kho("hold", "ls", "--json").json()["holds"]
     for name in "people", "look", hold["copy"]:
         assert export(source, name) == (ROWS, False)
+
+    say("a backup has the latest header if it may read it, although the policy has not changed")
+    for name in "people", "look":
+        source.grant("backup", name, "list", "backup")
+    assert "grant read on it" in " ".join(source.back_up().text.split())
+    source.grant("backup", "kho.imports", "read", "backup")
+    source.back_up()
+    other = ROWS.replace(b"name", b"given")
+    source.kho("import", "look", "-", "--format", "csv", "--yes", stdin=other)
+    assert [len(source.back_up().json()["policies"]) for _ in range(2)] == [1, 0]
+    restored = new()
+    restored.restore()
+    for name, rows in ("people", ROWS), ("look", other), (hold["copy"], ROWS):
+        assert export(restored, name)[0] == rows
+    source.kho("grant", "rm", "backup", "kho.imports")
 
     say("a mirror copies the header if it may read it, and otherwise the export says that it is unknown")
     ca.issue("service", "mirror")

@@ -792,6 +792,10 @@ def test_restore_warns_if_the_files_of_a_ledger_are_missing(old, new):
     for file in glob.glob(path(DIR, "kho.erased.*")):
         os.remove(file)
     assert "erased records may return" in run(KHO, *plan).text
+    os.remove(path(DIR, "kho.policy.000001.full"))
+    refused(run(KHO, "backup", "verify", DIR, *KEY, "--json", expect=5), "EDAMAGED", "kho.erased.", "kho.policy.")
+    old.back_up()
+    run(KHO, "backup", "verify", DIR, *KEY)
 
 
 def test_policy_that_was_forged_with_a_revoked_key_is_ignored(old, new):

@@ -182,6 +182,7 @@ def test_the_rotation_and_a_deep_verification_find_what_a_forged_mark_hides(clus
     own.write_bytes(own.read_bytes()[:-1] + b"\1")
     cluster.kho("verify", expect=5)  # A damaged mark of its own proves nothing.
     hide()
+    assert "--accept-erasures" in cluster.kho("restore", "early", "people", "--take-over", "--plan", *KEY, expect=2).text
     assert "not checked" not in cluster.kho("verify", "--deep", expect=5).text
     cluster.kho("verify", expect=5)
     hide()

@@ -137,7 +137,7 @@ def test_the_jobs_get_their_grants_however_the_policy_is_written(site, start):
     site.play("policy.yml")
     grants = site.kho("grant", "ls", "--json").json()["grants"]
     assert sorted((one["service"], one["collection"]) for one in grants) == [
-        ("kho-backup", "kho.health"), ("kho-backup", "people"),
+        ("kho-backup", "kho.health"), ("kho-backup", "kho.imports"), ("kho-backup", "people"),
         ("kho-mirror", "kho.health"), ("kho-mirror", "kho.imports"), ("kho-mirror", "people")]
 
 

@@ -566,6 +566,70 @@ static bool is_needed_by_named(const struct check *check, const struct catalog_e
     return false;
 }
 
+/* Returns true if the directory may have a point of this ledger, whose name can have changed. */
+static bool has_ledger(const struct catalog *catalog, const struct kho_collection_info *ledger)
+{
+    for (size_t i = 0; i < catalog->count; i++) {
+        const struct catalog_entry *entry = &catalog->entries[i];
+        struct point point;
+        if (catalog_lock_of(entry->collection) != CATALOG_RULES ||
+            strcmp(entry->collection, POLICY_POINTS) == 0)
+            continue;
+
+        if (strcmp(entry->collection, ledger->name) == 0 ||
+            catalog_header(entry, &point, NULL) != 0 ||
+            lineage_same_line(point.dataset, ledger->dataset))
+            return true;
+    }
+    return false;
+}
+
+/* Reports the ledgers that were saved before the point `last`, but are gone with all their points.
+ * No chain is broken then, but a restore would bring erased records back. */
+static void check_ledgers_exist(struct check *check, const struct catalog_entry *last)
+{
+    struct kho_policy policy = {0};
+    struct point point;
+    if (collection_is_reserved(last->collection) || !read_policy(check, last, &point, &policy))
+        return;
+
+    for (size_t i = 0; i < policy.collection_count; i++) {
+        const struct kho_collection_info *one = &policy.collections[i];
+        if (one->kind != KHO_COLLECTION_LEDGER || one->dataset != point.dataset ||
+            has_ledger(&check->catalog, one))
+            continue;
+
+        struct ops_error failure;
+        ops_fail(&failure, KHO_EDAMAGED,
+                 "%s has no point of %s, so a restore of %s could bring erased records back; put "
+                 "the files %s.* back, or take another backup",
+                 check->catalog.dir, one->name, last->collection, one->name);
+        check->backup->failed(check->backup->arg, &failure);
+    }
+    policy_fini(&policy);
+}
+
+/* Reports the files that a restore needs, although no chain refers to them. */
+static void check_rules_exist(struct check *check)
+{
+    const struct catalog *catalog = &check->catalog;
+    struct ops_error failure;
+    if (catalog_find(catalog, POLICY_POINTS, 0) == NULL) {
+        ops_fail(&failure, KHO_EDAMAGED,
+                 "%s has no point of the policy, so a restore could bring withdrawn grants and "
+                 "revoked keys back; put the files " POLICY_POINTS
+                 ".* back, or take another backup",
+                 catalog->dir);
+        check->backup->failed(check->backup->arg, &failure);
+    }
+
+    for (const struct catalog_entry *entry = catalog->entries;
+         entry < catalog->entries + catalog->count; entry++)
+        if (entry == catalog_find(catalog, entry->collection, 0) &&
+            collection_names_select(check->backup->names, entry->collection))
+            check_ledgers_exist(check, entry);
+}
+
 int check_confirm_time(struct check_options *options, const struct target *target,
                        struct ops_error *error)
 {
@@ -603,11 +667,15 @@ int check_backups(const struct check_options *options, struct ops_error *error)
     if (rc == 0 && options->journal != NULL)
         journal_open(&check, options->journal);
 
+    /* The job notices missing files by their tally, and saves missing rules again. */
+    const bool only_verifies = options->keep_s == 0 && !options->headers_only;
+    if (rc == 0 && only_verifies && backup->damaged == NULL)
+        check_rules_exist(&check);
+
     /* The points of a collection are adjacent, and the number 0 finds its latest one. */
     for (size_t at = 0, count; rc == 0 && at < catalog->count; at += count) {
         const struct catalog_entry *first = &catalog->entries[at];
         count = (size_t)(catalog_find(catalog, first->collection, 0) - first) + 1;
-        bool only_verifies = options->keep_s == 0 && !options->headers_only;
         if (collection_names_select(backup->names, first->collection) ||
             (only_verifies && is_needed_by_named(&check, first + count - 1)))
             check_collection(&check, first, count);

@@ -23,6 +23,7 @@
 #include <internal/base/lineage.h>
 
 #include "client/ops/backup/create/dump.h"
+#include "client/ops/backup/create/saved_layouts.h"
 #include "client/ops/backup/create/succession.h"
 #include "client/ops/backup/repository/alarm.h"
 #include "client/ops/backup/repository/point_check.h"
@@ -696,26 +697,54 @@ static int back_up_kind(struct backup *backup, enum kho_collection_kind kind,
 
 /* --- Backing up the cluster ------------------------------------------------------------------- */
 
-/* Writes a point of the policy, unless the latest one is intact, and has the same cluster, policy,
- * additions and master key. */
-static int back_up_policy(struct backup *backup, struct ops_error *error)
+/* Returns true if the latest point of the policy is intact, and has the same cluster, policy,
+ * additions and master key as `point` would have. */
+static bool policy_is_saved(const struct backup *backup, const struct point *point)
 {
     const struct catalog_entry *last = catalog_find(backup->catalog, POLICY_POINTS, 0);
-    struct point point = point_begin(backup, POLICY_POINTS);
     struct catalog_file file = {.entry = NULL};
     const struct point *previous = &file.reader.point;
     const struct point_buffer *saved = &file.reader.map, *map = &backup->encoded_map;
-    bool readable = last != NULL && catalog_file_open(&file, last, error) == 0;
+    bool readable = last != NULL && catalog_file_open(&file, last, NULL) == 0;
     if (last != NULL && !readable)
         locate_damage(backup, last);
 
     bool unchanged = readable && !backup_knows_damage(backup->options, backup->catalog, last) &&
-                     point_same_collection(previous, &point) &&
-                     previous->encrypted == point.encrypted && previous->key_id == point.key_id &&
+                     point_same_collection(previous, point) &&
+                     previous->encrypted == point->encrypted && previous->key_id == point->key_id &&
                      policy_is_of_map(saved->bytes, saved->len, &backup->policy) &&
                      policy_additions_equal(saved->bytes, saved->len, map->bytes, map->len);
     catalog_file_close(&file);
-    return unchanged ? 0 : write_point(backup, (struct dump){.point = &point}, error);
+    return unchanged;
+}
+
+/* Writes a point of the policy if that or a CSV header has changed. */
+static int back_up_policy(struct backup *backup, struct ops_error *error)
+{
+    const struct backup_options *options = backup->options;
+    struct point point = point_begin(backup, POLICY_POINTS);
+    const bool is_saved = policy_is_saved(backup, &point);
+
+    /* Each read is audited, so a job looks at the headers only as often as at the records. */
+    if (is_saved && options->every_ms != 0 &&
+        point.started_ms / options->every_ms == options->checked_ms / options->every_ms)
+        return 0;
+
+    /* A header that cannot be read must not stop the backup of the records. A job mentions that
+     * only when the policy has changed, because it would otherwise fill its log. */
+    struct saved_layouts layouts = {.count = 0};
+    struct ops_error failure;
+    if (policy_collection(&backup->policy, LAYOUT_COLLECTION) != NULL)
+        (void)saved_layouts_read(&layouts, backup->catalog, point.cluster, &failure);
+    if (saved_layouts_update(&layouts, &backup->remote, &backup->policy, &failure) != 0 &&
+        (!is_saved || options->every_ms == 0))
+        ops_warn(options->observer, "warning: %s", failure.message);
+
+    const struct dump dump = {
+        .point = &point, .records = layouts.records, .record_count = layouts.count};
+    int rc = is_saved && !layouts.changed ? 0 : write_point(backup, dump, error);
+    saved_layouts_fini(&layouts);
+    return rc;
 }
 
 static int back_up_rules(struct backup *backup, struct ops_error *error)
@@ -868,46 +897,4 @@ int backup_run(const struct target *target, const struct backup_options *options
     remote_fini(&backup.remote);
     free(backup.encoded_map.bytes);
     return rc == 0 && rules_only ? -EBUSY : rc;
-}
-
-/* --- The point before a recovery -------------------------------------------------------------- */
-
-static void point_done_cb(void *arg, const struct point *point)
-{
-    (void)arg;
-    (void)point;
-}
-
-static void point_failed_cb(void *arg, const struct ops_error *failure)
-{
-    *(struct ops_error *)arg = *failure;
-}
-
-int backup_for_recovery(const struct target *target, const char *dir, const char *const *names,
-                        const struct keyring *keyring, const struct ops_observer *observer,
-                        struct ops_error *error)
-{
-    struct ops_error failure = {.status = 0};
-    /* Without a key, the recovery could only read a chain that is not encrypted. */
-    const struct backup_options options = {.dir = dir,
-                                           .names = names,
-                                           .keyring = *keyring,
-                                           .unencrypted = true,
-                                           .done = point_done_cb,
-                                           .failed = point_failed_cb,
-                                           .arg = &failure,
-                                           .observer = observer};
-    int rc = backup_run(target, &options, error);
-    if (rc == 0 && (rc = failure.status) != 0)
-        *error = failure;
-    return rc;
-}
-
-int backup_plan_recovery(const char *dir, struct ops_error *error)
-{
-    if (access(dir, W_OK) == 0)
-        return 0;
-    return ops_fail(error, -errno,
-                    "the command would first take a backup point, but cannot write to %s: %s", dir,
-                    strerror(errno));
 }

@@ -57,13 +57,6 @@ int backup_check_encryption(const struct target *target, const struct backup_opt
  * backup_check_encryption() or succession.h, or an error of the directory or the connection. */
 int backup_run(const struct target *target, const struct backup_options *options,
                struct ops_error *error);
-/* Takes a point of each collection that an undo or a restore is about to change. The arguments are
- * as in struct backup_options. Returns like backup_run(), but also fails if any point does. */
-int backup_for_recovery(const struct target *target, const char *dir, const char *const *names,
-                        const struct keyring *keyring, const struct ops_observer *observer,
-                        struct ops_error *error);
-/* Stands in for backup_for_recovery() in a plan. Returns 0, or -errno if `dir` is not writable. */
-int backup_plan_recovery(const char *dir, struct ops_error *error);
 /* Returns the result of the options' `is_damaged`, or false if they have none. */
 bool backup_knows_damage(const struct backup_options *options, const struct catalog *catalog,
                          const struct catalog_entry *entry);

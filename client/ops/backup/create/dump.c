@@ -217,8 +217,11 @@ static int write_contents(struct stream *stream, struct point_writer *writer,
     if (rc != 0)
         return rc;
 
+    const struct dump *dump = stream->writing->dump;
     stream->unwritable = true;
-    rc = point_indexer_flush(indexer);
+    for (size_t i = 0; rc == 0 && i < dump->record_count; i++)
+        rc = point_indexer_add(indexer, &dump->records[i]);
+    rc = rc != 0 ? rc : point_indexer_flush(indexer);
 
     /* A file's header counts only its own records, whereas the stream counts all of its files. */
     struct point header = *stream->point;
@@ -523,7 +526,7 @@ int dump_run(const struct dump *dump, struct ops_error *error)
 
     /* The single stream may end early if a round is large, and then sets point->lanes. The lanes
      * then read that round, and the single stream takes over again. A point of the policy has no
-     * records, so its stream is complete from the start. */
+     * feed, so its stream is complete from the start. */
     do {
         struct stream single = {.writing = &writing,
                                 .remote = dump->remote,

@@ -14,6 +14,8 @@ struct dump {
     const struct catalog *catalog;
     const struct point_buffer *map;
     const struct kho_collection_info *collection; /* NULL for a point of the policy */
+    const struct kho_result *records;             /* what a point of the policy holds */
+    size_t record_count;
     /* The header, which the dump completes. A continued point keeps its id and its number. */
     struct point *point;
     bool optional; /* the point is not needed if it has no records */

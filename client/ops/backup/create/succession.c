@@ -106,10 +106,11 @@ int succession_check_cluster(const struct catalog *catalog, const struct kho_map
                      catalog_find(catalog, collection.name, 0) != NULL;
     }
 
-    /* The last search includes the policy's points, but trying those first usually reads only one
-     * header. */
-    if (catalog->count == 0 || inherited || has_written(catalog, map->cluster, POLICY_POINTS, 0) ||
-        has_written(catalog, map->cluster, NULL, 0))
+    /* Even a cluster that has inherited must be able to read the directory. With a wrong key, it
+     * would write a latest policy that stops every restore with the right one. The last search
+     * includes the policy's points, but trying those first usually reads only one header. */
+    if (catalog->count == 0 || has_written(catalog, map->cluster, POLICY_POINTS, 0) ||
+        has_written(catalog, inherited ? NULL : map->cluster, NULL, 0))
         return 0;
 
     ops_fail(error, OPS_EFOREIGN,

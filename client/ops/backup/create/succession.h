@@ -13,8 +13,8 @@
 #include "client/ops/backup/repository/catalog.h"
 
 /* Accepts a cluster that has written to the directory before, and one that has inherited a
- * collection of the directory. It refuses a cluster whose restore is unfinished, and one whose
- * collection is now backed up by another cluster, as after a failover. */
+ * collection of the directory and can read some point. It refuses a cluster whose restore is
+ * unfinished, and one whose collection is now backed up by another cluster, as after a failover. */
 int succession_check_cluster(const struct catalog *catalog, const struct kho_map *map,
                              struct ops_error *error);
 /* Accepts the map's collection `index` if it has written to the directory before, if its name has

@@ -2,7 +2,8 @@
  *
  * Point N of a collection is the file NAME.N.full or NAME.N.incremental, where N has at least six
  * digits. The chain of a point is the latest full point up to it, and all points in between. Other
- * files are ignored. Each change of the policy is a full point of POLICY_POINTS, without records.
+ * files are ignored. Each change of the policy is a full point of POLICY_POINTS, whose only
+ * records are CSV headers (create/saved_layouts.h).
  * If a point has pieces (point.h), they are the files NAME.N.piece.K, from K = 0. The functions
  * here read them as part of the point, which exists only once its last file does.
  * A full point gets its number when it ends, so until then its pieces have the number 0.

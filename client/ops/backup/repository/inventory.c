@@ -526,12 +526,36 @@ static bool is_distrusted(const struct inventory *inventory, const struct point 
     return false;
 }
 
+/* Warns if the signed policy lists ledgers of the data set, but the directory has none of them. */
+static void warn_of_unsaved_ledgers(const struct inventory *inventory, uint64_t dataset)
+{
+    for (size_t i = 0; i < inventory->catalog.count; i++) {
+        const struct point *point = &inventory->points[i].header;
+        if (point->kind == KHO_COLLECTION_LEDGER && lineage_same_line(point->dataset, dataset))
+            return;
+    }
+
+    /* A copy that came and went between two policies has no decider, but has left its ledger in
+     * the newest one. The target has its own ledgers at hand. */
+    const struct inventory_head *head = inventory_decider(inventory, dataset);
+    if (head == NULL && inventory->head_count > 1)
+        head = &inventory->heads[1];
+    if (head == NULL || head->source == NULL)
+        return;
+
+    for (size_t i = 0; i < head->policy.collection_count; i++) {
+        const struct kho_collection_info *one = &head->policy.collections[i];
+        if (one->kind == KHO_COLLECTION_LEDGER && one->dataset == dataset)
+            ops_warn(inventory->observer,
+                     "warning: erased records may return: %s has no backup of %s",
+                     inventory->catalog.dir, one->name);
+    }
+}
+
 int inventory_load_ledger(const struct inventory *inventory, uint64_t dataset,
                           struct ledger *ledger, struct ops_error *error)
 {
     const struct catalog *catalog = &inventory->catalog;
-    const struct inventory_head *head = inventory_decider(inventory, dataset);
-    bool found = false;
     int rc = 0;
 
     /* Each round takes all points of one name. A distrusted ledger may have forged entries, so it
@@ -542,19 +566,10 @@ int inventory_load_ledger(const struct inventory *inventory, uint64_t dataset,
         if (!is_ledger_of(inventory, first, last, dataset) ||
             is_distrusted(inventory, &inventory_point(inventory, last)->header))
             continue;
-        found = true;
         rc = load_points(inventory, first, last, ledger, error);
     }
 
-    /* The signed policy shows which ledgers there should be. The target has its own at hand. */
-    bool lacking = !found && head != NULL && head->source != NULL;
-    for (size_t i = 0; lacking && i < head->policy.collection_count; i++) {
-        const struct kho_collection_info *one = &head->policy.collections[i];
-        if (one->kind == KHO_COLLECTION_LEDGER && one->dataset == dataset)
-            ops_warn(inventory->observer,
-                     "warning: erased records may return: %s has no backup of %s", catalog->dir,
-                     one->name);
-    }
+    warn_of_unsaved_ledgers(inventory, dataset);
     return rc;
 }
 

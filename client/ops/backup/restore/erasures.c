@@ -184,9 +184,12 @@ static int load_ledgers(struct restore_plan *plan, struct restore_item *item, st
     uint64_t named = ledger_dataset_of(connection, item->name);
 
     /* Ledgers grow for ever, so those in the target are left out if no collection will be filled,
-     * unless erasures are distrusted or the name has another data set. */
-    item->ledger_partial = (plan->options->plan_only || plan->options->keys_only) &&
-                           item->trusted == NULL && (named == 0 || named == item->settings.dataset);
+     * unless erasures are distrusted or the name has another data set. A mere plan needs them too
+     * if a forged entry would make the restore refuse, because the quick check can miss that. */
+    const struct restore_options *options = plan->options;
+    bool is_dispensable = options->keys_only || (options->plan_only && options->accept_erasures);
+    item->ledger_partial =
+        is_dispensable && item->trusted == NULL && (named == 0 || named == item->settings.dataset);
 
     note_dataset(&datasets, &count, item->settings.dataset);
     if (item->chain.last != NULL) {

@@ -11,7 +11,8 @@
 #include "client/ops/backup/restore/restore.h"
 
 #include "client/ops/backup/check/check.h"
-#include "client/ops/backup/create/backup.h"
+#include "client/ops/backup/create/recovery_point.h"
+#include "client/ops/backup/create/saved_layouts.h"
 #include "client/ops/backup/repository/point_check.h"
 #include "client/ops/backup/restore/distrust.h"
 #include "client/ops/backup/restore/load.h"
@@ -208,20 +209,38 @@ static int apply_later_erasures(struct restore_plan *plan, struct restore_item *
     return rc;
 }
 
-/* No backup has the CSV header. The cluster may still have that of the saved collection, and
- * otherwise that of the replaced one is kept. */
+static void adopt_saved_layout(struct restore_plan *plan, const struct restore_item *item)
+{
+    const struct point *point = &item->chain.point;
+    struct saved_layouts layouts = {.count = 0};
+    struct ops_error failure;
+    int rc = saved_layouts_read(&layouts, &plan->inventory.catalog, point->cluster, &failure);
+
+    const struct kho_result *saved = saved_layouts_find(&layouts, point->collection_id);
+    if (saved != NULL)
+        csv_layout_adopt(plan->remote.connection, saved->value, saved->value_len, item->settings.id,
+                         plan->options->observer);
+    else if (rc != 0)
+        ops_warn(plan->options->observer, "warning: a CSV export of %s may need --columns: %s",
+                 item->name, failure.message);
+    saved_layouts_fini(&layouts);
+}
+
+/* Gives the collection the first CSV header that exists: that of the saved collection in the
+ * cluster, the one in the backup, or that of the replaced collection. */
 static void keep_layout(struct restore_plan *plan, const struct restore_item *item)
 {
     const struct kho_collection_info *replaced =
         policy_collection(&plan->inventory.heads[0].policy, item->name);
     const struct point *point = &item->chain.point;
     struct connection *connection = plan->remote.connection;
-    if (item->action != RESTORE_COPY)
+    if (item->action != RESTORE_COPY && item->action != RESTORE_FINISHED)
         return;
 
     if (memcmp(point->cluster, plan->remote.cluster, sizeof point->cluster) == 0)
         csv_layout_inherit(connection, point->collection_id, item->settings.id,
                            plan->options->observer);
+    adopt_saved_layout(plan, item);
     if (item->replaced[0] != '\0' && replaced != NULL)
         csv_layout_inherit(connection, replaced->id, item->settings.id, plan->options->observer);
 }
@@ -340,6 +359,11 @@ static int for_each_item(struct restore_plan *plan, step_fn step, struct ops_err
     return rc;
 }
 
+int restore_verify(struct restore_plan *plan, struct ops_error *error)
+{
+    return for_each_item(plan, verify, error);
+}
+
 int restore_run(struct restore_plan *plan, struct ops_error *error)
 {
     /* A single collection is staged: it is filled under a temporary name, and renamed at the
@@ -347,7 +371,7 @@ int restore_run(struct restore_plan *plan, struct ops_error *error)
     bool staged = !is_whole(plan) && !plan->options->keys_only;
 
     /* Damage in the backup must be found before anything is changed. */
-    int rc = for_each_item(plan, verify, error);
+    int rc = restore_verify(plan, error);
     if (rc != 0)
         return rc;
 

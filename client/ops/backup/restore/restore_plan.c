@@ -15,7 +15,7 @@
 #include <internal/base/clock.h>
 #include <internal/base/lineage.h>
 
-#include "client/ops/backup/create/backup.h"
+#include "client/ops/backup/create/recovery_point.h"
 #include "client/ops/backup/restore/distrust.h"
 #include "client/ops/backup/restore/erasures.h"
 #include "client/ops/backup/restore/repetition.h"
@@ -264,6 +264,10 @@ static int plan_listed(struct restore_plan *plan, const struct inventory_head *h
 
     int rc = selection_of_listed(&plan->inventory, head, listed, plan->options->at_ms, &item->chain,
                                  error);
+    if (rc == SELECTION_ONLY_REPLACED) {
+        item->action = RESTORE_SUCCESSOR;
+        return 0;
+    }
     if (rc != 0)
         return rc;
 
@@ -480,9 +484,10 @@ static int check_name(const struct restore_plan *plan, struct ops_error *error)
 
     /* Under another name, the records may escape their original's erasures. For a take-over,
      * ledger_check_name() only warns and returns 1. That is enough, because the admin confirms
-     * every take-over. */
-    if (strcmp(options->name, options->collection) != 0 && !options->keys_only &&
-        (existing == NULL || options->take_over) &&
+     * every take-over. Single records are like an import, and get the same warning. */
+    bool may_proceed =
+        options->keys_only ? existing != NULL : existing == NULL || options->take_over;
+    if (strcmp(options->name, options->collection) != 0 && may_proceed &&
         ledger_check_name(plan->remote.connection, dataset_meant(plan), options->name,
                           options->observer, error) < 0)
         return error->status;
@@ -527,6 +532,20 @@ ruler_of(const struct restore_plan *plan, const struct inventory_head *head, uin
     return identity_last_dropped(&map, dataset, &dropped)
                ? policy_collection(&head->policy, dropped.name)
                : NULL;
+}
+
+/* Warns if the latest point is of a collection that `listed` has replaced in the head's cluster. */
+static void warn_of_replaced(const struct restore_plan *plan, const struct inventory_head *head,
+                             const struct kho_collection_info *listed)
+{
+    const struct point *point = &plan->items[0].chain.point;
+    bool is_latest = plan->options->at_ms == 0 && plan->options->point == 0;
+    if (is_latest && collection_in_use(listed) && point->collection_id != listed->id &&
+        memcmp(point->cluster, head->cluster, sizeof point->cluster) == 0)
+        ops_warn(plan->options->observer,
+                 "warning: %s has had no backup since it replaced the collection of point %u; if "
+                 "that one was damaged, choose an earlier state with --at or --point",
+                 listed->name, point->number);
 }
 
 /* Plans the restore of a single collection, whose chain find_chain() has put into the first
@@ -580,6 +599,8 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
         item->settings.expiry = existing->expiry;
     }
 
+    if (listed != NULL)
+        warn_of_replaced(plan, head, listed);
     if (is_renamed && !has_present_name)
         ops_warn(options->observer, "warning: %s was renamed to %s, which may have later points",
                  options->collection, listed->name);

@@ -23,7 +23,8 @@ struct restore_options {
     uint64_t at_ms;
     /* If this is not 0, all later points, policies and erasures are distrusted (distrust.h). */
     uint64_t trust_until_ms;
-    bool plan_only; /* the plan will not be carried out, so it takes no backup point */
+    bool plan_only;       /* the plan will not be carried out, so it takes no backup point */
+    bool accept_erasures; /* the caller goes on whatever the items' `at_stake` is */
     /* For one collection. */
     uint32_t point;   /* 0 for the latest */
     const char *name; /* the name that it gets; see remote_check_name() */
@@ -40,12 +41,13 @@ enum restore_action {
     RESTORE_FINISHED, /* an interrupted restore has already copied it */
     RESTORE_EMPTY,    /* it has no backup, and is created empty */
     /* The actions below create no collection. */
-    RESTORE_EXISTS,  /* the target has it, and keeps it */
-    RESTORE_DROPPED, /* it has points, but the newest policy no longer has it */
-    RESTORE_LEDGER,  /* it is the ledger of a collection without points, and is only stored */
-    RESTORE_MISSING, /* the newest policy has it, but it has no backup */
-    RESTORE_UNUSED,  /* the same, but it is an unused copy (unused_copy.h), which needs none */
-    RESTORE_TAKEN    /* another collection of the target has its name */
+    RESTORE_EXISTS,    /* the target has it, and keeps it */
+    RESTORE_DROPPED,   /* it has points, but the newest policy no longer has it */
+    RESTORE_LEDGER,    /* it is the ledger of a collection without points, and is only stored */
+    RESTORE_MISSING,   /* the newest policy has it, but it has no backup */
+    RESTORE_UNUSED,    /* the same, but it is an unused copy (unused_copy.h), which needs none */
+    RESTORE_SUCCESSOR, /* the same, but it has replaced a collection that has a backup */
+    RESTORE_TAKEN      /* another collection of the target has its name */
 };
 
 /* A copy has all points before `point`, and the first `blocks` blocks of that. `blocks` is
@@ -115,7 +117,8 @@ static inline bool restore_creates(const struct restore_item *item)
 
 static inline bool restore_lacks_backup(const struct restore_item *item)
 {
-    return item->action == RESTORE_MISSING || item->action == RESTORE_UNUSED;
+    return item->action == RESTORE_MISSING || item->action == RESTORE_UNUSED ||
+           item->action == RESTORE_SUCCESSOR;
 }
 
 /* Returns true if the collection is an unfinished copy that the item continues or replaces. */

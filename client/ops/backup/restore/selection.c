@@ -302,13 +302,7 @@ static const struct catalog_entry *latest_of_listed(const struct inventory *inve
         !identity_equal(present->collection, identity))
         return last;
 
-    last = point_of_newcomer(inventory, last);
-    if (own == NULL)
-        ops_warn(inventory->observer,
-                 "warning: %s has replaced another collection, and has no backup yet, so it gets "
-                 "the records that its predecessor had at point %u of %s",
-                 listed->name, last->number, last->collection);
-    return own != NULL ? own : last;
+    return own != NULL ? own : point_of_newcomer(inventory, last);
 }
 
 /* Returns the last point before `at_ms`, or the latest one if that is 0, of the collection for
@@ -324,15 +318,29 @@ static const struct catalog_entry *point_of_original(const struct inventory *inv
 
     uint64_t dataset = header_of(inventory, named)->dataset;
     uint64_t meant = timeline_meant(&inventory->timeline, dataset, listed->name);
-    if (!lineage_same_line(meant, listed->dataset) ||
-        !has_stand_in(inventory, dataset, listed->name))
-        return NULL;
+    bool stands_in =
+        lineage_same_line(meant, listed->dataset) && has_stand_in(inventory, dataset, listed->name);
+    return stands_in ? named : NULL;
+}
 
-    ops_warn(inventory->observer,
-             "warning: %s is a copy that has got its original's name, and has no point to restore, "
-             "so it gets the records that the original had under that name",
-             listed->name);
-    return named;
+/* Works like selection_of_listed() for an ordinary collection, without a time. */
+static int latest_chain(const struct inventory *inventory, const struct inventory_head *head,
+                        const struct kho_collection_info *listed, const struct catalog_entry *last,
+                        struct point_chain *ret_chain, struct ops_error *error)
+{
+    const struct point *point = header_of(inventory, last);
+    bool same_cluster = memcmp(point->cluster, head->cluster, sizeof point->cluster) == 0;
+    if (same_cluster && point->collection_id != listed->id)
+        return SELECTION_ONLY_REPLACED;
+
+    /* After a failover or a restore, the earlier cluster has the last backup of the same records.
+     */
+    if (!same_cluster)
+        ops_warn(inventory->observer,
+                 "warning: %s has had no backup since it moved to another cluster, so it gets the "
+                 "records of point %u of %s",
+                 listed->name, last->number, last->collection);
+    return catalog_chain(&inventory->catalog, last, ret_chain, error);
 }
 
 int selection_of_listed(const struct inventory *inventory, const struct inventory_head *head,
@@ -351,9 +359,16 @@ int selection_of_listed(const struct inventory *inventory, const struct inventor
         *ret_chain = (struct point_chain){.last = NULL};
         return 0;
     }
-    if (is_hold || at_ms == 0)
+    if (is_hold)
         return catalog_chain(&inventory->catalog, last, ret_chain, error);
+    if (at_ms == 0)
+        return latest_chain(inventory, head, listed, last, ret_chain, error);
 
+    if (stands_in)
+        ops_warn(inventory->observer,
+                 "warning: %s is a copy that has got its original's name, and has no point from "
+                 "before that time, so it gets the records that the original had under that name",
+                 listed->name);
     int rc = stands_in ? name_at(inventory, listed->name, at_ms, ret_chain, error)
                        : chain_at(inventory, last, at_ms, ret_chain, error);
     if (rc == OPS_EUSAGE)

@@ -17,9 +17,14 @@
 int selection_of_name(const struct inventory *inventory, const char *name, uint32_t number,
                       uint64_t at_ms, struct point_chain *ret_chain, struct ops_error *error);
 
+enum { SELECTION_ONLY_REPLACED = 1 };
 /* Finds the chain for a collection or a hold in the policy of `head`, with the states from before
  * `at_ms` unless that is 0. A hold always gets its newest state. ret_chain->last is NULL if there
- * is no such backup. */
+ * is no such backup.
+ *
+ * Without a time, it returns SELECTION_ONLY_REPLACED and no chain if the only points are those of
+ * a collection that this one has replaced within its cluster. They may well have the damage for
+ * which it was replaced, so only a restore that names the collection uses them. */
 int selection_of_listed(const struct inventory *inventory, const struct inventory_head *head,
                         const struct kho_collection_info *listed, uint64_t at_ms,
                         struct point_chain *ret_chain, struct ops_error *error);

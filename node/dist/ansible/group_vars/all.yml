@@ -154,10 +154,10 @@ job_defaults:
 
 # The right that a job needs on each of the admin's collections.
 job_rights: {backup: list, receipts: null, mirror: list}
-# The jobs also write their reports, and a mirror copies the headers of imported CSV files.
+# The jobs also write their reports, and a backup or a mirror copies the headers of imported CSV files.
 reserved_rights:
   kho.health: {backup: write, receipts: write, mirror: write}
-  kho.imports: {mirror: read}
+  kho.imports: {backup: read, mirror: read}
 
 offsite_jobs: "{{ ['backup', 'audit'] | select('in', jobs) | list if kho_offsite is defined else [] }}"
 offsite_remote: "{{ kho_offsite.to }}/{{ inventory_hostname }}"

@@ -1,6 +1,7 @@
 /* identity_test.c: a timeline follows collections through renames, take-overs and failovers, and
  * admits it if it cannot tell which one was in use. */
 #include <internal/base/lineage.h>
+#include <internal/proto/erasure.h>
 
 #include "client/ops/identity/identity.h"
 #include "tests/lib/unit.h"
@@ -158,6 +159,28 @@ static void a_copy_that_had_the_name_earlier_is_no_stand_in(void **state)
     assert_stand_ins(0, 0);
 }
 
+static void orphaned(uint64_t time_s, uint32_t id, const char *collection, uint64_t dataset)
+{
+    char name[KHO_NAME_MAX + 1];
+    seen(time_s, id, ledger_orphan_name(id, collection, name), dataset)->kind =
+        KHO_COLLECTION_LEDGER;
+}
+
+static void the_ledger_of_a_dropped_copy_shows_whether_it_was_a_stand_in(void **state)
+{
+    (void)state;
+    const uint64_t earlier = lineage_copy_id(FIRST, 2), later = lineage_copy_id(FIRST, 4);
+    saved(10, 1, "cases", FIRST);
+    orphaned(10, 2, "cases", earlier);
+    seen(20, 1, "cases-old", FIRST);
+    orphaned(20, 2, "cases", earlier);
+    orphaned(20, 3, "trial", lineage_copy_id(FIRST, 6));
+    assert_stand_ins(0, 0);
+
+    orphaned(20, 4, "cases", later);
+    assert_stand_ins(later, 0);
+}
+
 static void a_take_over_counts_before_the_next_point(void **state)
 {
     (void)state;
@@ -217,6 +240,8 @@ int main(void)
         cmocka_unit_test_teardown(a_take_over_merges_data_sets_but_a_copy_leaves_its_own, reset),
         cmocka_unit_test_teardown(a_copy_that_gets_a_name_of_its_original_stands_in_for_it, reset),
         cmocka_unit_test_teardown(a_copy_that_had_the_name_earlier_is_no_stand_in, reset),
+        cmocka_unit_test_teardown(the_ledger_of_a_dropped_copy_shows_whether_it_was_a_stand_in,
+                                  reset),
         cmocka_unit_test_teardown(a_take_over_counts_before_the_next_point, reset),
         cmocka_unit_test_teardown(the_trash_dates_a_take_over_to_a_second, reset),
         cmocka_unit_test_teardown(only_a_later_point_rules_out_a_failover, reset),
