@@ -12,6 +12,7 @@
 
 #include "client/lib/erasure/verify.h"
 #include "client/ops/audit/archive/search.h"
+#include "client/ops/audit/archive/targets.h"
 #include "client/ops/audit/archive/verification.h"
 #include "client/ops/encryption/encrypted_file.h"
 #include "tests/lib/archive_site.h"

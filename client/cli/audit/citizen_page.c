@@ -6,6 +6,7 @@
 #include <time.h>
 
 #include "client/cli/audit/report.h"
+#include "client/ops/audit/archive/targets.h"
 
 struct page {
     const struct search *search;

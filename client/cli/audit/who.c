@@ -14,6 +14,7 @@
 #include "client/cli/common/named_keys.h"
 #include "client/cli/output/print.h"
 #include "client/ops/audit/archive/search.h"
+#include "client/ops/audit/archive/targets.h"
 #include "client/ops/base/escape.h"
 #include "client/ops/base/key_form.h"
 

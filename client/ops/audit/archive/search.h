@@ -58,21 +58,8 @@ struct search {
 /* Reads the head and the maps. `dir` is borrowed. Returns 0, -errno, KHO_ECHECKSUM, KHO_EVERSION,
  * KHO_EFEATURE or KHO_EUNSIGNED. Call search_fini() in any case. */
 int search_open(struct search *search, const char *dir);
-/* Adds a key, or the group of a key, in every collection that has ever had this name, and in their
- * predecessors, successors, copies and holds. Returns 0, KHO_ENOCOLLECTION, or -EINVAL for a group
- * if none of those collections has groups. */
-int search_add(struct search *search, const char *collection, struct crypto_bytes key, bool group);
-/* Fills in the results. Call it once. */
+/* Fills in the results, for the keys from search_add() (targets.h). Call it once. */
 void search_run(struct search *search);
-/* Returns what the archive knows of a searched collection, under its search_given_name()
- * if it has had that. Returns NULL for KHO_ALL. */
-const struct known_collection *search_collection(const struct search *search, uint32_t id);
-/* Returns the one of `names` through which a collection is searched, or NULL for KHO_ALL. */
-const char *search_given_name(const struct search *search, uint32_t id);
-/* Removes the legal holds and their accesses from the results. */
-void search_omit_holds(struct search *search);
-/* Returns true if a whole word or number of the text is the case id of a hold in the archive. */
-bool search_reveals_case(const struct search *search, const char *text);
 void search_fini(struct search *search);
 
 #endif

@@ -13,6 +13,7 @@
 
 #include "client/ops/audit/archive/mapping_guard.h"
 #include "client/ops/audit/archive/search.h"
+#include "client/ops/audit/archive/targets.h"
 #include "client/ops/audit/archive/verification.h"
 #include "tests/lib/archive_site.h"
 #include "tests/lib/unit.h"
