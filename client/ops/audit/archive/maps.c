@@ -17,13 +17,20 @@ bool maps_have_key(const struct maps *maps, const struct kho_id *incarnation,
     return false;
 }
 
-/* Returns true if the collection's latest entry has its present name and data set. */
+/* Returns true if the collection's latest entry has its present name and data set. The end of its
+ * filling needs a new entry too, because a timeline ignores incomplete collections (identity.h). */
 static bool maps_have_collection(const struct maps *maps, const struct map_collection *collection)
 {
-    for (size_t i = maps->collection_count; i-- > 0;)
-        if (maps->collections[i].scheme.collection == collection->id)
-            return maps->collections[i].dataset == collection->dataset &&
-                   strcmp(maps->collections[i].name, collection->name) == 0;
+    for (size_t i = maps->collection_count; i-- > 0;) {
+        const struct known_collection *known = &maps->collections[i];
+        if (known->scheme.collection != collection->id)
+            continue;
+
+        bool has_filled =
+            known->state == KHO_COLLECTION_FILLING && collection->state != KHO_COLLECTION_FILLING;
+        return !has_filled && known->dataset == collection->dataset &&
+               strcmp(known->name, collection->name) == 0;
+    }
     return false;
 }
 

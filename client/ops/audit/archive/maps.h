@@ -22,7 +22,8 @@ struct maps {
         struct kho_id incarnation, key_id;
     } * keys;
     size_t key_count;
-    /* A collection appears again whenever its name or its data set has changed, oldest first. */
+    /* A collection appears again whenever its name or its data set has changed, and once it is
+     * filled. The oldest entry comes first. */
     struct known_collection {
         char name[KHO_NAME_MAX + 1];
         struct key_scheme scheme;

@@ -513,7 +513,13 @@ static void copies_and_renamed_collections_keep_their_own_names(void **state)
     (void)state;
     site.collections[0].dataset = 0x700000001;
     site.collections[1].dataset = lineage_copy_id(site.collections[0].dataset, 2);
+
+    /* A running collector first sees the copy while the restore is filling it. */
+    site.collections[1].state = KHO_COLLECTION_FILLING;
     site_map(&site);
+    site.collections[1].state = KHO_COLLECTION_LIVE;
+    site_map(&site);
+
     log_key(0, "copy", AUDIT_ACTION_READ, SITE_CARS, "an/1");
     log_key(0, "original", AUDIT_ACTION_READ, SITE_PEOPLE, "an/1");
     assert_who("cars", "an/1", false, "copy read 1; ");
