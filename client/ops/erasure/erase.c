@@ -188,6 +188,15 @@ static int check_groups(const struct erase *erase, const struct kho_collection_i
     return 0;
 }
 
+/* Returns true if a key looks like the name of a group, which check_groups() would accept. */
+static bool may_name_group(const struct erase *erase, int separator)
+{
+    for (size_t i = 0; i < erase->count; i++)
+        if (memchr(erase->items[i].key, separator, kho_max(erase->items[i].key_len, 1) - 1) == NULL)
+            return true;
+    return false;
+}
+
 int erase_keys(struct erase *erase, bool groups, bool uuids, struct ops_error *error)
 {
     struct kho_collection_info collection;
@@ -202,10 +211,8 @@ int erase_keys(struct erase *erase, bool groups, bool uuids, struct ops_error *e
     if (status != 0)
         return status;
 
-    /* A key without the separator looks like the name of a group, which the user may have meant. */
-    const struct kho_item *first = &erase->items[0];
     if (collection.id != 0 && !groups && collection.separator > 0 &&
-        memchr(first->key, collection.separator, first->key_len) == NULL)
+        may_name_group(erase, collection.separator))
         ops_warn(erase->observer,
                  "only the given keys are erased; add --group to erase their groups too");
 

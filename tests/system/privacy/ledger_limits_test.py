@@ -143,6 +143,7 @@ def test_a_dropped_collection_has_the_same_checks_of_groups(cluster):
     receipt, = erase(cluster, "412f0000-0000-4000-8000-000000000000", "--group", "--json").json()["receipts"]
     assert (receipt["group_count"], receipt["key_count"]) == (1, 0), "the UUID's bytes begin with 'A/'"
     assert "add --group" in erase(cluster, "1").text
+    assert "add --group" in erase(cluster, "0/absent", "1/").text, "each key is checked"
 
 
 @pytest.mark.slow
