@@ -26,9 +26,18 @@ static int clock_check(struct connection *connection, struct ops_error *error)
                     (double)(nodes_ms - own_ms) / 1000);
 }
 
-/* Fails if a service that has written nothing has no grant either. */
-static int service_check(const struct kho_policy *policy, const char *name, struct ops_error *error)
+/* Fails if the name of a writer that has written nothing may be misspelt. Only a grant can rule
+ * that out, because the cluster has no list of its admins. */
+static int idle_writer_check(const struct kho_policy *policy, const struct undo_options *options,
+                             struct ops_error *error)
 {
+    const char *name = options->writer;
+    if (options->role != KHO_ROLE_SERVICE)
+        return ops_fail(error, OPS_EUSAGE,
+                        "no admin '%s' has written to these collections in the period; check the "
+                        "name with 'kho audit who', and use --service for a service",
+                        name);
+
     for (size_t i = 0; i < policy->grant_count; i++)
         if (strcmp(policy->grants[i].grant.service, name) == 0)
             return 0;
@@ -125,14 +134,32 @@ static int collection_undo(struct history *history, struct ops_error *error)
     return rc;
 }
 
+/* Stores each of the names once, and NULL after them. Returns their number. The caller frees
+ * *ret_distinct. */
+static size_t names_deduplicate(const char *const *names, const char ***ret_distinct)
+{
+    const char **distinct = NULL;
+    size_t count = 0;
+    for (; *names != NULL; names++) {
+        size_t at = 0;
+        while (at < count && strcmp(distinct[at], *names) != 0)
+            at++;
+        if (at == count)
+            *ARRAY_PUSH(distinct, count) = *names;
+    }
+
+    *ARRAY_PUSH(distinct, count) = NULL;
+    *ret_distinct = distinct;
+    return count - 1;
+}
+
 int undo_run(const struct target *target, const struct undo_options *options,
              struct undo_result *result, struct ops_error *error)
 {
     struct remote remote = {.connection = NULL};
     struct inventory inventory;
-    size_t count = 1;
-    while (options->names[count] != NULL)
-        count++;
+    const char **names;
+    size_t count = names_deduplicate(options->names, &names);
     struct history *histories = abort_if_null(calloc(count, sizeof *histories));
 
     int rc = inventory_init(&inventory, options->dir, &options->keyring, false, options->observer,
@@ -148,7 +175,7 @@ int undo_run(const struct target *target, const struct undo_options *options,
     for (size_t i = 0; rc == 0 && i < count; i++) {
         histories[i] = (struct history){
             .options = options, .inventory = &inventory, .remote = &remote, .result = result};
-        rc = history_init(&histories[i], options->names[i], error);
+        rc = history_init(&histories[i], names[i], error);
     }
 
     /* Writes in doubt are settled first (R17.6), so that the new points have those that were
@@ -165,10 +192,9 @@ int undo_run(const struct target *target, const struct undo_options *options,
         history_fini(&histories[i]);
     }
 
-    /* If nothing was found, the service's name may be misspelt. The first head has this cluster's
-     * own policy. */
-    if (rc == 0 && !result->found && options->writer != NULL && options->role == KHO_ROLE_SERVICE)
-        rc = service_check(&inventory.heads[0].policy, options->writer, error);
+    /* The first head has this cluster's own policy. */
+    if (rc == 0 && !result->found && options->writer != NULL)
+        rc = idle_writer_check(&inventory.heads[0].policy, options, error);
 
     if (result->writes_missed)
         ops_warn(options->observer,
@@ -182,6 +208,7 @@ int undo_run(const struct target *target, const struct undo_options *options,
                  (unsigned long long)result->assumed_later, plural(result->assumed_later));
 
     free(histories);
+    free(names);
     remote_fini(&remote);
     inventory_fini(&inventory);
     return rc;

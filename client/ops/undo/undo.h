@@ -65,7 +65,7 @@ struct undo_result {
 /* Repairs each collection and takes a backup point of it, and then reverts their keys. It needs an
  * admin. *result starts zeroed, and is valid after a failure too. Returns 0, KHO_ENOCOLLECTION (a
  * collection or a point from before the period is missing), OPS_EUSAGE (a collection takes no
- * writes, the service is unknown, or the clock is slow), KHO_ECANCELED, or an error of the backups,
+ * writes, the writer is unknown, or the clock is slow), KHO_ECANCELED, or an error of the backups,
  * the archive or the cluster. */
 int undo_run(const struct target *target, const struct undo_options *options,
              struct undo_result *result, struct ops_error *error);

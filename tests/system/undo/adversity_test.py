@@ -36,7 +36,10 @@ def test_a_slow_clock_or_a_misspelt_service_is_no_success(office):
     office.end()
     assert "behind" in with_clock(office, -4, *office.words(), "--yes", expect=USAGE).text
     assert "'taxx'" in office.kho(*office.words(writer=("--service", "taxx")), "--yes", expect=USAGE).text
+    assert "no admin 'tax'" in office.kho(*office.words(writer=("--admin", "tax")), "--plan", expect=USAGE).text
     assert office.undo(writer=("--service", "civil")) == {}
+    office.undo("people", "--plan")
+    assert office.counts == {"reverted": 1}, "a collection that is named twice counts once"
     office.kho("grant", "rm", "tax", "people")
     office.kho("grant", "rm", "tax", "scans")
     assert office.undo() == {"a": "reverted"}
