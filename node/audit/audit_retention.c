@@ -91,6 +91,14 @@ void audit_retention_acknowledge(struct audit_state *state, const char *name, ui
         auditor->acknowledged = kho_max(auditor->acknowledged, sequence);
 }
 
+uint64_t audit_retention_acknowledged(const struct audit_state *state, const char *name)
+{
+    for (uint32_t i = 0; i < state->auditor_count; i++)
+        if (strcmp(state->auditors[i].name, name) == 0)
+            return state->auditors[i].acknowledged;
+    return 0;
+}
+
 static bool any_is_listed(const struct audit_state *state)
 {
     for (uint32_t i = 0; i < state->auditor_count; i++)

@@ -21,6 +21,8 @@ bool audit_retention_apply_map(struct audit_state *state, const struct map_secur
 bool audit_retention_expire(struct audit_state *state, uint64_t wall_ms);
 /* Records that auditor `name` has stored the blocks up to `sequence`. Ignores removed auditors. */
 void audit_retention_acknowledge(struct audit_state *state, const char *name, uint64_t sequence);
+/* Returns the last block that auditor `name` has acknowledged, or 0. */
+uint64_t audit_retention_acknowledged(const struct audit_state *state, const char *name);
 /* Returns the number of blocks at the end of a file that must be kept for some auditor. If `only`
  * names a listed auditor, the other listed ones do not count. It may be NULL. */
 uint64_t audit_retention_held(const struct audit_state *state, const struct audit_file *file,

@@ -114,14 +114,30 @@ static uint64_t volume_percent(const char *dir)
                    stat_percent(inodes, volume.f_files));
 }
 
+/* The reported position takes precedence, because the real archive also lacks the blocks that
+ * another directory has acknowledged to keep the services running. */
+static bool is_outdated(const struct run_record *last, const struct archive_watch *archive)
+{
+    return last->position != 0 ? archive->position < last->position : archive->lacks_acknowledged;
+}
+
 /* Takes the directory's tally, after it has given an outdated copy an id of its own. */
-static int identify(const char *dir, const char *pattern, const struct report *last,
-                    uint64_t position, struct tally *ret_tally)
+static int identify(const char *dir, const char *pattern, struct report *last,
+                    const struct archive_watch *archive, struct tally *ret_tally)
 {
     int rc = tally_take(dir, pattern, ret_tally);
-    if (rc != 0 || last->waived || ret_tally->id != last->record.directory ||
-        position >= last->record.position)
+    if (rc != 0 || last->waived || !is_outdated(&last->record, archive))
         return rc;
+
+    /* The real archive has no report, so its id is unknown. If this directory is a copy of it, they
+     * have the same id. Otherwise no directory will match, and an admin must choose. */
+    if (last->record.directory == 0) {
+        last->record = run_record_of(0, 0);
+        last->record.directory = ret_tally->id;
+        name_of(dir, last->record.target);
+    }
+    if (ret_tally->id != last->record.directory)
+        return 0;
 
     rc = tally_disown(dir);
     return rc != 0 ? rc : tally_take(dir, pattern, ret_tally);
@@ -142,13 +158,13 @@ static enum directory_state watch(struct connection *connection, const char *aud
 
     struct run_record record = run_record_of(0, 0);
     name_of(dir, record.target);
-    const struct report *last = report_choose(&reports, record.target);
+    struct report *last = report_choose(&reports, record.target);
     if (last == NULL)
         return DIRECTORY_UNKNOWN;
 
     /* A missing directory is compared too. Its tally stays zero, so it counts as another one. */
     struct tally tally = {0};
-    int rc = identify(dir, pattern, last, archive->position, &tally);
+    int rc = identify(dir, pattern, last, archive, &tally);
     if (rc != 0 && rc != -ENOENT)
         return DIRECTORY_UNKNOWN;
     tally.files += archive->files;
@@ -198,6 +214,14 @@ void directory_watch(struct connection *connection, const char *auditor, const c
 void directory_watch_counted(struct connection *connection, const char *dir, uint64_t files)
 {
     watch(connection, NULL, dir, NULL, &(struct archive_watch){.files = files});
+}
+
+bool directory_watch_has_position(struct connection *connection, const char *auditor)
+{
+    struct reports reports;
+    return connection_has_collection(connection, HEALTH_COLLECTION) &&
+           reports_read(connection, auditor, &reports) == 0 &&
+           reports.items[0].record.position != 0;
 }
 
 enum directory_state directory_watch_archive(struct connection *connection, const char *auditor,

@@ -36,8 +36,11 @@ void directory_watch_counted(struct connection *connection, const char *dir, uin
 struct archive_watch {
     /* The caller measures these. The position rises with every block that the archive gets. */
     uint64_t files, position;
+    bool lacks_acknowledged;  /* the nodes say so; it counts only if the report has no position */
     struct run_record report; /* the last report, if the archive was the expected one, or zero */
 };
+/* Returns true if the auditor's report is readable, and has a position. */
+bool directory_watch_has_position(struct connection *connection, const char *auditor);
 /* Works like directory_watch() for an auditor's archive, which no other process may report. Returns
  * the result of the comparison. An archive that is behind its reported position is an outdated
  * copy. It gets a new id, and so remains another directory even once it has caught up. */

@@ -14,6 +14,7 @@
 #include <internal/security/credentials.h>
 
 #include "client/ops/audit/archive/verification.h"
+#include "client/ops/audit/continuity.h"
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/rotation.h"
@@ -159,12 +160,22 @@ static void check_step(struct audit_state *state)
     }
 }
 
-/* Warns once if the nodes wait for acknowledgements because the directory cannot be compared. */
-static void warn_if_unconfirmed(struct audit_state *state, struct connection *connection,
-                                const char *auditor)
+/* Returns true if the nodes keep their blocks until this collector has acknowledged them. */
+static bool is_listed(const struct audit_state *state, struct connection *connection)
 {
     struct kho_map map = policy_map(connection);
-    if (state->unconfirmed || !state->collector.provisional || !rules_has_auditor(&map, auditor))
+    return rules_has_auditor(&map, credentials_crypto(state->collector.credentials)->self.name);
+}
+
+static bool has_changed(const struct audit_state *state)
+{
+    return state->directory == DIRECTORY_REPLACED || state->directory == DIRECTORY_INCOMPLETE;
+}
+
+/* Warns once if the nodes wait for acknowledgements because the directory cannot be compared. */
+static void warn_if_unconfirmed(struct audit_state *state, struct connection *connection)
+{
+    if (state->unconfirmed || !state->collector.provisional || !is_listed(state, connection))
         return;
 
     state->unconfirmed = true;
@@ -199,12 +210,11 @@ static void watch_archive(struct audit_state *state, struct connection *connecti
     state->uncompared_position =
         found == DIRECTORY_UNKNOWN && collector->provisional ? state->volumes.position : UINT64_MAX;
     if (found == DIRECTORY_UNKNOWN) {
-        warn_if_unconfirmed(state, connection, auditor);
+        warn_if_unconfirmed(state, connection);
         return;
     }
 
-    bool was_changed =
-        state->directory == DIRECTORY_REPLACED || state->directory == DIRECTORY_INCOMPLETE;
+    bool was_changed = has_changed(state);
     if (found != DIRECTORY_EXPECTED && !was_changed)
         logger_event(LEVEL_WARNING, "directory_changed", 0, NULL,
                      "%s is not the archive that was last used, is an outdated copy of it, or has "
@@ -220,8 +230,27 @@ static void watch_archive(struct audit_state *state, struct connection *connecti
     }
 
     state->directory = found;
-    state->unconfirmed = false;
+    state->unconfirmed = state->volumes.lacks_acknowledged = false;
     collector->provisional = found != DIRECTORY_EXPECTED;
+}
+
+/* Compares the directory before anything is collected into it. */
+static void watch_first(struct audit_state *state, struct connection *connection)
+{
+    const char *dir = state->collector.dir;
+    const struct crypto *crypto = credentials_crypto(state->collector.credentials);
+
+    /* The collector is going to refuse such an archive, so the cluster must not remember it. */
+    if (archive_is_foreign(connection, dir, crypto))
+        return;
+
+    /* If the report is lost or comes from an earlier release, only the nodes know how far the real
+     * archive has come. */
+    state->volumes.lacks_acknowledged =
+        is_listed(state, connection) &&
+        !directory_watch_has_position(connection, crypto->self.name) &&
+        archive_lacks_acknowledged(connection, dir);
+    watch_archive(state, connection);
 }
 
 static int collect(struct audit_state *state, struct connection *connection,
@@ -232,7 +261,7 @@ static int collect(struct audit_state *state, struct connection *connection,
     state->collector.provisional = true;
     state->collector.position = 0;
     state->uncompared_position = UINT64_MAX;
-    watch_archive(state, connection);
+    watch_first(state, connection);
     if (state->collector.provisional)
         state->report_due_ms = 0;
 
@@ -326,6 +355,13 @@ static int collect_once(struct job *job, struct connection **ret_connection,
                         collector_strerror(collector->shard_error));
     if (!job_supervise(job))
         return ops_fail(error, KHO_ECANCELED, "stopped before every shard was collected");
+    if (has_changed(state) && is_listed(state, *ret_connection))
+        return ops_fail(error, OPS_EUNHEALTHY,
+                        "%s is not the auditor's current archive, or has lost files; name that "
+                        "archive, or ask an admin to accept this one with 'kho waiver add %s%s', "
+                        "and then collect again",
+                        collector->dir, HEALTH_PREFIX_VOLUMES,
+                        credentials_crypto(collector->credentials)->self.name);
     if (collector->breaks > 0)
         return ops_fail(error, OPS_EUNHEALTHY,
                         "a node's chain is broken; see 'kho audit verify %s'",
@@ -407,6 +443,10 @@ static bool audit_configure(struct job *job, const struct args *args)
         !args_period(args, "retention", DAY_S, &collector->retention_s) ||
         !args_period(args, "skip-after", 0, &collector->skip_after_s))
         return false;
+
+    if (collector->once && args_given(args, "skip-after") && collector->skip_after_s != 0)
+        return args_fail(args, "a single run does not wait for an unreadable block; give "
+                               "'--skip-after 0s' to skip it now, or run 'kho-agent audit'");
     return collector->certs != NULL ||
            args_fail(args, "collecting the audit logs needs an auditor's certificate; give "
                            "--certs, and see 'kho help cert issue'");
@@ -429,8 +469,8 @@ static const char audit_details[] =
     "may be killed at any time. It waits for nodes that are down, and for space on a full "
     "disk. A broken chain is logged and stays on record, and collection goes on.\n\n"
     "If DIR is not the archive that was last used, or is an outdated copy of it, the nodes keep "
-    "their blocks until an admin "
-    "accepts it with 'kho waiver add volumes/AUDITOR', or until their logs are 60 % full.";
+    "their blocks until an admin accepts it with 'kho waiver add volumes/AUDITOR', or until their "
+    "logs are 60 % full.";
 
 const struct job_type audit_job = {
     .command = {.words = "audit",

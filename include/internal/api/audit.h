@@ -15,6 +15,11 @@
 /* The same for the sweep, which deletes the unused records of objects. */
 #define KHO_ACTOR_SWEEP "kho sweep"
 
+/* A value for `first` that fetches no block. The result's `oldest` is then the first block that the
+ * caller has not acknowledged. A node of 0.3.0 reports an earlier one if it still has that, and a
+ * later one if it has freed blocks before the caller was listed. */
+#define KHO_AUDIT_UNACKNOWLEDGED UINT64_MAX
+
 struct kho_audit_request {
     uint8_t incarnation[16]; /* selects the node; see struct kho_map_node */
     uint32_t shard;

@@ -13,6 +13,7 @@
 #include "node/server/admin/handle_audit.h"
 
 #include "node/audit/audit_log.h"
+#include "node/audit/audit_retention.h"
 
 enum { AUDIT_RESPONSE_BYTES = 4 << 20 };
 
@@ -108,6 +109,14 @@ enum coroutine_result handle_audit_run(struct request *request)
         request->mark = kho_max(request->mark, audit_log_next(log));
         if (request->sequence == 0)
             return audit_finish(request, 0);
+
+        /* The highest sequence asks where the auditor's archive ends, so that a collector notices
+         * if it has been started in another directory. */
+        if (request->sequence == UINT64_MAX) {
+            request->after =
+                audit_retention_acknowledged(&log->state, request->conn->peer.name) + 1;
+            return audit_finish(request, 0);
+        }
         request->sequence = kho_max(request->sequence, request->after);
     }
 

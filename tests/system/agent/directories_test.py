@@ -8,6 +8,7 @@ import shutil
 
 import pytest
 
+import raw_objects
 from clusters import issue
 from harness import AGENT, KHO, STATUS, Program, flip_bit, path, run, wait_for
 
@@ -82,8 +83,8 @@ class Audited:
         os.symlink(name, path("next"))
         os.replace(path("next"), path("archive"))
 
-    def collect(self):
-        return run(KHO, "audit", "collect", *self.options).text
+    def collect(self, expect=0):
+        return run(KHO, "audit", "collect", *self.options, expect=expect).text
 
     def percent(self):
         """Returns how much of its log the node keeps for the auditor."""
@@ -98,7 +99,7 @@ class Audited:
 def test_the_real_archive_has_no_gap_if_its_volume_is_mounted_late(clusters):
     site = Audited(clusters)
     site.fill_log(15)
-    assert "kho waiver add volumes/main" in site.collect()
+    assert "kho waiver add volumes/main" in site.collect(expect=8)
     assert site.percent() >= 15
     assert "acknowledges nothing" in warnings(site.cluster)["volumes/main"]
 
@@ -137,7 +138,7 @@ def test_an_outdated_copy_does_not_pass_for_the_archive(clusters, killed_job):
     site.mount("copy")
     for percent in 10, 15:
         site.fill_log(percent)
-        assert "outdated copy" in run(KHO, "audit", "collect", *site.options, expect=None).text
+        assert "outdated copy" in site.collect(expect=8)
         assert site.percent() >= percent
     assert "acknowledges nothing" in warnings(site.cluster)["volumes/main"]
 
@@ -146,6 +147,39 @@ def test_an_outdated_copy_does_not_pass_for_the_archive(clusters, killed_job):
     wait_for("the acknowledgements", lambda: site.percent() < 5)
     assert warnings(site.cluster) == {}
     assert run(KHO, "audit", "verify", path("volume"), "--json").json()["gaps"] == []
+
+
+def test_the_nodes_expose_a_wrong_directory_if_the_cluster_lacks_the_position(clusters):
+    """No node frees a block here, so only the acknowledgements tell the directories apart."""
+    def report():
+        return json.loads(site.cluster.kho("get", "kho.health", "volumes/main").out)
+
+    def is_refused(directory):
+        site.mount(directory)
+        return all("kho waiver add volumes/main" in site.collect(expect=8) for _ in range(2))
+
+    site = Audited(clusters)
+    shutil.copytree(path("volume"), path("copy"))
+    site.mount("volume")
+    site.cluster.kho("get", "records", "key", expect=1)
+    site.collect()
+
+    # Earlier releases have reported no position.
+    earlier = {name: value for name, value in report().items() if name != "position"}
+    client = raw_objects.connect(site.cluster, issue("admin", "raw"))
+    client.put("kho.health", "volumes/main", json.dumps(earlier))
+    assert is_refused("copy")
+    site.mount("volume")
+    site.collect()
+
+    client.delete("kho.health", "volumes/main")
+    site.collect()
+    client.delete("kho.health", "volumes/main")
+    assert is_refused("mount point") and warnings(site.cluster)
+    site.cluster.kho("waiver", "add", "volumes/main")
+    site.mount("volume")
+    site.collect()
+    assert warnings(site.cluster) == {}
 
 
 def test_an_admin_accepts_a_new_archive(clusters):
@@ -161,7 +195,7 @@ def test_an_admin_accepts_a_new_archive(clusters):
 def test_a_new_archive_does_not_stop_the_services(clusters):
     site = Audited(clusters)
     site.fill_log(60)
-    assert "their only copy" in site.collect()
+    assert "their only copy" in site.collect(expect=8)
     wait_for("the acknowledgements", lambda: site.percent() < 5)
     assert warnings(site.cluster), "the directory still needs the admin"
 
@@ -175,7 +209,7 @@ def test_the_backlog_of_another_auditor_forces_no_acknowledgement(clusters):
 
     site.mount("mount point")
     site.fill_log(60)
-    assert "their only copy" not in site.collect()
+    assert "their only copy" not in site.collect(expect=8)
 
     site.cluster.kho("audit", "collect", path("slow"), "--certs", issue("auditor", "slow"))
     site.mount("volume")
@@ -206,7 +240,16 @@ def test_the_first_directory_of_an_auditor_from_a_policy_is_remembered(clusters)
     cluster, auditor = clusters.loopback("a"), issue("auditor", "main")
     cluster.kho("policy", "apply", "-", "--yes", stdin=b"[cluster]\nauditor = main\n[end]\n")
     cluster.kho("audit", "collect", path("archive"), "--certs", auditor)
-    assert "is not the archive" in cluster.kho("audit", "collect", path("other"), "--certs", auditor).text
+    assert "is not the archive" in cluster.kho("audit", "collect", path("other"), "--certs", auditor, expect=8).text
+
+
+def test_an_archive_that_is_refused_is_not_remembered(clusters):
+    site = Audited(clusters)
+    site.cluster.kho("auditor", "add", "second")
+    second = "--certs", issue("auditor", "second")
+    assert "collect into a new directory" in site.cluster.kho("audit", "collect", path("volume"), *second, expect=5).text
+    assert "waiver" not in site.cluster.kho("audit", "collect", path("new"), *second).text
+    assert "0s" in site.cluster.kho("audit", "collect", path("new"), *second, "--skip-after", "1s", expect=2).text
 
 
 def test_the_collector_names_a_damaged_volume(clusters):
