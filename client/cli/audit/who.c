@@ -287,8 +287,14 @@ static int target_add(struct search *search, const struct args *args, const char
         search_add(search, collection, (struct crypto_bytes){key->key, key->key_len}, group);
 
     /* The record's key may be the text of a UUID or its 16 bytes. */
-    if (status == 0 && keys->uuids && key_binary_form(key->key, key->key_len, -1, uuid))
+    bool is_uuid = status == 0 && keys->uuids && key_binary_form(key->key, key->key_len, -1, uuid);
+    int separator = group ? search_separator(search, collection) : -1;
+    if (is_uuid && key_binary_form(key->key, key->key_len, separator, uuid))
         status = search_add(search, collection, (struct crypto_bytes){uuid, sizeof uuid}, group);
+    else if (is_uuid)
+        report_message("the group is searched only as text in %s, because the UUID's 16 bytes "
+                       "contain the separator; if the keys have those bytes, search for each key",
+                       collection);
 
     if (status == -EINVAL)
         return report_error(status,

@@ -50,8 +50,9 @@ def test_service_lists_a_group_and_the_log_shows_a_direct_access(office):
 
     auditor = "--certs", office.issue("auditor", "inspector")
     office.kho("audit", "collect", "archive", *auditor)
+    stranger = "312f0000-0000-4000-8000-000000000000"  # The bytes of this UUID begin with "1/".
     for name in "people", "scans":
-        for group, expected in ("1", {"accesses"}), ("11", set()):
+        for group, expected in ("1", {"accesses"}), ("11", set()), (stranger, set()):
             found = run(KHO, "audit", "who", "archive", name, group, "--group", "--json", *auditor).json()
             assert {section for section in ("accesses", "bulk", "maintenance") for one in found[section]
                     if one["service"] == "tax" and "listed" in one["actions"]} == expected, found

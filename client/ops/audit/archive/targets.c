@@ -147,6 +147,12 @@ static uint16_t separator_of(const struct maps *maps, const char *name)
     return KHO_NO_SEPARATOR;
 }
 
+int search_separator(const struct search *search, const char *collection)
+{
+    uint16_t separator = separator_of(&search->maps, collection);
+    return separator != KHO_NO_SEPARATOR ? separator : -1;
+}
+
 /* Notes a collection whose keys of a group the search cannot find, because the log has only their
  * hashes. */
 static void ungrouped_add(struct search *search, const struct known_collection *known,

@@ -20,6 +20,8 @@ struct search_target {
  * predecessors, successors, copies and holds. Returns 0, KHO_ENOCOLLECTION, or -EINVAL for a group
  * if none of those collections has groups. */
 int search_add(struct search *search, const char *collection, struct crypto_bytes key, bool group);
+/* Returns the separator that defines the groups of the collection with this name, or -1. */
+int search_separator(const struct search *search, const char *collection);
 /* Returns what the archive knows of a searched collection, under its search_given_name()
  * if it has had that. Returns NULL for KHO_ALL. */
 const struct known_collection *search_collection(const struct search *search, uint32_t id);
