@@ -1,12 +1,12 @@
-"""Random sequences of writes, policy changes, holds, erasures, backups, restores, undos, failovers and faults
-keep the promises of the guides. After each step, real secured clusters are compared with a model.
+"""Random sequences of writes, policy changes, holds, erasures, renames, imports, backups, restores, undos, failovers
+and faults keep the promises of the guides, although the admin makes slips. After each step, real secured clusters
+are compared with a model.
 
 Settings:
     sequences=50   the number of sequences
     steps=30       their length
-    seed=N         draws the same sequences again; 0 selects a new seed
-    part=K/N       takes only the K-th of every N sequences, so that N processes with one seed share a run
-    replay=STEPS   takes only this sequence, as a failure has printed it
+    seed=N         the seed of the first sequence, from which the others count upward; 0 selects a new one
+    replay=STEPS   takes only this sequence, as a failure has printed it; without a seed, the admin makes no slip
 """
 
 import collections
@@ -14,15 +14,17 @@ import random
 
 import pytest
 
+from cluster import Authority
+from comparison import values
 from harness import say
-from steps import KINDS, draw_sequence, parse
-from world import Authority, play, values
+from steps import KINDS, parse
+from world import play
 
 # Python cannot load an instrumented libkho.
 pytestmark = pytest.mark.unsanitized
 
-# From this many steps on, a kind that has not run means that its precondition or its weight is wrong.
-LONG_RUN = 1000
+# From this many steps on, a kind that has not succeeded means that its precondition or its weight is wrong.
+LONG_RUN = 1400
 
 
 @pytest.fixture(scope="module")
@@ -34,43 +36,30 @@ def authority():
 @pytest.mark.timeout(0)  # Each command and each call has a deadline of its own.
 @pytest.mark.slow
 def test_random_sequences(clusters, authority, settings):
-    chosen = settings(sequences=50, steps=30, seed=0, part="1/1", replay="")
+    chosen = settings(sequences=50, steps=30, seed=0, replay="")
     if chosen.replay:
-        play(clusters, authority, parse(chosen.replay))
+        play(clusters, authority, parse(chosen.replay), chosen.seed or None)
         return
-    hypothesis = pytest.importorskip("hypothesis", reason="run tests/lib/install-deps --full")
-    strategies = hypothesis.strategies
-    seed = chosen.seed or random.randrange(1, 2**32)
-    say("seed %d" % seed)
-    part, parts = map(int, chosen.part.split("/"))
-    assert 1 <= part <= parts and (parts == 1 or chosen.seed), "part=K/N needs a K from 1 to N, and a seed"
-    beginnings, drawn = {}, []
 
-    @strategies.composite
-    def sequences(draw):
-        return draw_sequence(lambda items: draw(strategies.sampled_from(items)), chosen.steps)
+    first = chosen.seed or random.randrange(1, 2**32)
+    failures, done, refused = [], collections.Counter(), collections.Counter()
+    for seed in range(first, first + chosen.sequences):
+        taken = []
+        try:
+            play(clusters, authority, seed=seed, length=chosen.steps, taken=taken)
+            say("the sequence with seed %d has passed" % seed)
+        except AssertionError as error:
+            failures.append("the sequence with seed %d: %s" % (seed, error))
+            say(failures[-1])
+        for step, outcome in taken:
+            (refused if outcome is None else done)[step[0]] += 1
 
-    # Shrinking would need hundreds of clusters, so there is only the phase that generates.
-    @hypothesis.seed(seed)
-    @hypothesis.settings(max_examples=chosen.sequences, phases=[hypothesis.Phase.generate], deadline=None,
-                         database=None, report_multiple_bugs=False,
-                         suppress_health_check=list(hypothesis.HealthCheck))
-    @hypothesis.given(sequences())
-    def check_sequence(steps):
-        # Hypothesis also offers monotonous sequences, and variants of earlier ones. Those are not worth a cluster.
-        hypothesis.assume(len({step[0] for step in steps}) >= min(len(steps) / 3, len(KINDS) / 2))
-        hypothesis.assume(beginnings.setdefault(tuple(steps[:4]), steps) == steps and steps not in drawn)
-        if len(drawn) % parts == part - 1:
-            play(clusters, authority, steps)
-            say("sequence %d has passed" % (len(drawn) + 1))
-        drawn.append(steps)
-
-    check_sequence()
-    counts = collections.Counter(step[0] for steps in drawn for step in steps)
-    say("steps by kind: " + ", ".join("%s %d" % (kind, counts[kind]) for kind in KINDS))
-    assert len(drawn) == chosen.sequences
-    if sum(counts.values()) >= LONG_RUN:
-        assert [kind for kind in KINDS if not counts[kind]] == [], "every kind of step has run"
+    say("steps by kind: " + ", ".join("%s %d" % (kind, done[kind]) for kind in KINDS))
+    say("refused as ambiguous: " + ", ".join("%s %d" % item for item in refused.items()))
+    if failures:
+        pytest.fail("\n\n".join(failures), pytrace=False)
+    if sum(done.values()) >= LONG_RUN:
+        assert [kind for kind in KINDS if not done[kind]] == [], "every kind of step has run"
 
 
 @pytest.mark.slow

@@ -1,0 +1,159 @@
+"""A real secured cluster for the model's steps, and the real keys and values for the model's symbols."""
+
+import os
+import re
+import shutil
+import sys
+import time
+
+import raw_objects
+from certs import CA
+from harness import KHO, ROOT, add_cleanup, check, path, run
+from members import free_ports
+from state import ADMIN, JOBS, OTHER_ADMIN, SERVICES, has_objects
+
+sys.path.insert(0, os.path.join(ROOT, "client", "bindings", "python", "src"))
+
+NODES = "a", "b", "c"
+NODE_OPTIONS = "--memory", "128M", "--busy-poll-us", "0"
+SHAPES = (40000, 2), (20000, 1), (raw_objects.SMALL, 1)  # the size of an object, and its number of parts
+
+# A command could mistake these for escapes or for binary keys.
+GROUP_UUID, KEY_UUID = "3f2b8c1e-7a4d-4e11-9c22-5d3f6e8a9b01", "9d0c6b52-1e83-47a6-b5d4-70c1a2e3f405"
+REAL = {"1": "001", "1/a": "001/a", "1/b": "001/hồ sơ 50%41", "2": GROUP_UUID, "2/a": GROUP_UUID + "/a",
+        "2/b": GROUP_UUID + "/b", "3": KEY_UUID}
+SYMBOLS = {real: symbol for symbol, real in REAL.items()}
+UPLOAD_KEYS = {}  # the symbol of the object for each key of an upload that any cluster has had
+
+
+def parse_row(row):
+    """Returns the symbols of a key and a value. Every record is a CSV row that begins with those two."""
+    key, value, *_ = (field.strip('"') for field in (row + ",").split(","))
+    return SYMBOLS.get(key, key), value
+
+
+def put(client, collection, key, value, number):
+    """Writes a record, or an object whose shape depends on `number`."""
+    size, parts = SHAPES[number % len(SHAPES)]
+    if has_objects(collection.dataset):
+        raw_objects.put(client, collection.name, REAL[key], raw_objects.content(value, size), parts)
+    else:
+        client.put(collection.name, REAL[key], "%s,%s,put" % (REAL[key], value))
+
+
+class Authority:
+    """The CA and the backups' key. All sequences share them, because only a cluster knows revocations."""
+
+    def __init__(self):
+        ca = CA()
+        self.certs = {name: ca.issue(role, name) for role, names in
+                      (("node", NODES), ("admin", (ADMIN, OTHER_ADMIN)), ("service", SERVICES + JOBS),
+                       ("auditor", ("auditor",)))
+                      for name in names}
+        self.key_file = path("backup.keys")
+        run(KHO, "key", "add", self.key_file)
+
+
+class Cluster:
+    """One node or three, and one open client per party."""
+
+    def __init__(self, clusters, authority, label, size):
+        self.certs, self.clients = authority.certs, {}
+        self.map = self.probed = None  # the latest map, and the circumstances in which the services' rights were tried
+        self.ids = {}  # the id for each case, and for each (dataset, identity) of the model
+        self.garbage = {}  # per name, the records that no head names
+        self.newest_ms = 0  # the time of the newest version that a listing has shown
+        self.nodes = {name: clusters.member(label + name, "127.0.0.1:%d" % port, certs=self.certs[name],
+                                            options=NODE_OPTIONS).start(serving=False)
+                      for name, port in zip(NODES, free_ports(size))}
+        for node in self.nodes.values():
+            node.wait_serving()
+
+        addresses = [node.address for node in self.nodes.values()]
+        self.seeds, self.archive = ",".join(addresses), label + "audit"
+        self.returned = None  # the address of a node that has just returned, and may have an old map
+        add_cleanup(self.disconnect, before_processes=True)
+        run(KHO, "cluster", "init", *addresses, "--partitions", "64", "--replicas", str(size), "--out", label + "map",
+            "--certs", self.certs[ADMIN])
+        self.read_map()
+
+    def kho(self, *args, party=ADMIN, seeds=None, **options):
+        return run(KHO, *args, "--cluster", seeds or self.seeds, "--certs", self.certs[party], **options)
+
+    def call(self, party, function):
+        """Returns "OK" or the name of the error with which `function(client)` ends."""
+        import kho
+        try:
+            function(self.client(party))
+        except kho.Error as error:
+            return error.name
+        return "OK"
+
+    def client(self, party):
+        import kho
+        if party not in self.clients:
+            self.clients[party] = kho.connect(self.seeds, certs=self.certs[party], deadline_ms=30000,
+                                              refuse_objects="off")
+        return self.clients[party]
+
+    def disconnect(self):
+        while self.clients:
+            self.clients.popitem()[1].close()
+
+    def destroy(self):
+        self.disconnect()
+        for node in self.nodes.values():
+            node.end()
+            shutil.rmtree(node.data)
+
+    def read_map(self):
+        """Runs a command only if the authority's log shows a change, because that takes most of a comparison's time."""
+        epochs = re.findall(r"cluster map updated to epoch (\d+)", self.nodes["a"].log())
+        if self.map and not self.returned and epochs and int(epochs[-1]) == self.map["epoch"]:
+            return
+
+        self.map = self.kho("cluster", "map", "--json", seeds=self.returned).json()
+        self.read_at, self.returned = time.monotonic(), None
+        self.names = {row["name"]: row["id"] for row in self.map["collections"]}
+
+    def hold_name(self, case):
+        return next((name for name in self.names if name.startswith("kho.hold.%s." % case)), None)
+
+    def entry_name(self, entry):
+        """Returns what a collection of the model is called in the trash."""
+        return "kho.trash.%d" % self.ids[entry.dataset, entry.identity]
+
+    def _list(self, name):
+        return [record for page in self.client(ADMIN).list(name, values=True) for record in page]
+
+    def records(self, name):
+        """Returns the values, or the tags of the objects. It notes the records that no head names."""
+        listed = self._list(name)
+        self.newest_ms = max([self.newest_ms, *(record.version.counter >> 20 for record in listed)])
+        records, self.garbage[name] = {record.key: record.value for record in listed}, set()
+        if not any(b"\xff" in key or value.startswith(b"khoO") for key, value in records.items()):
+            rows = {SYMBOLS.get(key.decode(), key): parse_row(value.decode()) for key, value in records.items()}
+            return {key: row[1] if row[0] == key else row for key, row in rows.items()}
+
+        for key in (key for key in records if b"\xff" in key):
+            UPLOAD_KEYS[key] = UPLOAD_KEYS[key[:key.index(b"\xff") + 17]] = SYMBOLS[key[:key.index(b"\xff") - 1].decode()]
+        tags, self.garbage[name] = raw_objects.tags(records)
+        return {SYMBOLS.get(key, key): tag for key, tag in tags.items()}
+
+    def snapshot(self):
+        """Returns what a plan or a refused command must leave as it is. Jobs may report their failures."""
+        self.read_map()
+        self.client(ADMIN).collections()  # This gives the client the newest map.
+        return {"epoch": self.map["epoch"]} | {name: {record.key: hash(record.value) for record in self._list(name)}
+                                               for name in self.names if name != "kho.health"}
+
+    def allows(self, party, name, function):
+        outcome = self.call(party, function)
+        # An open client may not know a new collection for up to a second (kho.h).
+        if outcome == "ENOCOLLECTION" and name in self.names and not name.startswith("kho.trash."):
+            time.sleep(max(0, self.read_at + 1.05 - time.monotonic()))
+            outcome = self.call(party, function)
+            check(outcome != "ENOCOLLECTION", "the open client of %s finds '%s'" % (party, name))
+        check(outcome in ("OK", "ECHANGED", "EDENIED", "EHELD", "ENOCOLLECTION"),
+              "%s is either admitted or refused, but gets %s" % (party, outcome))
+        return outcome in ("OK", "ECHANGED")

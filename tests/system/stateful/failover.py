@@ -1,0 +1,128 @@
+"""The model's steps for a mirror and its promotion (model.py)."""
+
+import dataclasses
+from copy import deepcopy
+
+from state import Collection
+
+
+class Failover:
+    """A part of Model."""
+
+    def outdated(self):
+        """Returns the spare site's own collections that an admin must drop before it becomes a mirror.
+        The main site either lacks them, or has undropped the collection that their promotion replaced."""
+        sources = {dataset: (self.main.identity, origin.identity) for dataset, origin in self.main.collections.items()}
+        return [dataset for dataset, collection in self.spare.collections.items() if not self._follows(collection) and
+                (dataset not in sources or sources[dataset] == self.spare.followed.get(dataset))]
+
+    def _follows(self, collection):
+        return collection.mirrored and collection.source[0] == self.main.identity
+
+    def mirror_takes_over(self):
+        return not all(self._follows(collection) for collection in self.spare.collections.values())
+
+    def direction_is_evident(self):
+        """Tells whether the spare site has only copies, or only the very collections whose copies were promoted.
+        Otherwise a mirror in the opposite direction could be meant, because no site is fenced."""
+        main, spare = self.main, self.spare
+        return not self.mirror_takes_over() or all(
+            dataset in main.collections and main.followed.get(dataset) == (spare.identity, one.identity)
+            for dataset, one in spare.collections.items())
+
+    def can_mirror(self, dataset):
+        """A superseded source is refused. The model does not cover a recovery that only the trash shows."""
+        ours, theirs = self.main.generation(dataset), self.spare.generation(dataset)
+        if None in (ours, theirs):
+            return True
+        if dataset in self.main.collections:
+            return ours >= theirs
+        return ours == theirs and dataset not in self.spare.quarantined
+
+    def names_collide(self):
+        """Tells whether an admin would have to rename a collection of the spare site before it can be mirrored to."""
+        def steps_aside(one):
+            ruler = self.main.ruler(one.dataset)
+            return (one.dataset in self.spare.collections and self._follows(self.spare.collections[one.dataset]) and
+                    (one.dataset in self.main.collections or not self.spare.is_taken(ruler.name, one.dataset)))
+
+        rulers = [self.main.ruler(dataset) for dataset in self.history.turns if self.main.has_had(dataset)]
+        return any(one.name == ruler.name and one.dataset != ruler.dataset and not steps_aside(one)
+                   for one in (*self.spare.collections.values(), *self.spare.trash) for ruler in rulers)
+
+    def _mirror_generation(self, dataset):
+        main, spare = self.main, self.spare
+        if main.generation(dataset) is None:
+            return
+        if spare.generation(dataset) != main.generation(dataset):
+            spare.ledger -= spare.entries(dataset)
+            if dataset in spare.collections and self._follows(spare.collections[dataset]):
+                spare.collections[dataset].source = main.identity, None  # The copy starts again.
+        spare.generations[dataset] = main.generation(dataset)
+        spare.quarantined = spare.quarantined - {dataset} | main.quarantined & {dataset}
+
+    def mirror(self):
+        main, spare = self.main, self.spare
+        for dataset in self.history.turns:
+            self._mirror_generation(dataset)
+        # The site's own forged entries delete nothing if the mirror brings neither a copy nor further entries.
+        spared = ({dataset for dataset, _ in self.forged} - main.collections.keys()
+                  - {entry[0] for entry in main.ledger - spare.ledger})
+        spare.ledger |= main.ledger
+        for dataset in [dataset for dataset in spare.collections if dataset not in main.collections or dataset in self.outdated()]:
+            dropped = spare.collections.pop(dataset)
+            dropped.name = main.ruler(dataset).name if self._follows(dropped) else dropped.name
+            spare.trash.append(dropped)
+        for entry in spare.trash:
+            if entry.dataset in main.collections or spare.followed.get(entry.dataset, [None])[0] == main.identity:
+                entry.repeat_withdrawals(entry, main.ruler(entry.dataset))
+        taken_over = {dataset for dataset, own in spare.collections.items() if not self._follows(own)}
+        for dataset, origin in main.collections.items():
+            source = spare.followed[dataset] = main.identity, origin.identity
+            if dataset not in spare.collections or spare.collections[dataset].source != source:
+                spare.install(Collection(dataset, origin.name, {}, mirrored=True, identity=self.now, source=source))
+            copy = spare.collections[dataset]
+            for entry in spare.trashed(dataset):
+                entry.grants = {}
+            if dataset in taken_over:
+                copy.repeat_withdrawals(copy, origin)
+            copy.name, copy.records, copy.settings = origin.name, dict(origin.records), dict(origin.settings)
+            copy.has_groups, copy.has_header = origin.has_groups, origin.has_header
+            if spare.offered and dataset in spare.offered.collections:
+                copy.repeat_withdrawals(spare.offered.collections[dataset], origin)
+        # A hold is not replaced, so the policy from before the spare site's own promotion still counts for it.
+        previous = spare.offered or (spare.shared if spare.shared and spare.shared.identity == main.identity else None)
+        for case, hold in main.holds.items():
+            if case not in spare.holds:
+                spare.holds[case] = dataclasses.replace(hold, grants={})
+            elif previous and case in previous.holds:
+                spare.holds[case].repeat_withdrawals(previous.holds[case], hold)
+            if hold.dataset in taken_over:
+                spare.holds[case].repeat_withdrawals(spare.holds[case], hold)
+        for case in (main.released.keys() - main.holds.keys()) & spare.holds.keys():
+            spare.released[case] = spare.holds.pop(case)
+        for dataset in set(self.history.turns) - spared:
+            spare.apply_ledger(dataset)
+        spare.offered = deepcopy(dataclasses.replace(main, shared=None))
+        return 0
+
+    def _promoted(self):
+        """Returns each copy and hold of the spare site, with its source in the offered policy."""
+        spare, policy = self.spare, self.spare.offered
+        return ([(copy, policy.collections[dataset]) for dataset, copy in spare.collections.items()] +
+                [(spare.holds[case], hold) for case, hold in policy.holds.items()])
+
+    def promotion_is_refused(self):
+        """Tells whether no grant would remain, so that the admin accepts the source's."""
+        return (any(source.grants for _, source in self._promoted()) and
+                not any(copy.common_grants(source) for copy, source in self._promoted()))
+
+    def promote(self):
+        spare, policy, accepts = self.spare, self.spare.offered, self.promotion_is_refused()
+        for copy, source in self._promoted():
+            copy.mirrored, copy.source = False, None
+            copy.grants = dict(source.grants) if accepts else copy.common_grants(source)
+        spare.revoked |= policy.revoked
+        spare.offered, spare.shared = None, policy
+        self.main, self.spare = spare, self.main
+        return self.main.withdrawal()
