@@ -235,6 +235,9 @@ REGRESSIONS = {
         "mirror; revoke_grant tax people; drop people; promote; mirror; promote",
     "a failback without a take-over adopts no grant unasked":
         "mirror; revoke_grant tax people; drop people; drop orders; promote; mirror; promote",
+    "a restore does not mix two collections although a failover has lost a rename":
+        "back_up; mirror; rename people old; create new people slash; back_up; promote; take_over people latest;"
+        "restore_keys people latest 1; take_over people 2; rename people old; restore new latest",
     "a record expires although a restart has put its version ahead":
         "stop main c; erase dpo people 1/b; start main; set people retention 1s; write registry people 1/b; expire",
 }

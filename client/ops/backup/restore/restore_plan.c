@@ -463,6 +463,35 @@ static int check_displaced(const struct restore_plan *plan, struct ops_error *er
     return OPS_EUSAGE;
 }
 
+/* Fails if the backups know the name's collection in the target as another one than the point's.
+ * That happens if a failover has lost a rename, after which the name was given to a new collection.
+ */
+static int check_namesake(const struct restore_plan *plan, struct ops_error *error)
+{
+    const struct restore_options *options = plan->options;
+    const struct point *point = &plan->items[0].chain.point;
+    uint64_t named = ledger_dataset_of(plan->remote.connection, options->name);
+    if (strcmp(options->name, options->collection) != 0 || named == 0 ||
+        lineage_same_family(named, point->dataset) ||
+        lineage_same_family(named, dataset_meant(plan)))
+        return 0;
+
+    /* A collection without any point may have been created only to be replaced. */
+    const struct catalog_entry *own = inventory_latest(&plan->inventory, named);
+    if (own == NULL)
+        return 0;
+
+    ops_fail(error, OPS_EUSAGE,
+             "nothing was restored, because point %u of %s is of another collection than the one "
+             "that has this name in the cluster",
+             point->number, point->collection);
+    ops_detail(error, "for the cluster's collection, restore '%s --point %u --as %s'",
+               own->collection, own->number, options->name);
+    ops_detail(error,
+               "for the other one, first rename the cluster's, or give a new name with --as");
+    return OPS_EUSAGE;
+}
+
 /* Checks that the name can be given to the restored collection, or can take single records. */
 static int check_name(const struct restore_plan *plan, struct ops_error *error)
 {
@@ -474,7 +503,7 @@ static int check_name(const struct restore_plan *plan, struct ops_error *error)
                         "finish that, or choose another name with --as",
                         options->name);
 
-    if (check_displaced(plan, error) != 0)
+    if (check_displaced(plan, error) != 0 || check_namesake(plan, error) != 0)
         return error->status;
 
     /* Objects cannot go into a collection of records, or the reverse. */
