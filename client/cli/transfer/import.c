@@ -320,7 +320,9 @@ static const struct option_spec import_options_table[] = {
     {"accept-duplicates", NULL, "Accept repeated keys, and keep the last record of each."},
     {"encoding", "NAME", "For example WINDOWS-1252, or binary (default: UTF-8 or UTF-16)."},
     {"delimiter", "CHAR", "CSV: one character, tab or none (default: detected)."},
-    {"header", NULL, "CSV: the first row is the header, even if it looks like a record."},
+    {"header", NULL,
+     "CSV: the first row is the header, even if it looks like a record, or a later row like "
+     "another header."},
     {"no-header", NULL, "CSV: the first row is a record, and --key is a column number."},
     {"no-quotes", NULL, "CSV: treat a quote as an ordinary character."},
     {"accept-ragged", NULL, "CSV: accept rows with more columns than the first."},

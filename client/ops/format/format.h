@@ -161,6 +161,9 @@ enum json_position {
     JSON_ARRAY_CLOSED
 };
 
+/* What the keys of a CSV file have in common so far. */
+enum csv_keys_seen { CSV_NO_KEYS, CSV_KEYS_WITH_DIGITS, CSV_ANY_KEYS };
+
 struct splitter {
     struct splitter_options options;
     uint8_t *bytes;
@@ -193,6 +196,8 @@ struct splitter {
      * accepted as the header. */
     uint64_t unverified_header_line;
     uint64_t repeated_headers; /* csv: how many rows equal the header and were skipped */
+    enum csv_keys_seen keys_seen;
+    uint64_t possible_header_line; /* csv: of the first record that may be a header, or 0 */
     /* csv: how many rows look like several rows that stray quotes have joined. */
     uint64_t joined_rows;
     uint64_t first_joined_line;

@@ -499,25 +499,35 @@ static int split_row(struct splitter *s, const struct format_record *row, struct
     }
 }
 
-/* Sets s->columns[index] and returns true if the header names that field of the key. */
-static bool find_named_column(struct splitter *s, const struct format_record *header, size_t index,
-                              bool trim)
+/* Sets s->columns[index] and returns 1 if the header names that field of the key. Returns 0 if it
+ * does not, and -EINVAL if it has the name twice. */
+static int find_named_column(struct splitter *s, const struct format_record *header, size_t index,
+                             bool trim)
 {
     const char *name = s->key_template.fields[index];
     const uint8_t *at = header->value;
     struct field field;
+    bool found = false;
+
     for (size_t column = 0; find_field(s, header, at, &field) == 0; column++) {
         size_t len = decode_field(s, trim ? trim_field(s, field) : field);
-        if (len == strlen(name) && len < sizeof s->key && memcmp(name, s->key, len) == 0) {
+        bool matches = len == strlen(name) && len < sizeof s->key && memcmp(name, s->key, len) == 0;
+        if (matches && found)
+            return splitter_fail(s, header->line, -EINVAL,
+                                 "the columns %zu and %zu are both named \"%.60s\"; write one of "
+                                 "these numbers in --key instead of the name",
+                                 s->columns[index] + 1, column + 1, name);
+        if (matches) {
             s->columns[index] = column;
             s->csv.trim_key = trim || (index > 0 && s->csv.trim_key);
-            return true;
+            found = true;
         }
+
         if (field.end == header->value + header->value_len)
             break;
         at = field.end + 1;
     }
-    return false;
+    return found;
 }
 
 /* Sets s->columns[index] from its field, which is a name in `header` or a number from 1. `header`
@@ -532,10 +542,12 @@ static int choose_key_column(struct splitter *s, const struct format_record *hea
         return 0;
 
     /* An exact name takes precedence over a padded one, and both over a column number. */
-    if (header != NULL &&
-        (find_named_column(s, header, index, false) || find_named_column(s, header, index, true))) {
+    int found = header != NULL ? find_named_column(s, header, index, false) : 0;
+    if (header != NULL && found == 0)
+        found = find_named_column(s, header, index, true);
+    if (found != 0) {
         s->unverified_header_line = 0; /* A row in which --key names a column is a header. */
-        return 0;
+        return found < 0 ? found : 0;
     }
 
     char *rest;
@@ -782,14 +794,17 @@ static int csv_key(struct splitter *s, struct format_record *record)
     enum csv_row_kind kind = s->header != NULL && keys[0].begin != NULL
                                  ? csv_classify_row(s, record, keys[0].begin, keys[0].end)
                                  : CSV_RECORD;
-    if (kind == CSV_OTHER_HEADER)
+    if (kind == CSV_OTHER_HEADER && !s->options.force_header)
         return splitter_fail(s, record->line, -EINVAL,
-                             "this row is a header with other columns than the first, so the rest "
-                             "of the file is skipped; import concatenated files one by one");
+                             "this row looks like a header with other columns than the first, so "
+                             "the rest of the file is skipped; import concatenated files one by "
+                             "one, or give --header if only the first row is a header");
     if (kind == CSV_SAME_HEADER) {
         s->repeated_headers++;
         return 0;
     }
+    if (kind != CSV_RECORD && s->possible_header_line == 0)
+        s->possible_header_line = record->line;
 
     /* The header can be compared with a record only now that the first one has been read. */
     if (s->header != NULL && s->unverified_header_line != 0 && header_resembles_record(s, record))

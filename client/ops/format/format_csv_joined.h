@@ -12,16 +12,20 @@
 size_t csv_count_swallowed_lines(const struct splitter *s, const struct format_record *row,
                                  size_t columns);
 
-/* What a row is if it is compared with s->header. */
+/* What a row is if it is compared with s->header, and with the records above it. Its key is unusual
+ * if it is the first one without a digit. */
 enum csv_row_kind {
     CSV_RECORD,
     CSV_SAME_HEADER, /* it has the same names in the same order, perhaps with other quotes */
-    CSV_OTHER_HEADER /* it has the name of the key's column, and mostly the header's names */
+    /* It has the name of the key's column, and mostly the header's names. With an unusual key, one
+     * of these signs is enough. */
+    CSV_OTHER_HEADER,
+    CSV_POSSIBLE_HEADER /* its key is unusual, and each field is text without a digit */
 };
 
-/* Classifies a row of a file that has a header. [key, key_end) is its field in the key's first
- * column, as it is written. */
-enum csv_row_kind csv_classify_row(const struct splitter *s, const struct format_record *row,
+/* Classifies the next row of a file that has a header, and updates s->keys_seen. [key, key_end) is
+ * its field in the key's first column, as it is written. */
+enum csv_row_kind csv_classify_row(struct splitter *s, const struct format_record *row,
                                    const uint8_t *key, const uint8_t *key_end);
 
 #endif

@@ -159,6 +159,12 @@ void import_source_report_notes(const struct import_source *source)
         ops_warn(observer, "%s: note: skipped %s repeated header row%s", name,
                  human_count(s->repeated_headers, &count), plural(s->repeated_headers));
 
+    if (s->possible_header_line != 0)
+        ops_warn(observer,
+                 "%s:%llu: note: this row is taken as a record, but looks like a header; if it is "
+                 "one, import the concatenated files one by one",
+                 name, (unsigned long long)s->possible_header_line);
+
     if (source->first_wraps_array && source->records == 1)
         ops_warn(
             observer,

@@ -218,16 +218,51 @@ static void test_csv_swallowed_rows(void **state)
     }
 }
 
+#define OTHER_HEADER                                                                               \
+    "!f:3: this row looks like a header with other columns than the first, so the rest of the "    \
+    "file is skipped; import concatenated files one by one, or give --header if only the first "   \
+    "row is a header|"
+
 /* The header of a concatenated file is no record, and must have the columns of the first. */
 static void test_csv_further_headers(void **state)
 {
     (void)state;
     expect(&format_csv, NULL, "id,name\na,An\nsep=,\n\"id\",\"name\"\nb,Vu\n",
            "a@2=a,An|b@5=b,Vu|");
-    expect(&format_csv, NULL, "id,name\na,An\nname,id\nVu,b\n",
-           "a@2=a,An|!f:3: this row is a header with other columns than the first, so the rest of "
-           "the file is skipped; import concatenated files one by one|");
+    expect(&format_csv, NULL, "id,n,n,\n1,a,b,\n\"ID\",\"n\",\"n\",\n2,c,d,\n",
+           "1@2=1,a,b,|2@4=2,c,d,|");
+    expect(&format_csv, NULL, "id,name\na,An\nname,id\nVu,b\n", "a@2=a,An|" OTHER_HEADER);
+
+    /* After keys with digits, a few of the names are enough. */
+    expect(&format_csv, NULL, "id,name\n1,An\nid,province\n2,Hue\n", "1@2=1,An|" OTHER_HEADER);
+    expect(&format_csv, NULL, "id,name\n1,An\ncode,Name\n2,Vu\n", "1@2=1,An|" OTHER_HEADER);
+    expect(&format_csv, NULL, "id,name\n1,An\nyear,ID\n1990,2\n", "1@2=1,An|" OTHER_HEADER);
+
+    /* A record may have some of the names. */
     expect(&format_csv, NULL, "state,a,b\na,b,a\nstate,x,y\n", "a@2=a,b,a|state@3=state,x,y|");
+    expect(&format_csv, NULL, "word,stem\nant,ant\nword,word\n", "ant@2=ant,ant|word@3=word,word|");
+    expect(&format_csv, NULL, "id,name\n1,An\nadmin,Root\n", "1@2=1,An|admin@3=admin,Root|");
+}
+
+/* A field with several lines is valid if its first line shows that the others are no rows. */
+static void test_csv_wrapped_field(void **state)
+{
+    (void)state;
+    expect(&format_csv, NULL, "id,note,state\n17,\"Paid\n1,000 USD\",ok\n",
+           "17@2=17,\"Paid\n1,000 USD\",ok|");
+    expect(&format_csv, NULL, "id,corners\n1,\"10,20\n30,40\n50,60\"\n",
+           "1@2=1,\"10,20\n30,40\n50,60\"|");
+}
+
+/* A name that several columns have does not choose the key. */
+static void test_csv_ambiguous_key(void **state)
+{
+    (void)state;
+    expect(&format_csv, "id", "id,name,id\n1,An,7\n",
+           "!f:1: the columns 1 and 3 are both named \"id\"; write one of these numbers in --key "
+           "instead of the name|");
+    expect(&format_csv, "3", "id,name,id\n1,An,7\n", "7@2=1,An,7|");
+    expect(&format_csv, "name", "id,name,id\n1,An,7\n", "An@2=1,An,7|");
 }
 
 /* The byte order mark of a concatenated file is no part of the next key. */
@@ -329,6 +364,8 @@ int main(void)
         cmocka_unit_test(test_csv_joined_rows),
         cmocka_unit_test(test_csv_swallowed_rows),
         cmocka_unit_test(test_csv_further_headers),
+        cmocka_unit_test(test_csv_wrapped_field),
+        cmocka_unit_test(test_csv_ambiguous_key),
         cmocka_unit_test(test_csv_inner_byte_order_mark),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
