@@ -72,6 +72,10 @@ int main(int argc, char **argv)
     (void)file_limit_raise();
 
     if (strcmp(command, "help") == 0) {
+        if (argc > 3 && argv[3][0] != '-') {
+            warnx("too many arguments: kho-bench help [COMMAND]");
+            return 2;
+        }
         help = true;
         command = argc > 2 ? argv[2] : "";
     }

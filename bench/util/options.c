@@ -6,6 +6,13 @@
 
 #include <internal/base/units.h>
 
+/* Returns true for an option that says how to reach the cluster. In kho, those are global. */
+static bool selects_cluster(const char *name)
+{
+    return strcmp(name, "cluster") == 0 || strcmp(name, "certs") == 0 ||
+           strncmp(name, "etcd", strlen("etcd")) == 0;
+}
+
 /* Returns true if the latest option would discard the value that it was given before. */
 static bool last_value_conflicts(const struct args *args)
 {
@@ -28,7 +35,7 @@ bool options_parse(struct args *args, int argc, char **argv)
         const char *text = args_text(args, spec->name);
         if (spec->value != NULL && (*text == '\0' || strncmp(text, "--", 2) == 0))
             return args_fail(args, "--%s needs a value", spec->name);
-        if (last_value_conflicts(args))
+        if (!selects_cluster(spec->name) && last_value_conflicts(args))
             return args_fail(args, "--%s is given twice, with different values; give it once",
                              spec->name);
     }

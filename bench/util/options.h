@@ -6,7 +6,8 @@
 #include <internal/program/args.h>
 
 /* Parses the words after argv[0], which must all be options. No option may have two different
- * values. `args` needs no args_fini(). */
+ * values, except that a later --cluster, --certs or --etcd option overrides a wrapper's. `args`
+ * needs no args_fini(). */
 bool options_parse(struct args *args, int argc, char **argv);
 /* Like args_number(), with fractions. options_seconds() takes seconds or a text like "500ms". */
 bool options_real(const struct args *args, const char *name, double min, double max,

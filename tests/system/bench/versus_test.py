@@ -48,7 +48,7 @@ def one_side_stopped(scratch):
 
 
 def test_each_build_takes_options_of_its_own(scratch):
-    result = run(VERSUS, "--rounds", "1", "--seconds", "1", "--json", "-", BUILD, BUILD + " --value 100",
+    result = run(VERSUS, "--rounds", "1", "--seconds", "1", "--json", "-", BUILD, BUILD + " --value 100 --batch 8",
                  *LOAD, within=120)
     rates = [row for row in result.json()["rows"] if row["name"] == "rate"]
     assert len(rates) == 2 and all(row["value"] > 0 for row in rates), "each build has a rate: %s" % result

@@ -60,6 +60,8 @@ static void both_spellings(void **state)
     assert_string_equal(options.driver.json, "-");
     assert_int_equal(parse(LOAD_PUT, "--batch 4 --batch=4"), 0);
     assert_int_equal(options.batch, 4);
+    assert_int_equal(parse(LOAD_PUT, "--cluster wrapper:1 --cluster own:1"), 0);
+    assert_string_equal(options.driver.cluster, "own:1");
     assert_int_equal(parse(LOAD_PUT, "--seconds 2m --warmup 500ms --value 1K..1.5KiB"), 0);
     assert_true(options.seconds == 120 && options.warmup == 0.5);
     assert_int_equal(options.value_min, 1024);
