@@ -209,6 +209,9 @@ static int run_help(int argc, char **argv, int at)
     }
 
     const char *word = argv[at];
+    bool is_topic = strcmp(word, "commands") == 0 || strcmp(word, "options") == 0;
+    if (is_topic && at + 1 < argc && argv[at + 1][0] != '-')
+        return report_error(OPS_EUSAGE, "too many arguments: kho help %s", word);
     if (strcmp(word, "commands") == 0) {
         print_commands();
         return EXIT_OK;

@@ -22,6 +22,17 @@ static int print_help(const struct job_program *jobs, const struct args *args, c
     return EXIT_OK;
 }
 
+/* Runs the command "help", whose arguments begin at argv[at]. Options do not affect the help. */
+static int run_help(const struct job_program *jobs, const struct args *args, int argc, char **argv,
+                    int at)
+{
+    if (at + 1 < argc && argv[at + 1][0] != '-') {
+        args_fail(args, "too many arguments: %s help [COMMAND]", args->program->name);
+        return EXIT_USAGE;
+    }
+    return print_help(jobs, args, argv[at]);
+}
+
 /* Runs the command "version", whose options begin at argv[at]. */
 static int print_version(struct args *args, int argc, char **argv, int at)
 {
@@ -63,7 +74,7 @@ static int dispatch(const struct job_program *jobs, struct args *args, int argc,
     if (strcmp(argv[at], "version") == 0 || strcmp(argv[at], "--version") == 0)
         return print_version(args, argc, argv, at + 1);
     if (strcmp(argv[at], "help") == 0)
-        return print_help(jobs, args, argv[at + 1]);
+        return run_help(jobs, args, argc, argv, at + 1);
 
     args->command = jobs->find_command(args, argv[at]);
     if (args->command == NULL || !args_parse_argv(args, argc, argv, at + 1))

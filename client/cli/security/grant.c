@@ -184,8 +184,9 @@ static void print_limit_of(const struct kho_map *map, const char *service)
         policy_print_limits(map, service, false);
 }
 
-/* Lists the grants or the limits of the service that the command names, or of all services. */
-static int list_run(const struct args *args, bool grants)
+/* Lists the grants or the limits of the service that the command names, or of all services.
+ * `purpose` selects among the grants, and may be NULL. */
+static int list_run(const struct args *args, bool grants, const char *purpose)
 {
     int code;
     struct connection *connection = connection_open_admin(args, &code);
@@ -198,11 +199,12 @@ static int list_run(const struct args *args, bool grants)
         report_message("%s", POLICY_NOT_SECURED);
 
     if (args_flag(args, "json"))
-        print_json_result(grants ? json_pack("{s:o}", "grants", policy_grants_json(&map, service))
-                                 : json_pack("{s:o}", "limits", policy_limits_json(&map, service)),
-                          true);
+        print_json_result(
+            grants ? json_pack("{s:o}", "grants", policy_grants_json(&map, service, purpose))
+                   : json_pack("{s:o}", "limits", policy_limits_json(&map, service)),
+            true);
     else if (grants)
-        policy_print_grants(&map, service, false);
+        policy_print_grants(&map, service, purpose, false);
     else if (service == NULL && rules_counts(&map).limit_count == 0)
         printf("no service has a limit\n");
     else if (service == NULL)
@@ -216,7 +218,17 @@ static int list_run(const struct args *args, bool grants)
 
 static int grant_ls_run(const struct args *args)
 {
-    return list_run(args, true);
+    /* A --purpose before the command is the client's own, for example from a wrapper script. It
+     * must hide no grant, because an empty list reads as a proof that nobody has access. */
+    const char *purpose = NULL, *similar;
+    const struct option_spec *own_option = args_spec_find(args, "purpose", &similar);
+    for (size_t i = 0; i < args->given_count; i++)
+        if (args->given[i].spec == own_option)
+            purpose = args->given[i].text;
+
+    if (purpose != NULL)
+        report_message("listing only the grants for the purpose '%s'", purpose);
+    return list_run(args, true, purpose);
 }
 
 /* --- Limits ----------------------------------------------------------------------------------- */
@@ -253,7 +265,7 @@ static int limit_commit(const struct args *args, struct connection *connection,
 
 static int limit_ls_run(const struct args *args)
 {
-    return list_run(args, false);
+    return list_run(args, false, NULL);
 }
 
 static int limit_set_run(const struct args *args)
@@ -316,6 +328,11 @@ const struct command command_grant_rm = {
     .run = grant_rm_run,
 };
 
+static const struct option_spec grant_ls_options[] = {
+    {"purpose", "TEXT", "After the command: list only the grants for this purpose."},
+    {NULL, NULL, NULL},
+};
+
 const struct command command_grant_ls = {
     .words = "grant ls",
     .arguments = "[SERVICE]",
@@ -323,6 +340,7 @@ const struct command command_grant_ls = {
     .details = "An expired grant gives no rights, but stays listed until it is removed.",
     .examples = "kho grant ls\n"
                 "kho grant ls tax",
+    .options = grant_ls_options,
     .run = grant_ls_run,
 };
 

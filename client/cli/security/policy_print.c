@@ -26,9 +26,9 @@ void policy_json_result(const struct connection *connection, json_t *members, bo
     print_json_member("epoch", json_integer((json_int_t)policy_map(connection).epoch));
 }
 
-static bool selected(const char *service, const char *name)
+static bool selected(const char *wanted, const char *name)
 {
-    return service == NULL || strcmp(service, name) == 0;
+    return wanted == NULL || strcmp(wanted, name) == 0;
 }
 
 static bool grant_expired(const struct kho_grant *grant)
@@ -56,7 +56,8 @@ static void table_finish(struct table *table, bool separate)
     table_fini(table);
 }
 
-void policy_print_grants(const struct kho_map *map, const char *service, bool separate)
+void policy_print_grants(const struct kho_map *map, const char *service, const char *purpose,
+                         bool separate)
 {
     struct table table = TABLE("SERVICE", "COLLECTION", "RIGHTS", "PURPOSE", "UNTIL");
     for (uint32_t i = 0; i < rules_counts(map).grant_count; i++) {
@@ -64,7 +65,7 @@ void policy_print_grants(const struct kho_map *map, const char *service, bool se
         struct kho_map_collection collection;
         struct small_text text;
         kho_map_grant(map, i, &grant);
-        if (!selected(service, grant.service))
+        if (!selected(service, grant.service) || !selected(purpose, grant.purpose))
             continue;
         table_add(&table, grant.service);
         table_add(&table, rules_collection_name(map, grant.collection, &collection));
@@ -117,13 +118,13 @@ json_t *policy_limit_json(const struct kho_limit *limit)
                                    json_number_of(limit->bytes)));
 }
 
-json_t *policy_grants_json(const struct kho_map *map, const char *service)
+json_t *policy_grants_json(const struct kho_map *map, const char *service, const char *purpose)
 {
     json_t *list = abort_if_null(json_array());
     for (uint32_t i = 0; i < rules_counts(map).grant_count; i++) {
         struct kho_grant grant;
         kho_map_grant(map, i, &grant);
-        if (selected(service, grant.service))
+        if (selected(service, grant.service) && selected(purpose, grant.purpose))
             json_array_append_new(list, policy_grant_json(map, &grant));
     }
     return list;
@@ -174,7 +175,7 @@ void policy_print(const struct kho_map *map)
         return;
 
     printf("\nsecurity is %s\n", rules_level_name(security.level));
-    policy_print_grants(map, NULL, true);
+    policy_print_grants(map, NULL, NULL, true);
     policy_print_limits(map, NULL, true);
     policy_print_auditors(map, true);
     print_lost_directories(map);
@@ -234,6 +235,6 @@ json_t *policy_json(const struct kho_map *map)
     }
     return abort_if_null(json_pack(
         "{s:s, s:o, s:o, s:o, s:o, s:o}", "level", rules_level_name(security.level), "grants",
-        policy_grants_json(map, NULL), "limits", policy_limits_json(map, NULL), "revocations",
+        policy_grants_json(map, NULL, NULL), "limits", policy_limits_json(map, NULL), "revocations",
         revocations, "auditors", policy_auditors_json(map), "lost_directories", lost_json(map)));
 }

@@ -20,11 +20,12 @@ void policy_json_result(const struct connection *connection, json_t *members, bo
 json_t *policy_grant_json(const struct kho_map *map, const struct kho_grant *grant);
 json_t *policy_limit_json(const struct kho_limit *limit);
 
-/* These list the entries of one service, or of all if `service` is NULL. The tables are omitted if
- * they are empty, and `separate` puts an empty line before them. */
-void policy_print_grants(const struct kho_map *map, const char *service, bool separate);
+/* These list the entries of one service and one purpose, where NULL stands for all. The tables are
+ * omitted if they are empty, and `separate` puts an empty line before them. */
+void policy_print_grants(const struct kho_map *map, const char *service, const char *purpose,
+                         bool separate);
 void policy_print_limits(const struct kho_map *map, const char *service, bool separate);
-json_t *policy_grants_json(const struct kho_map *map, const char *service);
+json_t *policy_grants_json(const struct kho_map *map, const char *service, const char *purpose);
 json_t *policy_limits_json(const struct kho_map *map, const char *service);
 
 void policy_print_auditors(const struct kho_map *map, bool separate);

@@ -66,6 +66,8 @@ def test_two_values_for_one_option_are_refused(program, command, option):
     (KHO, "append events x --key " + UUID, "--key requires --token"),
     (KHO, "--version 2", "too many arguments"),
     *((program, "version 2", "too many arguments") for program in (KHO, AGENT, S3, NODE, BIN + "/kho-bench")),
+    *((program, "help options x", "too many arguments") for program in (KHO, AGENT, S3, BIN + "/kho-bench")),
+    (AGENT, "help repair x", "too many arguments"),
     (AGENT, "repair --standby h:1", "--standby requires --auto-replace"),
     (AGENT, "backup dir --https-cert cert --https-key key", "--https-cert requires --listen")])
 def test_an_option_that_would_have_no_effect_is_refused(program, command, phrase):
@@ -79,6 +81,19 @@ def test_redundant_options_keep_working(cluster):
         "--cluster", cluster.seeds(), "--deadline", "10s", "--certs", cluster.admin)
     grant, = cluster.kho("grant", "ls", "tax", "--json").json()["grants"]
     assert (grant["purpose"], grant["until_s"]) == ("own", 3786912000)
+
+
+def test_a_purpose_selects_among_the_listed_grants_unless_it_is_a_wrappers(cluster):
+    cluster.kho("collection", "create", "purposes")
+    for purpose in "census", "refund":
+        cluster.kho("grant", "add", "office", "purposes", "read", "--purpose", purpose, "--until", "1d")
+
+    def purposes(*command):
+        return [grant["purpose"] for grant in cluster.kho(*command, "--json").json()["grants"]]
+
+    assert purposes("grant", "ls", "--purpose", "refund") == ["refund"]
+    assert b"census" not in cluster.kho("grant", "ls", "--purpose", "refund").out
+    assert purposes("--purpose", "wrapper", "grant", "ls", "office") == ["census", "refund"]
 
 
 def test_advice_repeats_the_options_in_an_order_that_is_accepted(cluster):
@@ -246,6 +261,16 @@ def test_an_import_reports_the_rows_that_stray_quotes_have_joined():
         result = run(KHO, "import", "c", write("in.csv", ("id,name,note\n" + rows).encode()), "--plan", *options, expect=6)
         assert "in.csv:101: quotes join 801 lines that are rows of their own" in result.text
     assert run(KHO, "import", "c", "in.csv", "--plan", "--no-quotes", "--json").json()["records"] == 1000
+
+
+def test_an_import_reports_a_row_that_may_be_the_header_of_a_concatenated_file():
+    write("in.csv", b"id,name\n1,An\nma,tinh\n2,Hue\n")
+    assert "in.csv:3: note: this row is taken as a record" in run(KHO, "import", "c", "in.csv", "--plan").text
+
+    write("in.csv", b"id,name\n1,An\nid,province\n2,Hue\n")
+    refused("in.csv:3: this row looks like a header", KHO, "import", "c", "in.csv", "--plan")
+    result = run(KHO, "import", "c", "in.csv", "--plan", "--header", "--json")
+    assert result.json()["records"] == 3 and "in.csv:3: note" in result.text
 
 
 @pytest.mark.parametrize("source", ("in.csv", "-"))
