@@ -50,7 +50,7 @@ bool condition_is_set(const struct condition *c)
 {
     return c->match != NULL || c->none_match != NULL || c->modified_since != NULL ||
            c->unmodified_since != NULL || c->size != NULL || c->modified_at != NULL ||
-           c->version.counter != 0;
+           c->version.counter != 0 || c->source != NULL;
 }
 
 bool condition_is_valid(const struct condition *c)

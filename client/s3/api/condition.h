@@ -17,7 +17,7 @@ struct condition {
     /* Only record_condition() checks the following members. */
     struct kho_version version;  /* the version that a write must find, unless it is zero */
     uint32_t expired_s;          /* an expiry time in the past, which a write may only keep; or 0 */
-    const struct object *source; /* a write must find its metadata and expiry, besides `match` */
+    const struct object *source; /* a write must find its data, metadata and expiry; or NULL */
 };
 
 enum condition_result {

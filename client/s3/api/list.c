@@ -82,7 +82,7 @@ static bool check_bounds(struct listing *listing)
         const char *name;
         unsigned kind;
         const char *rule;
-    } bounds[] = {{"marker", LISTING_OBJECTS, "omitted with list-type or versions"},
+    } bounds[] = {{"marker", LISTING_OBJECTS, "omitted with list-type=2 or versions"},
                   {"start-after", LISTING_OBJECTS_V2, "used with list-type=2"},
                   {"continuation-token", LISTING_OBJECTS_V2, "used with list-type=2"},
                   {"key-marker", LISTING_VERSIONS, "used with versions"},
@@ -94,6 +94,16 @@ static bool check_bounds(struct listing *listing)
     return true;
 }
 
+static bool parse_kind(struct listing *listing)
+{
+    const char *type = s3_parameter_or(listing->request, "list-type", "1");
+    listing->kind = s3_parameter(listing->request, "versions") != NULL ? LISTING_VERSIONS
+                    : strcmp(type, "2") == 0                           ? LISTING_OBJECTS_V2
+                                                                       : LISTING_OBJECTS;
+    return strcmp(type, "1") == 0 || strcmp(type, "2") == 0 ||
+           refuse(listing, "list-type", "1 or 2");
+}
+
 static bool parse(struct call *call, struct listing *listing)
 {
     static const char *const markers[] = {[LISTING_OBJECTS] = "marker",
@@ -101,7 +111,8 @@ static bool parse(struct call *call, struct listing *listing)
                                           [LISTING_VERSIONS] = "key-marker"};
     const char *encoding = s3_parameter_or(listing->request, "encoding-type", NULL);
     const char *version = s3_parameter_or(listing->request, "version-id-marker", "");
-    if (!check_bounds(listing) || !call_key_parameter(call, "prefix", &listing->prefix) ||
+    if (!parse_kind(listing) || !check_bounds(listing) ||
+        !call_key_parameter(call, "prefix", &listing->prefix) ||
         !call_key_parameter(call, "delimiter", &listing->delimiter) ||
         !call_key_parameter(call, markers[listing->kind], &listing->marker) ||
         !call_number(call, "max-keys", PAGE_ENTRIES_MAX, &listing->entries_max))
@@ -427,12 +438,7 @@ bool list_keys(struct call *call)
 {
     struct s3_request *request = call->request;
     const struct kho_collection_info *bucket = &call->bucket.info;
-    struct listing listing = {.request = request,
-                              .kind = call_parameter(call, "versions") != NULL ? LISTING_VERSIONS
-                                      : call_parameter(call, "list-type") != NULL
-                                          ? LISTING_OBJECTS_V2
-                                          : LISTING_OBJECTS,
-                              .entries_max = PAGE_ENTRIES_MAX};
+    struct listing listing = {.request = request, .entries_max = PAGE_ENTRIES_MAX};
     struct xml xml;
     if (!parse(call, &listing) || !page_collect(&listing, call->api->tables, &call->bucket))
         return false;

@@ -168,13 +168,10 @@ static bool copy_prepare(struct call *call, bool onto_itself, enum s3_algorithm 
     if (!call->bucket.info.objects && source->info.size > KHO_VALUE_MAX)
         return call_check(call, KHO_EVALUESIZE);
 
-    /* A copy onto itself must not undo a write or a deletion that happens meanwhile. */
-    bool matches_any = call->condition.match != NULL && strcmp(call->condition.match, "*") == 0;
-    if (onto_itself && (matches_any || !condition_is_set(&call->condition)))
-        call->condition.match =
-            object_etag(&source->info, s3_allocate(call->request, OBJECT_ETAG_SIZE));
+    /* A copy onto itself must not undo a write or a deletion that happens meanwhile, whatever
+     * conditions the request has. */
     if (onto_itself)
-        call->condition.source = &call->source; /* the ETag covers only the data */
+        call->condition.source = &call->source;
 
     /* If the bucket allows expiry times, a copy onto itself keeps its own, unless the request sets
      * another. */

@@ -100,9 +100,12 @@ bool record_open(struct call *call, struct bucket *bucket, struct object_name ke
            s3_reserve(call->request, object_head_encode(&call->source.head, NULL));
 }
 
-static bool same_properties(const struct object *a, const struct object *b)
+/* Compares the data, the metadata and the expiry time. A sweep may have changed the version. */
+static bool same_content(const struct object *a, const struct object *b)
 {
-    return a->expires_s == b->expires_s &&
+    char etag_a[OBJECT_ETAG_SIZE], etag_b[OBJECT_ETAG_SIZE];
+    return strcmp(object_etag(&a->head.info, etag_a), object_etag(&b->head.info, etag_b)) == 0 &&
+           a->expires_s == b->expires_s &&
            kho_bytes_equal(a->head.metadata.bytes, a->head.metadata.len, b->head.metadata.bytes,
                            b->head.metadata.len);
 }
@@ -115,9 +118,9 @@ static int condition_check(const struct object *current, void *arg)
     enum condition_result result =
         condition_evaluate(condition, current != NULL ? &current->head.info : NULL);
 
-    /* A copy onto itself must not undo a change of the metadata or expiry, which no ETag shows. */
-    if (current != NULL && condition->source != NULL &&
-        !same_properties(current, condition->source))
+    if (condition->source != NULL && current == NULL)
+        result = CONDITION_ABSENT;
+    else if (condition->source != NULL && !same_content(current, condition->source))
         result = CONDITION_FALSE;
 
     const struct kho_version version = condition->version;

@@ -89,6 +89,8 @@ static void cors_describe(const struct call *call, struct xml *xml)
     xml_markup(xml, "<AllowedHeader>*</AllowedHeader><ExposeHeader>*</ExposeHeader>");
 }
 
+/* S3 counts in whole days, and deletes an object within a day after them. The retention is rounded
+ * down, so that no caller expects an object to last longer than it does. */
 static void lifecycle_describe(const struct call *call, struct xml *xml)
 {
     xml_open(xml, "Rule");

@@ -22,7 +22,11 @@
 #include "client/s3/protocol/budget.h"
 #include "client/s3/protocol/signature.h"
 
+#define HEX_DIGITS       "0123456789abcdefABCDEF"
+#define SIGNATURE_PREFIX ";chunk-signature="
+
 enum { LINE_SIZE = 128, SIZE_DIGITS_MAX = 15, TRAILER_LINES_MAX = 8 };
+enum { START_SIZE = SIZE_DIGITS_MAX + sizeof SIGNATURE_PREFIX };
 
 /* What the decoder expects next. */
 enum stage { STAGE_PLAIN, STAGE_SIZE, STAGE_DATA, STAGE_DATA_END, STAGE_TRAILER };
@@ -52,7 +56,8 @@ struct s3_decoder {
     s3_body_cb on_bytes;
     uint64_t len_max;
     uint8_t *collected;
-    size_t capacity; /* of `collected`, without its final zero byte */
+    size_t capacity;        /* of `collected`, without its final zero byte */
+    char start[START_SIZE]; /* the first bytes of a plain body, and then zeros */
     /* The rest is for aws-chunked. */
     enum stage stage;
     uint64_t chunk_left;
@@ -279,9 +284,8 @@ static bool check_signature(struct s3_request *request, bool is_trailer, const c
 static bool take_size(struct s3_request *request, const char *line)
 {
     struct s3_decoder *decoder = request->body.decoder;
-    size_t digits = strspn(line, "0123456789abcdefABCDEF");
-    const char *rest =
-        after(line + digits, decoder->encoding->is_signed ? ";chunk-signature=" : "");
+    size_t digits = strspn(line, HEX_DIGITS);
+    const char *rest = after(line + digits, decoder->encoding->is_signed ? SIGNATURE_PREFIX : "");
     if (digits == 0 || digits > SIZE_DIGITS_MAX || rest == NULL ||
         (!decoder->encoding->is_signed && *rest != '\0'))
         return fail_malformed(request);
@@ -353,8 +357,12 @@ static bool take_framing(struct s3_request *request, char byte)
 bool s3_body_feed(struct s3_request *request, const void *bytes, size_t len)
 {
     struct s3_decoder *decoder = request->body.decoder;
-    if (decoder->stage == STAGE_PLAIN)
+    if (decoder->stage == STAGE_PLAIN) {
+        uint64_t offset = request->body.len;
+        if (len > 0 && offset < START_SIZE - 1)
+            memcpy(decoder->start + offset, bytes, kho_min(len, START_SIZE - 1 - offset));
         return take_data(request, bytes, len);
+    }
 
     for (const char *at = bytes, *end = at + len; at < end;) {
         if (decoder->stage != STAGE_DATA) {
@@ -384,6 +392,16 @@ static bool finish_check(struct check *check, struct s3_checksum *ret_actual)
            s3_checksum_equal(&check->expected, ret_actual);
 }
 
+/* Returns true if a plain body is labelled aws-chunked, and begins like a chunk. The label alone
+ * shows nothing, because other servers store it, and tools copy it with the decoded data. */
+static bool has_unannounced_chunks(const struct s3_request *request)
+{
+    const char *label = s3_header(request, "content-encoding");
+    const char *start = request->body.decoder->start, *rest = start + strspn(start, HEX_DIGITS);
+    return label != NULL && strcasestr(label, "aws-chunked") != NULL && rest > start &&
+           (after(rest, "\r\n") != NULL || after(rest, SIGNATURE_PREFIX) != NULL);
+}
+
 bool s3_body_end(struct s3_request *request)
 {
     struct s3_body *body = &request->body;
@@ -397,6 +415,11 @@ bool s3_body_end(struct s3_request *request)
         return s3_fail(request, S3_INCOMPLETE_BODY);
     if (decoder->awaits_checksum || decoder->awaits_signature || decoder->line_len > 0)
         return s3_fail(request, S3_MALFORMED_TRAILER);
+    if (has_unannounced_chunks(request))
+        return s3_fail_with(request, S3_INVALID_ARGUMENT,
+                            "A body in chunks needs an x-amz-content-sha256 that begins with "
+                            "STREAMING-. To store the bytes as they are, omit aws-chunked from "
+                            "Content-Encoding.");
 
     /* If the body is empty, the hashers have not begun yet. */
     hash_data(body, "", 0);

@@ -262,6 +262,9 @@ def test_settings_are_described_and_can_be_confirmed(site, s3, objects):
     expiring = create(site, "objects", "--retention", "30d")
     assert s3.get_bucket_lifecycle_configuration(Bucket=expiring)["Rules"][0]["Expiration"] == {"Days": 30}
     assert error_of(s3.delete_bucket_lifecycle, Bucket=expiring) == refused
+    rounded = "/%s?lifecycle" % create(site, "objects", "--retention", "47h")
+    rule = send(site, "GET", rounded)[1]
+    assert b"<Days>1</Days>" in rule and send(site, "PUT", rounded, rule) == refused
 
 
 def test_insecure_cluster_promises_no_encryption(clusters):
@@ -325,11 +328,20 @@ def test_no_condition_or_checksum_is_ignored(site, s3, objects):
     assert send(site, "POST", upload, parts(), x_amz_checksum_crc32="AAAAAA==") == (400, "BadDigest")
 
 
+def test_only_unannounced_chunks_are_refused(site, s3, bucket):
+    for body in b"1\r\nv\r\n0\r\n\r\n", b"1;chunk-signature=" + b"0" * 64 + b"\r\nv\r\n":
+        assert send(site, "PUT", "/%s/k" % bucket, body, content_encoding="aws-chunked") == (400, "InvalidArgument")
+        s3.put_object(Bucket=bucket, Key="unlabelled", Body=body)
+    s3.put_object(Bucket=bucket, Key="migrated", Body=b"2026,a\r\n", ContentEncoding="aws-chunked")
+    assert keys(s3, bucket) == ["migrated", "unlabelled"] and read(s3, bucket, "migrated") == b"2026,a\r\n"
+
+
 def test_no_bound_of_a_listing_is_ignored(site, records):
     for query in ("start-after=k", "continuation-token=6b", "key-marker=k", "list-type=2&marker=k",
-                  "marker=k&versions=", "list-type=2&start-after=k&versions="):
+                  "marker=k&versions=", "list-type=2&start-after=k&versions=", "list-type=3"):
         assert send(site, "GET", "/%s?%s" % (records, query)) == (400, "InvalidArgument"), query
     assert send(site, "GET", "/%s?list-type=2&marker=" % records)[0] == 200
+    assert b"<Marker>k</Marker>" in send(site, "GET", "/%s?list-type=1&marker=k" % records)[1]
 
 
 def test_keys_cannot_name_the_records_of_an_upload(site, s3, objects):

@@ -71,6 +71,18 @@ def test_copy_onto_itself_does_not_undo_a_write(cluster, gateway):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("condition, change, error", [
+    ({"if-match": '"*"'}, ("put", "files", "guarded", "newer"), "PreconditionFailed"),
+    ({"if-unmodified-since": "Fri, 01 Jan 2100 00:00:00 GMT"}, ("del", "files", "guarded"), "NoSuchKey")])
+def test_a_weaker_condition_does_not_let_a_copy_undo_a_change(cluster, gateway, condition, change, error):
+    run(KHO, "--dir", cluster.dir, "put", "files", "guarded", "-", stdin=DATA)
+    connection = begin_copy(gateway, "guarded",
+                            {"x-amz-copy-source": "files/guarded", "x-amz-metadata-directive": "REPLACE", **condition})
+    run(KHO, "--dir", cluster.dir, *change)
+    assert response_on(connection) == (200, error)
+
+
+@pytest.mark.slow
 def test_copy_onto_itself_does_not_undo_a_change_of_only_the_metadata(cluster, gateway):
     key = {"Bucket": "files", "Key": "labelled"}
     gateway.s3.put_object(**key, Body=DATA, Metadata={"case": "17"})
