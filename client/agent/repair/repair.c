@@ -151,6 +151,14 @@ static bool configure(struct job *job, const struct args *args)
     /* This is an error even in a file, because the admin relies on a replacement. */
     if (replace_after_ms == 0 && standbys != NULL)
         return args_fail(args, "--standby requires --auto-replace TIME");
+
+    /* Only the lease holder replaces nodes, so this daemon would make all others stand by. A reload
+     * does not change the collection. */
+    if (replace_after_ms != 0 && job->started.word_count > 0)
+        return args_fail(args,
+                         "%s applies to the whole cluster; remove the collection '%s', or give the "
+                         "option to a daemon for all collections",
+                         args_source(args, "auto-replace"), job->started.words[0]);
     if (standbys != NULL && !address_list_check(standbys, message, sizeof message))
         return args_fail(args, "%s: %s", args_source(args, "standby"), message);
 
@@ -357,7 +365,11 @@ static void on_previous_record(struct kho *client, const struct kho_result *resu
     repaird->inheriting = false;
     if (repaird->stopping || copy_is_transient(results->status))
         return;
-    record_inherit(&repaird->record, results->value, results->value_len);
+
+    /* The stored passes may be past the only collection of this daemon, which would then skip it.
+     */
+    record_inherit(&repaird->record, results->value,
+                   repaird->options.collection == NULL ? results->value_len : 0);
     advance_passes(repaird);
 }
 
@@ -452,11 +464,11 @@ static void set_role(struct repaird *repaird, enum role role, const char *holder
 
 /* Returns how long to hold the lease. A daemon that lacks a feature for repairs leaves it to a
  * newer one. Until there is one, it stays active, and reports its failures. Likewise, a daemon for
- * one collection leaves it to one for all, unless it needs the lease to replace nodes. */
+ * one collection leaves it to one for all. */
 static uint32_t lease_ms(const struct repaird *repaird)
 {
     struct kho_map map;
-    bool partial = repaird->options.collection != NULL && repaird->replace_after_ms == 0;
+    bool partial = repaird->options.collection != NULL;
     bool outdated =
         topology_map(repaird->connection->client, &map) &&
         features_lacking(&map.additions, FEATURE_USERS | FEATURE_ADMINS, FEATURE_ANYWHERE);
@@ -844,23 +856,24 @@ static const struct option_spec options[] = {
 };
 
 const struct job_type repair_job = {
-    .command = {.words = "repair",
-                .arguments = "[COLLECTION]",
-                .summary = "Repair differences between replicas as they appear.",
-                .details =
-                    "The job compares the digests (checksums) of all replicas periodically, "
-                    "and logs a line when a repair starts and when it ends. If several run, "
-                    "only the lease holder repairs. It also deletes expired records once "
-                    "per hour, as 'kho expire' does, the unused records of objects, as 'kho "
-                    "sweep' does, and collections after 7 days in the "
-                    "trash. It needs an admin's certificate.\n\n"
-                    "With COLLECTION, the job neglects all other collections, so 'kho status' "
-                    "does not count it as the cluster's repair daemon.\n\n"
-                    "--auto-replace moves the partitions of a lost node to a standby node "
-                    "or, if there is none, to the other nodes. Its timer restarts when the "
-                    "job starts, and whenever the job cannot reach a majority of the nodes.",
-                .examples = "kho-agent repair --auto-replace 2h --standby 10.0.0.4:7700",
-                .options = options},
+    .command =
+        {.words = "repair",
+         .arguments = "[COLLECTION]",
+         .summary = "Repair differences between replicas as they appear.",
+         .details =
+             "The job compares the digests (checksums) of all replicas periodically, "
+             "and logs a line when a repair starts and when it ends. If several run, "
+             "only the lease holder repairs. It also deletes expired records once "
+             "per hour, as 'kho expire' does, the unused records of objects, as 'kho "
+             "sweep' does, and collections after 7 days in the "
+             "trash. It needs an admin's certificate.\n\n"
+             "With COLLECTION, the job neglects all other collections, so 'kho status' "
+             "does not count it as the cluster's repair daemon, and it refuses --auto-replace.\n\n"
+             "--auto-replace moves the partitions of a lost node to a standby node "
+             "or, if there is none, to the other nodes. Its timer restarts when the "
+             "job starts, and whenever the job cannot reach a majority of the nodes.",
+         .examples = "kho-agent repair --auto-replace 2h --standby 10.0.0.4:7700",
+         .options = options},
     .roles = ROLES_ADMIN,
     .state_size = sizeof(struct repaird),
     .reloadable =

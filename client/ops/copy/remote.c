@@ -278,7 +278,7 @@ int remote_resume_report(struct remote *remote, const char *prefix, const char *
     uint64_t dataset = record->dataset;
     int rc = remote_read_report(remote, prefix, name, record);
     if (!job_report_is_of(record->dataset, dataset))
-        *record = (struct run_record){.point = 0};
+        *record = run_record_of_newcomer(dataset);
     record->dataset = dataset;
     return rc;
 }

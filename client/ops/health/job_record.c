@@ -174,6 +174,12 @@ struct run_record run_record_of(int status, uint64_t valid_ms)
     return record;
 }
 
+struct run_record run_record_of_newcomer(uint64_t dataset)
+{
+    /* The stamp includes the point, which means nothing else until the first success. */
+    return (struct run_record){.point = lineage_line(dataset), .dataset = dataset};
+}
+
 const char *run_record_stamp(const struct run_record *record, struct small_text *text)
 {
     snprintf(text->text, sizeof text->text, "%llu/%llu", (unsigned long long)record->started_at_ms,

@@ -135,19 +135,27 @@ static void observe_repair(struct snapshot *snapshot, struct run_record *ret_rep
     memcpy(ret_report->code, repair->code, sizeof ret_report->code);
 }
 
-/* Returns true if a report is about another collection that had the protection's name. */
-static bool is_inherited(const struct snapshot *snapshot, const struct protection *protection,
-                         uint64_t reported)
+/* Returns true if a report is about another collection that had the protection's name. The
+ * protection then gets an empty report instead. */
+static bool discard_if_inherited(const struct snapshot *snapshot, struct protection *protection,
+                                 uint64_t reported)
 {
-    return protection->kind <= PROTECTION_MIRROR &&
-           !job_report_is_of(reported, snapshot_collection(snapshot, protection->subject)->dataset);
+    if (protection->kind > PROTECTION_MIRROR)
+        return false;
+
+    uint64_t dataset = snapshot_collection(snapshot, protection->subject)->dataset;
+    if (job_report_is_of(reported, dataset))
+        return false;
+
+    protection->report = run_record_of_newcomer(dataset);
+    return true;
 }
 
 static void observe_mirror(struct snapshot *snapshot, struct protection *protection,
                            struct snapshot_copy copy)
 {
     /* A report to a mirror's target does not show that this cluster relies on mirrors. */
-    if (is_inherited(snapshot, protection, copy.mirror.dataset)) {
+    if (discard_if_inherited(snapshot, protection, copy.mirror.dataset)) {
         protection->inherited = !copy.mirror.is_target;
         return;
     }
@@ -165,7 +173,7 @@ static void observe_mirror(struct snapshot *snapshot, struct protection *protect
 static void observe_run(struct snapshot *snapshot, struct protection *protection,
                         struct snapshot_copy copy, struct kho_item report)
 {
-    protection->inherited = is_inherited(snapshot, protection, copy.backup.dataset);
+    protection->inherited = discard_if_inherited(snapshot, protection, copy.backup.dataset);
     if (protection->inherited)
         return;
 

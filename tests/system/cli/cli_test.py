@@ -83,6 +83,7 @@ def test_usage_error_names_the_remedy_without_a_cluster(args, text):
     (("--auto-replace", "30"), "no unit; write for example 30s or 30m"),
     (("--auto-replace", "29s"), "at least 30 s"),
     (("--interval", "100ms", "--auto-replace", "5s"), "at least 6.0 s"),
+    (("notes", "--auto-replace", "1m"), "remove the collection 'notes'"),
     (("--auto-replace", "1m", "--standby", "foo:"), "address 'foo:'"),
 ])
 def test_usage_error_of_the_repair_job_names_the_remedy(args, text):

@@ -16,6 +16,7 @@ from harness import AGENT, KHO, PROBE, ROOT, Program, path, run, say, wait_for
 from members import free_ports
 from passing_time import Job
 from preloading import clock_ahead
+from raw_objects import connect
 
 DAY_NS = 86400 * 10 ** 9
 
@@ -99,6 +100,8 @@ def test_reports_do_not_pass_on_with_a_name(clusters, cluster):
 
     spare = clusters.loopback("b")
     spare.kho("collection", "drop", "records", "--permanent", "--yes")
+    for kind in "backup", "mirror":  # the successes end these waivers for good
+        cluster.kho("waiver", "add", kind + "/records")
     backup = job(cluster, "backup", path("backup"), "records", "--unencrypted")
     await_report(cluster, "backup/to:1")
     backup.stop()
@@ -117,15 +120,18 @@ def test_reports_do_not_pass_on_with_a_name(clusters, cluster):
     assert findings(report) == ["backup_lapsed backup/old", "backup_lapsed backup/records"]
     assert "mirror_lapsed mirror/records" in findings(report, "warnings") and credited() == [[], []]
     cluster.kho("backup", "create", path("backup"), "--unencrypted", expect=6)
-    assert credited() == [["old"], []]
+    assert credited() == [["old"], []] and findings(snapshot(cluster)) == ["backup_lapsed backup/records"]
+    cluster.kho("waiver", "add", "backup/records")
+    assert snapshot(cluster)["jobs"]["waived"] == ["backup/records"]
 
     cluster.kho("backup", "create", path("backup"), "records", "--unencrypted", "--accept-new")
     assert findings(snapshot(cluster)) == [] and sorted(credited()[0]) == ["old", "records"]
 
 
+@pytest.mark.unsanitized
 def test_daemon_for_one_collection_does_not_stand_in_for_the_others(cluster):
     def start(*names):
-        daemon = Job("repair%d" % len(names), "repair", *names, "--cluster", cluster.cluster).start()
+        daemon = Job("-".join(("repair", *names)), "repair", *names, "--cluster", cluster.cluster).start()
         wait_for("the daemon's first check", lambda: daemon.events("expiry_ended") or daemon.events("standing_by"), 60)
         return daemon
 
@@ -134,8 +140,17 @@ def test_daemon_for_one_collection_does_not_stand_in_for_the_others(cluster):
     start("records")
     assert findings(status_later(cluster, 8)) == ["repair_lapsed job/repair"]
     assert snapshot(cluster)["jobs"]["repair"] is None
-    assert not start().events("standing_by")
+    general = start()
+    assert not general.events("standing_by")
     await_report(cluster, "job/repair")
+
+    say("it does not continue a pass that is past its collection")
+    general.stop()
+    report = json.loads(cluster.kho("get", "kho.health", "job/repair").out)
+    report["expiry"] = {"begun_at_ms": 1, "unit": 1000, "cursor": "00" * 16}
+    connect(cluster, issue("admin", "raw")).put("kho.health", "job/repair", json.dumps(report).encode())
+    cluster.kho("put", "sessions", "k", "v")
+    assert start("sessions").events("expiry_ended")[0]["records"] == 1
 
 
 def test_lapse_does_not_block_a_restart(clusters):
