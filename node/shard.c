@@ -9,6 +9,7 @@
 
 #include "node/audit/audit_log.h"
 #include "node/rpc/auditing.h"
+#include "node/rpc/overload.h"
 #include "node/server/admin/handle_admin.h"
 #include "node/server/admin/health.h"
 #include "node/server/server.h"
@@ -263,6 +264,11 @@ void shard_set_keyring(struct shard *shard, const struct keyring *keyring)
 int shard_manifest_key_id(const uint8_t *bytes, size_t len, struct kho_id *ret_id)
 {
     return store_manifest_key_id(bytes, len, ret_id);
+}
+
+void shard_report_work(struct shard *shard, uint64_t worked_ns, uint64_t waited_ns)
+{
+    overload_note_cpu(&shard->server, worked_ns, waited_ns);
 }
 
 void shard_report_tls(struct shard *shard, const struct shard_tls_stats *stats)

@@ -94,6 +94,23 @@ groups:
           summary: Over 1 % of the commits of node {{ $labels.node }} take more than 250 ms.
           runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khocommitsslow
 
+      # The nodes measure the duration, so these two need no `for`. kho's own bulk jobs never count.
+      - alert: KhoOverloaded
+        expr: kho_overload_duration_seconds{resource!="rate_limit"} >= 300
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            The {{ if eq $labels.resource "cpu" }}CPU{{ else }}disk{{ end }} of a node is overloaded.
+            {{ with $labels.service }}Limit the service {{ . }}{{ else }}Reduce the load{{ end }}, or add nodes.
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khooverloaded
+
+      - alert: KhoServiceThrottled
+        expr: kho_overload_duration_seconds{resource="rate_limit"} >= 600
+        labels: {severity: warning}
+        annotations:
+          summary: The service {{ $labels.service }} keeps waiting for its rate limit. Raise the limit, or reduce the load.
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khoservicethrottled
+
       - alert: KhoRequestsDenied
         expr: >-
           sum without (node, zone) (rate(kho_node_requests_denied_total[5m])) > 0

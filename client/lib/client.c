@@ -54,6 +54,7 @@ static void client_apply_options(struct client *client, const struct client_opti
         memcpy(client->cluster.bytes, options->cluster_id, sizeof client->cluster.bytes);
     client->unavailable_after_ns = unavailable * CLIENT_MS_NS;
     client->needs_all_nodes = options->needs_all_nodes;
+    client->is_tool = options->is_tool;
     client->hedge_ns = hedge == UINT32_MAX ? CLIENT_NEVER : hedge * CLIENT_MS_NS;
     hedge_init(client);
 

@@ -409,6 +409,17 @@ static json_t *alarm_json(const struct alarm_summary *alarm)
                      alarm_texts[alarm->kind].name, "last_point", count(alarm->last_point));
 }
 
+static json_t *overload_json(const struct snapshot_overload *overload)
+{
+    enum kho_role role = overload->service[0] != '\0' ? KHO_ROLE_SERVICE : KHO_ROLE_NONE;
+    json_t *json =
+        json_pack("{s:s, s:s, s:s}", "resource", overload_resource_names[overload->resource],
+                  "role", kho_role_name(role), "name", overload->service);
+    ADD_COUNT(json, &overload->extent, seconds);
+    ADD_COUNT(json, &overload->extent, shards);
+    return json;
+}
+
 /* Describes a problem or a warning. */
 static json_t *listed_json(const struct finding *finding)
 {
@@ -433,6 +444,8 @@ static json_t *listed_json(const struct finding *finding)
         add(json, "subject", directory_json(finding->directory));
     else if (finding->subject == SUBJECT_ALARM)
         add(json, "subject", alarm_json(finding->alarm));
+    else if (finding->subject == SUBJECT_OVERLOAD)
+        add(json, "subject", overload_json(finding->overload));
     if (finding->subject != SUBJECT_NONE)
         add(json, finding->subject == SUBJECT_NODES ? "other_nodes" : "others",
             count(finding->others));

@@ -92,6 +92,7 @@ static int connect_client(struct job *job, const struct target *target,
     uint64_t outdated_ms = clock_ms() + KEY_TABLES_OUTDATED_MS;
     int rc;
     while ((rc = target_options(target, &options, error)) == 0) {
+        kho_options_set_tool(options, false); /* the gateway is a service */
         kho_options_set(options, "inflight_bytes_max", write_bytes);
         kho_options_set(options, "retained_bytes_max", write_bytes);
         rc = kho_blocking_open(options, ret_client);

@@ -377,9 +377,14 @@ static enum loop_exit loop(struct driver *driver)
         sockets_set_time(driver->sockets, driver->now);
         acceptor_set_time(driver->acceptor, driver->now);
 
+        uint64_t began_ns = driver->now.mono_ns;
         inputs_feed(driver);
         shard_step_end(driver->shard, driver->now);
         outputs_execute(driver);
+
+        /* A request that arrives during a step waits for about as long as the step takes. */
+        uint64_t step_ns = clock_ns() - began_ns;
+        shard_report_work(driver->shard, step_ns, step_ns);
         if (!phase_handle(driver, &result))
             return result;
 

@@ -55,6 +55,13 @@ static struct kho_limit limit_of(const struct map *map, const struct principal *
 static void account_set_limit(struct account *account, const struct map *map)
 {
     struct kho_limit limit = limit_of(map, &account->principal);
+
+    /* Whether the service exceeds a new limit remains to be seen. */
+    if (account->operations.rate != limit.operations || account->bytes.rate != limit.bytes) {
+        account->load.paused_until_ns = 0;
+        account->load.limit = (struct overload_history){0};
+    }
+
     bucket_set_rate(&account->operations, limit.operations);
     bucket_set_rate(&account->bytes, limit.bytes);
     account->limited = (limit.operations != 0 || limit.bytes != 0) && !KHO_MUTATION(limit_ignored);

@@ -30,6 +30,19 @@ struct disk_queue {
     uint32_t reads, reads_before; /* the completed reads of that period, and of the one before */
 };
 
+/* In which of the last seconds a resource was overloaded (overload.c). */
+struct overload_history {
+    uint64_t seconds;   /* a bit for each; the lowest is for the latest complete one */
+    uint32_t lasting_s; /* for how long the overload has lasted, or 0 unless it is reported */
+};
+
+/* The part of a principal's load that does not come from kho's tools (overload.c). */
+struct service_load {
+    uint64_t cpu_work, disk_work; /* recent amounts, in which older work counts less */
+    uint64_t paused_until_ns;     /* the end of the latest wait for the rate limit */
+    struct overload_history limit;
+};
+
 struct account {
     /* The account's owner. The fingerprint and validity come from one of its certificates. */
     struct principal principal;
@@ -45,6 +58,7 @@ struct account {
     uint32_t waiters;      /* the connections whose next frame waits for the rate limit */
     uint64_t queued_ns[2]; /* the sum of their `queued_ns`, indexed by `queued_put` */
     struct disk_queue disk_queue;
+    struct service_load load;
     uint64_t shed, next_shed_log_ns; /* its shed requests; when they may next be logged */
     uint64_t audit_bytes;            /* the bytes of audit log it uses (auditing.c) */
     bool collecting;                 /* it has an AUDIT request in flight */

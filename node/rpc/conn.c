@@ -111,6 +111,8 @@ void conn_open(struct conn *conn, struct conn_shared *shared, int32_t handle, ui
     shared->open_count++;
     shared->admitted_count += conn->admitted;
     conn->peer = account->principal;
+    conn->is_tool = (client_flags & KHO_CLIENT_TOOL) != 0 ||
+                    (conn->peer.role != KHO_ROLE_SERVICE && conn->peer.role != KHO_ROLE_NONE);
     conn->account = account;
     account->references++;
     account->connections += conn->admitted;

@@ -51,6 +51,8 @@ struct conn_shared {
     struct store *store;
     struct buffer_budget budget;
     struct accounts accounts;
+    /* The work for services and for tools in the current second (overload.c). */
+    uint64_t service_work, tool_work;
     bool resuming;       /* the current frame is being retried after a wait */
     struct kho_now now;  /* the time of the current step */
     struct queue dirty;  /* connections that may have something to send */
@@ -96,6 +98,7 @@ struct conn {
     bool close_issued;
     bool admitted;        /* counted in shared->admitted_count */
     bool accepts_notices; /* the client accepts NOTICE frames */
+    bool is_tool;         /* the client is no service, but a command or a job (overload.h) */
     bool admin; /* the client connected as an admin, and has sent no user put or get since */
     /* Its coroutines (coroutine.h) wait for a read slot or for memory, so `work_link` is in
      * server->starved. */
@@ -262,18 +265,36 @@ bool conn_idle(const struct conn *conn);
 /* Closes a connection to make room for another. If it is idle and `notify` is set, the client is
  * told not to reconnect until it has a request. Otherwise its remaining responses are discarded. */
 void conn_evict(struct conn *conn, bool notify);
-/* Charges work to the rate limit of the connection's principal. */
+/* Returns a rough measure of work, by which the loads of different clients are compared. */
+static inline uint64_t conn_work(uint64_t operations, uint64_t bytes)
+{
+    return operations + bytes / 1024;
+}
+/* Charges work to the connection's principal, and to its rate limit. */
 static inline void conn_charge(struct conn *conn, uint64_t operations, uint64_t bytes)
 {
     struct conn_shared *shared = conn->shared;
     account_charge(&shared->accounts, conn->account, operations, bytes, shared->now.mono_ns);
+
+    uint64_t work = conn_work(operations, bytes);
+    if (conn->is_tool) {
+        shared->tool_work += work;
+    } else {
+        shared->service_work += work;
+        conn->account->load.cpu_work += work;
+    }
 }
 /* Returns true if the principal has exceeded its rate limit, so the connection must pause. */
 static inline bool conn_throttled(const struct conn *conn)
 {
     struct conn_shared *shared = conn->shared;
-    return conn->account->limited &&
-           account_throttled(&shared->accounts, conn->account, shared->now.mono_ns);
+    struct account *account = conn->account;
+    if (!account->limited || !account_throttled(&shared->accounts, account, shared->now.mono_ns))
+        return false;
+
+    if (!conn->is_tool)
+        account->load.paused_until_ns = account->throttled_until_ns;
+    return true;
 }
 /* Returns true if the connection's next frame must wait for the rate limit. A new frame does not
  * overtake those that wait already. */

@@ -94,6 +94,18 @@ struct auditing {
 /* The queue that was too long for a request (shedding.h). */
 enum shed_cause { SHED_BY_LIMIT, SHED_BY_DISK, SHED_CAUSES };
 
+/* The shard's measurements of its disk and its CPU (overload.h). */
+struct overload {
+    uint64_t second; /* the second of the monotonic clock that `tally` describes */
+    struct overload_tally {
+        uint64_t first_rounds, shed[KHO_RESOURCES]; /* frames of services */
+        uint64_t disk_work;                         /* for services */
+        uint64_t disk_waits, long_disk_waits;       /* the services' records */
+        uint64_t backlog_ns;
+    } tally;
+    struct overload_history disk, cpu;
+};
+
 struct server {
     struct conn_shared shared; /* must be first, because server_of() casts conn->shared */
     const struct shard_options *options;
@@ -138,6 +150,7 @@ struct server {
     struct auditing auditing;
     struct lease lease;
     struct health health;
+    struct overload overload;
     struct metrics metrics;
 
     /* Evictions and refusals since the last log line, and the earliest time for the next line. */

@@ -101,6 +101,7 @@ struct read_slot *slot_begin(struct request *request, uint32_t record_bytes,
     server->slot_reserved_bytes += reserved_bytes;
     conn->expected_bytes += slot->expected_bytes;
     shedding_note_disk_wait(request, true);
+    slot->began_ns = server->shared.now.mono_ns;
     request->reads_in_flight++;
     request->slots_held++;
     return slot;

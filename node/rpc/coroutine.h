@@ -11,6 +11,7 @@ struct read_slot {
     struct store_read read;
     struct queue link; /* in server->free_slots, request->queued_slots or conn->large_send_queue */
     struct request *request;
+    uint64_t began_ns;
     struct wire_list_entry entry; /* LIST: the entry that is being read */
     uint32_t index;               /* READ: the entry's position in the request */
     uint32_t mode;

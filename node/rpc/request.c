@@ -164,6 +164,7 @@ void request_await_commit(struct server *server, struct request *request)
            KHO_CONTAINER_OF(before, struct request, link)->sequence > request->sequence)
         before = before->prev;
     queue_push_front(before, &request->link);
+    request->accepted_ns = server->shared.now.mono_ns;
 }
 
 /* --- Responses -------------------------------------------------------------------------------- */

@@ -19,6 +19,7 @@ struct request {
     struct wire_labels labels; /* a copy of the frame's labels, which the request owns */
     struct tally tally;        /* this request's metrics, which request_end() records */
     uint64_t sequence;      /* WRITE, FLUSH: the commit that must be durable before the response */
+    uint64_t accepted_ns;   /* WRITE, FLUSH: when it began to wait for that commit */
     uint64_t mark;          /* PREPARE, FENCE, CHANGES: the promise mark that must be durable */
     int32_t *statuses;      /* one per entry; NULL if all are 0 */
     int32_t error;          /* the error for the whole request, or 0 */

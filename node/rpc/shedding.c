@@ -7,6 +7,8 @@
  * Nothing here can fail. */
 #include "node/rpc/shedding.h"
 
+#include "node/rpc/overload.h"
+
 #include <internal/base/mutation.h>
 
 #define MS_NS UINT64_C(1000000)
@@ -183,6 +185,7 @@ bool shedding_refuses(struct conn *conn, const struct wire_header *header)
     conn->shed_count++;
     conn->account->shed++;
     server_of(conn)->requests_shed[cause]++;
+    overload_note_shed(conn, cause == SHED_BY_LIMIT ? KHO_RESOURCE_LIMIT : KHO_RESOURCE_DISK);
     log_shedding(conn, cause);
     return true;
 }

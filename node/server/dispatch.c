@@ -16,6 +16,7 @@
 #include "node/rpc/backpressure.h"
 #include "node/rpc/conn_admission.h"
 #include "node/rpc/coroutine.h"
+#include "node/rpc/overload.h"
 #include "node/rpc/request.h"
 #include "node/rpc/request_fields.h"
 #include "node/rpc/shedding.h"
@@ -279,6 +280,8 @@ static enum frame_result admit_frame(struct server *server, struct conn *conn,
                                      uint32_t len)
 {
     bool first_round = shedding_is_first_round(header, body, len);
+    if (first_round)
+        overload_note_first_round(conn);
     if (first_round && shedding_refuses(conn, header)) {
         request_send_status(conn, header->type, header->request, KHO_EBUSY);
         return FRAME_SHED;

@@ -10,6 +10,7 @@
 #include "node/rpc/auditing.h"
 #include "node/rpc/conn_admission.h"
 #include "node/rpc/coroutine.h"
+#include "node/rpc/overload.h"
 #include "node/rpc/request.h"
 #include "node/server/admin/handle_admin.h"
 #include "node/server/admin/health.h"
@@ -312,6 +313,7 @@ static void server_store_done(struct server *server)
             continue;
         }
         struct read_slot *slot = done.read->owner;
+        overload_note_disk(slot->request->conn, 1, slot->pinned_bytes, slot->began_ns);
         if (slot->request->type == WIRE_LIST)
             handle_list_done(slot);
         else
@@ -324,6 +326,7 @@ void server_step(struct server *server)
     server->work_units_left = SERVER_WORK_UNITS;
     server->signatures_left = SERVER_SIGNATURES;
     server->more_work = false;
+    overload_advance(server);
 
     /* Each connection that is still throttled sets this wakeup time again during the step. */
     bool pause_has_ended = server->shared.accounts.resume_ns <= server->shared.now.mono_ns;

@@ -73,6 +73,9 @@ static const struct stat_metric {
     [STAT_encrypted] = {"encrypted_shards", 1, "Shards that encrypt their data."},
     [STAT_erasure_overdue] = {"erasure_overdue_shards", 1,
                               "Shards that have not completed an erasure within 72 hours."},
+    [STAT_overloaded] = {"overloaded_shards", 1,
+                         "Shards on which services have long been waiting for a rate limit, the "
+                         "disk or the CPU."},
     [STAT_purge_overdue] = {"purge_overdue_shards", 1,
                             "Shards with a tombstone that should have been purged weeks ago."},
 };
@@ -434,6 +437,16 @@ static void add_principal(struct scope scope, const struct snapshot_principal *p
             1, "The version of the oldest library among the principal's connections.");
 }
 
+/* The node is no label, because the one that has had the overload for longest can change. */
+static void add_overload(struct scope scope, const struct snapshot_overload *overload)
+{
+    scope = label(label(scope, "resource", overload_resource_names[overload->resource]), "service",
+                  overload->service);
+    add(scope, "kho_overload_duration_seconds", overload->extent.seconds,
+        "For how long the resource has been overloaded, with this service as its largest load.");
+    add(scope, "kho_overload_shards", overload->extent.shards, "Shards that have this overload.");
+}
+
 static void add_security(struct scope scope, const struct snapshot_security *security)
 {
     for (int enforced = 0; enforced <= 1; enforced++)
@@ -478,6 +491,8 @@ void metrics_write_snapshot(FILE *out, const struct snapshot *snapshot)
         add_jobs(scope, snapshot);
         add_security(scope, &snapshot->security);
     }
+    LIST_EACH (overload, snapshot->overloads)
+        add_overload(scope, overload);
     LIST_EACH (node, snapshot->nodes)
         add_node(scope, node);
     LIST_EACH (collection, snapshot->collections)

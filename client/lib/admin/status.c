@@ -4,13 +4,15 @@
  * describe the whole node or its fullest shard, it takes the worst value instead. A node that
  * cannot be queried gets an error status. The reported incarnation comes from the node's latest
  * HELLO, so that an admin can recognise a reinitialised node. CLIENT_ROLLBACK_STATUS sends a
- * request that needs no right instead, and so collects only the errors.
+ * request that needs no right instead, and so collects only the errors. CLIENT_AUDIT_STATUS sends
+ * another such request, which returns only the backlog of the audit log.
  *
  * The call fails if there is no map, if the client's role rules it out, if memory runs out, or if
  * it is cancelled. At the deadline it reports the responses received so far. */
 #include "client/lib/admin/status.h"
 
 #include "client/lib/admin/status_metrics.h"
+#include "client/lib/rpc/cause.h"
 #include "client/lib/rpc/clock_skew.h"
 
 static const char *const status_names[] = {
@@ -238,7 +240,8 @@ static int status_request(struct client *client, struct status *status, struct s
                           uint32_t node, uint32_t shard, struct kho_now now)
 {
     uint64_t left = status->base.call.deadline_ns - now.mono_ns;
-    bool errors_only = status->base.call.done.verb == CLIENT_ROLLBACK_STATUS;
+    enum client_verb verb = status->base.call.done.verb;
+    bool errors_only = verb == CLIENT_ROLLBACK_STATUS, audit_only = verb == CLIENT_AUDIT_STATUS;
     query->status = status;
     query->node = node;
     query->shard = shard;
@@ -247,8 +250,8 @@ static int status_request(struct client *client, struct status *status, struct s
      * files (R16.6). The request times out shortly before the call, so that a silent node does not
      * prevent a report about the others. */
     query->request = (struct request){
-        .type = errors_only ? WIRE_FLUSH : WIRE_STATUS,
-        .count = errors_only,
+        .type = errors_only || audit_only ? WIRE_FLUSH : WIRE_STATUS,
+        .count = audit_only ? KHO_FLUSH_AUDIT_STATS : errors_only,
         .deadline_ns = now.mono_ns + (left - left / 8),
         .frame = errors_only ? NULL : status_frame,
         .end = status_ended,
@@ -382,6 +385,15 @@ int client_status(struct client *client, uint32_t deadline_ms, void *context, st
                   kho_call_id *ret_call)
 {
     return status_submit(client, CLIENT_STATUS, deadline_ms, context, now, ret_call);
+}
+
+int client_audit_status(struct client *client, uint32_t deadline_ms, void *context,
+                        struct kho_now now, kho_call_id *ret_call)
+{
+    /* Old nodes report their backlog only in a STATUS, so whoever may send that does. */
+    bool restricted = denial_certain(client, CLIENT_STATUS);
+    return status_submit(client, restricted ? CLIENT_AUDIT_STATUS : CLIENT_STATUS, deadline_ms,
+                         context, now, ret_call);
 }
 
 int client_rollback_status(struct client *client, uint32_t deadline_ms, void *context,

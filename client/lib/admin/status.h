@@ -7,6 +7,8 @@
 
 int client_status(struct client *client, uint32_t deadline_ms, void *context, struct kho_now now,
                   kho_call_id *ret_call);
+int client_audit_status(struct client *client, uint32_t deadline_ms, void *context,
+                        struct kho_now now, kho_call_id *ret_call);
 int client_rollback_status(struct client *client, uint32_t deadline_ms, void *context,
                            struct kho_now now, kho_call_id *ret_call);
 

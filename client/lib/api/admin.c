@@ -38,6 +38,15 @@ int kho_status(struct kho *client, uint32_t deadline_ms, kho_status_cb cb, void 
     return submission_end(client, &s, NULL);
 }
 
+int kho_audit_status(struct kho *client, uint32_t deadline_ms, kho_status_cb cb, void *arg)
+{
+    struct submission s =
+        submission_begin(client, true, (struct callback){.status = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_audit_status(client->core, deadline_ms, s.callback, os_now(), &s.call);
+    return submission_end(client, &s, NULL);
+}
+
 int kho_rollback_status(struct kho *client, uint32_t deadline_ms, kho_status_cb cb, void *arg)
 {
     struct submission s =

@@ -188,6 +188,7 @@ static void deliver_admin(struct kho *client, const struct client_done *d, struc
     switch (d->verb) {
     case CLIENT_STATUS:
     case CLIENT_ROLLBACK_STATUS:
+    case CLIENT_AUDIT_STATUS:
         cb.status(client, d->status, d->node_status.nodes, d->node_status.count, cb.arg);
         break;
     case CLIENT_HEALTH:

@@ -373,6 +373,11 @@ void kho_options_need_all_nodes(struct kho_options *options)
     options->values.needs_all_nodes = true;
 }
 
+void kho_options_set_tool(struct kho_options *options, int is_tool)
+{
+    options->values.is_tool = is_tool != 0;
+}
+
 const char *kho_options_error(const struct kho_options *options)
 {
     if (options == NULL)

@@ -151,6 +151,7 @@ struct client {
     uint32_t default_deadline_ms;
     uint64_t unavailable_after_ns;
     bool needs_all_nodes; /* see kho_options_need_all_nodes() */
+    bool is_tool;         /* see kho_options_set_tool() */
     uint64_t hedge_ns;    /* the longest delay before a hedge; CLIENT_NEVER disables hedging */
     /* Both members belong to kv/quorum/hedge.c. `hedge_after_ns` is the latency above which a READ
      * or a PROBE counts as late, or 0 if it is not known yet. It is the median of the sessions'

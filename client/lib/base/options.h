@@ -25,6 +25,7 @@ struct client_options {
     uint32_t deadline_ms;
     uint32_t unavailable_after_ms;
     bool needs_all_nodes;  /* private: see kho_options_need_all_nodes() */
+    bool is_tool;          /* private: see kho_options_set_tool() */
     uint32_t hedge_ms;     /* UINT32_MAX means "off" */
     uint32_t compress_min; /* UINT32_MAX means "off" */
     uint64_t inflight_bytes_max;

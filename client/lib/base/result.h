@@ -49,7 +49,8 @@ enum client_verb {
     CLIENT_CAPACITY,
     CLIENT_AUDIT,
     CLIENT_ERASE,
-    CLIENT_VERIFY_DEEP
+    CLIENT_VERIFY_DEEP,
+    CLIENT_AUDIT_STATUS
 };
 
 /* Returns true if all `count` words are zero. It checks the `reserved` member of public structs. */

@@ -20,7 +20,6 @@ enum {
     QUERY_DEADLINE_MS = 2000,
     WAITING_QUERY_MS = 250,   /* the interval between queries while the job waits */
     WRITING_QUERY_MS = 10000, /* the longest one while it writes, because others fill the log too */
-    STALL_MS = 15000,         /* a working collector asks each shard at least every 3 s */
     WARNING_INTERVAL_MS = 300000
 };
 
@@ -42,8 +41,7 @@ void audit_pacer_init(struct audit_pacer *pacer, enum audit_pace pace)
 {
     *pacer = (struct audit_pacer){.pace = pace,
                                   .allowed = pace == AUDIT_PACE_NONE ? UINT64_MAX : 2 * STEP_MIN,
-                                  .step = 2 * STEP_MIN,
-                                  .backlog_bytes = UINT64_MAX};
+                                  .step = 2 * STEP_MIN};
 }
 
 void audit_pacer_set_pace(struct audit_pacer *pacer, enum audit_pace pace)
@@ -80,7 +78,8 @@ static void status_cb(struct kho *client, int status, const struct kho_node_stat
     for (size_t i = 0; status == 0 && i < count; i++) {
         struct kho_map_node entry;
         uint64_t limit_bytes = node_stat(&nodes[i], STAT_audit_limit_bytes);
-        if (limit_bytes == 0 || !topology_find(client, nodes[i].name, &entry))
+        if (limit_bytes == 0 || strcmp(nodes[i].role, "out") == 0 ||
+            !topology_find(client, nodes[i].name, &entry))
             continue;
         backlog->limit_bytes = kho_min(backlog->limit_bytes, limit_bytes);
 
@@ -108,42 +107,52 @@ static bool query_is_due(const struct audit_pacer *pacer)
 
     /* A backlog lacks the entries of the last 100 ms. Near the limit, several steps must not fit
      * into that time. */
-    if (pacer->allowed == 0 || pacer->stalled)
+    if (pacer->allowed == 0 || pacer->near_limit)
         return clock_ms() - pacer->queried_ms >= WAITING_QUERY_MS;
     return records >= pacer->step / 2 ||
            (records >= STEP_MIN && clock_ms() - pacer->queried_ms >= WRITING_QUERY_MS);
 }
 
-/* Notes whether a collector frees the fullest log. */
-static void watch_backlog(struct audit_pacer *pacer, const struct backlog *backlog,
-                          const struct ops_observer *observer)
+/* Notes whether a collector frees the fullest log, and warns when that turns out not to be so. */
+static void watch_collector(struct audit_pacer *pacer, struct collector_watch *watch,
+                            const struct backlog *backlog, const struct ops_observer *observer)
 {
-    if (backlog->percent < pacer->pace || backlog->bytes < pacer->backlog_bytes) {
-        pacer->fell_ms = clock_ms();
-        pacer->stalled = false;
-    } else if (!pacer->stalled && clock_ms() - pacer->fell_ms >= STALL_MS &&
-               backlog->percent < AUDIT_PACE_URGENT) {
-        pacer->stalled = true;
-        pacer->warning_due_ms = 0;
+    bool was_stalled = watch->stalled;
+    pacer->near_limit = backlog->percent >= AUDIT_PACE_BULK;
+    collector_watch_note(watch, pacer->near_limit ? backlog->percent : 0, backlog->bytes,
+                         pacer->allowed == 0, clock_ms());
+    if (was_stalled || !watch->stalled)
+        return;
+
+    /* If the job has to wait from now on, the reason and the remedy are different. */
+    pacer->warning_due_ms = 0;
+    if (pacer->pace == AUDIT_PACE_BULK && backlog->percent < AUDIT_PACE_URGENT)
         ops_warn(observer,
                  "no collector frees the audit log of node %s, so the work continues until that "
                  "log is %d %% full; start the collector, or check it with 'kho status'",
                  backlog->node.name, AUDIT_PACE_URGENT);
-    }
-    pacer->backlog_bytes = backlog->bytes;
 }
 
-static void warn_of_wait(struct audit_pacer *pacer, const struct backlog *backlog,
+static void warn_of_wait(struct audit_pacer *pacer, const struct backlog *backlog, bool stalled,
                          const struct ops_observer *observer)
 {
     if (clock_ms() < pacer->warning_due_ms)
         return;
     pacer->warning_due_ms = clock_ms() + WARNING_INTERVAL_MS;
-    ops_warn(
-        observer,
-        "waiting for the audit collector, whose backlog takes %u %% of the audit log of node "
-        "%s; if the work does not continue, start the collector, or raise the nodes' audit-max",
-        (unsigned)backlog->percent, backlog->node.name);
+
+    if (stalled)
+        ops_warn(observer,
+                 "waiting for the audit collector, which does not free the audit log of node %s "
+                 "(%u %% full), because a full log would stop the services; leave this running, "
+                 "and let each auditor in 'kho auditor ls' start 'kho-agent audit', or raise "
+                 "audit-max in the nodes' configuration files and reload the nodes",
+                 backlog->node.name, (unsigned)backlog->percent);
+    else
+        ops_warn(observer,
+                 "waiting for the audit collector, whose backlog takes %u %% of the audit log of "
+                 "node %s; if the work does not continue, start the collector, or raise the nodes' "
+                 "audit-max",
+                 (unsigned)backlog->percent, backlog->node.name);
 }
 
 bool audit_pacer_poll(struct audit_pacer *pacer, struct connection *connection,
@@ -154,10 +163,9 @@ bool audit_pacer_poll(struct audit_pacer *pacer, struct connection *connection,
         return audit_pacer_allows(pacer);
 
     /* An auditor may be added during a long job, so the pacer keeps looking for one. */
-    int rc = 0;
     if (has_auditor(connection)) {
-        rc = kho_status(connection->client, QUERY_DEADLINE_MS, status_cb, &backlog);
-        rc = connection_await(connection, rc, &backlog.waited);
+        int rc = kho_audit_status(connection->client, QUERY_DEADLINE_MS, status_cb, &backlog);
+        (void)connection_await(connection, rc, &backlog.waited);
     } else {
         pacer->step = STEP_WITHOUT_AUDITOR;
     }
@@ -169,15 +177,25 @@ bool audit_pacer_poll(struct audit_pacer *pacer, struct connection *connection,
     if (backlog.limit_bytes != UINT64_MAX)
         pacer->step = kho_max(backlog.limit_bytes / LOG_BYTES_PER_STEP_RECORD, step_min);
 
-    watch_backlog(pacer, &backlog, observer);
-    enum audit_pace pace = pacer->stalled ? AUDIT_PACE_URGENT : pacer->pace;
-    if (rc == KHO_EDENIED) {
-        pacer->allowed = UINT64_MAX;
-    } else if (backlog.percent < pace) {
+    watch_collector(pacer, &connection->collector, &backlog, observer);
+    bool stalled = connection->collector.stalled;
+    if (backlog.percent < (stalled ? AUDIT_PACE_URGENT : pacer->pace)) {
         pacer->allowed = pacer->queried_records + pacer->step;
     } else {
         pacer->allowed = 0;
-        warn_of_wait(pacer, &backlog, observer);
+        warn_of_wait(pacer, &backlog, stalled, observer);
     }
     return audit_pacer_allows(pacer);
+}
+
+int audit_pacer_await(struct audit_pacer *pacer, uint64_t records, struct connection *connection,
+                      const struct ops_observer *observer, bool (*proceed)(void))
+{
+    while (records > 0 && !audit_pacer_poll(pacer, connection, observer)) {
+        if (proceed != NULL && !proceed())
+            return KHO_ECANCELED;
+        uv_sleep(AUDIT_PACER_POLL_MS);
+    }
+    audit_pacer_count(pacer, records);
+    return 0;
 }

@@ -8,10 +8,11 @@
  * Waiting helps only while a collector frees the logs. None may run yet after a disaster, and one
  * that doubts its directory acknowledges nothing until a log is 60 % full. If the backlog has not
  * fallen for 15 s, the job therefore continues at AUDIT_PACE_URGENT, until the backlog falls again.
+ * The connection remembers that, so a job does not wait again for each of its collections.
  *
- * A job does not wait if no auditor is listed, or for a node that does not respond. Nor does it
- * with a service's certificate, which may not query the nodes. A node refuses such a service before
- * the others, because it has used the most of the log. */
+ * A job does not wait if no auditor is listed, or for a node that does not respond or has no
+ * partitions. With a service's certificate, it cannot see the backlog of a node of release 0.3.0.
+ * Such a node refuses that service before the others, because it has used the most of the log. */
 #ifndef KHO_CLIENT_OPS_CLUSTER_AUDIT_PACER_H
 #define KHO_CLIENT_OPS_CLUSTER_AUDIT_PACER_H
 
@@ -34,8 +35,7 @@ struct audit_pacer {
     _Atomic uint64_t written, allowed; /* in records since the start */
     uint64_t step;                     /* the records that the latest query has allowed */
     uint64_t queried_records, queried_ms;
-    uint64_t backlog_bytes, fell_ms; /* the latest backlog, and when it last fell or was small */
-    bool stalled;                    /* the backlog has not fallen for too long */
+    bool near_limit; /* the latest query has found more than AUDIT_PACE_BULK */
     uint64_t warning_due_ms;
 };
 
@@ -56,5 +56,10 @@ bool audit_pacer_allows(const struct audit_pacer *pacer);
  * for at most two seconds. */
 bool audit_pacer_poll(struct audit_pacer *pacer, struct connection *connection,
                       const struct ops_observer *observer);
+
+/* For a job with one thread: waits until the pacer allows a batch, and counts its `records`.
+ * Returns 0, or KHO_ECANCELED once `proceed`, which may be NULL, has returned false in the wait. */
+int audit_pacer_await(struct audit_pacer *pacer, uint64_t records, struct connection *connection,
+                      const struct ops_observer *observer, bool (*proceed)(void));
 
 #endif

@@ -11,6 +11,7 @@
 #include <uv.h>
 
 #include "client/ops/base/observer.h"
+#include "client/ops/cluster/collector_watch.h"
 #include "client/ops/cluster/target.h"
 
 /* A client of the whole cluster with its event loop. It is not a single TCP connection. */
@@ -31,6 +32,7 @@ struct connection {
     bool opened;       /* connection_create() has succeeded */
     bool closed;
     bool timed_out;
+    struct collector_watch collector; /* what the pacers of its jobs have seen (audit_pacer.h) */
     struct connection *next; /* link in the list of connections that did not close in time */
     uv_signal_t interrupt;
     void (*interrupted)(void *arg); /* called on SIGINT; if NULL, the signal ends the process */

@@ -44,7 +44,8 @@ struct finding {
         SUBJECT_GRANT,
         SUBJECT_QUOTA,
         SUBJECT_DIRECTORY,
-        SUBJECT_ALARM
+        SUBJECT_ALARM,
+        SUBJECT_OVERLOAD
     } subject;
     union {
         const struct snapshot_principal *principal;
@@ -52,6 +53,7 @@ struct finding {
         const struct snapshot_collection *quota;
         const struct snapshot_directory *directory;
         const struct alarm_summary *alarm;
+        const struct snapshot_overload *overload;
     };
     size_t others; /* how many more nodes or certificates have the same warning */
     struct {

@@ -5,6 +5,8 @@
 
 const char *const verdict_names[] = {
     [KHO_HEALTHY] = "healthy", [KHO_DEGRADED] = "degraded", [KHO_UNAVAILABLE] = "unavailable"};
+const char *const overload_resource_names[] = {
+    [KHO_RESOURCE_LIMIT] = "rate_limit", [KHO_RESOURCE_DISK] = "disk", [KHO_RESOURCE_CPU] = "cpu"};
 const char *const request_result_names[] = {
     [KHO_REQUEST_OK] = "ok", [KHO_REQUEST_REFUSED] = "refused", [KHO_REQUEST_FAILED] = "failed"};
 
@@ -31,6 +33,7 @@ void snapshot_destroy(struct snapshot *snapshot)
     free(snapshot->security.auditors.items);
     free(snapshot->security.lost_directories.items);
     free(snapshot->security.holds.items);
+    free(snapshot->overloads.items);
 
     LIST_EACH (protection, snapshot->protections)
         free(protection->alarms.items);

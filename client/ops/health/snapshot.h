@@ -101,6 +101,13 @@ struct snapshot_principal {
     uint64_t begins_at_ms, ends_at_ms; /* both 0 unless its certificate is in use */
 };
 
+/* A lasting overload of a resource, with the service that has the largest part in it. */
+struct snapshot_overload {
+    enum kho_resource resource;
+    char service[KHO_PRINCIPAL_NAME_MAX + 1]; /* "" in an insecure cluster */
+    struct kho_overload extent;
+};
+
 struct snapshot_directory {
     char node[KHO_PRINCIPAL_NAME_MAX + 1], incarnation[33];
     uint64_t since_at_ms;
@@ -162,7 +169,8 @@ struct snapshot {
     struct snapshot_rebalance rebalance;
     struct probe_result probe;
     struct snapshot_security security;
-    bool restoring;   /* a restore is running, or was interrupted */
+    LIST_OF(struct snapshot_overload) overloads; /* ordered by resource */
+    bool restoring;                              /* a restore is running, or was interrupted */
     bool has_reports; /* the jobs' reports have been read, or are known not to exist */
     LIST_OF(struct protection) protections;
     bool has_repair, repair_stale; /* a repair job has written `repair`; that record is stale */
@@ -174,6 +182,7 @@ struct snapshot {
 };
 
 extern const char *const verdict_names[KHO_UNAVAILABLE + 1];
+extern const char *const overload_resource_names[KHO_RESOURCES];
 extern const char *const request_result_names[KHO_REQUEST_RESULTS];
 
 /* NULL is allowed. */

@@ -4,7 +4,7 @@
  * 2. If a node did not respond, a search finds out whether it has moved.
  * 3. The digests and the progress of a rebalance are fetched concurrently. Then the members of etcd
  *    and its map are checked, if it is the map authority.
- * 4. In a secured cluster, the principals are listed.
+ * 4. In a secured or an overloaded cluster, the principals are listed.
  * 5. The reserved records are read, and the nodes that are down are recorded (downtime.c).
  * 6. The probe writes and reads its keys (probe.c), and repeats that if a disk seems slow.
  * 7. problems.c draws the conclusions.

@@ -216,12 +216,32 @@ int survey_nodes(struct connection *connection, const struct kho_health_options 
     return rc;
 }
 
+static void copy_overloads(struct snapshot *snapshot, const struct kho_principal *principals,
+                           size_t count)
+{
+    for (enum kho_resource resource = 0; resource < KHO_RESOURCES; resource++) {
+        for (const struct kho_principal *who = principals; who < principals + count; who++) {
+            bool is_service = who->role == KHO_ROLE_SERVICE || who->role == KHO_ROLE_NONE;
+            if (!is_service || who->overloads[resource].shards == 0)
+                continue;
+            struct snapshot_overload *overload = LIST_PUSH(snapshot->overloads);
+            overload->resource = resource;
+            overload->extent = who->overloads[resource];
+            memcpy(overload->service, who->name, sizeof overload->service);
+        }
+    }
+}
+
 static void principals_cb(struct kho *client, int status, const struct kho_principal *principals,
                           size_t count, void *arg)
 {
     struct survey *survey = arg;
     waited_status_cb(client, status, &survey->waited);
-    for (size_t i = 0; status == 0 && i < count; i++) {
+    if (status != 0 || count == 0)
+        return;
+    copy_overloads(survey->snapshot, principals, count);
+
+    for (size_t i = 0; survey->snapshot->security.enforced && i < count; i++) {
         const struct kho_principal *who = &principals[i];
         struct snapshot_principal *one = LIST_PUSH(survey->snapshot->security.principals);
         one->who = *who;
@@ -238,7 +258,7 @@ void survey_principals(struct connection *connection, struct snapshot *snapshot,
                        uint32_t deadline_ms)
 {
     struct survey survey = {.snapshot = snapshot};
-    if (snapshot->security.enforced) {
+    if (snapshot->security.enforced || snapshot_sum(snapshot, STAT_overloaded) > 0) {
         int rc = kho_principals(connection->client, deadline_ms, principals_cb, &survey);
         (void)connection_await(connection, rc, &survey.waited);
     }

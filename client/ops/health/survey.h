@@ -10,7 +10,8 @@
  * Returns 0, KHO_ENOMAP or an error of kho_health(). */
 int survey_nodes(struct connection *connection, const struct kho_health_options *options,
                  struct snapshot **ret_snapshot);
-/* Adds the principals that the nodes of a secured cluster know, unless that query fails. */
+/* Adds the principals that the nodes of a secured cluster know, and the overloads of any cluster,
+ * unless that query fails. */
 void survey_principals(struct connection *connection, struct snapshot *snapshot,
                        uint32_t deadline_ms);
 

@@ -219,6 +219,39 @@ static void warn_version_lead(struct snapshot *snapshot)
                     FACTS({"lead", human_seconds((double)lead_ms / 1000, &lead)}));
 }
 
+/* --- Overloads -------------------------------------------------------------------------------- */
+
+static void warn_overload(struct snapshot *snapshot, const struct snapshot_overload *overload)
+{
+    static const struct {
+        enum finding_code code;
+        enum remedy_code remedy;
+    } kinds[KHO_RESOURCES] = {
+        [KHO_RESOURCE_LIMIT] = {FINDING_service_throttled, REMEDY_raise_limit},
+        [KHO_RESOURCE_DISK] = {FINDING_disk_overloaded, REMEDY_relieve_disk},
+        [KHO_RESOURCE_CPU] = {FINDING_cpu_overloaded, REMEDY_relieve_cpu}};
+
+    /* The principals are listed later than the nodes, and so may come from a newer map. */
+    const struct snapshot_node *node = snapshot_node(snapshot, overload->extent.node);
+    const char *service = overload->service[0] != '\0' ? overload->service : NULL;
+    if (node == NULL || (service == NULL && overload->resource == KHO_RESOURCE_LIMIT))
+        return;
+
+    struct small_text age, count;
+    const struct fact *facts =
+        FACTS({"service", service}, {"age", human_seconds(overload->extent.seconds, &age)},
+              {"count", human_count(overload->extent.shards, &count)});
+    struct finding *warning = finding_add(snapshot, kinds[overload->resource].code, node, facts);
+    warning->subject = SUBJECT_OVERLOAD;
+    warning->overload = overload;
+
+    /* An insecure cluster has no rate limits. */
+    if (warning->advice.code == NULL)
+        finding_advise(snapshot, warning,
+                       service != NULL ? kinds[overload->resource].remedy : REMEDY_reduce_load,
+                       facts);
+}
+
 /* --- Certificates, grants and quotas ---------------------------------------------------------- */
 
 static bool certificate_is_old(const struct snapshot_principal *principal, uint64_t now_ms,
@@ -424,6 +457,10 @@ static void warn_witness_overdue(struct snapshot *snapshot)
 
 void warnings_add(struct snapshot *snapshot)
 {
+    /* These come first, because the services feel them now. */
+    LIST_EACH (overload, snapshot->overloads)
+        warn_overload(snapshot, overload);
+
     warn_replicas_differ(snapshot);
     warn_one_machine(snapshot);
     warn_zones_shared(snapshot);

@@ -15,6 +15,7 @@
 #include "client/ops/base/escape.h"
 #include "client/ops/base/key_form.h"
 #include "client/ops/base/memory.h"
+#include "client/ops/cluster/audit_pacer.h"
 #include "client/ops/cluster/collection.h"
 #include "client/ops/cluster/topology.h"
 #include "client/ops/copy/copy.h"
@@ -35,6 +36,7 @@ struct adding {
     struct kho_collection_info source;
     struct found_key *found; /* the keys of the named records and groups */
     size_t found_count;
+    struct audit_pacer pacer;
     struct hold_result result;
     struct ops_error *error;
 };
@@ -148,6 +150,9 @@ static int write_records(struct adding *adding, const struct kho_completion *rea
         records[copy.count++] = read->records[i];
         result->bytes += read->records[i].value_len;
     }
+
+    (void)audit_pacer_await(&adding->pacer, copy.count, adding->remote->connection,
+                            adding->options->observer, NULL);
 
     unsigned failures = 0;
     int rc;
@@ -310,6 +315,9 @@ static int fill_and_seal(struct adding *adding)
     const struct hold_options *options = adding->options;
     struct kho_cluster_info info;
     KHO_ASSERT(strncmp(adding->result.copy, KHO_HOLD_PREFIX, strlen(KHO_HOLD_PREFIX)) == 0);
+
+    /* A hold is audited even if its source is not. */
+    audit_pacer_init(&adding->pacer, AUDIT_PACE_BULK);
     int rc = options->key_count > 0 ? copy_found(adding) : copy_all(adding);
     ops_progress(options->observer, NULL);
 

@@ -8,6 +8,7 @@
 #include "client/object/store.h"
 #include "client/ops/audit/archive/writes.h"
 #include "client/ops/backup/repository/inventory.h"
+#include "client/ops/cluster/audit_pacer.h"
 #include "client/ops/copy/remote.h"
 #include "client/ops/undo/undo.h"
 
@@ -64,6 +65,7 @@ struct history {
     struct kho_collection_info settings;
     struct object_store store; /* also for a collection of records */
     struct point_chain base;   /* up to the last point that ended before the period */
+    struct audit_pacer pacer;  /* for the reverting writes, of all parts */
     struct writes writes;      /* unused without an archive */
     struct changed_key *keys;  /* a list of the current part's keys */
 

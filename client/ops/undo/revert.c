@@ -65,6 +65,15 @@ static int describe(const struct revert *revert, int status)
                                   revert->history->settings.name, ops_strerror(status));
 }
 
+/* Waits while the audit collector is behind. Even a plan must, because look-ups are logged too. */
+static int await_collector(const struct revert *revert, uint64_t accesses)
+{
+    struct history *history = revert->history;
+    const struct undo_options *options = history->options;
+    return audit_pacer_await(&history->pacer, accesses, history->remote->connection,
+                             options->observer, options->plan ? NULL : options->proceed);
+}
+
 /* --- Decisions -------------------------------------------------------------------------------- */
 
 static bool is_erased(const struct revert *revert, const struct changed_key *key,
@@ -220,10 +229,11 @@ static int chunk_write(struct revert *revert, struct changed_key *key,
     KHO_ASSERT(!revert->history->options->plan && key->writer == WRITER_SELECTED);
     struct object_store *store = &revert->history->store;
     const struct object_head marker = {.info.time_ms = wall_clock_ms()};
-    int rc = kho_id_is_zero(&key->upload)
-                 ? marker_create(store, chunk->name, object_id_is_multipart(&chunk->upload),
-                                 &marker, &key->upload)
-                 : 0;
+    int rc = await_collector(revert, 1);
+    if (rc == 0 && kho_id_is_zero(&key->upload))
+        rc = marker_create(store, chunk->name, object_id_is_multipart(&chunk->upload), &marker,
+                           &key->upload);
+
     revert->committing = key;
     if (rc == 0)
         rc = chunk_copy(store, chunk, record, &key->upload, &key->uploaded, chunk_permit, revert);
@@ -337,8 +347,13 @@ static int batch_attempt(struct revert *revert)
     struct kho_collection_info named;
     struct kho_completion found;
 
+    /* Each key is looked up and then written. */
+    int rc = await_collector(revert, 2 * revert->saved.count);
+    if (rc != 0)
+        return rc;
+
     /* Requests name the collection, and a take-over may have given that name to another one. */
-    int rc = remote_find(history->remote, history->settings.name, &named);
+    rc = remote_find(history->remote, history->settings.name, &named);
     if (rc != 0 || named.id != history->settings.id)
         return rc != 0 ? rc : KHO_ECOLLECTIONGONE;
 

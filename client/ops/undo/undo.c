@@ -103,6 +103,7 @@ static int collection_undo(struct history *history, struct ops_error *error)
                  settings->name);
 
     int rc = 0;
+    audit_pacer_init(&history->pacer, audit_pace_of(settings));
     while (rc == 0 && (rc = history_next_part(history, error)) > 0) {
         rc = load_erasures(history, &guard, error);
         if (rc == 0)

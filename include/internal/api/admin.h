@@ -206,6 +206,9 @@ typedef void (*kho_status_cb)(struct kho *client, int status, const struct kho_n
 /* Queries every node of the map. The callback receives one entry per node, and an unreachable node
  * is reported in the status of its entry. */
 KHO_API int kho_status(struct kho *client, uint32_t deadline_ms, kho_status_cb cb, void *arg);
+/* Like kho_status, but needs no right. A service gets only the statistics audit_limit_bytes,
+ * audit_percent and audit_backlog_bytes. All others are 0, and so are these on an old node. */
+KHO_API int kho_audit_status(struct kho *client, uint32_t deadline_ms, kho_status_cb cb, void *arg);
 /* Like kho_status, but needs no right, and fetches no statistics. A node's status is
  * KHO_EROLLEDBACK if it is refused as a snapshot, and KHO_ENOTDELETED if it was one and has not yet
  * removed the erased values again (R16). */
@@ -619,6 +622,13 @@ struct kho_security_change {
 KHO_API int kho_security_change(struct kho *client, const struct kho_security_change *change,
                                 uint32_t deadline_ms, kho_done_cb cb, void *arg);
 
+/* A lasting overload of a resource, in which one party has the largest part. */
+struct kho_overload {
+    uint32_t shards;  /* how many shards report it; without any, the rest is zero */
+    uint32_t seconds; /* the longest time for which one of them has had it */
+    char node[KHO_PRINCIPAL_NAME_MAX + 1]; /* the node of that shard */
+};
+
 /* A party whose certificate is in use. Its counters are totals over all nodes that respond. */
 struct kho_principal {
     enum kho_role role; /* one entry with KHO_ROLE_NONE covers all plaintext connections */
@@ -637,6 +647,7 @@ struct kho_principal {
     /* The oldest library among its connections (base/release.h). Both are 0 without any. */
     uint32_t release;
     uint16_t feature_level;
+    struct kho_overload overloads[KHO_RESOURCES];
 };
 typedef void (*kho_principals_cb)(struct kho *client, int status,
                                   const struct kho_principal *principals, size_t count, void *arg);

@@ -52,6 +52,10 @@ KHO_API int kho_options_set_heap(struct kho_options *options, const struct kho_h
  * deadline_ms. For a node that accepts none, unavailable_after_ms still applies. */
 KHO_API void kho_options_need_all_nodes(struct kho_options *options);
 
+/* Declares whether the clients belong to a command or a job, whose load falls if the cluster is
+ * slow. The nodes do not report such a load as an overload. */
+KHO_API void kho_options_set_tool(struct kho_options *options, int is_tool);
+
 /* --- Waiting for one request ------------------------------------------------------------------ */
 
 /* Submits a request with KHO_REQUEST_BLOCK and KHO_REQUEST_PRIVATE, under a new tag whose top bit

@@ -98,6 +98,9 @@ struct kho_limit {
     uint64_t bytes;      /* bytes received and sent per second */
 };
 
+/* What a service can overload: its own rate limit, or a shard's disk or CPU. */
+enum kho_resource { KHO_RESOURCE_LIMIT, KHO_RESOURCE_DISK, KHO_RESOURCE_CPU, KHO_RESOURCES };
+
 /* Makes nodes and clients refuse every certificate that has this public key. */
 struct kho_revocation {
     uint8_t fingerprint[KHO_FINGERPRINT_SIZE]; /* the SHA-256 of the DER SubjectPublicKeyInfo */

@@ -100,7 +100,8 @@
     X(purge_overdue, "1 if a tombstone should have been purged weeks ago")                         \
     X(handshakes_behind, "1 if clients wait for TLS handshakes, or may not have reconnected yet")  \
     X(shed_by_limit, "requests shed since start because too many waited for a rate limit")         \
-    X(shed_by_disk, "requests shed since start because too many waited for the disk")
+    X(shed_by_disk, "requests shed since start because too many waited for the disk")              \
+    X(overloaded, "1 if services have long been waiting for a rate limit, the disk or the CPU")
 
 enum wire_stat {
 #define KHO_STAT_ENUM(name, sentence) STAT_##name,

@@ -328,7 +328,10 @@
  *   request   empty
  *   response  { name 32, role 1, fills_audit_log 1, feature_level 2, connections 4, not_before_s 8,
  *             not_after_s 8, denials 8, throttled_ms 8, release 4 } x count, over one or more
- * frames
+ *             frames
+ * A client ignores an entry with a role that it does not know. An entry whose role has the bit
+ * WIRE_OVERLOAD_ROLE says that a principal has been overloading a resource (enum kho_resource).
+ *   overload  { name 32, role 1, resource 1, reserved 2, seconds 4, reserved 36 }
  *
  * AUDIT returns durable blocks of the shard's audit log (audit.h), in order
  * and from the sequence `first`, or from the oldest if that one is gone. A response has at most
@@ -368,7 +371,9 @@
  *
  * FLUSH has an empty request. The node sends an empty response when all writes that it accepted
  * earlier are durable. With count 1, it refuses with KHO_ENOTDELETED while its files may hold
- * erased values because of a rollback (R16.6).
+ * erased values because of a rollback (R16.6). With the count KHO_FLUSH_AUDIT_STATS, a node may
+ * instead respond at once like STATUS, but without metrics. All statistics are then 0, except for
+ * audit_limit_bytes, audit_percent and a rounded audit_backlog_bytes.
  *
  * STAMP has an empty request. With count 1, the shard makes its epoch its stamp (R16). With count
  * 0, it stores its present stamp again. It sends an empty response when the stamp is durable. A
@@ -430,12 +435,17 @@
 #define WIRE_DURABLE_MAX   (UINT64_C(1) << 56)
 #define KHO_STREAM_NOTHING 255u /* in `wanted`: skip this partition */
 
+#define KHO_FLUSH_AUDIT_STATS 2u   /* the count of a FLUSH that asks for the audit log's backlog */
+#define WIRE_OVERLOAD_ROLE    128u /* marks an entry of PRINCIPALS as an overload */
+
 /* HELLO flags of a client. A node ignores the flags that it does not know. */
 #define KHO_CLIENT_NOTICES 1u /* the client accepts NOTICE frames */
 #define KHO_CLIENT_ADMIN   2u /* asks for a connection slot kept for admins; ignored if secured */
 /* The shard's last HELLO had a lower durable sequence than the client had seen before. If an admin
  * reports this, the shard sets a damage marker on all its partitions (R16.6). */
 #define KHO_CLIENT_ROLLBACK 4u
+/* The client is one of kho's commands or jobs. This affects only what counts as an overload. */
+#define KHO_CLIENT_TOOL 8u
 
 /* HELLO flags of a node. */
 #define KHO_HELLO_SUSPECT  1u /* a damage marker covers the whole shard (R3) */
@@ -690,6 +700,12 @@ struct wire_principal {
     uint32_t connections, release;
     uint64_t not_before_s, not_after_s;
     uint64_t denials, throttled_ms;
+};
+struct wire_overload {
+    char name[KHO_PRINCIPAL_NAME_MAX + 1];
+    uint8_t role;     /* enum kho_role */
+    uint8_t resource; /* enum kho_resource */
+    uint32_t seconds;
 };
 struct wire_purge_request {
     uint32_t partition;

@@ -679,6 +679,11 @@ static inline void wire_stream_header_decode(const uint8_t *from, struct wire_st
     ret->done = kho_load32(from + 28) == 1;
 }
 
+static inline bool wire_principal_valid(uint8_t role, const char *name)
+{
+    size_t len = strlen(name);
+    return role < KHO_ROLES && (role == KHO_ROLE_NONE ? len == 0 : key_name_valid(name, len));
+}
 static inline void wire_principal_encode(const struct wire_principal *e, uint8_t *to)
 {
     memset(to, 0, WIRE_PRINCIPAL_ENTRY);
@@ -706,8 +711,28 @@ static inline bool wire_principal_decode(const uint8_t *from, struct wire_princi
                                .throttled_ms = kho_load64(from + 64),
                                .release = kho_load32(from + 72)};
     memcpy(e.name, from, KHO_PRINCIPAL_NAME_MAX);
-    size_t len = strlen(e.name);
-    if (e.role >= KHO_ROLES || (e.role == KHO_ROLE_NONE ? len > 0 : !key_name_valid(e.name, len)))
+    if (!wire_principal_valid(e.role, e.name))
+        return false;
+    *ret = e;
+    return true;
+}
+
+static inline void wire_overload_encode(const struct wire_overload *e, uint8_t *to)
+{
+    memset(to, 0, WIRE_PRINCIPAL_ENTRY);
+    memcpy(to, e->name, strlen(e->name));
+    to[32] = (uint8_t)(e->role | WIRE_OVERLOAD_ROLE);
+    to[33] = e->resource;
+    kho_store32(to + 36, e->seconds);
+}
+/* Decodes a PRINCIPALS entry. Returns false unless it is a valid overload of a known resource. */
+static inline bool wire_overload_decode(const uint8_t *from, struct wire_overload *ret)
+{
+    struct wire_overload e = {.role = (uint8_t)(from[32] ^ WIRE_OVERLOAD_ROLE),
+                              .resource = from[33],
+                              .seconds = kho_load32(from + 36)};
+    memcpy(e.name, from, KHO_PRINCIPAL_NAME_MAX);
+    if (!wire_principal_valid(e.role, e.name) || e.resource >= KHO_RESOURCES)
         return false;
     *ret = e;
     return true;

@@ -14,6 +14,7 @@
 #include "node/audit/audit_log.h"
 #include "node/rpc/access.h"
 #include "node/rpc/auditing.h"
+#include "node/rpc/overload.h"
 #include "node/rpc/request.h"
 #include "node/rpc/request_fields.h"
 #include "node/server/admin/health.h"
@@ -25,6 +26,7 @@
 #include <internal/proto/map_signature.h>
 
 enum { OTHER_FILES = 16 }; /* what a shard keeps open, apart from segments and connections */
+enum { BACKLOG_UNIT_BYTES = 32 << 10 };
 
 /* Returns how close the map is to the nearest of its limits. The previous placement does not count,
  * because a rebalance uses whatever space is free. */
@@ -57,6 +59,7 @@ void handle_status_stats(const struct server *server, uint64_t *stats)
     stats[STAT_requests_denied] = server->requests_denied;
     stats[STAT_shed_by_limit] = server->requests_shed[SHED_BY_LIMIT];
     stats[STAT_shed_by_disk] = server->requests_shed[SHED_BY_DISK];
+    stats[STAT_overloaded] = overload_is_reported(server);
     stats[STAT_throttled_ms] = server->shared.accounts.throttled_ns / 1000000u;
     stats[STAT_writes_over_quota] = server->writes_over_quota;
     stats[STAT_uptime_ms] = (server->shared.now.mono_ns - server->metrics.started_ns) / 1000000u;
@@ -106,6 +109,7 @@ enum frame_result handle_status(struct conn *conn, const struct wire_header *hea
         health_reported(server, &report);
     }
 
+    overload_advance(server);
     handle_status_stats(server, stats);
     quota_stats(server, stats);
     if (server->env->process_stats != NULL)
@@ -336,6 +340,28 @@ enum frame_result handle_map_push(struct conn *conn, const struct wire_header *h
 
 /* --- Flush ------------------------------------------------------------------------------------ */
 
+/* Lets any client pace its bulk job by the audit log. The backlog is rounded, so that it does not
+ * reveal single accesses of other clients. */
+static void audit_stats_send(struct conn *conn, const struct wire_header *header)
+{
+    uint64_t all[STAT_COUNT] = {0};
+    auditing_stats(server_of(conn), all);
+    const uint64_t stats[STAT_COUNT] = {[STAT_audit_limit_bytes] = all[STAT_audit_limit_bytes],
+                                        [STAT_audit_percent] = all[STAT_audit_percent],
+                                        [STAT_audit_backlog_bytes] = all[STAT_audit_backlog_bytes] /
+                                                                     BACKLOG_UNIT_BYTES *
+                                                                     BACKLOG_UNIT_BYTES};
+
+    uint32_t bytes = STAT_COUNT * WIRE_STAT_VALUE;
+    uint8_t *to = conn_frame_reserve(conn, NULL, header->type, header->request, 0, bytes);
+    if (to == NULL)
+        return;
+    for (uint32_t i = 0; i < STAT_COUNT; i++)
+        kho_store64(to + (size_t)i * WIRE_STAT_VALUE, stats[i]);
+    conn_frame_added(conn, bytes, STAT_COUNT);
+    conn_frame_end(conn, 0, 0);
+}
+
 enum frame_result handle_flush(struct conn *conn, const struct wire_header *header,
                                const uint8_t *body, uint32_t len)
 {
@@ -343,6 +369,11 @@ enum frame_result handle_flush(struct conn *conn, const struct wire_header *head
     (void)body;
     if (len != 0)
         return FRAME_MALFORMED;
+    if (header->count == KHO_FLUSH_AUDIT_STATS) {
+        audit_stats_send(conn, header);
+        return FRAME_DONE;
+    }
+
     struct request *request = request_begin(conn, header);
     if (request == NULL)
         return backpressure_wait(conn, CONN_WAIT_POOL);

@@ -1,11 +1,12 @@
 /* handle_principals.c: PRINCIPALS, which lists the node's own certificate and the accounts that are
- * in use (account_limits.h).
+ * in use (account_limits.h), and the lasting overloads (overload.h).
  *
  * The response is written at once. If there is no memory for it, the connection closes. */
 #include "node/server/admin/handle_principals.h"
 
 #include "node/audit/audit_log.h"
 #include "node/audit/audit_retention.h"
+#include "node/rpc/overload.h"
 
 /* A principal without connections is listed for this long after its last denial or pause. */
 static const uint64_t LISTED_NS = 15ull * 60 * 1000 * 1000 * 1000;
@@ -52,6 +53,26 @@ static void principal_write(struct conn *conn, uint64_t request, const struct ac
     entry_write(conn, request, &entry);
 }
 
+static void overloads_write(struct conn *conn, uint64_t request, const struct account *account)
+{
+    for (enum kho_resource resource = 0; resource < KHO_RESOURCES; resource++) {
+        struct wire_overload entry = {.role = account->principal.role,
+                                      .resource = (uint8_t)resource,
+                                      .seconds =
+                                          overload_seconds(server_of(conn), account, resource)};
+        if (entry.seconds == 0)
+            continue;
+        memcpy(entry.name, account->principal.name, sizeof entry.name);
+
+        uint8_t *to =
+            conn_frame_reserve(conn, conn, WIRE_PRINCIPALS, request, 0, WIRE_PRINCIPAL_ENTRY);
+        if (to == NULL)
+            return;
+        wire_overload_encode(&entry, to);
+        conn_frame_added(conn, WIRE_PRINCIPAL_ENTRY, 1);
+    }
+}
+
 /* Makes each connected account show the certificate that expires first among its connections, and
  * their oldest library. */
 static void summarise_connections(struct conn_shared *shared)
@@ -92,11 +113,13 @@ enum frame_result handle_principals(struct conn *conn, const struct wire_header 
         principal_write(conn, header->request, &(struct account){.principal = crypto->self});
 
     summarise_connections(shared);
+    overload_advance(server_of(conn));
     for (uint32_t i = 0; i < shared->accounts.count; i++) {
         const struct account *account = &shared->accounts.table[i];
         /* A refused client with a node's certificate must not be mistaken for that node. */
         if (is_listed(account, shared->now.mono_ns) && account->principal.role != KHO_ROLE_NODE)
             principal_write(conn, header->request, account);
+        overloads_write(conn, header->request, account);
     }
 
     removed_auditors_write(conn, header->request);

@@ -13,6 +13,7 @@
 #include "node/server/data/handle_write.h"
 
 #include "node/rpc/auditing.h"
+#include "node/rpc/overload.h"
 #include "node/server/data/attested.h"
 #include "node/server/data/quota.h"
 
@@ -411,6 +412,9 @@ void handle_write_acknowledge(struct server *server)
         bool durable = request->sequence <= reached;
         if (!durable && !failed)
             break;
+        if (request->type != WIRE_FLUSH)
+            overload_note_disk(request->conn, request->count, request->frame_bytes,
+                               request->accepted_ns);
         write_respond(request, durable);
     }
 }

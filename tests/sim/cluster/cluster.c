@@ -442,6 +442,12 @@ static uint64_t net_node_work(void *owner, uint32_t index, int32_t conn, uint32_
     if (node->entry_ns == 0)
         return 0;
 
+    /* A real shard would take the whole backlog of its sockets in one step. */
+    if (s->busy_until_ns < now_ns)
+        s->busy_since_ns = now_ns;
+    if (s->shard != NULL)
+        shard_report_work(s->shard, entries * node->entry_ns, now_ns - s->busy_since_ns);
+
     s->busy_until_ns = kho_max(s->busy_until_ns, now_ns) + entries * node->entry_ns;
     return s->busy_until_ns - now_ns;
 }

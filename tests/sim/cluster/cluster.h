@@ -120,6 +120,7 @@ struct node_shard {
     struct queue completed_ops; /* completed operations to deliver */
     struct fake_cipher cipher;
     uint64_t steps;
+    uint64_t busy_since_ns; /* when its CPU was last idle */
     uint64_t busy_until_ns; /* when its CPU has worked off the frames that it has begun */
     uint64_t map_hash;      /* of the map that cluster.on_map received last */
     int32_t zeroing_file;   /* 1 + the handle of a file that is zeroed but not synced, or 0 */

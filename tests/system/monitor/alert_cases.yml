@@ -173,6 +173,42 @@ tests:
               summary: Over 1 % of the commits of node a take more than 250 ms.
               runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khocommitsslow
 
+  - name: KhoOverloaded names the resource and the service, and ignores a surge and a rate limit
+    interval: 1m
+    input_series:
+      - {series: 'kho_overload_duration_seconds{resource="cpu", service="tax"}', values: 60+60x3 stale _x5 60+60x20}
+      - {series: 'kho_overload_duration_seconds{resource="disk"}', values: _x10 60+60x20}
+      - {series: 'kho_overload_duration_seconds{resource="rate_limit", service="tax"}', values: 60+60x30}
+    alert_rule_test:
+      - {alertname: KhoOverloaded, eval_time: 3m}
+      - {alertname: KhoOverloaded, eval_time: 13m}
+      - alertname: KhoOverloaded
+        eval_time: 14m
+        exp_alerts:
+          - exp_labels: {severity: critical, resource: cpu, service: tax}
+            exp_annotations:
+              summary: The CPU of a node is overloaded. Limit the service tax, or add nodes.
+              runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khooverloaded
+          - exp_labels: {severity: critical, resource: disk}
+            exp_annotations:
+              summary: The disk of a node is overloaded. Reduce the load, or add nodes.
+              runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khooverloaded
+
+  - name: KhoServiceThrottled fires only for a rate limit
+    interval: 1m
+    input_series:
+      - {series: 'kho_overload_duration_seconds{resource="rate_limit", service="tax"}', values: 60+60x30}
+      - {series: 'kho_overload_duration_seconds{resource="cpu", service="portal"}', values: 60+60x30}
+    alert_rule_test:
+      - {alertname: KhoServiceThrottled, eval_time: 8m}
+      - alertname: KhoServiceThrottled
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: {severity: warning, resource: rate_limit, service: tax}
+            exp_annotations:
+              summary: The service tax keeps waiting for its rate limit. Raise the limit, or reduce the load.
+              runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khoservicethrottled
+
   - name: KhoRequestsDenied
     interval: 1m
     input_series:

@@ -339,6 +339,19 @@ def test_page_shows_a_lapse_with_its_remedy(browser, server):
     expect(browser, "body", "backup/people đã thất bại", "kho waiver add backup/people")
 
 
+@pytest.mark.parametrize("role, name, phrases", [("service", "portal", ("service portal", "dịch vụ portal")),
+                                                 ("none", "", ("the applications", "các ứng dụng"))])
+def test_page_names_the_service_and_the_resource_of_an_overload(browser, server, role, name, phrases):
+    status = healthy()
+    overload = {"code": "cpu_overloaded", "node": "hn1", "lapse": True, "advice": "relieve_cpu", "others": 0,
+                "subject": {"resource": "cpu", "role": role, "name": name, "seconds": 300, "shards": 2}}
+    status["snapshot"].update(health="degraded", problems=[overload], next=dict(overload, message="A remedy."))
+    for language, phrase in zip(("en", "vi"), phrases):
+        show(browser, server, status, "?lang=" + language)
+        expect(browser, "#problems", "CPU", "hn1", phrase)
+    expect(browser, "#next", "CPU của nút hn1")
+
+
 def test_page_names_every_alarm_in_both_languages(browser, server):
     status, names = healthy(), ["office-%d" % number for number in range(6)]
     status["snapshot"].update(health="degraded", problems=[

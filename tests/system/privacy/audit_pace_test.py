@@ -9,11 +9,12 @@ from pathlib import Path
 import pytest
 
 from clusters import issue
-from harness import BIN, KHO, Program, path, run, wait_for
+from harness import BIN, KHO, Program, moment, path, run, wait_for
 
 RECORDS = 40000  # Their entries exceed the whole log.
 WAITING = b"waiting for the audit collector"
 CONTINUING = b"no collector frees the audit log"
+REMEDY = b"raise audit-max in the nodes' configuration files"
 
 
 class Site:
@@ -30,7 +31,9 @@ class Site:
         node = clusters.member("source", shards=2)
         self.source, self.key = clusters.of([node], "people").cluster, ("--key-file", node.key_file)
         run(KHO, "import", "people", self.file, "--key", "id", "--cluster", self.source)
-        run(KHO, "backup", "create", self.backup, "people", *self.key, "--cluster", self.source)
+        run(KHO, "import", "second", "-", "--format", "jsonl", "--key", "id", "--create", "--cluster", self.source,
+            stdin="".join('{"id":"%d"}\n' % number for number in range(12000)).encode())
+        run(KHO, "backup", "create", self.backup, "people", "second", *self.key, "--cluster", self.source)
 
     def start(self, *args):
         return Program(KHO, *args, "--cluster", self.cluster.cluster)
@@ -57,10 +60,10 @@ def site(clusters):
     return Site(clusters)
 
 
-def await_waiting(job):
+def await_waiting(job, message=WAITING):
     """Reads the job's messages until it says that it waits."""
     text = b""
-    while WAITING not in text:
+    while message not in text:
         assert select.select([job.process.stderr], [], [], 60)[0], "the job says that it waits: %s" % text
         more = os.read(job.process.stderr.fileno(), 4096)
         assert more, "the job waits before it ends: %s" % text
@@ -73,30 +76,50 @@ JOBS = {"imported": lambda site: site.start_import("imported"),
         "people": lambda site: site.start_mirror("2")}
 
 
-@pytest.mark.parametrize("name", JOBS)
-def test_a_job_waits_for_the_collector(site, name):
+def finish(site, job):
+    while job.running():
+        site.collect()
+    return job.wait()
+
+
+def check_pacing(site, start, interrupted=6):
+    """Returns the result of a job that has first waited and been interrupted."""
     site.collect()
-    job = JOBS[name](site)
+    job = start()
     await_waiting(job)
     assert site.cluster.kho("get", "records", "k").out == b"v"
 
     job.process.send_signal(signal.SIGINT)
-    job.wait(expect=6)
+    job.wait(expect=interrupted)
 
-    job = JOBS[name](site)
-    while job.running():
-        site.collect()
-    job.wait()
-    assert site.count(name) == RECORDS
+    result = finish(site, start())
     assert site.cluster.status()["a"]["stats"]["audit_refusals"] == 0
+    return result
 
 
-def test_a_service_imports_although_it_may_not_query_the_backlog(site):
+@pytest.mark.parametrize("name", JOBS)
+def test_a_job_waits_for_the_collector(site, name):
+    check_pacing(site, lambda: JOBS[name](site))
+    assert site.count(name) == RECORDS
+
+
+def test_a_services_import_a_hold_and_an_undo_wait_too(site):
+    site.cluster.kho("collection", "create", "loaded")
+    site.cluster.admit("loaded")
+    site.cluster.kho("backup", "create", path("before"), "loaded", *site.key)
+    since = moment()
+
+    check_pacing(site, lambda: site.start("import", "loaded", site.file, "--key", "id", "--certs", site.cluster.service))
+    assert site.count("loaded") == RECORDS
+
+    hold = check_pacing(site, lambda: site.start("hold", "add", "inquiry", "loaded", "--json"), -signal.SIGINT).json()
+    assert site.count(hold["copy"]) == RECORDS
+
     site.collect()
-    lines = "".join('{"id":"%d"}\n' % number for number in range(10000))
-    result = run(KHO, "import", "records", "-", "--format", "jsonl", "--key", "id", "--json", "--cluster", site.cluster.cluster,
-                 environment=site.cluster.as_service(), stdin=lines.encode())
-    assert (result.json()["stored"], result.err) == (10000, b"")
+    job = site.start("undo", path("before"), "loaded", "--since", since, "--until", moment(), *site.key, "--yes")
+    await_waiting(job)
+    finish(site, job)
+    assert (site.count("loaded"), stats(site.cluster)["audit_refusals"]) == (0, 0)
 
 
 def stats(cluster):
@@ -127,6 +150,20 @@ def test_jobs_without_a_working_collector_go_on_as_far_as_is_safe(site, clusters
     fitting, large, withheld = (
         Program(KHO, "restore", site.backup, "people", "--as", "again", "--lanes", "1", *site.key, "--cluster", cluster.cluster)
         for cluster in (roomy, tight, doubted))
+
+    # These two restore all collections, as after a disaster.
+    configuration = Path(path("enlarged.conf"))
+    configuration.write_text("audit-max = 2M\n")
+    enlarged = clusters.loopback("e", options=("--config", str(configuration)))
+    enlarged.kho("auditor", "add", "main")
+    blocked, of_two = (Program(KHO, "restore", site.backup, "--yes", "--lanes", "1", *site.key, "--cluster", cluster.cluster)
+                       for cluster in (enlarged, new_cluster(clusters, "f", "4M")))
+
+    assert of_two.wait().err.count(CONTINUING) == 1, "the second collection does not wait again"
+    await_waiting(blocked, REMEDY)
+    configuration.write_text("audit-max = 32M\n")
+    enlarged.members[0].signal(signal.SIGHUP)
+    blocked.wait()
 
     assert CONTINUING in fitting.wait().err
     assert CONTINUING in withheld.wait().err

@@ -178,6 +178,7 @@ const TEXT = {
   "erasure.pending": ["{bytes} to recompact", "còn {bytes} cần ghi lại"],
   "erasure.overdue": ["overdue", "quá hạn"],
   "hold": ["Legal holds", "Lưu giữ pháp lý"],
+  "role.none": ["the applications", "các ứng dụng"],
   "role.node": ["node {name}", "nút {name}"],
   "role.service": ["service {name}", "dịch vụ {name}"],
   "role.monitor": ["monitor {name}", "trình giám sát {name}"],

@@ -70,6 +70,13 @@ static void entry_merge(struct kho_principal *sum, const struct kho_principal *e
     sum->fills_audit_log |= entry->fills_audit_log;
     sum->denials += entry->denials;
     sum->throttled_ms += entry->throttled_ms;
+
+    for (size_t i = 0; i < KHO_RESOURCES; i++) {
+        uint32_t shards = sum->overloads[i].shards + entry->overloads[i].shards;
+        if (entry->overloads[i].seconds > sum->overloads[i].seconds)
+            sum->overloads[i] = entry->overloads[i];
+        sum->overloads[i].shards = shards;
+    }
 }
 
 static bool entries_grow(struct client *client, struct principals *call)
@@ -123,12 +130,31 @@ static void signer_add(struct client *client, struct principals *call)
 
 /* --- Requests --------------------------------------------------------------------------------- */
 
+static void overload_add(struct client *client, const struct request *query,
+                         const struct wire_overload *received)
+{
+    struct principals *call = query->owner;
+    if (client->map.epoch != call->epoch)
+        return; /* the node's index may have changed, and the call will restart */
+
+    struct kho_principal entry = {.role = (enum kho_role)received->role};
+    struct kho_overload *overload = &entry.overloads[received->resource];
+    *overload = (struct kho_overload){.shards = 1, .seconds = received->seconds};
+    memcpy(entry.name, received->name, sizeof entry.name);
+    memcpy(overload->node, client->endpoints[query->user_data]->name, sizeof overload->node);
+    entry_add(client, call, &entry);
+}
+
 static void query_frame(struct client *client, struct request *request,
                         const struct wire_header *header, const uint8_t *body, size_t len,
                         struct kho_now now)
 {
     (void)header, (void)now;
     for (size_t at = 0; len - at >= WIRE_PRINCIPAL_ENTRY; at += WIRE_PRINCIPAL_ENTRY) {
+        struct wire_overload overload;
+        if (wire_overload_decode(body + at, &overload))
+            overload_add(client, request, &overload);
+
         struct wire_principal received;
         if (!wire_principal_decode(body + at, &received))
             continue;
@@ -194,7 +220,8 @@ static void principals_start(struct client *client, struct admin_call *base, str
                                       .deadline_ns = base->call.deadline_ns,
                                       .frame = query_frame,
                                       .end = query_ended,
-                                      .owner = call};
+                                      .owner = call,
+                                      .user_data = i};
             call->error = request_send(client, query, i, shard, now);
             call->waiting += call->error == 0;
         }

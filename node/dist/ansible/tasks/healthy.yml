@@ -17,7 +17,7 @@
       failed_when: false
 
     # An alarm of the backups stands until an admin releases it, which may be weeks after a theft. It says nothing
-    # about the deployment, so it is only shown.
+    # about the deployment, so it is only shown. So is an overload, for which this run may be the remedy.
     - name: Wait until the cluster is healthy
       command: "{{ kho }} status --json --deadline 10s"
       register: health
@@ -26,7 +26,8 @@
         - health.rc not in ([0, 8] if skipped else [0])
         - >-
           health.rc != 8 or
-          (health.stdout | from_json).problems | map(attribute='code') | unique | list != ['backup_alarm']
+          (health.stdout | from_json).problems | map(attribute='code')
+          | reject('in', ['backup_alarm', 'cpu_overloaded', 'disk_overloaded']) | list | length > 0
       retries: "{{ health_retries | default(60) }}"
       delay: 5
       changed_when: false

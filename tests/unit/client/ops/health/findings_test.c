@@ -522,6 +522,29 @@ static void test_reader(void **state)
                   "cd site && ansible-playbook /usr/share/kho/ansible/replace-disk.yml -e node=b");
 }
 
+static struct snapshot *with_overload(enum kho_resource resource, const char *service)
+{
+    struct snapshot *snapshot = healthy();
+    struct snapshot_overload *overload = LIST_PUSH(snapshot->overloads);
+    *overload = (struct snapshot_overload){resource, .extent = {2, 300, "b"}};
+    strcpy(overload->service, service);
+    return snapshot;
+}
+
+/* Only an overload that other services feel degrades the cluster. Without security, no service has
+ * a name or a limit. */
+static void test_overloads(void **state)
+{
+    (void)state;
+    const char *limit = "kho limit set tax --ops N", *add = "kho node add NAME HOST:PORT";
+    expect(with_overload(KHO_RESOURCE_LIMIT, "tax"), "healthy", "service_throttled", limit);
+    expect(with_overload(KHO_RESOURCE_DISK, "tax"), "degraded", "disk_overloaded", limit);
+    expect(with_overload(KHO_RESOURCE_CPU, "tax"), "degraded", "cpu_overloaded", limit);
+    expect(with_overload(KHO_RESOURCE_DISK, ""), "degraded", "disk_overloaded", add);
+    expect(with_overload(KHO_RESOURCE_CPU, ""), "degraded", "cpu_overloaded", add);
+    expect(with_overload(KHO_RESOURCE_LIMIT, ""), "healthy", "", "");
+}
+
 /* A count selects the singular or the plural. */
 static void test_plural(void **state)
 {
@@ -557,6 +580,7 @@ int main(void)
         cmocka_unit_test(test_limits),
         cmocka_unit_test(test_oversized_partition),
         cmocka_unit_test(test_version_lead),
+        cmocka_unit_test(test_overloads),
         cmocka_unit_test(test_reader),
         cmocka_unit_test(test_plural),
     };
