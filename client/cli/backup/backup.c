@@ -209,7 +209,7 @@ const struct command command_backup_verify = {
     .summary = "Check the files of a backup, and list its points.",
     .details = "With a collection, it also checks its holds, its ledgers and the policy, which its "
                "restore needs. The command needs no cluster. The exit code is 5 if a chain is "
-               "damaged.",
+               "damaged, or if you give a key and a latest chain is not encrypted.",
     .examples = "kho backup verify /srv/backup --key-file backup.keys",
     .options = verify_options,
     .run = backup_command,

@@ -79,6 +79,26 @@ static bool is_confirmed(const struct args *args, const struct restore_plan *pla
            confirm(args, "the restore overwrites %zu record%s", overwritten, plural(overwritten));
 }
 
+/* Returns the exit code that the restore would have, as far as that shows without a change. */
+static int predict(const struct args *args, struct restore_plan *plan,
+                   const struct restore_keys *keys)
+{
+    struct ops_error error;
+    if (restore_verify(plan, &error) != 0)
+        return report_failure(&error);
+
+    /* A restore of keys normally leaves the map as it is, and so works without the authority. */
+    if (plan->policy.change_count > 0) {
+        connection_refresh(plan->remote.connection);
+        int code = report_plan_obstacle(args, plan->remote.connection);
+        if (code != EXIT_OK)
+            return code;
+    }
+
+    /* The point that the restore would take first may have the keys that this plan lacks. */
+    return plan->is_provisional ? EXIT_OK : restore_report_gaps(plan, keys);
+}
+
 /* Shows the plan, and restores if the admin confirms it. Returns an exit code. */
 static int carry_out(const struct args *args, struct restore_plan *plan, struct restore_keys *keys)
 {
@@ -96,17 +116,8 @@ static int carry_out(const struct args *args, struct restore_plan *plan, struct 
     if (!erasures_are_accepted(args, plan))
         return EXIT_USAGE;
 
-    if (dry_run && restore_verify(plan, &error) != 0)
-        return report_failure(&error);
-
-    /* A restore of keys normally leaves the map as it is, and so works without the authority. */
-    if (dry_run && plan->policy.change_count == 0)
-        return EXIT_OK;
-    if (dry_run) {
-        connection_refresh(plan->remote.connection);
-        return report_plan_obstacle(args, plan->remote.connection);
-    }
-
+    if (dry_run)
+        return predict(args, plan, keys);
     if (!is_confirmed(args, plan, keys))
         return EXIT_USAGE;
 

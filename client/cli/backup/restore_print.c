@@ -21,6 +21,7 @@ static const struct wording item_wordings[] = {
     [RESTORE_EMPTY] = {"empty", "it had not been backed up, and is created without records", 0},
     [RESTORE_EXISTS] = {"exists", "the cluster has it, and keeps it as it is", 0},
     [RESTORE_DROPPED] = {"dropped", "the newest policy no longer has it; name it to restore it", 0},
+    [RESTORE_RESERVED] = {"reserved", "kho maintains it; to get a copy, name it and add --as", 0},
     [RESTORE_LEDGER] = {"ledger", "the erasures of a collection that has no backup are kept", 0},
     [RESTORE_MISSING] =
         {"missing",
@@ -295,23 +296,43 @@ json_t *restore_json(const struct restore_plan *plan, const struct restore_keys 
     return json;
 }
 
-static int report_gap(const struct wording *wording, const char *name, int code)
+static int report_gap(const struct restore_plan *plan, const struct wording *wording,
+                      const char *name, int code)
 {
     if (wording->status == 0)
         return code;
+
+    const char *verb = plan->options->plan_only ? "would not be" : "was not";
     return more_serious_exit_code(
-        code, report_error(wording->status, "%s was not restored: %s", name, wording->text));
+        code, report_error(wording->status, "%s %s restored: %s", name, verb, wording->text));
+}
+
+static int report_unerased(const struct restore_item *item, int code)
+{
+    if (!item->may_have_erased)
+        return code;
+
+    return more_serious_exit_code(
+        code, report_error(OPS_EUNHEALTHY,
+                           "%s is restored, but it, its trash or its copies may have erased "
+                           "records; repeat any erasure that ran during this command or needed "
+                           "--accept-erasures, and check with 'kho verify --deep'",
+                           item->name));
 }
 
 int restore_report_gaps(const struct restore_plan *plan, const struct restore_keys *keys)
 {
     struct key_text text;
     int code = EXIT_OK;
-    for (size_t i = 0; i < plan->item_count; i++)
-        code = report_gap(&item_wordings[plan->items[i].action], plan->items[i].name, code);
+    for (size_t i = 0; i < plan->item_count; i++) {
+        const struct restore_item *item = &plan->items[i];
+        code = report_gap(plan, &item_wordings[item->action], item->name, code);
+        code = report_unerased(item, code);
+    }
+
     for (const struct restored_key *key = keys->keys; key != NULL && key < keys->keys + keys->count;
          key++)
-        code = report_gap(&key_wordings[key->action],
+        code = report_gap(plan, &key_wordings[key->action],
                           key_escape(key->saved.key, key->saved.key_len, &text), code);
     return code;
 }

@@ -146,12 +146,14 @@ static int confirm_and_undo(const struct args *args, const struct target *target
     if (code == EXIT_OK)
         code = run_and_print(target, options, &output);
 
-    /* In each of these cases, a selected write may remain, so the undo reports no success (R17). */
+    /* In each of these cases, a selected write may remain, so neither the undo nor its plan
+     * reports success (R17). */
     bool needs_attention = output.unresolved > 0 || output.result.deletions_lost ||
                            output.result.writes_missed || output.result.unsettled ||
                            output.result.assumed_later > 0;
-    if (code == EXIT_OK && !options.plan && needs_attention)
-        code = report_error(OPS_EUNHEALTHY, "some keys need your attention; see above");
+    if (code == EXIT_OK && needs_attention)
+        code = report_error(OPS_EUNHEALTHY, "some keys %s your attention; see above",
+                            options.plan ? "would need" : "need");
     return code;
 }
 
@@ -255,6 +257,7 @@ const struct command command_undo = {
     .examples = "kho undo /srv/backup people --since 14:05 --service tax --archive /srv/audit\n"
                 "kho undo /srv/backup people --since 14:05 --until 14:20 --plan",
     .options = undo_options,
-    .rules = OPTION_RULES({"service", OPTION_EXCLUDES, "admin"}),
+    .rules = OPTION_RULES({"service", OPTION_EXCLUDES, "admin"},
+                          {"accept-gaps", OPTION_REQUIRES, "archive"}),
     .run = undo_command,
 };

@@ -98,11 +98,14 @@ static int rename_collection(const struct args *args, struct connection *connect
         rc = rename_run(connection, &rename, &error);
 
     /* -EALREADY means that an earlier run has done the rename, so a repetition
-     * succeeds. */
+     * succeeds. After OPS_EUNHEALTHY, the rename stands, and all nodes must still get it. */
+    int code = EXIT_OK;
     if (rc == -EALREADY)
         report_message("%s", error.message);
     else if (rc != 0)
-        return report_failure(&error);
+        code = report_failure(&error);
+    if (code != EXIT_OK && rc != OPS_EUNHEALTHY)
+        return code;
 
     if (!changes)
         report_unchanged();
@@ -114,7 +117,7 @@ static int rename_collection(const struct args *args, struct connection *connect
     print_json_result(json_pack("{s:s, s:b}", "collection", to, "changed", changes), false);
 
     /* A node without the new map would still serve the replaced collection. */
-    return rename.take_over ? report_withdrawal(connection) : EXIT_OK;
+    return rename.take_over ? more_serious_exit_code(code, report_withdrawal(connection)) : code;
 }
 
 static int rename_connected(const struct args *args, struct connection *connection)
@@ -155,7 +158,7 @@ static int undrop_connected(const struct args *args, struct connection *connecti
     int code = rename_collection(args, connection, entry.name, to);
     const struct kho_collection_info *back = connection_collection(connection, to);
 
-    /* With EXIT_DEGRADED, the collection is back, but some node lacks the new map. */
+    /* With EXIT_DEGRADED, the collection is back, although something needs attention. */
     if ((code != EXIT_OK && code != EXIT_DEGRADED) || back == NULL)
         return code;
 

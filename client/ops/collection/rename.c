@@ -12,6 +12,7 @@
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/cluster/trash.h"
 #include "client/ops/erasure/ledger.h"
+#include "client/ops/health/job_record.h"
 #include "client/ops/transfer/csv_layout.h"
 
 enum { COLLECTIONS_MAX = 1024 };
@@ -49,33 +50,45 @@ static void note_store(struct connection *connection, uint32_t id, const struct 
     free(text);
 }
 
-struct note_query {
+struct health_query {
     struct waited_status waited;
-    char *expected;
+    char *text;
 };
 
-static void note_cb(struct kho *client, const struct kho_result *note, size_t count, void *arg)
+static void health_cb(struct kho *client, const struct kho_result *record, size_t count, void *arg)
 {
-    struct note_query *query = arg;
+    struct health_query *query = arg;
     (void)count;
-    bool matches = note->status == 0 && note->value_len == strlen(query->expected) &&
-                   memcmp(note->value, query->expected, note->value_len) == 0;
-    waited_status_cb(client, matches ? 0 : KHO_ENOTFOUND, &query->waited);
+    if (record->status == 0 && record->value_len > 0)
+        query->text = ops_format("%.*s", (int)record->value_len, (const char *)record->value);
+    waited_status_cb(client, record->status, &query->waited);
+}
+
+/* Sets *ret_text to a record of kho.health, or to NULL if there is none. The caller frees it. */
+static int health_read(struct connection *connection, const char *prefix, const char *name,
+                       char **ret_text)
+{
+    char key[HEALTH_KEY_SIZE];
+    const struct kho_item item = reserved_item(health_key(prefix, name, key), NULL);
+    struct health_query query = {.text = NULL};
+
+    int rc = kho_get(connection->client, HEALTH_COLLECTION, &item, 1, connection->deadline_ms,
+                     health_cb, &query, NULL);
+    rc = connection_await(connection, rc, &query.waited);
+    *ret_text = query.text;
+    return rc == KHO_ENOTFOUND || rc == KHO_ENOCOLLECTION ? 0 : rc;
 }
 
 /* Returns true if the collection with this id has got its name by this very rename. */
 static bool was_renamed(struct connection *connection, uint32_t id, const struct rename *rename)
 {
-    char key[HEALTH_KEY_SIZE];
-    const struct kho_item item =
-        reserved_item(health_key(HEALTH_PREFIX_RENAMED, rename->to, key), NULL);
-    struct note_query query = {.expected = note_text(id, rename)};
+    char *note, *expected = note_text(id, rename);
+    (void)health_read(connection, HEALTH_PREFIX_RENAMED, rename->to, &note);
+    bool matches = note != NULL && strcmp(note, expected) == 0;
 
-    int rc = kho_get(connection->client, HEALTH_COLLECTION, &item, 1, connection->deadline_ms,
-                     note_cb, &query, NULL);
-    rc = connection_await(connection, rc, &query.waited);
-    free(query.expected);
-    return rc == 0;
+    free(note);
+    free(expected);
+    return matches;
 }
 
 /* Explains that the collection to rename is missing. Returns -EALREADY if this is the repetition of
@@ -96,6 +109,56 @@ static int describe_missing(struct connection *connection, const struct rename *
                    "'%s' exists, but is not known to have had that name; give the old name first",
                    rename->to);
     return status;
+}
+
+/* Gets the data set that was last backed up under the name, or 0 if no report says that. */
+static int saved_dataset_read(struct connection *connection, const char *name,
+                              uint64_t *ret_dataset)
+{
+    struct run_record report;
+    char *text;
+    int rc = health_read(connection, HEALTH_PREFIX_BACKUP, name, &text);
+    bool is_valid = text != NULL && run_record_decode(text, strlen(text), &report);
+
+    *ret_dataset = is_valid ? report.dataset : 0;
+    free(text);
+    return rc;
+}
+
+/* Returns true if the data set has a ledger besides those of its originals. */
+static bool has_own_ledger(const struct connection *connection, uint64_t dataset)
+{
+    const struct kho_collection_info *ledger;
+    for (size_t i = 0; (ledger = ledger_find(connection, dataset, i)) != NULL; i++)
+        if (ledger->dataset == dataset)
+            return true;
+    return false;
+}
+
+/* The erasures of a stand-in concern the earlier points of its name (identity.h). Only a backup
+ * records that it has had the name, so this fails if the name's last backup is of a relative. */
+static int check_stand_in(struct connection *connection, uint64_t dataset,
+                          const struct rename *rename, struct ops_error *error)
+{
+    if (lineage_is_root(dataset) || !has_own_ledger(connection, dataset))
+        return 0;
+
+    uint64_t saved;
+    int rc = saved_dataset_read(connection, rename->from, &saved);
+    if (rc != 0)
+        return ops_fail(error, rc, "cannot tell from %s whether '%s' has had a backup: %s",
+                        HEALTH_COLLECTION, rename->from, ops_strerror(rc));
+
+    /* If the copy joins the data set of those points, it takes its ledger along. */
+    if (!lineage_same_family(saved, dataset) || saved == dataset ||
+        lineage_reaches(ledger_dataset_of(connection, rename->to), saved))
+        return 0;
+
+    return ops_fail(error, OPS_EUSAGE,
+                    "'%s' is a restored copy with erasures, and no backup shows that it has had "
+                    "this name, so a restore of an earlier point would bring the erased records "
+                    "back; first run 'kho backup create DIR %s'",
+                    rename->from, rename->from);
 }
 
 int rename_check(struct connection *connection, const struct rename *rename,
@@ -120,11 +183,16 @@ int rename_check(struct connection *connection, const struct rename *rename,
     if (holder != NULL && (rc = check_movable(holder, error)) != 0)
         return rc;
 
+    /* The next call may replace the map, and with it `from`. */
+    const uint64_t dataset = from->dataset;
+    const bool is_trashed = from->state == KHO_COLLECTION_TRASHED;
+    if (!is_trashed && (rc = check_stand_in(connection, dataset, rename, error)) != 0)
+        return rc;
+
     /* Under its new name, a copy must stay within reach of the erasures of its data set. */
-    bool is_copy = from->state == KHO_COLLECTION_TRASHED || !lineage_is_root(from->dataset);
-    return is_copy
-               ? ledger_check_name(connection, from->dataset, rename->to, rename->observer, error)
-               : 0;
+    bool is_copy = is_trashed || !lineage_is_root(dataset);
+    return is_copy ? ledger_check_name(connection, dataset, rename->to, rename->observer, error)
+                   : 0;
 }
 
 /* Fails if the switch would erase records that no erasure has deleted: those of the first data set
@@ -191,20 +259,22 @@ static int switch_name(struct connection *connection, const struct rename *renam
 }
 
 /* Applies the ledgers again. If the collection has joined another data set, that gets the entries.
- * The switch stands even if that fails, so a failure is only a warning. */
-static void finish_switch(struct ledger *ledger, struct connection *connection,
-                          const uint64_t datasets[2], const struct rename *rename)
+ * Returns 0 or OPS_EUNHEALTHY, because the switch stands even after a failure. */
+static int finish_switch(struct ledger *ledger, struct connection *connection,
+                         const uint64_t datasets[2], const struct rename *rename,
+                         struct ops_error *error)
 {
-    struct ops_error error;
-    int rc = apply_ledgers(ledger, connection, datasets, rename->to, rename->observer, &error);
+    struct ops_error failure;
+    int rc = apply_ledgers(ledger, connection, datasets, rename->to, rename->observer, &failure);
     const struct kho_collection_info *renamed = connection_collection(connection, rename->to);
     if (rc == 0 && ledger->count > 0 && renamed != NULL && renamed->dataset != datasets[FROM])
-        rc = ledger_store(ledger, connection, renamed->dataset, &error);
+        rc = ledger_store(ledger, connection, renamed->dataset, &failure);
+    if (rc == 0)
+        return 0;
 
-    if (rc != 0)
-        ops_warn(rename->observer,
-                 "warning: '%s' is in use, but repeat any erasure that ran during this command: %s",
-                 rename->to, error.message);
+    return ops_fail(error, OPS_EUNHEALTHY,
+                    "'%s' is in use, but repeat any erasure that ran during this command: %s",
+                    rename->to, failure.message);
 }
 
 static bool is_at_collection_limit(const struct connection *connection)
@@ -231,7 +301,7 @@ int rename_run(struct connection *connection, const struct rename *rename, struc
     if (from->state != KHO_COLLECTION_TRASHED && datasets[TO] == 0)
         return switch_name(connection, rename, error);
 
-    /* Check the room for a new ledger now, because a failure after the switch only warns. */
+    /* Check the room for a new ledger now, because no failure takes the switch back. */
     if (is_at_collection_limit(connection) && from->state == KHO_COLLECTION_TRASHED &&
         needs_new_ledger(connection, datasets))
         return ops_fail(error, KHO_ETOOLARGE,
@@ -249,9 +319,11 @@ int rename_run(struct connection *connection, const struct rename *rename, struc
         rc = apply_ledgers(&ledger, connection, datasets, rename->from, rename->observer, error);
     if (rc == 0)
         rc = switch_name(connection, rename, error);
-    if (rc == 0)
-        finish_switch(&ledger, connection, datasets, rename);
-    if (rc == 0 && replaced_id != 0)
+
+    const bool has_switched = rc == 0;
+    if (has_switched)
+        rc = finish_switch(&ledger, connection, datasets, rename, error);
+    if (has_switched && replaced_id != 0)
         csv_layout_inherit(connection, replaced_id, id, rename->observer);
 
     ledger_fini(&ledger);

@@ -16,13 +16,15 @@ struct rename {
 
 /* Checks whether the rename is possible, and changes nothing. Returns 0, -EALREADY if it has been
  * done already, KHO_ENOCOLLECTION, KHO_ECOLLECTIONEXISTS, or OPS_EUSAGE for a collection that
- * is incomplete, a hold or a ledger. -EMEDIUMTYPE means that objects would replace records, or the
- * reverse. For a copy, it also returns like ledger_check_name(). */
+ * is incomplete, a hold, a ledger, or a stand-in (identity.h) with erasures but no backup.
+ * -EMEDIUMTYPE means that objects would replace records, or the reverse. For a copy, it also
+ * returns like ledger_check_name(), or an error of libkho. */
 int rename_check(struct connection *connection, const struct rename *rename,
                  struct ops_error *error);
 /* Renames the collection as kho_collection_rename() does, after rename_check() has allowed it. If
  * the collection comes from the trash or succeeds another, the erased records are first removed
- * from it. Returns 0, or an error of libkho.
+ * from it. Returns 0, or an error of libkho. OPS_EUNHEALTHY means that the collection has its new
+ * name, but may have missed a concurrent erasure.
  *
  * The collection brings its ledgers along. Any entry may be forged, so if one covers a record that
  * its data set still has, the call fails with OPS_EUSAGE unless `accept_erasures` is set. */

@@ -27,7 +27,7 @@ def await_saved(cluster, collection, key):
     """Writes a key, and waits until a point has it."""
     cluster.kho("put", collection, key, "value")
     wait_for("a point with " + key, lambda: "same" in cluster.kho(
-        "restore", "backup", collection, key, "--plan").text, PATIENCE)
+        "restore", "backup", collection, key, "--plan", expect=None).text, PATIENCE)
 
 
 def test_idle_collection_gets_no_points_and_is_not_overdue(clock, cluster):

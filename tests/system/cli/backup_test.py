@@ -209,7 +209,7 @@ def test_job_backs_up_what_is_due_and_outlasts_failures(cluster):
     cluster.kho("collection", "create", "later")
     wait_for_point("later.000001.full")
     wait_for("the deletions", lambda: cluster.kho("restore", DIR, "people", *("k/%d" % n for n in range(20, 30)),
-                                                  "--plan").text.count("absent") == 10)
+                                                  "--plan", expect=None).out.count(b"absent") == 10)
     events = {(event["event"], event.get("code")) for event in map(json.loads, job.stop().out.splitlines())}
     assert ("backup_failed", "ENOCOLLECTION") in events
     assert not [name for name in files() if name.endswith(".part")]

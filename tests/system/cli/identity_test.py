@@ -146,6 +146,25 @@ def test_the_erasures_of_a_copy_that_had_the_name_between_two_backups_count(new)
     assert (values(target, "cases"), values(target, "cases-old")) == (["", "good"], ["good", "good"])
 
 
+def test_a_copy_with_erasures_passes_its_originals_name_on_only_after_a_backup(new):
+    cluster = new()
+    fill(cluster, "cases", "good")
+    back_up(cluster)
+    cluster.kho("collection", "rename", "cases", "cases-old")
+    cluster.restore("cases")
+    for names in ("cases", "attempt"), ("attempt", "cases"):
+        cluster.kho("collection", "rename", *names)
+
+    cluster.kho("erase", "cases", "p1", "--receipt", "receipts")
+    assert "'kho backup create DIR cases'" in " ".join(
+        cluster.kho("collection", "rename", "cases", "attempt", expect=2).text.split())
+    back_up(cluster, "cases")
+    cluster.kho("collection", "rename", "cases", "attempt")
+    cluster.kho("collection", "drop", "attempt", "--permanent", "--yes")
+    cluster.restore("cases", "--point", "1", "--as", "look")
+    assert values(cluster, "look") == ["", "good"]
+
+
 def test_a_lost_cluster_gets_the_records_of_a_replaced_collection_only_on_request(new):
     cluster = new()
     for name in "people", "cases", "cars":
@@ -154,11 +173,13 @@ def test_a_lost_cluster_gets_the_records_of_a_replaced_collection_only_on_reques
     cluster.restore("people", "--take-over")
     cluster.kho("collection", "rename", "cases", "cases-old")
     cluster.restore("cases")
-    back_up(cluster, "cars")
+    back_up(cluster, "cars", "kho.health")
 
     target = new()
-    actions = {"people": "missing", "cases": "missing", "cases-old": "copy", "cars": "copy"}
-    assert target.restore(expect=8) == actions
+    actions = {"people": "missing", "cases": "missing", "cases-old": "copy", "cars": "copy", "kho.health": "reserved"}
+    assert target.restore("--plan", expect=8) == target.restore(expect=8) == actions
+    assert target.restore("kho.health", "--as", "reports") == {"reports": "copy"}
+    assert target.restore("cars", "p1", "p2", "--plan", expect=1) == {"p1": "same", "p2": "absent"}
     assert "records of the replaced one, name it" in " ".join(
         target.kho("restore", DIR, *KEY, "--yes", "--accept-empty", expect=8).text.split())
     for name in "people", "cases":

@@ -784,6 +784,22 @@ def test_erasure_reaches_a_restored_copy_and_its_backups(old, new):
     assert keys(restored, "monday") == set(range(3, 10))
 
 
+def test_a_restore_is_no_success_if_the_ledger_cannot_be_applied_after_its_switch(clusters):
+    cluster = clusters.local(collection=None, service=False)
+    cluster.kho("collection", "create", "people", "--replicas", "1")
+    cluster.kho("collection", "drop", "people", "--yes")
+    cluster.kho("collection", "create", "people")
+    load(cluster, "people", range(3), "first")
+    erase(cluster, "k/2")
+    cluster.kho("backup", "create", DIR, "--unencrypted")
+    cluster.kho("collection", "drop", "people", "--permanent", "--yes")
+
+    cluster.kill("c")  # A part of the first collection in the trash is now out of reach.
+    text = cluster.kho("restore", DIR, "people", "--yes", "--deadline", "3s", expect=8).text
+    assert "restored people" in text and "may have erased records" in " ".join(text.split())
+    assert cluster.kho("get", "people", "k/1").code == 0
+
+
 def test_restore_warns_if_the_files_of_a_ledger_are_missing(old, new):
     erase(old, "k/2")
     old.back_up()

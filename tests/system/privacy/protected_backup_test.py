@@ -69,6 +69,22 @@ def test_key_starts_a_new_chain_whose_files_reveal_no_record(cluster, chain):
     cluster.kho("restore", DIR, "people", "--as", "restored", *KEY)
     check_equal(records(cluster, "restored"), expected, "the chain is restored")
 
+    # With a key, only the latest chain must be one that a restore with that key accepts.
+    assert "people.000001.full is not encrypted" in " ".join(run(KHO, "backup", "verify", DIR, *KEY).text.split())
+
+    # The advice for such a chain works, although the latest policy is encrypted.
+    first = "people", "--point", "1", "--as", "first"
+    assert "only the unencrypted points" in " ".join(cluster.kho("restore", DIR, *first, *KEY, expect=5).text.split())
+    os.mkdir(path("plain"))
+    for name in "kho.policy.000001.full", "people.000001.full":
+        shutil.copy(path(DIR, name), path("plain"))
+    cluster.kho("restore", path("plain"), *first)
+
+    run(KHO, "backup", "verify", path("plain"))
+    refused(run(KHO, "backup", "verify", path("plain"), *KEY, "--json", expect=5), "ECHECKSUM", "not encrypted")
+    cluster.kho("backup", "create", path("plain"), "people", *KEY)
+    run(KHO, "backup", "verify", path("plain"), *KEY)
+
 
 def test_export_is_encrypted_in_a_file_and_in_a_pipe(cluster):
     cluster.kho("export", "people", EXPORT, "--yes", *KEY)

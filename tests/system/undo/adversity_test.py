@@ -58,7 +58,7 @@ def test_a_period_has_the_versions_that_a_restart_has_put_ahead(office, is_open)
     spoil(office, "a")
     office.end()
     if not is_open:
-        assert office.undo("--plan", writer=None) in ({"a": "undated"}, {"a": "reverted"})
+        assert office.undo("--plan", writer=None, expect=None) in ({"a": "undated"}, {"a": "reverted"})
     Job("audit", "audit", path("audit"), "--dir", office.cluster.dir, "--certs", office.auditor).start()
     office.kho("undo", "backups", "people", "--since", office.since, "--service", "tax", "--archive", "audit",
                *KEY_FILE, "--yes", *(() if is_open else ("--until", office.until)))

@@ -52,7 +52,8 @@ def test_the_writes_of_another_service_stay_and_the_undo_can_be_undone(office):
                 "corrected": "later", "removed": "later", "lost-between": "unsaved", "lost-before": "unsaved",
                 "lost-delete": "unsaved"}
     damaged, files = office.people(), sorted(os.listdir(path("backups")))
-    assert office.undo("--plan") == outcomes
+    assert office.undo("--plan", expect=PARTIAL) == outcomes
+    assert "--archive" in office.kho(*office.words(writer=None), "--accept-gaps", "--plan", expect=USAGE).text
     assert "2  reverted" in office.kho(*office.words(), expect=USAGE).text, "it shows its plan, and asks"
     assert (office.people(), sorted(os.listdir(path("backups")))) == (damaged, files)
 

@@ -157,7 +157,7 @@ def test_the_backup_directory_changes_hands_with_an_alarm_a_finding_and_an_unfin
         site.old("put", "lost", name, "value")
         job = start(version, name)
         wait_for("a whole round", lambda: job.events("backups_checked") and job.events("backups_current"), 120)
-        wait_for("a point", lambda: "same" in site.old("restore", *backup, name, "--plan").text, 120)
+        wait_for("a point", lambda: "same" in site.old("restore", *backup, name, "--plan", expect=None).text, 120)
         job.stop()
         assert job.events("backup_alarm") and not (directory / "checking").exists()
         assert site.old("get", "kho.health", "job/check").json()["code"] == "ECHECKSUM"

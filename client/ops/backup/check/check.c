@@ -469,6 +469,43 @@ void check_notify_job(const char *dir, const struct catalog_entry *entry, int st
                  failure.message);
 }
 
+/* Returns true for the verification that an admin asks for, which predicts a restore. */
+static bool is_admins_verification(const struct check *check)
+{
+    return check->options->keep_s == 0 && !check->options->headers_only &&
+           check->backup->damaged == NULL;
+}
+
+/* Reports the chain that ends with `last` if a restore with the given key would refuse it. That is
+ * only a warning for an earlier chain or a collection that is gone, which no backup can replace. */
+static void check_encryption(struct check *check, const struct catalog_entry *last,
+                             const struct point *point)
+{
+    const struct backup_options *backup = check->backup;
+    const char *name = last->collection;
+    struct ops_error failure;
+    if (catalog_check_encrypted(last, point->encrypted, &failure) == 0)
+        return;
+
+    bool is_latest = last == catalog_find(&check->catalog, name, 0);
+    bool is_in_use = strcmp(name, POLICY_POINTS) == 0 || check->policy.collection_count == 0 ||
+                     policy_collection(&check->policy, name) != NULL;
+
+    /* The latest chain of the policy or of a ledger replaces the earlier ones. */
+    if (!is_latest && catalog_lock_of(name) == CATALOG_RULES)
+        return;
+
+    if (is_latest && is_in_use) {
+        ops_detail(&failure, "for a chain that a restore with the key accepts, take a backup with "
+                             "the key");
+        backup->failed(backup->arg, &failure);
+    } else {
+        ops_warn(backup->observer,
+                 "warning: the chain of %s is not encrypted, so a restore with a key refuses it",
+                 last->path);
+    }
+}
+
 /* Verifies the `count` points of one collection, and then removes its old ones. */
 static void check_collection(struct check *check, const struct catalog_entry *first, size_t count)
 {
@@ -505,13 +542,17 @@ static void check_collection(struct check *check, const struct catalog_entry *fi
         any_failed |= rc != 0;
         check->any_failed |= rc != 0;
 
+        bool ends_chain = entry + 1 == first + count || entry[1].full;
+        if (restorable && ends_chain && is_admins_verification(check))
+            check_encryption(check, entry, &point);
+
         if (restorable && backup->done != NULL)
             backup->done(backup->arg, &point);
         else if (backup->damaged != NULL && point_check_blames_file(rc))
             (void)backup->damaged(backup->arg, &check->catalog, entry, &failure);
         else if (rc != 0)
             backup->failed(backup->arg, &failure);
-        else if (!restorable && (entry + 1 == first + count || entry[1].full))
+        else if (!restorable && ends_chain)
             ops_warn(backup->observer,
                      "a chain is broken, so its points from the damage up to %s cannot be restored",
                      entry->path);
@@ -661,7 +702,7 @@ int check_backups(const struct check_options *options, struct ops_error *error)
 
     /* If this fails, the policy stays empty, which keeps more points. */
     const struct catalog_entry *latest = catalog_find(catalog, POLICY_POINTS, 0);
-    if (latest != NULL && options->keep_s != 0)
+    if (latest != NULL && (options->keep_s != 0 || is_admins_verification(&check)))
         (void)read_policy(&check, latest, &(struct point){0}, &check.policy);
 
     if (rc == 0 && options->journal != NULL)
@@ -669,7 +710,7 @@ int check_backups(const struct check_options *options, struct ops_error *error)
 
     /* The job notices missing files by their tally, and saves missing rules again. */
     const bool only_verifies = options->keep_s == 0 && !options->headers_only;
-    if (rc == 0 && only_verifies && backup->damaged == NULL)
+    if (rc == 0 && is_admins_verification(&check))
         check_rules_exist(&check);
 
     /* The points of a collection are adjacent, and the number 0 finds its latest one. */

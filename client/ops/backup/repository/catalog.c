@@ -578,7 +578,8 @@ int catalog_check_encrypted(const struct catalog_entry *entry, bool encrypted,
         return 0;
     return ops_fail(error, KHO_ECHECKSUM,
                     "the chain of %s is not encrypted, so it could be forged; if you trust it, "
-                    "repeat the command without a key",
+                    "repeat the command without a key, in a directory that has only the "
+                    "unencrypted points, and for a cluster that has any later erasures",
                     entry->path);
 }
 

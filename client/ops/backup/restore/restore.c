@@ -245,7 +245,7 @@ static void keep_layout(struct restore_plan *plan, const struct restore_item *it
         csv_layout_inherit(connection, replaced->id, item->settings.id, plan->options->observer);
 }
 
-/* The switch stands even if this fails, so a failure is only a warning. */
+/* The switch stands even if this fails, so the restore goes on, and only the item shows that. */
 static int after_switch(struct restore_plan *plan, struct restore_item *item,
                         struct ops_error *error)
 {
@@ -259,9 +259,10 @@ static int after_switch(struct restore_plan *plan, struct restore_item *item,
         rc = ledger_apply_to_copies(&item->ledger, connection,
                                     ledger_dataset_of(connection, item->name),
                                     plan->options->observer, error);
+
+    item->may_have_erased = rc != 0;
     if (rc != 0)
-        ops_warn(plan->options->observer,
-                 "warning: %s is restored, but repeat any erasure that ran during this command: %s",
+        ops_warn(plan->options->observer, "warning: the ledgers of %s were not applied: %s",
                  item->name, error->message);
 
     keep_layout(plan, item);

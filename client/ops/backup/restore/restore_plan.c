@@ -355,8 +355,12 @@ static void plan_unlisted(struct restore_plan *plan)
 
         struct restore_item *item = item_add(plan, point->collection);
         item->settings.dataset = inventory_current(inventory, point->dataset);
-        item->action =
-            policy_current(target, point->dataset) != NULL ? RESTORE_EXISTS : RESTORE_DROPPED;
+        if (collection_is_reserved(point->collection))
+            item->action = RESTORE_RESERVED;
+        else if (policy_current(target, point->dataset) != NULL)
+            item->action = RESTORE_EXISTS;
+        else
+            item->action = RESTORE_DROPPED;
     }
 }
 
@@ -792,6 +796,7 @@ int restore_plan_init(struct restore_plan *plan, const struct target *target,
     if (rc != 0)
         return rc;
 
+    plan->is_provisional = options->plan_only && needs_point(plan);
     rc = options->collection == NULL ? plan_cluster(plan, error) : plan_collection(plan, error);
     if (rc == 0)
         rc = repetition_check(plan, error);

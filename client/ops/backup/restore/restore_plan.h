@@ -43,6 +43,7 @@ enum restore_action {
     /* The actions below create no collection. */
     RESTORE_EXISTS,    /* the target has it, and keeps it */
     RESTORE_DROPPED,   /* it has points, but the newest policy no longer has it */
+    RESTORE_RESERVED,  /* it has points, but its name is reserved, so only a copy can get them */
     RESTORE_LEDGER,    /* it is the ledger of a collection without points, and is only stored */
     RESTORE_MISSING,   /* the newest policy has it, but it has no backup */
     RESTORE_UNUSED,    /* the same, but it is an unused copy (unused_copy.h), which needs none */
@@ -77,6 +78,7 @@ struct restore_item {
     const struct catalog_entry *trusted;
     uint64_t later_erasures;  /* the keys and groups whose erasures are distrusted */
     uint64_t records, erased; /* the results: the changes written, and those left out */
+    bool may_have_erased;     /* it is in use, but its ledgers could not be applied after that */
 };
 
 struct restore_plan {
@@ -93,6 +95,7 @@ struct restore_plan {
     bool has_new_revocation; /* the target has one that the trusted points lack */
     bool adopts_rules;       /* `wanted` has grants, limits, auditors or revocations that are new */
     bool stores_options;     /* the cluster must remember the options (repetition.h) */
+    bool is_provisional;     /* a real run would first take a point, and then plan again */
 };
 
 /* Connects to the target, and makes the plan. If a restore by time replaces records, and the points
