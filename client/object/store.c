@@ -74,8 +74,12 @@ int object_call_start(struct object_store *store, struct kho_request request, ui
     request.collection = store->collection;
     request.actor = store->actor;
     request.flags |= REQUEST_OBJECT_RECORDS;
+
     if (request.deadline_ms == 0)
-        request.deadline_ms = store->deadline_ms;
+        request.deadline_ms =
+            store->next_deadline_ms != 0 ? store->next_deadline_ms : store->deadline_ms;
+    store->next_deadline_ms = 0;
+
     if (store->cancellation != NULL && store->cancellation->requested)
         return object_fail(store, KHO_ECANCELED, NULL);
     int status = store->admit != NULL ? store->admit(store->admit_arg) : 0;

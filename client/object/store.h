@@ -38,7 +38,8 @@ struct object_store {
     bool objects; /* false in a collection of records, which only the functions of this file take */
 
     /* The caller may set the following members after object_store_init(). */
-    uint32_t deadline_ms; /* of each request, or 0 for the default */
+    uint32_t deadline_ms;      /* of each request, or 0 for the default */
+    uint32_t next_deadline_ms; /* unless it is 0, the next request takes and clears it instead */
     struct object_cancellation *cancellation;
     const char *actor; /* as in struct kho_request; kho_blocking_set_actor() does not apply */
     /* How many chunks a transfer has in flight; 0 selects OBJECT_WINDOW_MAX, which is the limit.

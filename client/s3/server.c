@@ -12,6 +12,7 @@
 #include <malloc.h>
 #include <netdb.h>
 #include <netinet/tcp.h>
+#include <poll.h>
 #include <strings.h>
 #include <unistd.h>
 
@@ -140,6 +141,12 @@ static void log_error(struct session *session)
                  is_fault ? response->message : "");
 }
 
+static bool client_has_left(const struct session *session)
+{
+    struct pollfd watched = {.fd = session->peer.fd, .events = POLLRDHUP};
+    return poll(&watched, 1, 0) > 0;
+}
+
 /* Counts a request that has got its result. If that is an error, it also writes the document. */
 static void note_result(struct session *session)
 {
@@ -147,6 +154,11 @@ static void note_result(struct session *session)
     struct s3_request *request = &session->request;
     s3_metrics_count(&session->server->metrics, request,
                      (clock_ns() - exchange->started_ns) / 1000);
+
+    struct overload *overload = &session->server->api.overload;
+    if (exchange->is_admitted && overload_is_present(overload) && client_has_left(session))
+        overload_note_loss(overload, request->caller);
+
     if (request->response.error == S3_OK)
         return;
     log_error(session);
@@ -560,6 +572,9 @@ int s3_server_start(struct s3_server *server, struct ops_error *error)
 
 void s3_server_tick(struct s3_server *server)
 {
+    struct api *api = &server->api;
+    overload_tick(&api->overload, api->clients, api->client_count, api->target->deadline_ms);
+
     peers_tick(&server->peers, &server->budget);
     if (server->budget.all.used == 0 && ++server->idle_ticks % TRIM_IDLE_TICKS == 0)
         malloc_trim(0); /* By itself, glibc returns only the end of a heap. */

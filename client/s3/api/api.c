@@ -19,6 +19,8 @@
 /* After a body has taken this long, the bucket is looked up again. */
 #define BUCKET_RECHECK_NS 100000000u
 
+enum { HURRIED_RECORD_MAX = 256 << 10 }; /* a larger record may need the usual deadline */
+
 enum scope { SERVICE, BUCKET, KEY };
 
 /* With "metadata", mc asks for an extension of MinIO, which S3 ignores too. */
@@ -241,6 +243,22 @@ static int target_find(struct call *call)
     return status != 0 ? status : call_check_version(call_parameter(call, "versionId"));
 }
 
+/* Shortens the deadline of the first call for one key during an overload (overload.h). */
+static void hurry_if_overloaded(struct call *call)
+{
+    const struct s3_request *request = call->request;
+    struct api *api = call->api;
+
+    /* The first call on the target of a copy is not the first one of the request. */
+    if (call->route->scope != KEY || s3_header(request, COPY_SOURCE) != NULL ||
+        (!call->bucket.info.objects && request->body.declared_len > HURRIED_RECORD_MAX))
+        return;
+
+    call->bucket.store.next_deadline_ms =
+        overload_first_deadline_ms(&api->overload, request->caller, api->target->deadline_ms);
+    call->is_hurried = call->bucket.store.next_deadline_ms != 0;
+}
+
 void api_init(struct api *api)
 {
     api->client = api->clients[0];
@@ -278,7 +296,10 @@ void api_begin(struct api *api, struct s3_request *request)
     if (api->is_encrypted && route->scope == KEY)
         s3_add_header(request, ENCRYPTION, "AES256");
 
-    if (call_check(call, target_find(call)) && route->begin != NULL)
+    if (!call_check(call, target_find(call)))
+        return;
+    hurry_if_overloaded(call);
+    if (route->begin != NULL)
         route->begin(call);
 
     /* bucket_recheck() looks the bucket up again if the body takes long from here. */

@@ -100,6 +100,16 @@ bool call_check(struct call *call, int status)
 {
     if (status >= 0)
         return true;
+
+    /* SlowDown tells an SDK to lower its rate, which would not help in an outage. */
+    if (status == KHO_EDEADLINE && overload_is_present(&call->api->overload)) {
+        if (!call->is_hurried)
+            overload_note_loss(&call->api->overload, call->request->caller);
+        return s3_fail_with(call->request, S3_SLOW_DOWN,
+                            "The cluster is overloaded, or the gateway's service has reached its "
+                            "rate limit; reduce the rate of requests.");
+    }
+
     const char *message;
     enum s3_error error = call_error(status, &message);
     /* The detail of a denial names the missing right. Other details name the nodes' addresses,

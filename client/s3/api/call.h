@@ -39,8 +39,9 @@ struct call {
     struct s3_hasher hasher; /* of the bytes that a copy has read */
     uint8_t *copied;         /* those bytes, if it joins chunks into a record */
     size_t copied_len;
-    bool wide;     /* the call counts in `wide_transfers` */
-    bool has_turn; /* see transfer.h */
+    bool wide;       /* the call counts in `wide_transfers` */
+    bool has_turn;   /* see transfer.h */
+    bool is_hurried; /* its first request to the nodes has a short deadline (overload.h) */
 };
 
 /* The `release` of a request whose state is a call. */

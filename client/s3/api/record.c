@@ -2,7 +2,9 @@
  *
  * Memory must be reserved before a value is read, but a look-up of its length would double the cost
  * of a small get. So a few gets at a time go ahead without one, as long as no large record has been
- * seen in their collection. Every get is limited to the length that it has room for. */
+ * seen in their collection. Any number do if its records have been too small to need a reservation,
+ * because an overload would otherwise double its own work. Every get is limited to the length that
+ * it has room for. */
 #include "client/s3/api/record.h"
 
 #include <errno.h>
@@ -39,24 +41,31 @@ static int record_read(struct bucket *bucket, struct object_name key, size_t len
     return status;
 }
 
+/* Returns how long a value the first read of a get may fetch, or 0 if it must ask for the length.
+ * `longest` is as in struct api. */
+static size_t first_read_len_max(size_t longest, bool is_among_few)
+{
+    if (is_among_few)
+        return longest <= LARGE_RECORD_SIZE ? LARGE_RECORD_SIZE : 0;
+    return longest != 0 && longest <= S3_UNCHARGED_BYTES ? S3_UNCHARGED_BYTES : 0;
+}
+
 /* Reads a record into call->source, and reserves the memory for its value. */
 static bool record_get(struct call *call, struct bucket *bucket, struct object_name key)
 {
     struct api *api = call->api;
-    atomic_bool *has_large = &api->has_large[bucket->info.id % KHO_COUNT_OF(api->has_large)];
+    atomic_uint *longest = &api->longest[bucket->info.id % KHO_COUNT_OF(api->longest)];
     struct object *source = &call->source;
 
-    /* A reservation needs the length, which costs a round trip. A few gets at a time therefore read
-     * the value at once, unless the bucket has had a large record. The others only ask for the
-     * length. */
-    bool unsized = ++api->unsized_gets <= UNSIZED_GETS_MAX && !*has_large;
-    int status = record_read(bucket, key, unsized ? LARGE_RECORD_SIZE : 0, source);
-    if (status == KHO_EVALUESIZE)
-        *has_large = true;
-
-    bool has_value = unsized && status == 0;
+    size_t len_max = first_read_len_max(*longest, ++api->unsized_gets <= UNSIZED_GETS_MAX);
+    int status = record_read(bucket, key, len_max, source);
+    bool has_value = len_max > 0 && status == 0;
     bool has_size = status == 0 || status == KHO_EVALUESIZE;
     size_t size = has_size ? source->completion.records->value_len : 0;
+
+    /* If two threads race here, a later get of the longer value corrects the result. */
+    if (size > *longest)
+        *longest = (unsigned)size;
 
     /* A get that already holds its value counts as unsized until the value's memory is reserved. */
     if (!has_value)

@@ -8,6 +8,7 @@
 #include <kho/blocking.h>
 
 #include "client/ops/cluster/target.h"
+#include "client/s3/api/overload.h"
 
 enum { API_CLIENTS_MAX = 16 };
 
@@ -20,13 +21,14 @@ struct api {
     const char *cors_origins; /* as in protocol/cors.h */
     bool drops_metadata;      /* a bucket of records accepts metadata, which it cannot store */
     bool is_encrypted;        /* the cluster is secured, so its nodes encrypt with AES-256 */
+    struct overload overload;
     /* The rest is private, and starts zeroed. */
     struct kho_blocking *client; /* the first one, on which small requests share messages */
     sem_t turns;                 /* see transfer.h */
     atomic_uint rotation;        /* selects the client of the next transfer */
     atomic_uint wide_transfers;  /* the transfers that have the largest window */
     atomic_uint unsized_gets;    /* the gets in flight of records whose length is unknown */
-    atomic_bool has_large[1024]; /* a large record was seen in a collection; indexed by its id */
+    atomic_uint longest[1024];   /* by a collection's id: its longest value that was read, or 0 */
 };
 
 /* Makes a client fetch the newest map that is reachable. Returns 0 or an error code. */

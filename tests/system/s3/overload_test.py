@@ -7,6 +7,7 @@ import hashlib
 import http.client
 import os
 import re
+import select
 import signal
 import socket
 import threading
@@ -15,7 +16,7 @@ import time
 import pytest
 
 from gateway import ACCESS_KEY, SECRET, Gateway
-from harness import raise_file_limit, say, wait_for
+from harness import KHO, path, raise_file_limit, run, say, wait_for
 from raw_client import Request, connect, https_gateway, is_closed, put, response_on, send
 
 MIB = 1 << 20
@@ -305,3 +306,81 @@ def test_places_for_requests_follow_the_limit_on_open_files(cluster):
         for pid in pids:
             os.kill(pid, signal.SIGCONT)
     assert [response_on(connection) for connection in stalled] == 10 * [(200, b"")]
+
+
+def start_gets(gateway, count, **options):
+    connections = [connect(gateway) for _ in range(count)]
+    for connection in connections:
+        connection.sendall(Request("GET", "/records/popular", **options).head())
+    return connections
+
+
+def test_many_gets_at_once_cost_one_call_each(cluster, gateway):
+    """Otherwise a queue would double the work. The audit log has a line for each call."""
+    auditor = cluster.issue("auditor", "main")
+    cluster.kho("auditor", "add", "main")
+    assert send(gateway, put("popular", 1) + b"1") == (200, b"")
+    assert response_on(start_gets(gateway, 1)[0]) == (200, b"1")
+
+    await_active(gateway, 0)
+    pids = [cluster.pid(name) for name in cluster.names]
+    try:
+        cluster.pause(*cluster.names)
+        connections = start_gets(gateway, 40)
+        await_active(gateway, 40)
+    finally:
+        for pid in pids:
+            os.kill(pid, signal.SIGCONT)
+    assert [response_on(connection) for connection in connections] == 40 * [(200, b"1")]
+
+    cluster.kho("audit", "collect", path("audit"), "--certs", auditor)
+    accesses = run(KHO, "audit", "who", path("audit"), "records", "popular", "--json").json()["accesses"]
+    assert {row["action"] for row in accesses} == {"wrote", "read"}
+
+
+@contextlib.contextmanager
+def rate_limit(cluster):
+    """Allows the gateway 15 gets per second."""
+    cluster.kho("limit", "set", cluster.SERVICE, "--ops", "10")
+    try:
+        yield
+    finally:
+        cluster.kho("limit", "set", cluster.SERVICE, "--ops", "0")
+
+
+def has_response(connection):
+    poll = select.poll()
+    poll.register(connection, select.POLLIN)
+    return bool(poll.poll(0))
+
+
+def finds_slow_down(gateway):
+    """Makes more gets than the limit allows, and returns whether one is refused within 3 s. Their callers then leave."""
+    connections = start_gets(gateway, 100)
+    time.sleep(3)
+    responses = [response_on(connection) for connection in connections if has_response(connection)]
+    for connection in connections:
+        connection.close()
+    return (503, "SlowDown") in responses
+
+
+def test_request_that_times_out_at_the_rate_limit_gets_slow_down(cluster):
+    gateway = Gateway(cluster, "--deadline", "2s")
+    with rate_limit(cluster):
+        wait_for("SlowDown", lambda: finds_slow_down(gateway))
+
+
+@pytest.mark.slow
+def test_callers_who_leave_get_an_early_slow_down_but_others_may_wait(cluster):
+    """The gateway would otherwise serve a queue of requests whose callers have all timed out."""
+    gateway = Gateway(cluster, "--deadline", "5m")
+    other, = add_callers(gateway, 1)
+    assert send(gateway, put("popular", 1) + b"1") == (200, b"")
+
+    with rate_limit(cluster):
+        wait_for("SlowDown", lambda: finds_slow_down(gateway))
+        patient = start_gets(gateway, 20, access_key=other)
+        time.sleep(1.5)
+
+    assert [response_on(connection) for connection in patient] == 20 * [(200, b"1")]
+    wait_for("the recovery", lambda: response_on(start_gets(gateway, 1)[0]) == (200, b"1"))
