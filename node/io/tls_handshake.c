@@ -534,17 +534,18 @@ void tls_handshake_submit(struct tls_handshaker *handshaker, int fd, const struc
 
 void tls_handshake_expect_clients(struct tls_handshaker *handshaker, uint64_t now_ns)
 {
-    handshaker->reconnected_ns = now_ns + RECONNECT_NS;
+    if (!KHO_MUTATION(restart_not_behind))
+        handshaker->reconnected_ns = now_ns + RECONNECT_NS;
     handshaker->startup_end_ns = now_ns + STARTUP_NS;
 }
 
 bool tls_handshake_is_behind(const struct tls_handshaker *handshaker, uint64_t now_ns)
 {
-    if (now_ns >= handshaker->startup_end_ns)
+    if (now_ns >= handshaker->startup_end_ns && !KHO_MUTATION(behind_for_ever))
         return false;
 
     for (uint32_t i = 0; i < handshaker->worker_count; i++)
-        if (now_ns >= handshaker->workers[i].backlog_ns)
+        if (now_ns >= handshaker->workers[i].backlog_ns && !KHO_MUTATION(backlog_not_behind))
             return true;
     return now_ns < handshaker->reconnected_ns;
 }
@@ -556,6 +557,11 @@ int tls_handshake_create(struct mailboxes *mailboxes, struct tls_handshaker **re
         return -errno;
 
     uint64_t busy_cpus = kho_min(mailbox_shards(mailboxes), resources_get()->cpus);
+    if (KHO_MUTATION(one_handshake_thread))
+        busy_cpus = 1;
+    if (KHO_MUTATION(handshakes_beyond_quota))
+        busy_cpus = mailbox_shards(mailboxes);
+
     uint64_t workers = kho_min(kho_max(busy_cpus / 2, 1), WORKERS_MAX);
     uint64_t waiting_max = kho_min(WAITING_MAX, files.rlim_cur / WAITING_FILES_DIVISOR);
 

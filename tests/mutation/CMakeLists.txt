@@ -54,3 +54,32 @@ foreach(name commit_not_synced read_quorum_one)
   kho_cpu_limited_test(mutation.${name} mutation 900 kho-mutations --known --bug ${name} --control 2)
 endforeach()
 set_tests_properties(mutation.absent PROPERTIES LABELS mutation)
+
+# Builds the unit test of a driver again, with the bugs of driver_bugs.h in the file `source`. Each
+# further argument is MUTATION:CASE, and that case of the test must fail with that mutation.
+function(driver_mutations name source)
+  set(program mutated_${name}_test)
+  file(GLOB_RECURSE test ${PROJECT_SOURCE_DIR}/tests/unit/${name}_test.c)
+  add_executable(${program} ${test} ${PROJECT_SOURCE_DIR}/${source})
+  target_compile_options(${program} PRIVATE ${KHO_TEST_CODE} "SHELL:-include tests/mutation/driver_bugs.h")
+  get_target_property(libraries unit_${name}_test LINK_LIBRARIES)
+  target_link_libraries(${program} PRIVATE ${libraries})
+  set_target_properties(${program} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR})
+  kho_cpu_limited_test(mutation.control.${name}_test mutation 120 ${program})
+
+  foreach(pair ${ARGN})
+    string(REPLACE ":" ";" pair ${pair})
+    list(GET pair 0 bug)
+    list(GET pair 1 case)
+    kho_cpu_limited_test(mutation.${bug} mutation 120 ${program})
+    set_tests_properties(mutation.${bug} PROPERTIES ENVIRONMENT KHO_MUTATION=${bug}
+      PASS_REGULAR_EXPRESSION "FAILED  . ${case}\n")
+  endforeach()
+endfunction()
+
+driver_mutations(tls_handshake node/io/tls_handshake.c one_handshake_thread:test_threads
+  handshakes_beyond_quota:test_threads restart_not_behind:test_behind_after_start
+  backlog_not_behind:test_behind_with_backlog behind_for_ever:test_behind_with_backlog)
+target_link_options(mutated_tls_handshake_test PRIVATE LINKER:--wrap=resources_get)
+driver_mutations(net client/lib/io/net.c slow_lookup_awaited:hanging_lookup
+  connected_host_waits:hanging_lookup idle_host_hurries:hanging_lookup)

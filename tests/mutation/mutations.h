@@ -116,6 +116,9 @@
     X(peer_expired, "a client accepts a node's expired certificate")                               \
     X(peer_checked_once, "a client does not check its peers against a new map")                    \
     X(located_any_name, "a client relocates a node to a peer with another name")                   \
+    X(refusal_per_shard, "a client whose certificate is refused keeps trying every shard")         \
+    X(refusal_pause_fixed, "a client that needs a new certificate never lengthens its pause")      \
+    X(refusal_always_final, "a client lengthens its pause although only a node's clock is wrong")  \
     X(session_not_renewed, "a client keeps connections that use old certificates")                 \
     X(receipt_map_unchecked, "a receipt is accepted with a map that no admin has signed")          \
     X(receipt_scheme, "a receipt may locate its keys differently from its map")                    \

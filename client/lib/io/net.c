@@ -566,7 +566,7 @@ static void lookups_release_overdue(struct net *net, struct kho_now now)
 static uint64_t lookup_stale_at(const struct lookup *lookup)
 {
     const struct net *net = lookup->net;
-    if (lookup->address_count == 0)
+    if (lookup->address_count == 0 || KHO_MUTATION(slow_lookup_awaited))
         return UINT64_MAX;
 
     bool in_use = false;
@@ -574,6 +574,9 @@ static uint64_t lookup_stale_at(const struct lookup *lookup)
         const struct conn *conn = net->conns[i];
         in_use = conn != NULL && conn->lookup == lookup && conn->received_data && !conn->broken;
     }
+
+    if (KHO_MUTATION(connected_host_waits) || KHO_MUTATION(idle_host_hurries))
+        in_use = KHO_MUTATION(idle_host_hurries);
     return os_now().mono_ns + (in_use ? STALE_IN_USE_AFTER_NS : STALE_AFTER_NS);
 }
 

@@ -15,6 +15,9 @@
 static bool needs_new_certificate(const struct client *client, const struct session *session,
                                   struct kho_now now)
 {
+    if (KHO_MUTATION(refusal_pause_fixed) || KHO_MUTATION(refusal_always_final))
+        return KHO_MUTATION(refusal_always_final);
+
     bool expired = client->crypto != NULL && now.wall_ms / 1000 > client->crypto->self.not_after_s;
     return session->error == KHO_ECERTREVOKED || (session->error == KHO_ECERTEXPIRED && expired);
 }
@@ -23,7 +26,7 @@ bool refusal_take_turn(const struct client *client, const struct session *sessio
                        struct kho_now now)
 {
     struct endpoint_refusal *refusal = &session->endpoint->refusal;
-    if (session_refusal(session) == 0)
+    if (session_refusal(session) == 0 || KHO_MUTATION(refusal_per_shard))
         return true;
     if (refusal->since_ns == 0)
         refusal->since_ns = now.mono_ns;

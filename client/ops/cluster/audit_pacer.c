@@ -178,8 +178,12 @@ bool audit_pacer_poll(struct audit_pacer *pacer, struct connection *connection,
         pacer->step = kho_max(backlog.limit_bytes / LOG_BYTES_PER_STEP_RECORD, step_min);
 
     watch_collector(pacer, &connection->collector, &backlog, observer);
-    bool stalled = connection->collector.stalled;
-    if (backlog.percent < (stalled ? AUDIT_PACE_URGENT : pacer->pace)) {
+    bool stalled = connection->collector.stalled && !KHO_MUTATION(stall_unnoticed);
+    enum audit_pace pace = stalled ? AUDIT_PACE_URGENT : pacer->pace;
+    if (KHO_MUTATION(backlog_ignored) || (KHO_MUTATION(stalled_job_unbounded) && stalled))
+        pace = AUDIT_PACE_NONE;
+
+    if (backlog.percent < pace) {
         pacer->allowed = pacer->queried_records + pacer->step;
     } else {
         pacer->allowed = 0;

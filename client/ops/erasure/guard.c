@@ -1,5 +1,5 @@
 /* guard.c: see guard.h. The model `erasure-writer` checks the protocol, and
- * tests/mutation/guard_bugs.h lists the mutations. */
+ * tests/mutation/command_bugs.h lists the mutations. */
 #include "client/ops/erasure/guard.h"
 
 #include <internal/base/mutation.h>

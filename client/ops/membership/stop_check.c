@@ -217,7 +217,7 @@ int stop_check_run(struct stop_check *check, struct connection *connection,
         if (!topology_has_node(connection->client, names[i]))
             return ops_no_node(error, names[i]);
 
-    if (rc == 0 && options.probe)
+    if (rc == 0 && options.probe && !KHO_MUTATION(handshakes_not_awaited))
         rc = await_handshakes(check);
 
     /* A node can respond to queries while its disk hangs or is slow. Only a write shows that the

@@ -71,7 +71,7 @@ def test_ok_to_stop_waits_until_clients_have_reconnected(clusters):
     assert members.kho("node", "ok-to-stop", "b", "--json").json()["handshakes_behind"] is None
     assert members.status()["a"]["stats"]["uptime_ms"] >= 3000, "the clients' longest pause has passed"
 
-    def check_during_backlog(*args):
+    def check_during_backlog(*args, program=KHO):
         """These clients never continue their handshakes. There are more than the node starts at a time."""
         with contextlib.ExitStack() as clients:
             def add_clients():
@@ -81,7 +81,8 @@ def test_ok_to_stop_waits_until_clients_have_reconnected(clusters):
 
             add_clients()
             wait_for("the backlog", lambda: members.status()["a"]["stats"]["handshakes_behind"] == 1)
-            check = Program(KHO, "--cluster", members.cluster, "node", "ok-to-stop", *args, "--deadline", "5s", "--json")
+            check = Program(program, "--cluster", members.cluster, "node", "ok-to-stop", *args, "--deadline", "5s", "--json",
+                            environment={"KHO_MUTATION": "handshakes_not_awaited"})
 
             # The node drops a client after 10 s.
             for _ in range(15):
@@ -96,6 +97,7 @@ def test_ok_to_stop_waits_until_clients_have_reconnected(clusters):
     assert b"clients are still connecting to a" in refusal.err
     assert check_during_backlog("a").code == 0, "the quorums do not need the node that stops"
     assert check_during_backlog("b", "--no-probe").code == 0
+    assert check_during_backlog("b", program=f"{BIN}/kho-mutated").code == 0, "nothing else has caused the refusal"
 
     b.stop()
     assert check_during_backlog("b").code == 0, "no client depends on a node that is down"

@@ -1,5 +1,6 @@
 """Bulk jobs wait for the audit collector, say so, and obey Ctrl-C. The services keep working meanwhile."""
 
+import contextlib
 import os
 import select
 import signal
@@ -181,6 +182,21 @@ def test_jobs_without_a_working_collector_go_on_as_far_as_is_safe(site, clusters
     for cluster in (roomy, tight, doubted):
         assert len(cluster.kho("ls", "again").out.splitlines()) == RECORDS
         assert stats(cluster)["audit_refusals"] == 0
+
+
+@pytest.mark.slow
+@pytest.mark.unsanitized
+@pytest.mark.parametrize("node, mutation", [
+    ("w", "none"), ("x", "backlog_ignored"), ("y", "stall_unnoticed"), ("z", "stalled_job_unbounded")])
+def test_only_an_intact_pacer_pauses_at_its_limit_without_a_collector(site, clusters, node, mutation):
+    """The bugs are those of tests/mutation/command_bugs.h."""
+    cluster = new_cluster(clusters, node, "2M")
+    job = Program(f"{BIN}/kho-mutated", "import", "records", site.file, "--key", "id", "--cluster", cluster.cluster,
+                  environment={"KHO_MUTATION": mutation})
+
+    with contextlib.nullcontext() if mutation == "none" else pytest.raises(AssertionError, match="the job"):
+        await_waiting(job, REMEDY)
+    job.stop(expect=None)
 
 
 def fill_a_fifth(site):

@@ -1,5 +1,5 @@
 """No writer of old values revives a record whose erasure comes at the worst moment, unless its guard has one of the
-bugs in tests/mutation/guard_bugs.h (R14.11)."""
+bugs in tests/mutation/command_bugs.h (R14.11)."""
 
 import itertools
 import os

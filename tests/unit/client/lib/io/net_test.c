@@ -247,6 +247,7 @@ static void on_net_closed(void *owner)
 static int teardown(void **state)
 {
     (void)state;
+    lookups_hang = false; /* a failed test may have left it set */
     if (!net.closing)
         net_close(&net, on_net_closed);
     uv_run(&loop, UV_RUN_DEFAULT);
@@ -390,18 +391,18 @@ static void resolver_outage(void **state)
     }
 }
 
-/* Connects to a new peer, and returns for how long the driver meant to wait for the lookup. */
-static uint64_t connect_by_name(int32_t conn, const char *host, struct peer *peer)
+/* Connects to a new peer, and checks for how long the driver means to wait for the lookup. */
+static void connect_by_name(int32_t conn, const char *host, struct peer *peer, uint64_t wait_max_ns)
 {
     peer_start(peer, UINT64_MAX);
     struct client_op *op = queue_connect(conn, host, peer->port);
     uv_run(&loop, UV_RUN_NOWAIT);
     bool waits = core.ended[op - core.ops] == 0 && op->attempt_ns == UINT64_MAX;
     uint64_t wait_ns = waits ? net.stale_ns - kho_min(net.stale_ns, os_now().mono_ns) : 0;
+    assert_in_range(wait_ns, 0, wait_max_ns);
 
     run_until_ended(op);
     assert_int_equal(op->result, 0);
-    return wait_ns;
 }
 
 /* While lookups hang, a connection uses the host's expired addresses. It waits at most 50 ms for
@@ -410,23 +411,23 @@ static void hanging_lookup(void **state)
 {
     struct peer in_use = {.delay_ms = 0}, other = {.delay_ms = 0};
     (void)state;
-    connect_by_name(0, "localhost", &in_use);
+    connect_by_name(0, "localhost", &in_use, UINT64_MAX);
     queue_send(0, chunk, 1);
     while (core.received == 0)
         uv_run(&loop, UV_RUN_ONCE);
 
-    connect_by_name(1, "two.test", &other);
+    connect_by_name(1, "two.test", &other, UINT64_MAX);
     run_until_ended(queue_op(CLIENT_OP_CLOSE, 1));
     peer_stop(&other);
 
     usleep(5100000);
     lookups_hang = true;
-    assert_in_range(connect_by_name(1, "localhost", &other), 0, 50000000);
+    connect_by_name(1, "localhost", &other, 50000000);
     run_until_ended(queue_op(CLIENT_OP_CLOSE, 1));
     peer_stop(&other);
 
     uint64_t began_ns = os_now().mono_ns;
-    connect_by_name(1, "two.test", &other);
+    connect_by_name(1, "two.test", &other, 1000000000);
     assert_true(os_now().mono_ns - began_ns >= 1000000000);
     lookups_hang = false;
 

@@ -1,5 +1,5 @@
-/* guard_bugs.c: see guard_bugs.h. */
-#include "tests/mutation/guard_bugs.h"
+/* command_bugs.c: see command_bugs.h. */
+#include "tests/mutation/command_bugs.h"
 
 #include <signal.h>
 #include <stdlib.h>

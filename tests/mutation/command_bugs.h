@@ -1,0 +1,33 @@
+/* command_bugs.h: the mutations of the command line. The compiler includes this header first in the
+ * program kho-mutated, in which the environment variable KHO_MUTATION selects one.
+ *
+ * tests/system/undo/guard_test.py must detect those of the guard against reviving erased records:
+ *
+ *   ledger_read_once         the ledger is not read again after a key was observed
+ *   placeholder_omitted      a new key gets no placeholder
+ *   any_tombstone_accepted   a write's condition also accepts the tombstone of an erasure
+ *   nothing_taken_back       a new key that an erasure has overtaken stays
+ *
+ * tests/system/privacy/audit_pace_test.py must detect those of the audit pacer:
+ *
+ *   backlog_ignored          a bulk job does not wait for the collector
+ *   stall_unnoticed          it waits for ever although no collector frees the logs
+ *   stalled_job_unbounded    without a collector, it goes on until the logs are full
+ *
+ * tests/system/node/crowd_test.py must detect that of ok-to-stop:
+ *
+ *   handshakes_not_awaited   a node may stop while the clients still connect to another */
+#ifndef KHO_TESTS_MUTATION_COMMAND_BUGS_H
+#define KHO_TESTS_MUTATION_COMMAND_BUGS_H
+
+#include <stdbool.h>
+
+#define KHO_MUTATION(name)          mutation_enabled(#name)
+#define KHO_MUTATION_RUN(name, ...) mutation_##name(__VA_ARGS__)
+
+bool mutation_enabled(const char *name);
+/* Stops the process the first time that it reaches the moment that the environment variable
+ * KHO_STOP names, whichever mutation is enabled. Returns true if it has. */
+bool mutation_interleave(const char *moment);
+
+#endif
