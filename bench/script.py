@@ -138,12 +138,13 @@ class Nodes:
 
 
 @contextlib.contextmanager
-def local_nodes(programs, *options):
-    """Runs `kho local up` from the directory `programs`, yields the Nodes, and then destroys them."""
+def local_nodes(programs, *options, variables=lambda scratch: {}):
+    """Runs `kho local up` from the directory `programs`, yields the Nodes, and then destroys them. `variables`
+    returns additions to the nodes' environment."""
     with scratch_directory() as scratch:
         nodes = Nodes(programs, scratch)
         try:
-            nodes.kho("local", "up", *options)
+            nodes.kho("local", "up", *options, env={**os.environ, **variables(scratch)})
             nodes.cluster = nodes.kho("local", "status", "--json")["cluster"]
             yield nodes
         finally:

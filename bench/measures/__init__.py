@@ -151,6 +151,7 @@ class Bench:
     programs: str  # the directory of the programs to measure
     before: str  # that of an earlier build, or the same
     size: float
+    chart: str = None  # the file for a measure's chart
 
     def scaled(self, count):
         return max(1, round(count * self.size))

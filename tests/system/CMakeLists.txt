@@ -9,6 +9,9 @@ target_link_libraries(system_partitions PRIVATE kho_flags kho PkgConfig::XXHASH)
 # Runs many clients at once.
 add_executable(system_crowd lib/crowd.c)
 target_link_libraries(system_crowd PRIVATE kho_flags kho PkgConfig::UV)
+# Offers an open-loop load to `bench/jobs overload`.
+add_executable(system_open_load lib/open_load.c)
+target_link_libraries(system_open_load PRIVATE kho_flags kho PkgConfig::UV)
 # Uses the completion queue and the blocking API while it suspends the nodes.
 add_executable(system_queue lib/queue.c)
 target_link_libraries(system_queue PRIVATE kho_flags kho Threads::Threads)
@@ -47,11 +50,13 @@ target_compile_options(kho-mutated PRIVATE "SHELL:-include tests/mutation/comman
 target_link_libraries(kho-mutated PRIVATE kho_flags kho_commands)
 # Tests load these into a node with LD_PRELOAD. They are built without sanitizers, whose runtime
 # must be loaded first.
-foreach(name clock_shift old_uring poor_disk shard_hang volatile_disk)
+foreach(name bottleneck clock_shift old_uring poor_disk shard_hang volatile_disk)
   add_library(${name} SHARED lib/preload/${name}.c)
   target_link_libraries(${name} PRIVATE kho_flags_plain)
 endforeach()
-target_include_directories(old_uring SYSTEM PRIVATE ${URING_INCLUDE_DIRS})
+foreach(name bottleneck old_uring)
+  target_include_directories(${name} SYSTEM PRIVATE ${URING_INCLUDE_DIRS})
+endforeach()
 
 # A node that supports no feature. A cluster that is created with it resembles an upgraded one.
 add_executable(featureless-kho-node ${PROJECT_SOURCE_DIR}/node/daemon/main.c lib/featureless.c)

@@ -1,6 +1,8 @@
-"""bench/jobs measures every kind of small call. The large cluster is too costly for a test."""
+"""bench/jobs measures every kind of small call, and an overload. The large cluster is too costly for a test."""
 
 import importlib
+import shutil
+from xml.etree import ElementTree
 
 import pytest
 
@@ -37,3 +39,50 @@ def test_small_calls_run_on_a_secured_cluster(shards):
     for call in CALLS:
         assert set(FIGURES) <= set(costs[call]), call
         assert call == "get" or costs[call]["read_back"] > 0, call
+
+
+@pytest.fixture
+def overload(shards):
+    return importlib.import_module("measures.overload")
+
+
+def test_overload_sets_each_result_beside_its_goal(overload, monkeypatch):
+    def real_task(_bench, _case, event, nodes, clients):
+        share = {("new", "new"): 0.9, ("old", "old"): 0.4, ("new", "old"): 0.35, ("old", "new"): 0.2}[nodes, clients]
+        return lambda _: overload.Outcome(dict.fromkeys(overload.PERCENTS, share) if event == "surge" else {}, 12)
+
+    def simulate(_bench, case):
+        return overload.Outcome(dict.fromkeys(overload.GOALS, 0.7 if case.clients == 500 else 1), 15)
+
+    monkeypatch.setattr(overload, "real_task", real_task)
+    monkeypatch.setattr(overload, "simulate", simulate)
+    monkeypatch.setattr(overload, "check_builds", lambda _: None)
+    monkeypatch.setattr(overload, "version_of", lambda programs: "kho " + programs)
+
+    chart = path("overload.svg") if shutil.which("gnuplot") else None
+    bench = importlib.import_module("measures").Bench("later", "earlier", size=1, chart=chart)
+    met = {row.name.removeprefix("overload."): row.report()["met"] for row in overload.measure_overload(bench)}
+
+    expected = {"real.limit.put.20.1s.2x": True, "real.disk.put.20.1s.stall": False, "real.limit.s3-get.4.1s.surge": True,
+                "before.limit.put.20.1s.2x": None,
+                "old-clients.limit.get.20.1s.5x": True, "old-nodes.limit.get.20.1s.5x": False,
+                "sim.cpu.list.500.10s.2x": False, "sim.cpu.list.500.10s.5x": True, "sim.cpu.list.4.1s.surge": False}
+    assert {name: met[name] for name in expected} == expected
+    if chart:
+        texts = "".join(ElementTree.parse(chart).getroot().itertext())
+        assert "kho earlier is orange" in texts and "simulated, 24 cases, kho later only" in texts
+
+
+@pytest.mark.slow
+@pytest.mark.unsanitized
+def test_overload_runs_in_the_simulator_and_on_real_nodes(overload, monkeypatch):
+    monkeypatch.setattr(overload, "SAMPLE", [overload.Case("limit", "update"), overload.Case("limit", "s3-get", clients=1)])
+    monkeypatch.setattr(overload, "MATRIX", overload.MATRIX[:1])
+    monkeypatch.setattr(overload, "RECOVERY_PATIENCE_S", -10)
+
+    bench = importlib.import_module("measures").Bench(BIN, BIN, size=0.1)
+    rows = {row.name: row.value for row in overload.measure_overload(bench)}
+
+    # On a busy machine, the real nodes may serve nothing in so short a time.
+    assert rows["overload.sim.limit.get.4.1s.5x"] >= 0.6
+    assert {name.rpartition(".")[2] for name in rows if ".real." in name} == {"2x", "5x", "surge", "stall", "frozen"}
