@@ -376,7 +376,9 @@ const struct command command_node_rm = {
         "In a secured cluster, the command first makes the node erase its files, and waits for "
         "that. "
         "A node that is unreachable is removed too, but its data directory then keeps every new "
-        "receipt open; see 'kho help node destroyed'.",
+        "receipt open; see 'kho help node destroyed'.\n\n"
+        "The command can be repeated, but it refuses a name that no removed node is known to have "
+        "had.",
     .examples = "kho node rm d",
     .options = leave_options,
     .run = remove_run,

@@ -10,6 +10,7 @@
 #include "client/ops/base/text.h"
 #include "client/ops/cluster/node_conditions.h"
 #include "client/ops/cluster/peers.h"
+#include "client/ops/cluster/removed_nodes.h"
 #include "client/ops/cluster/topology.h"
 #include "client/ops/erasure/node_erase.h"
 #include "client/ops/membership/authority.h"
@@ -191,6 +192,13 @@ static int remove_each(struct rebalance *rebalance, const struct kho_node_change
     bool unchanged = true;
     int rc = 0;
 
+    /* All names are checked first, so that a mistyped one changes nothing. */
+    struct connection *connection = rebalance->connection;
+    for (const struct kho_node_change *one = wanted; one != NULL; one = one->next)
+        if (connection->refresh_error == 0 && !topology_has_node(connection->client, one->name) &&
+            (rc = removed_nodes_check(connection, one->name, error)) != 0)
+            return rc;
+
     for (const struct kho_node_change *one = wanted; rc == 0 && one != NULL; one = one->next) {
         const struct kho_node_change removal = {.verb = KHO_NODE_REMOVE,
                                                 .name = one->name,
@@ -261,7 +269,11 @@ int node_change_run(struct rebalance *rebalance, struct kho_node_change wanted,
 
     /* An earlier run of the same command may already have removed the node. */
     if (rc == -ENOENT && (wanted.verb == KHO_NODE_REMOVE || replacement_in_map)) {
-        ops_warn(rebalance->observer, "node %s is not in the cluster map", wanted.name);
+        rc = removed_nodes_check(connection, wanted.name, error);
+        if (rc != 0)
+            return rc;
+
+        ops_warn(rebalance->observer, "node %s has already been removed", wanted.name);
         rebalance->unchanged = true;
         return 0;
     }

@@ -8,6 +8,8 @@
 
 #include <internal/base/base.h>
 
+#include "client/ops/cluster/removed_nodes.h"
+#include "client/ops/cluster/topology.h"
 #include "client/ops/repair/purge_delay.h"
 #include "client/ops/repair/repair_run.h"
 
@@ -128,8 +130,18 @@ static int rebuild_node(struct rebalance *rebalance, const struct kho_node_chang
 
 static int commit_change(struct rebalance *rebalance, const struct kho_node_change *wanted)
 {
-    bool removes = wanted->verb == KHO_NODE_REMOVE && rebalance->remove != NULL;
-    return removes ? rebalance->remove(rebalance, wanted) : commit_if_room(rebalance, wanted);
+    if (wanted->verb != KHO_NODE_REMOVE)
+        return commit_if_room(rebalance, wanted);
+
+    /* The removal of a node that is in service will be refused. */
+    struct kho_map_node node;
+    if (!wanted->plan && !rebalance->stop &&
+        topology_find(rebalance->connection->client, wanted->name, &node) &&
+        node.state != KHO_STATE_UP)
+        removed_nodes_note(rebalance->connection, &node, wanted->force);
+
+    return rebalance->remove != NULL ? rebalance->remove(rebalance, wanted)
+                                     : rebalance_commit(rebalance, wanted);
 }
 
 int rebalance_run(struct rebalance *rebalance, const struct kho_node_change *wanted)

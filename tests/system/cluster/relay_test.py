@@ -46,10 +46,9 @@ def test_a_seed_that_missed_a_change_does_not_mislead_an_admin(members):
 def test_a_change_whose_result_is_in_the_map_says_so(members):
     _, b, c = members
     epoch = members.status()["a"]["epoch"]
-    for args in (("node", "rm", "x"), ("node", "undrain", "b"), ("node", "set-weight", "b", "100"),
+    for args in (("node", "undrain", "b"), ("node", "set-weight", "b", "100"),
                  ("cluster", "set-authority", "a"), ("node", "set-address", "b", b.address),
                  ("cluster", "rebalance"), ("node", "add", "c", c.address),
-                 ("node", "replace", "x", "c", c.address),
                  ("collection", "drop", "x", "--yes")):
         result = members.kho(*args)
         assert "nothing to do" in result.text, "%s: %s" % (args, result)
@@ -69,6 +68,8 @@ def test_a_change_whose_result_is_not_in_the_map_names_the_difference(members):
             (("node", "add", "c", c.address, "--zone", "other"), 6, "its zone is 'c', not 'other'"),
             (("node", "add", "c", c.address, "--weight", "7"), 6, "its weight is 100, not 7"),
             (("node", "replace", "x", "a", c.address), 7, "at %s, not %s" % (a.address, c.address)),
+            (("node", "replace", "x", "c", c.address), 7, "no removal of such a node is known"),
+            (("node", "rm", "x"), 7, "no removal of such a node is known"),
             (("collection", "rename", "x", "older"), 7, "is not known to have had that name"),
             (("collection", "rename", "x", "older", "--take-over"), 7, "no such collection"),
             (("cluster", "set-authority", "etcd"), 6, "needs the address of etcd"),
@@ -124,7 +125,7 @@ def test_a_node_that_missed_a_change_serves_after_the_map_authority_dies(members
 
     say("without the authority a command does not claim that a node is unknown")
     result = members.kho("node", "rm", "x", expect=3)
-    assert "not in the cluster map" not in result.text, "%s" % result
+    assert "no node" not in result.text, "%s" % result
 
     say("a majority's map does prove that a collection exists")
     members.kho("collection", "create", "records", "--if-missing")
