@@ -2,9 +2,11 @@
  * cluster of node processes on this machine, for trying kho out. */
 #include <errno.h>
 #include <signal.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
+#include <internal/base/address.h>
 #include <internal/base/resources.h>
 #include <internal/base/units.h>
 
@@ -34,9 +36,45 @@ static int report_local(const struct ops_error *error)
     return code == EXIT_USAGE ? EXIT_OTHER : code;
 }
 
+/* Returns true if the command line has a --cluster that is not the local cluster. A wrapper script
+ * may give the local cluster's addresses, or give --cluster before the user's --dir. */
+static bool names_other_cluster(const struct args *args)
+{
+    bool cluster_is_last = false;
+    for (size_t i = 0; i < args->given_count; i++) {
+        const char *name = args->given[i].spec->name;
+        if (strcmp(name, "cluster") == 0 || strcmp(name, "dir") == 0)
+            cluster_is_last = strcmp(name, "cluster") == 0;
+    }
+    if (!cluster_is_last)
+        return false;
+
+    char *own = local_addresses(local_dir_option(args), NULL);
+    bool differs = own == NULL;
+    struct address address;
+    struct address_list seeds = {.rest = args_text(args, "cluster")};
+    while (!differs && address_list_next(&seeds))
+        differs = address_parse(seeds.item, seeds.len, &address) != NULL ||
+                  !address_list_has(own, &address);
+
+    free(own);
+    return differs;
+}
+
+static int refuse_other_cluster(const struct args *args)
+{
+    return report_error(OPS_EUSAGE,
+                        "--cluster %s is not a local cluster in %s; 'kho %s' manages only such a "
+                        "cluster, so choose it with --dir instead",
+                        args_text(args, "cluster"), local_dir_option(args), args->command->words);
+}
+
 /* Reads the local cluster's settings and locks its directory. Returns 0 or an exit code. */
 static int load_cluster(const struct args *args, struct local *local)
 {
+    if (names_other_cluster(args))
+        return refuse_other_cluster(args);
+
     struct ops_error error;
     int rc = local_load(local_dir_option(args), local, &error);
     if (rc == -ENOENT)
@@ -356,6 +394,9 @@ static int up_run(const struct args *args)
         code = report_local(&error);
 
     if (code == 0) {
+        if (names_other_cluster(args))
+            report_message("warning: --cluster %s names another cluster than this one",
+                           args_text(args, "cluster"));
         report_other_cluster(args);
         warn_if_published(&local);
         print_processes(args, &local);
@@ -425,6 +466,9 @@ static int kill_run(const struct args *args)
 
 static int down_run(const struct args *args)
 {
+    if (names_other_cluster(args))
+        return refuse_other_cluster(args);
+
     struct local local;
     struct ops_error error;
     int rc = local_load(local_dir_option(args), &local, &error);

@@ -82,6 +82,14 @@ def test_second_cluster_has_its_own_port_and_keeps_its_size(cluster, kho):
     assert kho("get", "c", "k").out == b"v", "one node serves"
     result = kho("local", "up", "--nodes", "3", expect=2)
     assert "created with 1 node" in result.text, "up does not add nodes: %s" % result
+
+    # --cluster cannot choose a local cluster, so it is accepted only if it agrees or is overridden.
+    own, other = "127.0.0.1:%d" % ports[0], "127.0.0.1:%d" % cluster.port("a")
+    for command in ("down", "--destroy"), ("kill", "a"), ("status",):
+        assert "with --dir" in kho("local", *command, "--cluster", other, expect=2).text
+    kho("local", "status", "--cluster", own)
+    kho("local", "status", "--cluster", other, "--dir", path("manual"))
+
     kho("local", "down", "--destroy")
     assert not os.path.exists(path("manual")), "--destroy removes the directory"
     assert "no local cluster" in kho("local", "down").text
