@@ -38,9 +38,11 @@
     # The revocations come first, because a refused policy ends the run.
     - import_tasks: tasks/retire.yml
     - import_tasks: tasks/policy.yml
-    - import_tasks: tasks/skipped.yml
-    - import_tasks: tasks/undelivered.yml
+    - block:
+        - import_tasks: tasks/undelivered.yml
 
-    - name: Report a failure to withdraw access to etcd
-      fail: {msg: "etcd may still accept revoked certificates. Correct the error above, and run this playbook again."}
-      when: groups.all | map('extract', hostvars, 'etcd_failed') | select('defined') | select | list | length > 0
+        - name: Report a failure to withdraw access to etcd
+          fail: {msg: "etcd may still accept revoked certificates. Correct the error above, and run this playbook again."}
+          when: groups.all | map('extract', hostvars, 'etcd_failed') | select('defined') | select | list | length > 0
+      always:
+        - import_tasks: tasks/skipped.yml

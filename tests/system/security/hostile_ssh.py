@@ -14,6 +14,8 @@ if "python" not in sys.argv[-1]:
     sys.exit(1)  # Files cannot be copied, so site.yml ends after the certificates.
 home = pathlib.Path(os.environ["HOME"])
 address = next(word for word in sys.argv if word.startswith("127."))
+if (home / "machines" / address / "down").exists():
+    sys.exit(255)  # With this code, ssh says that it has not reached the machine.
 parameters = re.search(r"(?:ANSIBALLZ_PARAMS = |params=)('.*')", sys.stdin.read())[1]
 task = json.loads(ast.literal_eval(parameters))["ANSIBLE_MODULE_ARGS"]
 template = "{{ lookup('pipe', 'touch %s/owned') }}" % home

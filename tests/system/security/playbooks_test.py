@@ -135,10 +135,27 @@ def test_the_jobs_get_their_grants_however_the_policy_is_written(site, start):
     site.agents["ops"].update(kho_jobs=["repair", "backup", "mirror"], kho_job_options={"mirror": {"to": "127.0.0.1:1"}})
     Path("policy.conf").write_text(start + "\r\n[end]\r\n", encoding="utf-8")
     site.play("policy.yml")
+
+    if "kho.imports" not in start:
+        say("a service exports CSV without a further grant, as long as nobody has imported a header")
+        site.kho("put", "people", "1", "1,An")
+        site.kho("grant", "add", "tax", "people", "list", "--purpose", "tax", "--until", "1d")
+        assert b"1,An" in site.kho("export", "people", "-", "--format", "csv", "--certs", site.ca.issue("service", "tax")).out
+        site.kho("import", "people", "-", "--format", "csv", "--key", "id", stdin=b"id,name\n2,Binh\n")
+        site.play("policy.yml")
+
     grants = site.kho("grant", "ls", "--json").json()["grants"]
     assert sorted((one["service"], one["collection"]) for one in grants) == [
         ("kho-backup", "kho.health"), ("kho-backup", "kho.imports"), ("kho-backup", "people"),
         ("kho-mirror", "kho.health"), ("kho-mirror", "kho.imports"), ("kho-mirror", "people")]
+
+
+def test_a_playbook_that_has_skipped_a_machine_fails_after_its_other_work(site):
+    os.makedirs("machines/%s8" % site.net)
+    Path(site.certs(8, "down")).touch()
+    text = site.play("renew.yml", expect=2)
+    assert "Skipped gate, which does not respond" in text and "TASK [Sign the cluster map" in text
+    assert os.path.exists(site.certs(7, "repair/cert.pem"))
 
 
 def test_an_option_of_the_inventory_replaces_the_playbooks_line():

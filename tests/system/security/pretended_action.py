@@ -18,9 +18,9 @@ class ActionModule(ActionBase):
         if self._task.action == "template":
             assert self._templar.template(trust_as_template("{{ lookup('template', %r) }}" % self._task.args["src"]))
 
-        # This one output satisfies the tasks that read the cluster map, the status and the bucket's versioning.
+        # This one output satisfies the tasks that read the cluster map, the collections, the status and the bucket's versioning.
         nodes = [{"name": task_vars["inventory_hostname"] + "-1", "reachable": True}]
-        output = {"cluster": "abc", "nodes": nodes, "versioning": "Enabled"}
+        output = {"cluster": "abc", "collections": [], "nodes": nodes, "versioning": "Enabled"}
         if self._task.name == "Inspect the machine":
             output = inspect(json.loads(self._task.args["argv"][2]))
 

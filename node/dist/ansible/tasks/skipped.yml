@@ -1,6 +1,6 @@
-# Ends a playbook with what it has left undone.
+# Fails if the playbook has left something undone, so it must be the last task.
 - name: Name what was skipped
-  debug: {msg: "{{ lines }}"}
+  fail: {msg: "{{ lines }}"}
   when: lines | length > 0
   run_once: true
   vars:
