@@ -96,10 +96,14 @@ static int promote(struct remote *remote, const struct args *args)
 static int forget(struct remote *remote, const struct args *args)
 {
     struct ops_error error;
-    if (mirror_forget(remote, mirror_names(args), &error) != 0)
+    bool changed;
+    if (mirror_forget(remote, mirror_names(args), &changed, &error) != 0)
         return report_failure(&error);
+
+    if (!changed)
+        report_message("nothing to do: this cluster has no such report of a mirror");
     if (args_flag(args, "json"))
-        print_json_result(json_object(), false);
+        print_json_result(json_pack("{s:b}", "changed", changed), false);
     return EXIT_OK;
 }
 
@@ -182,8 +186,8 @@ const struct command command_mirror_forget = {
     .words = "mirror forget",
     .arguments = "[COLLECTION...]",
     .summary = "Make a source stop watching a mirror that has ended.",
-    .details = "Also remove the mirror's grants with 'kho grant rm', or 'kho status' warns that it "
-               "has never been reported.",
+    .details = "Run it against the source; it refuses a mirror's target. Also remove the mirror's "
+               "grants with 'kho grant rm', or 'kho status' warns that it has never been reported.",
     .examples = "kho mirror forget people --cluster 10.0.0.1:7700",
     .run = end_mirror,
 };

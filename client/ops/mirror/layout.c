@@ -47,6 +47,19 @@ static int store(struct track *track, const struct kho_result *layout)
     return rc;
 }
 
+/* The grant covers the headers of all collections, so one warning suffices. */
+static void warn_of_denial(struct mirror *mirror)
+{
+    if (mirror->layout_denial_told ||
+        policy_collection(&mirror->source.policy, LAYOUT_COLLECTION) == NULL)
+        return;
+
+    mirror->layout_denial_told = true;
+    ops_warn(mirror->options->observer,
+             "warning: the CSV headers in " LAYOUT_COLLECTION
+             " are not copied: access is denied; ask an admin to grant read on it");
+}
+
 void layout_copy(struct track *track)
 {
     struct mirror *mirror = track->mirror;
@@ -54,8 +67,10 @@ void layout_copy(struct track *track)
         return;
 
     track->layout_due_s = copy_now_s() + INTERVAL_MIN_S;
-    if (!csv_layout_is_readable(mirror->source.target, &mirror->source.policy))
+    if (!csv_layout_is_readable(mirror->source.target, &mirror->source.policy)) {
+        warn_of_denial(mirror);
         return;
+    }
 
     char key[CSV_LAYOUT_KEY_SIZE];
     const struct kho_item item = csv_layout_item(track->records.from_id, key);
@@ -68,7 +83,9 @@ void layout_copy(struct track *track)
     }
     kho_completions_release(&got, 1);
 
-    if (status != 0 && status != KHO_ENOTFOUND && status != KHO_EDENIED)
+    if (status == KHO_EDENIED && side == &mirror->source)
+        warn_of_denial(mirror);
+    else if (status != 0 && status != KHO_ENOTFOUND)
         ops_warn(mirror->options->observer,
                  "warning: the CSV header of %s was not copied; in the %s cluster: %s",
                  track->records.to, side->role, remote_strerror(&side->remote, status));

@@ -17,33 +17,81 @@
 #include "client/ops/erasure/ledger.h"
 #include "client/ops/policy/policy.h"
 
-int mirror_forget(struct remote *remote, const char *const *names, struct ops_error *error)
+/* --- Forgetting a mirror ---------------------------------------------------------------------- */
+
+/* Deletes a report, and counts it if it has existed. */
+static int forget_report(struct remote *remote, const char *prefix, const char *name, size_t *count)
+{
+    char key[HEALTH_KEY_SIZE];
+    const struct kho_item item = reserved_item(health_key(prefix, name, key), NULL);
+    const struct kho_request get = {
+        .operation = KHO_OP_GET, .collection = HEALTH_COLLECTION, .items = &item, .count = 1};
+    struct kho_completion got = {0};
+    int rc = remote_call(remote, get, &got);
+    kho_completions_release(&got, 1);
+    if (rc == KHO_ENOTFOUND || rc == KHO_ENOCOLLECTION)
+        return 0;
+
+    *count += 1;
+    return remote_report(remote, prefix, name, NULL, true);
+}
+
+static int check_forgotten_names(const struct kho_policy *policy, const char *const *names,
+                                 struct ops_error *error)
+{
+    for (; *names != NULL; names++) {
+        const struct kho_collection_info *one = policy_collection(policy, *names);
+        if (one == NULL)
+            return ops_no_collection(error, *names);
+        if (one->state == KHO_COLLECTION_MIRRORED)
+            return ops_fail(error, OPS_EUSAGE,
+                            "'%s' is a mirror's copy; name the source with --cluster, or drop the "
+                            "copy if its mirror has ended",
+                            *names);
+    }
+    return 0;
+}
+
+static int forget_reports(struct remote *remote, const struct kho_policy *policy,
+                          const char *const *names, size_t *count, struct ops_error *error)
+{
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < policy->collection_count; i++) {
+        const struct kho_collection_info *one = &policy->collections[i];
+        if (collection_names_select(names, one->name) &&
+            (names[0] != NULL || one->state == KHO_COLLECTION_LIVE))
+            rc = forget_report(remote, HEALTH_PREFIX_MIRROR, one->name, count);
+    }
+    for (size_t i = 0; rc == 0 && names[0] == NULL && i < KHO_COUNT_OF(health_targets); i++)
+        rc = forget_report(remote, HEALTH_TARGET_MIRROR, health_targets[i], count);
+
+    if (rc == 0)
+        return 0;
+    return ops_fail(error, rc, "cannot forget the mirror: %s", remote_strerror(remote, rc));
+}
+
+int mirror_forget(struct remote *remote, const char *const *names, bool *ret_changed,
+                  struct ops_error *error)
 {
     remote_refresh(remote);
     struct kho_policy policy = policy_of_cluster(remote->connection);
-    int rc = 0;
+    bool was_target = policy_collection(&policy, MIRROR_COLLECTION) != NULL;
+    size_t count = 0;
 
     /* All names are checked first, so that a mistyped one changes nothing. */
-    for (size_t i = 0; names[i] != NULL; i++) {
-        if (policy_collection(&policy, names[i]) == NULL) {
-            policy_fini(&policy);
-            return ops_no_collection(error, names[i]);
-        }
-    }
-
-    for (size_t i = 0; rc == 0 && i < policy.collection_count; i++) {
-        const struct kho_collection_info *one = &policy.collections[i];
-        if (collection_names_select(names, one->name) &&
-            (names[0] != NULL || one->state == KHO_COLLECTION_LIVE))
-            rc = remote_report(remote, HEALTH_PREFIX_MIRROR, one->name, NULL, true);
-    }
-    for (size_t i = 0; rc == 0 && names[0] == NULL && i < KHO_COUNT_OF(health_targets); i++)
-        rc = remote_report(remote, HEALTH_TARGET_MIRROR, health_targets[i], NULL, true);
-
+    int rc = check_forgotten_names(&policy, names, error);
+    if (rc == 0)
+        rc = forget_reports(remote, &policy, names, &count, error);
     policy_fini(&policy);
-    if (rc == 0 || rc == KHO_ENOCOLLECTION)
-        return 0;
-    return ops_fail(error, rc, "cannot forget the mirror: %s", remote_strerror(remote, rc));
+    if (rc != 0)
+        return rc;
+
+    if (count == 0 && was_target)
+        return ops_fail(error, OPS_EUSAGE,
+                        "this cluster has been a mirror's target, and has no report to forget; "
+                        "name the source with --cluster");
+    *ret_changed = count > 0;
+    return 0;
 }
 
 /* --- The copies and their policy -------------------------------------------------------------- */
@@ -138,7 +186,7 @@ static int choose_policy(struct promotion *promotion, struct kho_policy *ret_pol
 /* --- The plan --------------------------------------------------------------------------------- */
 
 /* Access that only one cluster gives, and what the promotion does with it. */
-enum difference { NOT_ADOPTED, NOT_COVERED, REMOVED, KEPT };
+enum difference { NOT_ADOPTED, REMOVED, KEPT };
 
 /* Warns of a difference. `words` follow "kho NOUN add" or "kho NOUN rm" in the command that
  * reverses the outcome. */
@@ -147,14 +195,11 @@ static void warn_of(const struct promotion *promotion, enum difference differenc
 {
     static const char *const outcomes[] = {
         [NOT_ADOPTED] = "is not adopted, because the target may have withdrawn it; to adopt it",
-        [NOT_COVERED] = "is not adopted, because a promotion leaves that collection alone; to "
-                        "adopt it",
         [REMOVED] = "is withdrawn, because the source does not have it; to undo that afterwards",
         [KEPT] = "stays, although the source may have withdrawn it; to remove it"};
-    bool of_source = difference == NOT_ADOPTED || difference == NOT_COVERED;
     ops_warn(promotion->options->observer, "warning: the %s's %s %s %s, run: kho %s %s %s%s",
-             of_source ? "source" : "target", noun, subject, outcomes[difference], noun,
-             difference == KEPT ? "rm" : "add", words, promotion->options->cluster_options);
+             difference == NOT_ADOPTED ? "source" : "target", noun, subject, outcomes[difference],
+             noun, difference == KEPT ? "rm" : "add", words, promotion->options->cluster_options);
 }
 
 /* Warns of a grant on the collection `name`, unless it has expired. Returns true if it has
@@ -371,19 +416,34 @@ static void want_health(struct promotion *promotion, const struct kho_policy *ta
     }
 }
 
-/* The grants on the CSV headers stay as they are. A cluster has that collection only once it needs
- * it, so a failback would otherwise withdraw grants that the spare site could never have had. */
-static void warn_of_layout_grants(const struct promotion *promotion,
-                                  const struct kho_policy *target, const struct kho_policy *source)
+/* Adds the source's grants on the CSV headers if the admin has accepted them, and otherwise warns
+ * of them. The target's own always stay. A cluster has that collection only once it needs it, so a
+ * failback would otherwise withdraw grants that the spare site could never have had. */
+static void want_layouts(struct promotion *promotion, const struct kho_policy *target,
+                         const struct kho_policy *source)
 {
-    if (policy_collection(target, LAYOUT_COLLECTION) == NULL)
+    const char *name = LAYOUT_COLLECTION;
+    const struct kho_collection_info *layouts = policy_collection(target, name);
+    struct kho_policy *wanted = &promotion->wanted;
+    if (layouts == NULL)
         return;
 
-    for (size_t i = 0; i < source->grant_count; i++) {
-        const struct kho_grant *grant = &source->grants[i].grant;
-        if (strcmp(source->grants[i].collection, LAYOUT_COLLECTION) == 0 &&
-            policy_grant(target, LAYOUT_COLLECTION, grant) == NULL)
-            warn_of_grant(promotion, NOT_COVERED, LAYOUT_COLLECTION, grant);
+    if (!promotion->options->accept_grants) {
+        for (size_t i = 0; i < source->grant_count; i++) {
+            const struct kho_grant *grant = &source->grants[i].grant;
+            if (strcmp(source->grants[i].collection, name) == 0 &&
+                policy_grant(target, name, grant) == NULL)
+                warn_of_grant(promotion, NOT_ADOPTED, name, grant);
+        }
+        return;
+    }
+
+    policy_add_collection(wanted, layouts);
+    policy_copy_grants(wanted, name, source, name);
+    for (size_t i = 0; i < target->grant_count; i++) {
+        const struct kho_grant *own = &target->grants[i].grant;
+        if (own->collection == layouts->id && policy_grant(wanted, name, own) == NULL)
+            *ARRAY_PUSH(wanted->grants, wanted->grant_count) = target->grants[i];
     }
 }
 
@@ -484,7 +544,7 @@ int promotion_init(struct promotion *promotion, struct remote *remote,
         want_cluster_wide(promotion, &target, &source);
         want_auditors(promotion, &target, &source);
         want_health(promotion, &target, &source);
-        warn_of_layout_grants(promotion, &target, &source);
+        want_layouts(promotion, &target, &source);
         adapt_grants(promotion);
 
         /* libuv caches the time while its loop is idle, and new timers would count from that. */

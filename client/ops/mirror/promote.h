@@ -58,7 +58,9 @@ void promotion_fini(struct promotion *promotion);
 
 /* Deletes the reports about the mirrors of these collections, which would otherwise show an ever
  * growing lag. An empty list selects every LIVE collection and every target. An unknown name gives
- * KHO_ENOCOLLECTION. */
-int mirror_forget(struct remote *remote, const char *const *names, struct ops_error *error);
+ * KHO_ENOCOLLECTION. It fails with OPS_EUSAGE if the cluster seems to be the target: if a name is
+ * that of a copy, or if a former target has no such report. *ret_changed says if there was one. */
+int mirror_forget(struct remote *remote, const char *const *names, bool *ret_changed,
+                  struct ops_error *error);
 
 #endif

@@ -95,6 +95,7 @@ struct mirror {
     double target_due_s;           /* when to report about the target as a whole */
     double revoked_due_s;          /* when revoked_report_promotions() may try again */
     bool direction_checked;        /* the source and the target do not seem to be swapped */
+    bool layout_denial_told;       /* the user knows that the CSV headers are not copied */
     int stopped;                   /* 0, or the error with which the mirror must end */
     struct ops_progress progress;
 };

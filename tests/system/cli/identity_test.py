@@ -1,9 +1,6 @@
 """A name can pass from one collection to another. Restores, undos, pruning, holds, mirrors and exports keep the two
 apart, or refuse and list the choices."""
 
-import re
-import shlex
-
 import pytest
 
 from copies import collections
@@ -329,17 +326,19 @@ def test_the_csv_header_stays_with_the_records(new, ca):
     ca.issue("service", "mirror")
     for service in "mirror", "tax":
         source.grant(service, "people", "list", service)
-    mirror(source, target, "people", who="service/mirror")
+    assert "headers in kho.imports are not copied" in mirror(source, target, "people", who="service/mirror").text
     assert export(target) == (b"column1,column2\nk1,An\n", True)
     for service in "mirror", "tax":
         source.grant(service, "kho.imports", "read", service)
     mirror(source, target, "people", who="service/mirror")
-    text = target.kho("mirror", "promote", "--accept-grants", "--yes").text
-    assert export(target) == (ROWS, False)
 
-    say("a promotion leaves the grants on the headers alone, and says how to add the source's")
-    target.kho(*shlex.split(re.search(r"run: kho (grant add tax kho.imports .*'\S+ \S+')", text)[1]))
-    assert export(target, who="service/tax") == (ROWS, False)
+    say("a promotion adopts the grants on the headers only with consent, and withdraws none")
+    target.grant("local", "kho.imports", "read", "local")
+    assert "run: kho grant add tax kho.imports read" in target.kho("mirror", "promote", "--plan", expect=2).text
+    target.kho("mirror", "promote", "--accept-grants", "--yes")
+    assert export(target) == export(target, who="service/tax") == (ROWS, False)
+    assert "removed" in target.kho("grant", "rm", "local", "kho.imports").text
+    target.kho("grant", "rm", "tax", "kho.imports")
     mirror(target, source, "people", "--take-over")
     source.kho("collection", "drop", "look", "--yes")  # A site with live collections would keep its own grants anyway.
     source.kho("mirror", "promote", "--yes")

@@ -204,6 +204,21 @@ def test_plans_fail_without_an_admin_a_collector_a_node_or_the_authority(cluster
         refused(cluster.kho(*change, "--plan", "--json", "--deadline", "2s", expect=UNAVAILABLE), "EAUTHORITYUNREACHABLE")
 
 
+def test_only_the_removal_of_a_former_node_counts_as_done(clusters):
+    cluster = clusters.of([clusters.member("a")], partitions=16)
+    b, c, d = (clusters.member(name).start() for name in "bcd")
+    cluster.kho("node", "add", "b", b.address, "d", d.address)
+    cluster.kho("node", "drain", "d")
+    for mistaken in ("x",), ("d", "x"), ("--machine", "x"):
+        refused_alike(cluster, MISSING, "ENONODE", "node", "rm", *mistaken)
+    assert "d" in cluster.status()
+
+    for change in ("node", "rm", "d"), ("node", "replace", "b", "c", c.address):
+        assert [cluster.kho(*change, "--json").json()["changed"] for _ in range(2)] == [True, False]
+    refused_alike(cluster, MISSING, "ENONODE", "node", "replace", "x", "c", c.address)
+    assert "a machine of that name" in cluster.kho("node", "rm", "127.0.0.1", expect=MISSING).text
+
+
 def test_a_sync_in_the_wrong_direction_is_refused(clusters):
     def sync(source, target, *options, expect=0):
         return source.kho("mirror", "sync", "--to", target.cluster, *options, expect=expect).text
@@ -218,6 +233,10 @@ def test_a_sync_in_the_wrong_direction_is_refused(clusters):
     assert refused_alike(spare, USAGE, "EUSAGE", "mirror", "promote", "--yes").json()["collections"][0]["name"] == "records"
 
     assert "in the source" in spare.kho("collection", "set", "records", "--retention", "5y", expect=USAGE).text
+
+    for names in (), ("records",):
+        assert "name the source" in spare.kho("mirror", "forget", *names, expect=USAGE).text
+    assert [main.kho("mirror", "forget", "--json").json()["changed"] for _ in range(2)] == [True, False]
 
     # A collection of the spare site's own must not hide the mistake.
     spare.kho("collection", "create", "own")
