@@ -206,7 +206,7 @@ def test_plans_fail_without_an_admin_a_collector_a_node_or_the_authority(cluster
 
 def test_only_the_removal_of_a_former_node_counts_as_done(clusters):
     cluster = clusters.of([clusters.member("a")], partitions=16)
-    b, c, d = (clusters.member(name).start() for name in "bcd")
+    b, c, d = (clusters.member(name, options=("--machine", "srv-" + name)).start() for name in "bcd")
     cluster.kho("node", "add", "b", b.address, "d", d.address)
     cluster.kho("node", "drain", "d")
     for mistaken in ("x",), ("d", "x"), ("--machine", "x"):
@@ -215,6 +215,7 @@ def test_only_the_removal_of_a_former_node_counts_as_done(clusters):
 
     for change in ("node", "rm", "d"), ("node", "replace", "b", "c", c.address):
         assert [cluster.kho(*change, "--json").json()["changed"] for _ in range(2)] == [True, False]
+    assert "nothing to do" in cluster.kho("node", "rm", "--machine", "srv-d").text
     refused_alike(cluster, MISSING, "ENONODE", "node", "replace", "x", "c", c.address)
     assert "a machine of that name" in cluster.kho("node", "rm", "127.0.0.1", expect=MISSING).text
 

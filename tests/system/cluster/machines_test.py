@@ -112,7 +112,6 @@ def test_server_is_added_and_the_one_with_the_authority_is_lost(clusters):
     assert cluster.kho(*drain, "--force", "--plan").json()["replicas"] == 48
     assert cluster.kho(*drain, "--force", within=120).json()["rounds"] == 1
     cluster.kho("node", "rm", "--machine", "srv-a", within=60)
-    assert "nothing to do" in cluster.kho("node", "rm", "--machine", "srv-a", within=60).text
     assert held(cluster) == dict.fromkeys(("b1", "b2", "c1", "c2", "d1", "d2"), 32)
     story.wait_for_progress(load, 50)
     story.verify(with_each_node_down=False)
