@@ -16,8 +16,8 @@
 #define KHO_ACTOR_SWEEP "kho sweep"
 
 /* A value for `first` that fetches no block. The result's `oldest` is then the first block that the
- * caller has not acknowledged. A node of 0.3.0 reports an earlier one if it still has that, and a
- * later one if it has freed blocks before the caller was listed. */
+ * caller has not acknowledged, and its `next` is this value. A node of 0.3.0 reports the bounds of
+ * its log instead. */
 #define KHO_AUDIT_UNACKNOWLEDGED UINT64_MAX
 
 struct kho_audit_request {

@@ -344,8 +344,8 @@
  * before the request are durable. If its disk fails, `next` is past their blocks. The status is
  * KHO_EBUSY if the auditor has another AUDIT request in flight, KHO_EUNSIGNED unless the map is
  * signed, and KHO_EDAMAGED if the first block cannot be read; the client may then ask for the next.
- * If `first` is 2^64 - 1, `oldest` is the first block that the auditor has not acknowledged. A node
- * of 0.3.0 gives that value no special meaning, and likewise returns no block.
+ * If `first` is 2^64 - 1, so is `next`, and `oldest` is the auditor's first unacknowledged block. A
+ * node of 0.3.0 gives that value no special meaning, and likewise returns no block.
  *   request   { first 8, acknowledged 8 }, count 1
  *   response  each frame has { oldest 8, next 8 }, then { block } x count
  *

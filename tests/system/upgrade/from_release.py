@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 import copies
+from clusters import issue
 from harness import BIN, PROBE, ROOT, moment, path, run, wait_for
 from passing_time import Job
 from preloading import clock_ahead
@@ -113,6 +114,24 @@ def test_upgrade_rollback_and_features_fail_no_call(clusters, release):
     # The old binding also connects afresh, with its own library and with the new one.
     for version in release, PRESENT:
         assert load.get("registry", "people", "library/0", KHO_LIBRARY=version.library).code == 0
+
+
+def test_a_second_auditor_starts_on_old_nodes_that_have_freed_blocks(clusters, release):
+    def collect(name):
+        run(PRESENT.kho, "audit", "collect", path(name), "--certs", issue("auditor", name), "--cluster", cluster.cluster)
+
+    def percent():
+        return cluster.status()["a"]["stats"]["audit_percent"]
+
+    cluster = clusters.of([clusters.member("a", options=("--audit-max", "4M"), program=release.node)], tool=release.kho)
+    cluster.kho("auditor", "add", "main")
+    while percent() < 20:
+        cluster.kho("stat", "records", *map(str, range(10000)), expect=1)
+    collect("main")
+    wait_for("the freeing of the blocks", lambda: percent() < 5)
+
+    cluster.kho("auditor", "add", "second")
+    collect("second")
 
 
 def test_a_kept_chain_survives_the_pruning_of_the_release(clusters, release):
