@@ -168,6 +168,13 @@ static void ungrouped_add(struct search *search, const struct known_collection *
         (struct ungrouped){.known = known, .given_name = name_add(search, name)};
 }
 
+/* Returns true if the name of the key's group, which ends at `separator`, contains `other`. */
+static bool group_contains(struct crypto_bytes key, uint16_t separator, uint16_t other)
+{
+    const uint8_t *end = memchr(key.data, separator, key.len);
+    return memchr(key.data, other, end != NULL ? (size_t)(end - key.data) : key.len) != NULL;
+}
+
 int search_add(struct search *search, const char *collection, struct crypto_bytes key, bool group)
 {
     const uint16_t separator = separator_of(&search->maps, collection);
@@ -192,6 +199,11 @@ int search_add(struct search *search, const char *collection, struct crypto_byte
             status = status == 0 ? 0 : -EINVAL;
             continue;
         }
+
+        /* With the other separator, the start of the name would select other people's keys. */
+        if (group && differs && group_contains(key, separator, known->scheme.separator))
+            continue;
+
         if (!group && known->has_groups &&
             memchr(key.data, known->scheme.separator, key.len) == NULL)
             search->key_names_group = true;

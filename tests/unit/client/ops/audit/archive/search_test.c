@@ -582,6 +582,12 @@ static void a_group_search_reports_where_the_group_does_not_exist(void **state)
     find("land", "an", true);
     assert_int_equal(search.ungrouped_count, 2);
     assert_int_equal(search.ungrouped[1].known->scheme.separator, ':');
+    assert_non_null(search_collection(&search, SITE_COLLECTIONS + 2));
+
+    /* In the predecessor, this name would select the group "an", which is another person's. */
+    find("land", "an:2", true);
+    assert_int_equal(search.ungrouped_count, 2);
+    assert_null(search_collection(&search, SITE_COLLECTIONS + 2));
 
     /* A collection does not matter for a period after an archived map that lacks it. */
     site.collections[1] = site.collections[2];
