@@ -31,7 +31,8 @@ const struct command command_audit_collect = {
     .details = "Does the work of 'kho-agent audit', and exits when the archive has everything from "
                "before this command. It skips an unreadable block only with '--skip-after 0s'. The "
                "exit code is 3 if a node is unreachable, 5 if the last volume is incomplete, and 8 "
-               "if a chain has ever been broken or DIR is not a listed auditor's current archive.",
+               "if a chain has ever been broken, or if DIR is not a listed auditor's current "
+               "archive or cannot be compared with it.",
     .examples = "kho audit collect audit --certs pki/auditor/main",
     .options = collect_options,
     .run = collect_run,

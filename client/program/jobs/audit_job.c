@@ -362,6 +362,16 @@ static int collect_once(struct job *job, struct connection **ret_connection,
                         "and then collect again",
                         collector->dir, HEALTH_PREFIX_VOLUMES,
                         credentials_crypto(collector->credentials)->self.name);
+
+    /* A cluster of an early release may lack the collection, and then expects no other archive. */
+    if (collector->provisional && is_listed(state, *ret_connection) &&
+        connection_has_collection(*ret_connection, HEALTH_COLLECTION))
+        return ops_fail(error, OPS_EUNHEALTHY,
+                        "%s cannot be compared with the auditor's record in %s, so the nodes keep "
+                        "their blocks; check the directory's file 'tally', or ask an admin to run "
+                        "'kho status', and then collect again",
+                        collector->dir, HEALTH_COLLECTION);
+
     if (collector->breaks > 0)
         return ops_fail(error, OPS_EUNHEALTHY,
                         "a node's chain is broken; see 'kho audit verify %s'",

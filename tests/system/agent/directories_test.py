@@ -252,6 +252,12 @@ def test_an_archive_that_is_refused_is_not_remembered(clusters):
     assert "0s" in site.cluster.kho("audit", "collect", path("new"), *second, "--skip-after", "1s", expect=2).text
 
 
+def test_a_single_run_fails_if_it_cannot_compare_the_directory(clusters):
+    site = Audited(clusters)
+    os.mkdir(path("mount point", "tally"))
+    assert "cannot be compared" in site.collect(expect=8)
+
+
 def test_the_collector_names_a_damaged_volume(clusters):
     site = Audited(clusters)
     site.mount("volume")
