@@ -116,6 +116,7 @@ def test_upgrade_rollback_and_features_fail_no_call(clusters, release):
         assert load.get("registry", "people", "library/0", KHO_LIBRARY=version.library).code == 0
 
 
+@pytest.mark.parametrize("release", [one for one in RELEASES if is_at_least(one, "0.3.0")], indirect=True)
 def test_a_second_auditor_starts_on_old_nodes_that_have_freed_blocks(clusters, release):
     def collect(name):
         run(PRESENT.kho, "audit", "collect", path(name), "--certs", issue("auditor", name), "--cluster", cluster.cluster)
