@@ -73,6 +73,11 @@ size_t shard_receive_max(struct shard *shard, int32_t conn);
 /* Passes in at most 256 KiB of received bytes, which are borrowed for the call. */
 void shard_received(struct shard *shard, int32_t conn, const uint8_t *bytes, size_t len,
                     struct kho_now now);
+/* Reports that this many connections have had bytes for the shard at once, and that the work for
+ * them takes at least `took_ns`. Only the driver can see that, because the bytes wait in its
+ * sockets. It may call this before each shard_received(). */
+void shard_report_backlog(struct shard *shard, uint32_t connections, uint64_t took_ns,
+                          struct kho_now now);
 /* Reports that the client closed the connection or that it failed. The shard then issues
  * OP_CLOSE. */
 void shard_disconnected(struct shard *shard, int32_t conn, struct kho_now now);

@@ -390,6 +390,7 @@ static int send_key_op_frame(struct client *client, struct session *session,
 
     /* The frame mixes key ops of several calls, and each call has its own deadline. */
     frame->request.deadline_ns = CLIENT_NEVER;
+    frame->request.timing = key_op_timing(first->key_op);
     frame->request.frame = request_frame_response;
     frame->request.end = request_frame_end;
 

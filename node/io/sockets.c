@@ -71,7 +71,9 @@ struct sockets {
     struct shard *shard;
     struct queue *done;
     struct kho_now now;
-    bool stopped; /* new sockets are refused */
+    uint64_t step_began_ns;
+    uint32_t step_receives; /* the sockets that have been read since then */
+    bool stopped;           /* new sockets are refused */
     struct sock *table;
     uint32_t connections_max;
     uint32_t open;
@@ -145,6 +147,8 @@ void sockets_destroy(struct sockets *sockets)
 void sockets_set_time(struct sockets *sockets, struct kho_now now)
 {
     sockets->now = now;
+    sockets->step_began_ns = now.mono_ns;
+    sockets->step_receives = 0;
 }
 
 struct kho_now sockets_time(const struct sockets *sockets)
@@ -392,6 +396,11 @@ static void socket_receive(struct sock *sock)
          * could date a request before the client's previous one. */
         sockets->now = (struct kho_now){.mono_ns = clock_ns(), .wall_ms = wall_clock_ms()};
         sock->tries = 0;
+
+        /* A step reads each socket once, and all of them were readable when it began. */
+        shard_report_backlog(sockets->shard, ++sockets->step_receives,
+                             sockets->now.mono_ns - sockets->step_began_ns, sockets->now);
+
         if (sock->tls != NULL)
             socket_decrypt(sock, (size_t)len);
         else

@@ -425,6 +425,8 @@ static void conn_frame_seal(struct conn *conn, uint8_t flags, int32_t status)
     /* This flag lets a repair hurry while the shard serves no puts or gets. */
     if (shared->now.mono_ns - shared->last_user_request_ns >= KHO_QUIET_NS)
         header.flags |= KHO_FRAME_QUIET;
+    if (crowding_marks(&shared->crowding, header.type, shared->now.mono_ns))
+        header.flags |= KHO_FRAME_CROWDED;
 
     wire_frame_seal_split(frame, &header, true,
                           buffer->zero_copy_body != NULL ? buffer->zero_copy_body
@@ -553,13 +555,26 @@ uint8_t *conn_frame_body(struct conn *conn, const void *owner)
  * closing. Nothing is sent if the client does not accept notices or other bytes are waiting to be
  * sent. The frame has its own buffer, because it is needed most when the buffer budget is
  * exhausted. */
-static void conn_notify(struct conn *conn, int32_t status)
+static void conn_notify(struct conn *conn, int32_t status, uint8_t flags)
 {
     if (!conn->accepts_notices || conn->send_in_flight || conn->unsent_bytes > 0)
         return;
-    struct wire_header header = {.length = KHO_FRAME_HEADER, .type = WIRE_NOTICE, .status = status};
+    struct wire_header header = {
+        .length = KHO_FRAME_HEADER, .type = WIRE_NOTICE, .flags = flags, .status = status};
     wire_frame_seal(conn->notice, &header, true);
     conn_send(conn, conn->notice, sizeof conn->notice);
+}
+
+void conn_warn_of_queue(struct conn *conn)
+{
+    /* A connection that is sending has responses, which carry the mark themselves. */
+    uint64_t now_ns = conn->shared->now.mono_ns;
+    if (conn->phase != CONN_OPEN || now_ns < conn->next_warning_ns || conn->send_in_flight ||
+        conn->unsent_bytes > 0)
+        return;
+
+    conn->next_warning_ns = now_ns + KHO_QUEUE_WARNING_NS / 2;
+    conn_notify(conn, 0, KHO_FRAME_CROWDED);
 }
 
 bool conn_idle(const struct conn *conn)
@@ -578,7 +593,7 @@ void conn_evict(struct conn *conn, bool notify)
         conn_abort(conn);
         return;
     }
-    conn_notify(conn, KHO_ECONNLIMIT);
+    conn_notify(conn, KHO_ECONNLIMIT, 0);
     conn_drain(conn);
 }
 
@@ -695,6 +710,6 @@ bool conn_sweep(struct conn *conn, bool large_memory_awaited)
     if (conn->phase == CONN_CLOSING || conn_idle(conn))
         return false;
     if (conn->requests_in_flight > 0 || conn->input_len > 0)
-        conn_notify(conn, 0);
+        conn_notify(conn, 0, 0);
     return true;
 }

@@ -17,6 +17,7 @@
 
 #include "node/rpc/account_limits.h"
 #include "node/rpc/buffers.h"
+#include "node/rpc/crowding.h"
 
 #include <internal/proto/wire_codec.h>
 
@@ -51,6 +52,7 @@ struct conn_shared {
     struct store *store;
     struct buffer_budget budget;
     struct accounts accounts;
+    struct crowding crowding;
     /* The work for services and for tools in the current second (overload.c). */
     uint64_t service_work, tool_work;
     bool resuming;       /* the current frame is being retried after a wait */
@@ -127,7 +129,8 @@ struct conn {
      * first round, and otherwise 0; and the frames that were shed since `shed_since_ns`. */
     uint64_t queued_ns, shed_since_ns;
     uint32_t shed_count;
-    bool queued_put; /* that frame is a PREPARE */
+    bool queued_put;          /* that frame is a PREPARE */
+    uint64_t next_warning_ns; /* when conn_warn_of_queue() may send another heartbeat */
     uint64_t opened_ns;
     uint64_t received_ns; /* when bytes last arrived while no frame was waiting */
     /* When the client last sent or read bytes that the node was waiting for. */
@@ -260,6 +263,8 @@ void conn_note_expiry(const struct conn *conn);
  * the node. Returns true if the connection needs another sweep. `large_memory_awaited` is set if
  * some connection waits for memory to receive a large value. */
 bool conn_sweep(struct conn *conn, bool large_memory_awaited);
+/* Sends a marked heartbeat (crowding.h), unless the client has recently got one. */
+void conn_warn_of_queue(struct conn *conn);
 /* Returns true if the connection is open and has no request, response or partial frame. */
 bool conn_idle(const struct conn *conn);
 /* Closes a connection to make room for another. If it is idle and `notify` is set, the client is

@@ -351,6 +351,10 @@ void server_step(struct server *server)
     handle_erase_resume(server);
     dispatch_coroutines(server);
 
+    if (crowding_must_warn(&server->shared.crowding, server->shared.now.mono_ns))
+        QUEUE_FOREACH (link, &server->shared.lru)
+            conn_warn_of_queue(KHO_CONTAINER_OF(link, struct conn, lru_link));
+
     /* Collect what the store has just completed without disk I/O. */
     server_store_done(server);
     bool starved_may_resume = server->slot_freed && !queue_empty(&server->starved);

@@ -282,6 +282,15 @@
     X(fresh_always_first, "new calls overtake a burst that would fit within its deadline")         \
     X(limit_queue_unbounded, "any number of requests may wait for a rate limit")                   \
     X(disk_queue_unbounded, "any number of requests may wait for the disk")                        \
+    X(busy_cpu_unmarked, "a shard does not tell its clients that they crowd its CPU")              \
+    X(busy_disk_unmarked, "a shard does not tell its clients that their writes crowd its disk")    \
+    X(window_never_paced, "a client always has one request at a crowded shard")                    \
+    X(paced_without_mark, "a client pauses after a stall, although no queue has caused it")        \
+    X(listings_never_pause, "listings ignore the pauses for a crowded shard")                      \
+    X(queued_connection_closed, "a client reconnects while its request stands in a long queue")    \
+    X(hopeless_calls_start, "held calls start although they have hardly any time left")            \
+    X(gets_crowd_out_updates, "gets take the room of the conditional writes that follow them")     \
+    X(warning_limits_nothing, "a client adds to a long queue of which it was warned")              \
     X(shedding_unlimited, "a service can make a node shed any number of requests")                 \
     X(frames_take_all_tokens, "new requests take all tokens from those that have begun")           \
     X(pages_not_shared, "a page under a rate limit ignores how many connections wait")             \

@@ -215,6 +215,15 @@ static const struct known_scenario {
     {MUTATION_disk_queue_unbounded, "goodput_test"},
     {MUTATION_frames_take_all_tokens, "goodput_test"},
     {MUTATION_pages_not_shared, "goodput_test"},
+    {MUTATION_gets_crowd_out_updates, "goodput_test"},
+    {MUTATION_hopeless_calls_start, "goodput_test"},
+    {MUTATION_busy_cpu_unmarked, "crowd_test"},
+    {MUTATION_busy_disk_unmarked, "crowd_test"},
+    {MUTATION_window_never_paced, "crowd_test"},
+    {MUTATION_paced_without_mark, "crowd_test"},
+    {MUTATION_listings_never_pause, "crowd_test"},
+    {MUTATION_queued_connection_closed, "crowd_test"},
+    {MUTATION_warning_limits_nothing, "crowd_test"},
     {MUTATION_shedding_unlimited, "fairness_test"},
 };
 

@@ -40,6 +40,8 @@ static const struct stat_metric {
     [STAT_throttled_ms] = {"throttled_seconds_total", MILLI, NULL},
     [STAT_shed_by_limit] = {"shed_by_limit_total", 1, NULL},
     [STAT_shed_by_disk] = {"shed_by_disk_total", 1, NULL},
+    [STAT_crowded_by_cpu] = {"crowded_by_cpu_total", 1, NULL},
+    [STAT_crowded_by_disk] = {"crowded_by_disk_total", 1, NULL},
     [STAT_attestations] = {"attestations_total", 1, NULL},
     [STAT_audit_entries] = {"audit_entries_total", 1, NULL},
     [STAT_audit_dropped_blocks] = {"audit_dropped_blocks_total", 1, NULL},

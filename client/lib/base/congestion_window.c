@@ -8,11 +8,18 @@
 /* A limit counts in fractions of a request. It changes by these amounts per call. */
 enum { UNIT = 32, GROWTH_SLOW = 1, GROWTH_FAST = 16, SHRINKAGE_LATE = 16, LIMIT_MAX = UNIT << 20 };
 
+/* A pace counts in sixteenths. It starts high, because the clients of a crowd make few calls from
+ * which to learn. */
+enum { PACE_UNIT = 16, PACE_FIRST = 12 * PACE_UNIT, PACE_MAX = 32 * PACE_UNIT };
+
 #define SECOND_NS       UINT64_C(1000000000)
 #define LIMIT_LASTS_NS  (5 * SECOND_NS)
 #define FASTEST_KEPT_NS (60 * SECOND_NS)
 /* A window grows only slowly for this long after the pause for a shed request. */
 #define CAUTION_NS SECOND_NS
+/* The limit on the mean pause of a paced window. The longest is half as long again, so every client
+ * notices the end of an overload within ten seconds. */
+#define PAUSE_MAX_NS (6 * SECOND_NS)
 
 bool congestion_suspected(struct congestion_baseline *baseline, uint64_t took_ns,
                           uint64_t timeout_ns, uint64_t now_ns)
@@ -32,7 +39,7 @@ bool congestion_window_full(const struct congestion_window *window, uint64_t loa
 
 void congestion_window_prolong(struct congestion_window *window, uint64_t now_ns)
 {
-    window->limited_until_ns = now_ns + LIMIT_LASTS_NS;
+    window->limited_until_ns = kho_max(window->reopen_ns, now_ns) + LIMIT_LASTS_NS;
 }
 
 void congestion_window_impose(struct congestion_window *window, uint64_t load, uint64_t now_ns)
@@ -41,6 +48,7 @@ void congestion_window_impose(struct congestion_window *window, uint64_t load, u
         return;
     window->limit = (uint32_t)kho_min(kho_max(load, 1) * UNIT, LIMIT_MAX);
     window->backoff_ns = 0;
+    window->pace = 0;
     congestion_window_prolong(window, now_ns);
 }
 
@@ -75,11 +83,56 @@ void congestion_window_note_success(struct congestion_window *window, uint64_t l
     }
 }
 
+/* --- Pacing ----------------------------------------------------------------------------------- */
+
+static void pace_increase(struct congestion_window *window)
+{
+    if (!KHO_MUTATION(window_never_paced))
+        window->pace = (uint32_t)kho_min(kho_max(2 * window->pace, PACE_FIRST), PACE_MAX);
+}
+
+void congestion_window_note_crowding(struct congestion_window *window)
+{
+    if (window->limit < 2 * UNIT)
+        pace_increase(window);
+}
+
+void congestion_window_note_response(struct congestion_window *window, struct call_timing call,
+                                     bool crowded, struct kho_random *random, uint64_t now_ns)
+{
+    if (now_ns >= window->limited_until_ns)
+        window->pace = 0;
+    crowded = crowded || KHO_MUTATION(paced_without_mark);
+
+    /* Only a call that has failed anyway starts the pauses, and a client with a queue of its own
+     * first shortens that. The pace then settles where calls take a quarter of their timeout. */
+    uint64_t took_ns = now_ns - kho_min(call.started_ns, now_ns);
+    if (crowded && took_ns > call.timeout_ns && window->sent < CONGESTION_QUEUE_MIN)
+        pace_increase(window);
+    else if (!crowded)
+        window->pace = window->pace * 3 / 4;
+    else if (took_ns < call.timeout_ns / 4)
+        window->pace = window->pace * 7 / 8;
+    if (window->pace == 0)
+        return;
+
+    /* The random part keeps the clients from returning together. */
+    uint64_t mean_ns = kho_min(took_ns * window->pace / PACE_UNIT, PAUSE_MAX_NS);
+    window->reopen_ns = now_ns + mean_ns / 2 + kho_random_below(random, mean_ns + 1);
+    window->limit = UNIT;
+    congestion_window_prolong(window, now_ns);
+}
+
 /* --- Waiting calls ---------------------------------------------------------------------------- */
 
 bool held_is_stale(uint64_t deadline_ns, uint64_t timeout_ns, uint64_t now_ns)
 {
     return now_ns + timeout_ns / 4 * 3 > deadline_ns && !KHO_MUTATION(oldest_first);
+}
+
+bool held_is_hopeless(uint64_t deadline_ns, uint64_t timeout_ns, uint64_t now_ns)
+{
+    return now_ns + timeout_ns / 2 > deadline_ns && !KHO_MUTATION(hopeless_calls_start);
 }
 
 struct queue *held_queue_next(struct held_queue *queue, bool failing,

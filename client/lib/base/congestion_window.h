@@ -10,6 +10,13 @@
  * up a good part of their timeout. The limit shrinks with each loss and each late success, and
  * grows with the other successes. It ends a few seconds after it has last held a call back.
  *
+ * One request per client is still too much if hundreds of clients share a slow shard. A window is
+ * therefore *paced* if a shard that marks itself as crowded (KHO_FRAME_CROWDED) answers such a
+ * request only after its call has timed out. A pause then follows each response, and is a
+ * multiple of the response's delay. All clients see the same delay, so together they keep the queue
+ * short, and the pauses end with it. Kumar et al. describe such windows in "Swift: Delay is Simple
+ * and Effective for Congestion Control in the Datacenter" (SIGCOMM 2020).
+ *
  * Held calls start in the order of their arrival, so a burst that fits within its deadline fails no
  * call. Once calls do time out, that order would start each of them just too late. Those that have
  * most of their time left then go first. */
@@ -27,15 +34,24 @@ struct congestion_baseline {
 bool congestion_suspected(struct congestion_baseline *baseline, uint64_t took_ns,
                           uint64_t timeout_ns, uint64_t now_ns);
 
+/* Fewer unanswered requests than this are no queue, and cannot be the cause of a delay. */
+enum { CONGESTION_QUEUE_MIN = 4 };
+
+/* When a call was let through, and its timeout. A zeroed struct stands for no call. */
+struct call_timing {
+    uint64_t started_ns, timeout_ns;
+};
+
 /* A zeroed window limits nothing. The functions take its present `load`, which includes `sent`. */
 struct congestion_window {
     uint32_t sent;             /* the unanswered requests, which the window's owner counts */
     uint32_t limit;            /* in fractions of a request */
-    uint64_t limited_until_ns; /* `limit` applies only before this time */
-    /* After a request was shed, no call starts before `reopen_ns`. Those that have begun repeat
-     * their first round at `retry_ns`, which is earlier, and is 0 once it has passed. */
+    uint32_t pace;             /* the pause, in sixteenths of the delay; 0 unless it is paced */
+    uint64_t limited_until_ns; /* `limit` and `pace` apply only before this time */
+    /* No call starts before `reopen_ns`. If a request was shed, those that have begun repeat their
+     * first round at `retry_ns`, which is earlier, and is 0 once it has passed. */
     uint64_t reopen_ns, retry_ns;
-    uint64_t backoff_ns; /* the length of the latest such pause, which each success halves */
+    uint64_t backoff_ns; /* the latest pause for a shed request, which each success halves */
 };
 
 /* Returns true if the window has no room for another call. */
@@ -49,6 +65,14 @@ void congestion_window_note_loss(struct congestion_window *window, uint64_t load
 /* Notes a call that has succeeded `took_ns` after it was let through. */
 void congestion_window_note_success(struct congestion_window *window, uint64_t load,
                                     uint64_t took_ns, uint64_t timeout_ns, uint64_t now_ns);
+
+/* Notes that the calls of this window get a crowded shard's time, but are of no use. If the limit
+ * cannot shrink any further, the window is paced, or its pauses become longer. */
+void congestion_window_note_crowding(struct congestion_window *window);
+/* Notes the first frame of a successful response, even if its call has ended. `crowded` says
+ * whether the shard has marked it. The request must still count in `sent`. */
+void congestion_window_note_response(struct congestion_window *window, struct call_timing call,
+                                     bool crowded, struct kho_random *random, uint64_t now_ns);
 
 /* --- Waiting calls ---------------------------------------------------------------------------- */
 
@@ -65,6 +89,9 @@ static inline void held_queue_init(struct held_queue *queue)
 
 /* Returns true if a held call has less than three quarters of its timeout left. */
 bool held_is_stale(uint64_t deadline_ns, uint64_t timeout_ns, uint64_t now_ns);
+/* Returns true if a held call has less than half of its timeout left. While calls time out, it
+ * would most likely just waste a shard's work. */
+bool held_is_hopeless(uint64_t deadline_ns, uint64_t timeout_ns, uint64_t now_ns);
 /* Returns the link of the call that is next, without removing it, or NULL. That is the oldest,
  * unless calls are `failing`. Then it is the oldest that is not stale, and otherwise the newest. */
 struct queue *held_queue_next(struct held_queue *queue, bool failing,
@@ -95,6 +122,13 @@ static inline void held_key_ops_init(struct held_key_ops *held)
     *held = (struct held_key_ops){0};
     for (size_t i = 0; i < HELD_QUEUES; i++)
         held_queue_init(&held->queues[i]);
+}
+
+/* Updates `limited_until_ns` after a change to a session's window. */
+static inline void held_key_ops_note_limit(struct held_key_ops *held,
+                                           const struct congestion_window *window)
+{
+    held->limited_until_ns = kho_max(held->limited_until_ns, window->limited_until_ns);
 }
 
 /* Returns when the held key ops must be examined, or UINT64_MAX if there are none. */

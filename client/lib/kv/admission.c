@@ -9,7 +9,6 @@
 #include "client/lib/kv/replica/congestion.h"
 
 enum { GROUPED_CALL_MIN = 256 }; /* the writes of smaller calls are not grouped */
-enum { WHOLE_CALL_MAX = 64 };    /* the held key ops of a call up to this size start together */
 
 void admission_map_changed(struct client *client)
 {
@@ -90,7 +89,7 @@ static void admission_start_held(struct client *client, struct kho_now now)
         key_op_dequeue(key_op);
         admission_start(client, key_op, now);
 
-        for (uint32_t i = 0; call->count <= WHOLE_CALL_MAX && i < call->count; i++) {
+        for (uint32_t i = 0; call->count <= CONGESTION_SMALL_CALL_MAX && i < call->count; i++) {
             if (!call->key_ops[i].held)
                 continue;
             key_op_dequeue(&call->key_ops[i]);

@@ -172,13 +172,23 @@ static uint64_t handshake_ns(const struct client *client, const struct session *
     return kho_min(kho_max(wanted_ns, SESSION_HELLO_NS), REACHABILITY_WAIT_MAX_NS);
 }
 
+/* Returns when a connection that waits for a response has been silent for too long. */
+static uint64_t silence_end_ns(const struct client *client, const struct session *session)
+{
+    uint64_t end_ns =
+        kho_max(session->waiting_since_ns, session->last_received_ns) + silence_ns(client, session);
+
+    /* A crowded shard would still serve the abandoned requests, and a new connection would join the
+     * end of its queue. Reconnections alone could keep that queue long for ever (R18). */
+    return KHO_MUTATION(queued_connection_closed) ? end_ns
+                                                  : kho_max(end_ns, session->queued_until_ns);
+}
+
 /* Returns when the current state times out, or CLIENT_NEVER. */
 static uint64_t timeout_at(const struct client *client, const struct session *session)
 {
     if (session->state == SESSION_UP && session->inflight_count > 0)
-        return bulk_request_deadline(&client->bulk,
-                                     kho_max(session->waiting_since_ns, session->last_received_ns) +
-                                         silence_ns(client, session));
+        return bulk_request_deadline(&client->bulk, silence_end_ns(client, session));
     if (session->state == SESSION_BACKOFF && !session->parked)
         return session->retry_ns;
     if (attempt_accepted(session))

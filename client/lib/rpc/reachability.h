@@ -7,7 +7,8 @@
  * One attempt is enough if it fails because of a certificate (cause_is_refusal()).
  *
  * A heartbeat counts as a response, and so does a HELLO that is refused because the node is
- * overloaded. These periods do not count as time without a response:
+ * overloaded. A connection is also kept while its shard has warned of a long queue. These periods
+ * do not count as time without a response:
  *
  * - resolving the host name;
  * - trying the host's earlier addresses, if it has several;

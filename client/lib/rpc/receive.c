@@ -160,11 +160,46 @@ static bool response_is_last(const struct wire_header *header)
     return (header->flags & KHO_FRAME_MORE) == 0;
 }
 
-static void response_note(struct session *session, const struct wire_header *header,
-                          struct inflight *inflight, struct kho_now now)
+/* From now on, congestion.c examines each new key op, and may limit the session's windows. */
+static void note_long_queue(struct client *client, struct session *session, struct kho_now now)
 {
-    if (!inflight->answered) /* only the first frame of a response shows the response time */
+    session->queued_until_ns = now.mono_ns + KHO_QUEUE_WARNING_NS;
+    client->held.limited_until_ns =
+        kho_max(client->held.limited_until_ns, session->queued_until_ns);
+}
+
+/* Lets a crowded shard slow the client down (R18). */
+static void response_note_crowding(struct client *client, struct session *session,
+                                   const struct wire_header *header,
+                                   const struct inflight *inflight, struct kho_now now)
+{
+    session->crowded = (header->flags & KHO_FRAME_CROWDED) != 0;
+    if (session->crowded && now.mono_ns >= inflight->sent_ns + KHO_LONG_QUEUE_NS)
+        note_long_queue(client, session, now);
+    if (header->status != 0 || inflight->timing.timeout_ns == 0)
+        return;
+
+    /* A promise needs no disk, so it does not show that the writes have room again. */
+    uint8_t type = inflight->type;
+    if (type == WIRE_PREPARE && !session->crowded)
+        return;
+
+    bool reads = type == WIRE_PROBE || type == WIRE_READ || type == WIRE_LIST;
+    struct congestion_window *window = &session->windows[reads ? TRAFFIC_READS : TRAFFIC_WRITES];
+    congestion_window_note_response(window, inflight->timing, session->crowded, &client->random,
+                                    now.mono_ns);
+    held_key_ops_note_limit(&client->held, window);
+}
+
+static void response_note(struct client *client, struct session *session,
+                          const struct wire_header *header, struct inflight *inflight,
+                          struct kho_now now)
+{
+    /* Only the first frame of a response shows the response time. */
+    if (!inflight->answered) {
         latency_window_add(&session->response_times, now.mono_ns - inflight->sent_ns, now.mono_ns);
+        response_note_crowding(client, session, header, inflight, now);
+    }
     inflight->answered = true;
 
     session->wall_ms = header->wall_ms;
@@ -210,6 +245,8 @@ static void receive_frame(struct client *client, struct session *session, const 
         if (header.status != 0)
             session_break(client, session,
                           cause_is_refusal(header.status) ? header.status : KHO_ECONNLIMIT, now);
+        else if ((header.flags & KHO_FRAME_CROWDED) != 0)
+            note_long_queue(client, session, now);
         return;
     }
 
@@ -230,7 +267,7 @@ static void receive_frame(struct client *client, struct session *session, const 
     /* A seed or a peer with another incarnation is not the node of our map, so its epoch and its
      * clock must not count as that node's. */
     if (!session->endpoint->seed && !session->incarnation_mismatch) {
-        response_note(session, &header, inflight, now);
+        response_note(client, session, &header, inflight, now);
         /* If this response has made the node available again, clear `unavailable` now, so that the
          * next request need not wait for a tick. */
         if (session->unavailable) {

@@ -89,6 +89,7 @@ struct inflight *request_inflight_assign(struct session *session, struct request
         .request = request,
         .id = ++session->request_serial * SESSION_INFLIGHT_MAX + at,
         .sent_ns = now.mono_ns,
+        .timing = request->timing,
         .bytes = bytes,
         .type = request->type,
         .used = true,

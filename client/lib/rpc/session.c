@@ -461,6 +461,7 @@ static bool session_up(struct client *client, struct session *session, struct kh
     session_state_set(client, session, SESSION_UP, now);
     session->setup_ns = now.mono_ns - kho_min(session->connect_op.attempt_ns, now.mono_ns);
     session->waiting_since_ns = now.mono_ns;
+    session->queued_until_ns = 0;
     session->renewal = SESSION_RENEWAL_NONE;
 
     /* A peer with another incarnation is not the node of our map, so that node's outage

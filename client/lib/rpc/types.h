@@ -66,6 +66,8 @@ struct request {
      * recent response time on top, up to 30 s. The owner must enforce its call's deadline. */
     uint64_t stall_ns;
     bool strict; /* no extra time for a slow node, so that the owner has time to try another */
+    /* If set, the response may pace the session's congestion window (congestion_window.h). */
+    struct call_timing timing;
     request_frame_fn frame; /* if NULL, response frames are ignored */
     request_end_fn end;
     void *owner;        /* private to the owner */
@@ -150,6 +152,7 @@ struct inflight {
     struct request *request;
     uint64_t id;
     uint64_t sent_ns;
+    struct call_timing timing; /* the request's */
     uint32_t bytes;
     uint8_t type;
     bool used;
@@ -184,6 +187,7 @@ struct session {
     bool hello_known;
     bool hello_behind; /* the HELLO had an older epoch, and no request has succeeded since */
     bool quiet;        /* the latest response had the flag KHO_FRAME_QUIET */
+    bool crowded;      /* it had the flag KHO_FRAME_CROWDED */
     uint64_t durable_sequence;
     uint64_t boot;       /* the first bytes of `boot` in the last accepted HELLO */
     uint64_t loss_epoch; /* the shard's epoch before its log became shorter, or 0 (rollback.c) */
@@ -216,6 +220,7 @@ struct session {
     uint64_t backoff_ns;
     uint32_t connect_attempts; /* attempts since the last successful response, up to a limit */
     uint64_t state_since_ns;   /* when the current state began */
+    uint64_t queued_until_ns;  /* until then, a long queue at the shard explains any silence */
     uint64_t setup_ns;         /* time from the start of the connection attempt to the HELLO */
 
     /* For reconnecting with newer certificates (trust.h). `crypto_serial` is the value of

@@ -789,6 +789,11 @@ static void list_start_range(struct client *client, struct list *list, struct kh
     if (list->group.key_len > 0)
         list_enter_group(client, list, collection.id, now);
 
+    bool group_begins = list->ticket.state == TICKET_RUNNING && list->range_started_ns == 0;
+    if (group_begins &&
+        list_window_pauses(client, &list->ticket, list->cursor.partition, collection.replicas, now))
+        return;
+
     /* A wider range would include the partitions of other lanes. */
     if (list->lane.count > 1)
         list->range_partitions = 1;
@@ -834,6 +839,8 @@ static void list_start_range(struct client *client, struct list *list, struct kh
     merge->brief = merge->with_records ? !list->with_values : list->heads_only;
     merge->stall_ns = REQUEST_TIMEOUT_NS << list->timeouts;
     merge->deadline_ns = now.mono_ns + merge->stall_ns;
+    if (list->ticket.state == TICKET_RUNNING)
+        merge->timing = (struct call_timing){list->ticket.started_ns, call_timeout_ns(&list->call)};
     merge->end = list_merged;
     merge->owner = list;
 

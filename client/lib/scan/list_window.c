@@ -4,7 +4,8 @@
  * fail. */
 #include "client/lib/scan/list_window.h"
 
-enum { QUEUE_MIN = 4 }; /* fewer running listings are no queue */
+#include "client/lib/base/quorum.h"
+#include "client/lib/rpc/routing.h"
 
 static struct list_ticket *ticket_at(struct queue *link)
 {
@@ -51,6 +52,52 @@ bool list_window_enter(struct client *client, struct list_ticket *ticket, struct
     return ticket->state == TICKET_RUNNING;
 }
 
+/* Returns the first time at which a quorum of the partition's shards is not pausing. */
+static uint64_t pause_end_ns(const struct client *client, uint32_t partition, uint32_t replicas,
+                             struct kho_now now)
+{
+    uint16_t nodes[REPLICA_INDEXES_MAX];
+    struct placements placements;
+    uint32_t count = placements_nodes(&client->map, partition, replicas, nodes, &placements);
+
+    /* Each pass admits the shards whose pause ends next. */
+    for (uint64_t end_ns = now.mono_ns;;) {
+        uint64_t next_ns = CLIENT_NEVER;
+        replica_mask_t open = 0;
+        for (uint32_t k = 0; k < count; k++) {
+            const struct session *session =
+                client->endpoints[nodes[k]]->sessions[routing_shard(client, nodes[k], partition)];
+            const struct congestion_window *window =
+                session != NULL ? &session->windows[TRAFFIC_READS] : NULL;
+            if (window == NULL || window->pace == 0 || window->reopen_ns <= end_ns)
+                open |= replica_bit(k);
+            else
+                next_ns = kho_min(next_ns, window->reopen_ns);
+        }
+
+        if (next_ns == CLIENT_NEVER || placements_have_quorum(placements, open))
+            return end_ns;
+        end_ns = next_ns;
+    }
+}
+
+bool list_window_pauses(struct client *client, struct list_ticket *ticket, uint32_t partition,
+                        uint32_t replicas, struct kho_now now)
+{
+    struct call *call = ticket->call;
+    uint64_t end_ns = pause_end_ns(client, partition, replicas, now);
+    if (end_ns == now.mono_ns || KHO_MUTATION(listings_never_pause))
+        return false;
+
+    /* The listings of other partitions need its place. */
+    list_window_leave(client, ticket, KHO_EBUSY, now);
+    client->observed.held++;
+
+    bool hopeless = held_is_hopeless(call->deadline_ns, call_timeout_ns(call), end_ns);
+    call_timer_set(client, call, hopeless ? call->deadline_ns : end_ns);
+    return true;
+}
+
 /* Adjusts the window to how a running listing has ended. */
 static void note_end(struct list_window *listings, const struct list_ticket *ticket, int status,
                      struct kho_now now)
@@ -60,7 +107,7 @@ static void note_end(struct list_window *listings, const struct list_ticket *tic
     uint64_t timeout_ns = call_timeout_ns(ticket->call);
 
     /* A single listing that is slow or hangs must not hold back those of other groups. */
-    if (window->sent < QUEUE_MIN && now.mono_ns >= window->limited_until_ns) {
+    if (window->sent < CONGESTION_QUEUE_MIN && now.mono_ns >= window->limited_until_ns) {
         if (status == 0)
             (void)congestion_suspected(&listings->baseline, took_ns, timeout_ns, now.mono_ns);
         return;

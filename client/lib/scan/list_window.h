@@ -21,6 +21,11 @@ struct list_ticket {
  * fire when its turn or its deadline has come. */
 bool list_window_enter(struct client *client, struct list_ticket *ticket, struct call *call,
                        struct kho_now now);
+/* Returns true if a listing that has its place must not begin yet, because the shards of its
+ * partition are paced. It then loses its place, and its timer is set to fire when it may enter
+ * again, or at its deadline. `replicas` is the collection's number of replicas. */
+bool list_window_pauses(struct client *client, struct list_ticket *ticket, uint32_t partition,
+                        uint32_t replicas, struct kho_now now);
 /* Gives up the ticket's place, if it has one, because its call ends with `status`. */
 void list_window_leave(struct client *client, struct list_ticket *ticket, int status,
                        struct kho_now now);

@@ -101,7 +101,11 @@
     X(handshakes_behind, "1 if clients wait for TLS handshakes, or may not have reconnected yet")  \
     X(shed_by_limit, "requests shed since start because too many waited for a rate limit")         \
     X(shed_by_disk, "requests shed since start because too many waited for the disk")              \
-    X(overloaded, "1 if services have long been waiting for a rate limit, the disk or the CPU")
+    X(overloaded, "1 if services have long been waiting for a rate limit, the disk or the CPU")    \
+    X(crowded_by_cpu,                                                                              \
+      "responses since start that were sent while many clients waited for the CPU")                \
+    X(crowded_by_disk,                                                                             \
+      "acknowledgements since start that were sent while many writes waited for the disk")
 
 enum wire_stat {
 #define KHO_STAT_ENUM(name, sentence) STAT_##name,

@@ -295,7 +295,8 @@
  * It has no body, and `request` is 0. Status 0 is a heartbeat: the node is alive, and the client's
  * requests are being served or are queued. Status KHO_ECONNLIMIT is an eviction: the node closes
  * the connection, and has executed no request to which it has not responded. The client must not
- * reconnect until it has a request to send.
+ * reconnect until it has a request to send. A heartbeat with KHO_FRAME_CROWDED warns of a long
+ * queue for the CPU, and is sent even if the node has seen no request.
  *
  * STATUS returns the shard's statistics. The request may carry a report.
  * clock_skew_ms says how far the node's clock is ahead of the cluster's time (signed; -2^63 if
@@ -466,6 +467,12 @@
 #define KHO_FRAME_QUIET    64u
 #define KHO_FRAME_ATTESTED 128u /* the entries carry attestations (attestation.h) */
 #define KHO_QUIET_NS       1000000000ull
+/* Response: many clients wait for the shard (node/rpc/crowding.h). Only requests use this bit for
+ * KHO_FRAME_COPY. */
+#define KHO_FRAME_CROWDED 2u
+/* A queue is long if it takes the first time. A marked NOTICE says so, and holds for the second. */
+#define KHO_LONG_QUEUE_NS    250000000ull
+#define KHO_QUEUE_WARNING_NS 20000000000ull
 
 #define KHO_READ_RECORD    0u
 #define KHO_READ_HEADER    1u

@@ -111,7 +111,7 @@ static void test_many_clients_beyond_the_disks(void **state)
     end(t);
 }
 
-/* A node cannot see the queue for its CPU, so only the clients can keep it short. */
+/* A node sheds nothing for its CPU, so only the clients can keep that queue short. */
 static void test_puts_beyond_the_cpus(void **state)
 {
     (void)state;
@@ -131,6 +131,16 @@ static void test_surge_beyond_the_cpus(void **state)
         trial_create(&(struct trial_options){BOTTLENECK_CPU, LOAD_PUT, 4, LONG_MS, 30, 1});
     assert_in_range(trial_offer(t, 500, 25), 60, 110);
     expect_recovery(t);
+    end(t);
+}
+
+/* The gets of five times the capacity would alone take all of it, and leave none for the puts that
+ * complete the updates. */
+static void test_updates_beyond_the_capacity(void **state)
+{
+    (void)state;
+    struct trial *t = begin(BOTTLENECK_CPU, LOAD_UPDATE, 4, SHORT_MS);
+    expect_goodput(t, 500, 60);
     end(t);
 }
 
@@ -159,6 +169,14 @@ static void test_window_reopens(void **state)
     assert_false(congestion_window_full(&window, 10, 11 * SIM_S));
     assert_true(congestion_window_full(&window, 11, 11 * SIM_S));
     assert_false(congestion_window_full(&window, 1000, 15 * SIM_S));
+}
+
+/* Once calls time out, a held one needs half of its time to start. */
+static void test_hopeless_calls(void **state)
+{
+    (void)state;
+    assert_false(held_is_hopeless(10 * SIM_S, 10 * SIM_S, 5 * SIM_S));
+    assert_true(held_is_hopeless(10 * SIM_S, 10 * SIM_S, 5 * SIM_S + 1));
 }
 
 /* At 60 % load, all disks stall for 3 s, and later a node freezes for 5 s. */
@@ -430,8 +448,10 @@ int main(void)
         cmocka_unit_test(test_many_clients_beyond_the_disks),
         cmocka_unit_test(test_puts_beyond_the_cpus),
         cmocka_unit_test(test_surge_beyond_the_cpus),
+        cmocka_unit_test(test_updates_beyond_the_capacity),
         cmocka_unit_test(test_listings_beyond_a_limit),
         cmocka_unit_test(test_window_reopens),
+        cmocka_unit_test(test_hopeless_calls),
         cmocka_unit_test(test_recovery_from_stalls),
         cmocka_unit_test(test_slow_link),
         cmocka_unit_test(test_burst_within_its_deadline),

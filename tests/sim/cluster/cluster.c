@@ -178,7 +178,7 @@ static void node_tear_down(struct node *node, bool silent)
         drain_log_events(s);
         queue_init(&s->completed_ops);
         s->zeroing_file = 0;
-        s->busy_until_ns = 0;
+        memset(s->work_ends_ns, 0, sizeof s->work_ends_ns);
         shard_destroy(s->shard);
         s->shard = NULL;
     }
@@ -437,19 +437,33 @@ static size_t net_node_receive_max(void *owner, uint32_t index, int32_t conn)
 static uint64_t net_node_work(void *owner, uint32_t index, int32_t conn, uint32_t entries)
 {
     struct node *node = node_of(owner, index);
-    struct node_shard *s = shard_of(node, conn);
     uint64_t now_ns = node->cluster->sim->now_ns;
     if (node->entry_ns == 0)
         return 0;
 
+    /* The first shard stands in for the one that a HELLO names. */
+    struct node_shard *s = conn < 0 ? &node->shards[0] : shard_of(node, conn);
+    uint64_t *ends_ns = s->work_ends_ns;
+
     /* A real shard would take the whole backlog of its sockets in one step. */
-    if (s->busy_until_ns < now_ns)
+    if (ends_ns[0] < now_ns)
         s->busy_since_ns = now_ns;
     if (s->shard != NULL)
         shard_report_work(s->shard, entries * node->entry_ns, now_ns - s->busy_since_ns);
 
-    s->busy_until_ns = kho_max(s->busy_until_ns, now_ns) + entries * node->entry_ns;
-    return s->busy_until_ns - now_ns;
+    memmove(ends_ns + 1, ends_ns, (NODE_WORK_TRACKED - 1) * sizeof *ends_ns);
+    ends_ns[0] = kho_max(ends_ns[1], now_ns) + entries * node->entry_ns;
+    return ends_ns[0] - now_ns;
+}
+/* A connection has one frame at a time in the CPU's queue, so the frames count the connections. */
+static void report_backlog(struct node_shard *s)
+{
+    uint64_t now_ns = s->node->cluster->sim->now_ns;
+    uint32_t frames = 0;
+    while (frames < NODE_WORK_TRACKED && s->work_ends_ns[frames] > now_ns)
+        frames++;
+    if (frames > 0)
+        shard_report_backlog(s->shard, frames, s->work_ends_ns[0] - now_ns, node_now(s->node));
 }
 static void net_node_received(void *owner, uint32_t index, int32_t conn, const uint8_t *bytes,
                               size_t len)
@@ -458,6 +472,7 @@ static void net_node_received(void *owner, uint32_t index, int32_t conn, const u
     struct node_shard *s = shard_of(node, conn);
     deliver_completions(s);
     CLUSTER_OBSERVE(node->cluster, received, s, conn, bytes, len);
+    report_backlog(s);
     shard_received(s->shard, conn, bytes, len, node_now(node));
     node_step_soon(node);
 }

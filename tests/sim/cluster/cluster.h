@@ -112,6 +112,8 @@ struct cluster_options {
 
 struct cluster;
 
+enum { NODE_WORK_TRACKED = 16 };
+
 struct node_shard {
     struct node *node;
     uint32_t number;
@@ -121,9 +123,10 @@ struct node_shard {
     struct fake_cipher cipher;
     uint64_t steps;
     uint64_t busy_since_ns; /* when its CPU was last idle */
-    uint64_t busy_until_ns; /* when its CPU has worked off the frames that it has begun */
-    uint64_t map_hash;      /* of the map that cluster.on_map received last */
-    int32_t zeroing_file;   /* 1 + the handle of a file that is zeroed but not synced, or 0 */
+    /* When its CPU will have worked off each of the latest frames, the newest first. */
+    uint64_t work_ends_ns[NODE_WORK_TRACKED];
+    uint64_t map_hash;    /* of the map that cluster.on_map received last */
+    int32_t zeroing_file; /* 1 + the handle of a file that is zeroed but not synced, or 0 */
     /* FILE_MANIFEST or FILE_MAP if that file is damaged, so that the shard must refuse to start.
      * Otherwise 0. */
     uint8_t corrupt_file;

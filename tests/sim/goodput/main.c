@@ -51,7 +51,9 @@ int main(int argc, char **argv)
         .capacity = argc == 7 ? parse_number(argv[6], 10, 100000) : DEFAULT_CAPACITY,
         .seed = 1};
     uint32_t percent = parse_number(argv[5], 1, 10000);
-    uint32_t period_s = SETTLING_S + 2 * options.deadline_ms / 1000;
+
+    /* A client learns only from its own calls, so many clients need longer to settle. */
+    uint32_t period_s = SETTLING_S + 2 * options.deadline_ms / 1000 + options.clients / 50;
 
     struct trial *trial = trial_create(&options);
     if (!trial->sim.failed) {

@@ -13,14 +13,15 @@ static const uint64_t NORMAL_CALL_NS = 250 * SIM_MS;
 
 /* What one call costs on all nodes together. A get asks two nodes, and a put asks all three twice.
  * The same two nodes list every group, so the third counts as if it did too. Each reads 16 entries,
- * which are mostly neighbours on the disk. */
+ * which are mostly neighbours on the disk. An update transfers a large value seven times: its get
+ * reads it, and each node writes it, and later reads it again to compact the segment. */
 static const struct {
-    uint32_t operations, entries, disk_reads;
+    uint32_t operations, entries, disk_reads, disk_values;
 } call_costs[LOAD_KINDS] = {
-    [LOAD_GET] = {2, 2, 1},
-    [LOAD_PUT] = {6, 6, 0},
-    [LOAD_UPDATE] = {8, 8, 1},
-    [LOAD_LIST] = {3 * (1 + 16), 3, 4},
+    [LOAD_GET] = {2, 2, 1, 0},
+    [LOAD_PUT] = {6, 6, 0, 3},
+    [LOAD_UPDATE] = {8, 8, 1, 7},
+    [LOAD_LIST] = {3 * (1 + 16), 3, 4, 0},
 };
 
 static bool writes_to_full_disks(const struct trial_options *options)
@@ -48,7 +49,8 @@ static void narrow_node(struct node *node, const struct trial_options *options)
     if (options->bottleneck == BOTTLENECK_CPU)
         node->entry_ns = SIM_S * NODES / (capacity * call_costs[options->kind].entries);
     else if (writes_to_full_disks(options))
-        disk->bytes_per_s = capacity * (LOAD_VALUE_MAX + node->cluster->options.alignment);
+        disk->bytes_per_s = capacity * (LOAD_VALUE_MAX + node->cluster->options.alignment) *
+                            call_costs[options->kind].disk_values / NODES;
     else if (options->bottleneck == BOTTLENECK_DISK)
         disk->operations_per_s = capacity * call_costs[options->kind].disk_reads / NODES;
 }

@@ -282,20 +282,21 @@ static size_t bytes_within_cpu_rate(struct vconn *c)
 {
     struct vnet *net = c->net;
     struct flow *flow = &c->flow[CLIENT];
-    if (c->raw || c->handle[NODE] < 0 || net->callbacks.node_work == NULL)
+    if (c->raw || net->callbacks.node_work == NULL)
         return flow->len;
 
     /* A client sends only whole frames, so each header is complete. */
-    flow->worked = kho_max(flow->worked, KHO_HELLO_CLIENT_SIZE);
     while (flow->worked < flow->delivered + flow->len) {
         const uint8_t *header = flow->bytes + flow->start + (flow->worked - flow->delivered);
         bool has_ready_bytes = flow->worked > flow->delivered;
         if (has_ready_bytes && flow->work_takes_time)
             break;
 
-        uint32_t entries = (uint32_t)kho_max(kho_load16(header + 6), 1);
+        /* A HELLO waits for the CPU like a frame of one entry. */
+        bool hello = flow->worked == 0;
+        uint32_t entries = hello ? 1 : (uint32_t)kho_max(kho_load16(header + 6), 1);
         uint64_t work_ns = net->callbacks.node_work(net->owner, c->node, c->handle[NODE], entries);
-        flow->worked += kho_load32(header);
+        flow->worked += hello ? KHO_HELLO_CLIENT_SIZE : kho_load32(header);
         flow->work_takes_time = work_ns > 0;
         if (work_ns > 0) {
             vconn_schedule_delivery(c, CLIENT, work_ns);

@@ -40,7 +40,8 @@ struct vnet_callbacks {
      * allowed. */
     size_t (*node_receive_max)(void *owner, uint32_t node, int32_t conn);
     /* Queues the work for a frame with `entries` entries on the shard's CPU. Returns the time until
-     * it is done, and the frame is delivered only then. NULL is allowed. */
+     * it is done, and the frame is delivered only then. For a HELLO, `conn` is -1. NULL is allowed.
+     */
     uint64_t (*node_work)(void *owner, uint32_t node, int32_t conn, uint32_t entries);
     void (*node_received)(void *owner, uint32_t node, int32_t conn, const uint8_t *bytes,
                           size_t len);

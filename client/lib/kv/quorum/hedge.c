@@ -37,8 +37,8 @@
 #define HEDGE_LAG_FACTOR    2u
 #define HEDGE_LAG_HALVES_NS (500 * CLIENT_MS_NS)
 #define HEDGE_LAG_KEPT_NS   (60000 * CLIENT_MS_NS)
-#define HEDGE_SHED_LAG_NS   (200 * CLIENT_MS_NS)    /* the lag for which a shed request stands */
-#define HEDGE_SLOW_NS       (2000 * CLIENT_MS_NS)   /* how long a slow node is avoided */
+#define HEDGE_SHED_LAG_NS   (200 * CLIENT_MS_NS)  /* the lag for which a refusal or a mark stands */
+#define HEDGE_SLOW_NS       (2000 * CLIENT_MS_NS) /* how long a slow node is avoided */
 #define HEDGE_LARGE_NS      (600000 * CLIENT_MS_NS) /* how long more large values are expected */
 
 static const enum replica_op_kind hedge_kinds[] = {REPLICA_OP_READ, REPLICA_OP_PROBE};
@@ -91,7 +91,12 @@ static bool hedge_may_be_large(struct client *client, const struct replica_op *r
 
 static uint64_t hedge_lag_ns(const struct session *session, struct kho_now now)
 {
-    return now.mono_ns < session->lag_noted_ns + HEDGE_LAG_KEPT_NS ? session->lag_ns : 0;
+    uint64_t lag_ns = now.mono_ns < session->lag_noted_ns + HEDGE_LAG_KEPT_NS ? session->lag_ns : 0;
+
+    /* The shard's warning of a long queue counts until a response time has been noted after it. */
+    bool warned = session->queued_until_ns >
+                  kho_max(now.mono_ns, session->lag_noted_ns + KHO_QUEUE_WARNING_NS);
+    return warned ? kho_max(lag_ns, 2 * KHO_LONG_QUEUE_NS) : lag_ns;
 }
 
 /* A longer response time counts at once. A shorter one only halves the lag, and only now and then,
@@ -195,8 +200,8 @@ void hedge_frame_ended(struct client *client, struct request_frame *frame, int s
     struct session *session = frame->session;
     queue_remove(&frame->unhedged);
 
-    /* A node sheds requests only if its queue is long, however quickly it says so. */
-    if (status == KHO_EBUSY)
+    /* A node sheds or marks requests only if it has a queue, however quickly it says so. */
+    if (status == KHO_EBUSY || (status == 0 && session->crowded))
         hedge_note_lag(session, kind, HEDGE_SHED_LAG_NS, now);
 
     /* Large values and signatures always take longer, and would make the node look slow. */

@@ -9,7 +9,6 @@
 #define CHECK_NS       (100 * CLIENT_MS_NS) /* the longest time between looks at held key ops */
 #define BACKOFF_MIN_NS (10 * CLIENT_MS_NS)
 #define BACKOFF_MAX_NS (1000 * CLIENT_MS_NS)
-#define QUEUE_MIN      4u  /* fewer unanswered replica ops of a session are no queue */
 #define RETRY_DIVISOR  32u /* a key op that has begun pauses for this part of the backoff */
 
 /* --- Times ------------------------------------------------------------------------------------ */
@@ -29,9 +28,24 @@ static uint64_t running_ns(const struct key_op *key_op, struct kho_now now)
     return now.mono_ns - kho_min(proposer_of(key_op)->started_ns, now.mono_ns);
 }
 
+struct call_timing key_op_timing(const struct key_op *key_op)
+{
+    if (key_op->call->is_catch_up)
+        return (struct call_timing){0};
+    return (struct call_timing){proposer_of(key_op)->started_ns, timeout_ns(key_op)};
+}
+
 static bool calls_are_failing(const struct client *client, struct kho_now now)
 {
     return now.mono_ns < client->held.failing_until_ns;
+}
+
+/* The last key ops of a large call start late even without an overload, so it never gives up. */
+static bool is_hopeless(const struct client *client, const struct key_op *key_op,
+                        struct kho_now now)
+{
+    return calls_are_failing(client, now) && key_op->call->count <= CONGESTION_SMALL_CALL_MAX &&
+           held_is_hopeless(key_op->call->call.deadline_ns, timeout_ns(key_op), now.mono_ns);
 }
 
 /* --- Windows ---------------------------------------------------------------------------------- */
@@ -57,19 +71,12 @@ bool congestion_window_is_full(const struct session *session, enum traffic traff
                                   now.mono_ns);
 }
 
-/* Keeps congestion_possible() true for as long as this window has a limit. */
-static void note_limit(struct client *client, const struct congestion_window *window)
-{
-    client->held.limited_until_ns =
-        kho_max(client->held.limited_until_ns, window->limited_until_ns);
-}
-
 static void note_loss(struct client *client, struct session *session, enum traffic traffic,
                       struct kho_now now)
 {
     struct congestion_window *window = &session->windows[traffic];
     congestion_window_note_loss(window, window_load(session, traffic), now.mono_ns);
-    note_limit(client, window);
+    held_key_ops_note_limit(&client->held, window);
 }
 
 /* --- Holding key ops -------------------------------------------------------------------------- */
@@ -92,21 +99,38 @@ static void replica_sessions_find(const struct client *client, const struct key_
                                ->sessions[routing_shard(client, nodes[k], key_op->partition)];
 }
 
-/* Returns true if full windows leave the key op without a quorum. A replica that is down or has
- * hung has no room either, but it alone holds nothing back: the key op must run to find that out.
- */
+/* Limits a window whose shard has warned of a long queue, once the client's own requests have spent
+ * an eighth of their timeout in it. Their responses would come too late to show that, because all
+ * calls until then would have joined the queue. */
+static void heed_warning(struct session *session, const struct key_op *key_op, struct kho_now now)
+{
+    enum traffic traffic = traffic_of(key_op);
+    if (now.mono_ns < session->queued_until_ns && session->inflight_count > 0 &&
+        now.mono_ns >= session->waiting_since_ns + timeout_ns(key_op) / 8 &&
+        !KHO_MUTATION(warning_limits_nothing))
+        congestion_window_impose(&session->windows[traffic], window_load(session, traffic),
+                                 now.mono_ns);
+}
+
+/* Returns true if full windows leave the key op without a quorum. For a hopeless key op, every
+ * limited window is full. A replica that is down or has hung has no room either, but it alone holds
+ * nothing back: the key op must run to find that out. */
 static bool must_wait(struct client *client, const struct key_op *key_op, struct kho_now now)
 {
     struct replica_sessions replicas;
     enum traffic traffic = traffic_of(key_op);
     replica_mask_t full = 0, open = 0;
+    bool hopeless = is_hopeless(client, key_op, now);
     replica_sessions_find(client, key_op, &replicas);
 
     for (uint32_t k = 0; k < replicas.count; k++) {
-        const struct session *session = replicas.sessions[k];
+        struct session *session = replicas.sessions[k];
         if (session == NULL || !session_serving(session) || session->unavailable)
             continue;
-        if (congestion_window_is_full(session, traffic, now))
+
+        heed_warning(session, key_op, now);
+        bool limited = now.mono_ns < session->windows[traffic].limited_until_ns;
+        if (congestion_window_is_full(session, traffic, now) || (limited && hopeless))
             full |= replica_bit(k);
         else if (session->inflight_count == 0 ||
                  now.mono_ns < session->waiting_since_ns + timeout_ns(key_op) / 4)
@@ -121,7 +145,7 @@ static bool must_wait(struct client *client, const struct key_op *key_op, struct
             continue;
         struct congestion_window *window = &replicas.sessions[k]->windows[traffic];
         congestion_window_prolong(window, now.mono_ns);
-        note_limit(client, window);
+        held_key_ops_note_limit(&client->held, window);
         if (window->reopen_ns > now.mono_ns)
             client->held.check_ns = kho_min(client->held.check_ns, window->reopen_ns);
     }
@@ -228,9 +252,9 @@ void congestion_note_success(struct client *client, const struct key_op *key_op,
         uint64_t load = window_load(r->session, traffic);
 
         /* A short queue cannot be the cause of the delay. */
-        if (suspected && load >= QUEUE_MIN) {
+        if (suspected && load >= CONGESTION_QUEUE_MIN) {
             congestion_window_impose(window, load, now.mono_ns);
-            note_limit(client, window);
+            held_key_ops_note_limit(&client->held, window);
         }
         if (r->report != REPORT_NONE || r->proposal != PROPOSAL_OPEN)
             congestion_window_note_success(window, load, took_ns, allowed_ns, now.mono_ns);
@@ -245,12 +269,29 @@ static bool has_queue(const struct replica_op *replica_op, struct kho_now now)
     enum traffic traffic = traffic_of(replica_op->key_op);
     if (!session_serving(session))
         return false;
-    if (now.mono_ns < session->windows[traffic].limited_until_ns)
+    if (now.mono_ns < kho_max(session->windows[traffic].limited_until_ns, session->queued_until_ns))
         return true;
 
     /* Each response brings the node's time. */
     bool responds = session->wall_received_ns > proposer_of(replica_op->key_op)->started_ns;
-    return responds && window_load(session, traffic) >= QUEUE_MIN;
+    return responds && window_load(session, traffic) >= CONGESTION_QUEUE_MIN;
+}
+
+/* A write on condition of a version follows a get, whose work is wasted if the write times out. If
+ * gets are short of room too, they have probably taken that of the writes, and must give way. */
+static void note_wasted_get(struct client *client, const struct key_op *key_op, struct kho_now now)
+{
+    struct replica_sessions replicas;
+    replica_sessions_find(client, key_op, &replicas);
+
+    for (uint32_t k = 0; k < replicas.count; k++) {
+        struct session *session = replicas.sessions[k];
+        if (session == NULL || now.mono_ns >= session->windows[TRAFFIC_READS].limited_until_ns)
+            continue;
+        if (session->crowded)
+            congestion_window_note_crowding(&session->windows[TRAFFIC_READS]);
+        note_loss(client, session, TRAFFIC_READS, now);
+    }
 }
 
 void congestion_note_timeout(struct client *client, const struct key_op *key_op, struct kho_now now)
@@ -260,6 +301,10 @@ void congestion_note_timeout(struct client *client, const struct key_op *key_op,
         return;
     client->held.failing_until_ns =
         kho_max(client->held.failing_until_ns, now.mono_ns + 2 * timeout_ns(key_op));
+
+    if (key_op_condition(key_op).kind == KHO_IF_VERSION && congestion_possible(client, now) &&
+        !KHO_MUTATION(gets_crowd_out_updates))
+        note_wasted_get(client, key_op, now);
 
     /* A key op that has started late says nothing about the shards. */
     if (key_op->held || running_ns(key_op, now) < timeout_ns(key_op) / 2)
@@ -297,14 +342,14 @@ void congestion_note_shed(struct client *client, const struct replica_op *replic
         pause_ns = kho_min(pause_ns, BACKOFF_MIN_NS + time_left_ns(replica_op->key_op, now) / 16);
     pause_ns -= kho_random_below(&client->random, pause_ns / 2);
 
-    window->reopen_ns = now.mono_ns + pause_ns;
+    window->reopen_ns = kho_max(window->reopen_ns, now.mono_ns + pause_ns);
     window->retry_ns = now.mono_ns + kho_max(pause_ns / RETRY_DIVISOR, BACKOFF_MIN_NS / 2);
 }
 
 bool congestion_should_yield(const struct client *client, const struct key_op *key_op,
                              struct kho_now now)
 {
-    if (calls_are_failing(client, now) && time_left_ns(key_op, now) < timeout_ns(key_op) / 4)
+    if (is_hopeless(client, key_op, now))
         return true;
     REPLICA_FOREACH (r, key_op)
         if (r->stage == REPLICA_OP_SENT || r->report != REPORT_NONE)

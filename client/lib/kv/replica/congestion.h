@@ -11,6 +11,9 @@
 
 #include "client/lib/kv/state/types.h"
 
+/* A call of up to this many items is of use only as a whole, so its held key ops start together. */
+enum { CONGESTION_SMALL_CALL_MAX = 64 };
+
 /* Returns the window in which requests of this kind count. */
 static inline struct congestion_window *congestion_window_of(struct session *session,
                                                              enum replica_op_kind kind)
@@ -28,6 +31,10 @@ static inline bool congestion_possible(const struct client *client, struct kho_n
 /* Returns true if the session's window has no room for another key op. */
 bool congestion_window_is_full(const struct session *session, enum traffic traffic,
                                struct kho_now now);
+
+/* Returns the timing of a running key op, for its requests. No caller waits for a catch-up, so it
+ * has none. */
+struct call_timing key_op_timing(const struct key_op *key_op);
 
 /* --- Holding key ops -------------------------------------------------------------------------- */
 

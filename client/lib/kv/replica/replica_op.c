@@ -5,6 +5,7 @@
  * that can fail for lack of memory. */
 #include "client/lib/kv/replica/replica_op.h"
 
+#include "client/lib/kv/replica/congestion.h"
 #include "client/lib/kv/replica/proof.h"
 #include "client/lib/rpc/routing.h"
 
@@ -80,6 +81,7 @@ static bool replica_op_submit_large(struct client *client, struct replica_op *re
     /* The request waits even for an unreachable node. The call's deadline withdraws it. */
     large->request.carries_key_ops = true;
     large->request.deadline_ns = CLIENT_NEVER;
+    large->request.timing = key_op_timing(key_op);
 
     /* response_expect_large() sets the real callbacks when the request is sent. Until then, only a
      * new map could end the request, and that withdraws it first. */
