@@ -106,7 +106,13 @@ def test_wrong_keys_and_plain_or_changed_files_are_refused(cluster, chain):
                 first_key)
         assert "--key-file" in cluster.kho("import", "x", EXPORT, "--create", *key, expect=6).text, \
             "the remedy is named"
-    refused(cluster.kho("backup", "create", DIR, "people", "--unencrypted", "--json", expect=6), "EWRONGKEY", first_key)
+
+    # The unencrypted points can be read with any key, but that must not let the backup write.
+    files = sorted(os.listdir(path(DIR)))
+    for key in ("--unencrypted",), ("--key-file", OTHER_KEYS):
+        refused(cluster.kho("backup", "create", DIR, "people", *key, "--json", expect=6), "EWRONGKEY", first_key)
+        assert sorted(os.listdir(path(DIR))) == files
+
     refused(cluster.kho("restore", DIR, "people", "--point", "1", "--as", "x", "--json", *KEY, expect=5),
             "ECHECKSUM", "not encrypted")
     shutil.copytree(path(DIR), path("bad"))

@@ -81,6 +81,20 @@ static bool is_superseded(const struct catalog *catalog, const struct kho_map *m
             may_have_written(catalog, map->cluster, collection));
 }
 
+/* Returns true if the keys open none of the encrypted points, and the latest policy is one. */
+static bool has_wrong_key(const struct catalog *catalog, const struct catalog_entry *policy)
+{
+    struct point point;
+    if (policy == NULL || catalog_header(policy, &point, NULL) != KHO_EWRONGKEY)
+        return false;
+
+    /* An unencrypted point proves nothing, because it can be read with any key. */
+    for (size_t i = catalog->count; i-- > 0;)
+        if (catalog_header(&catalog->entries[i], &point, NULL) == 0 && point.encrypted)
+            return false;
+    return true;
+}
+
 int succession_check_cluster(const struct catalog *catalog, const struct kho_map *map,
                              struct ops_error *error)
 {
@@ -107,8 +121,13 @@ int succession_check_cluster(const struct catalog *catalog, const struct kho_map
     }
 
     /* Even a cluster that has inherited must be able to read the directory. With a wrong key, it
-     * would write a latest policy that stops every restore with the right one. The last search
-     * includes the policy's points, but trying those first usually reads only one header. */
+     * would write a latest policy that stops every restore with the right one. */
+    const struct catalog_entry *policy = catalog_find(catalog, POLICY_POINTS, 0);
+    if (has_wrong_key(catalog, policy))
+        return advise(catalog, policy, NULL, error);
+
+    /* The last search includes the policy's points, but trying those first usually reads only one
+     * header. */
     if (catalog->count == 0 || has_written(catalog, map->cluster, POLICY_POINTS, 0) ||
         has_written(catalog, inherited ? NULL : map->cluster, NULL, 0))
         return 0;

@@ -14,7 +14,8 @@
 
 /* Accepts a cluster that has written to the directory before, and one that has inherited a
  * collection of the directory and can read some point. It refuses a cluster whose restore is
- * unfinished, and one whose collection is now backed up by another cluster, as after a failover. */
+ * unfinished, and one whose collection is now backed up by another cluster, as after a failover.
+ * If the latest policy is encrypted, one of the keys must open that or another encrypted point. */
 int succession_check_cluster(const struct catalog *catalog, const struct kho_map *map,
                              struct ops_error *error);
 /* Accepts the map's collection `index` if it has written to the directory before, if its name has
