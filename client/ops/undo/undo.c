@@ -194,7 +194,8 @@ int undo_run(const struct target *target, const struct undo_options *options,
     }
 
     /* The first head has this cluster's own policy. */
-    if (rc == 0 && !result->found && options->writer != NULL)
+    bool has_written = result->found || result->writes_missed;
+    if (rc == 0 && !has_written && options->writer != NULL)
         rc = idle_writer_check(&inventory.heads[0].policy, options, error);
 
     if (result->writes_missed)

@@ -165,12 +165,15 @@ def test_an_undo_with_an_earlier_start_corrects_the_previous_ones(office):
 
 
 def test_a_write_with_a_version_from_before_the_period_is_reported(office, monkeypatch):
-    office.begin(good("a"))
-    version = office.civil.stat("people", "a").version
+    admin = raw_objects.connect(office.cluster, office.cluster.issue("admin", "minh"))
+    office.begin(good("a b"))
     monkeypatch.setattr("kho._native.IF_VERSION", IF_NEWER)
-    office.tax.put("people", "a", "bad", if_version=type(version)(version.counter + 1, 0))
+    for client, key in (office.tax, "a"), (admin, "b"):
+        version = office.civil.stat("people", key).version
+        client.put("people", key, "bad", if_version=type(version)(version.counter + 1, 0))
     office.end()
-    assert office.undo(expect=PARTIAL) == {} and office.summary["writes_missed"]
+    for writer in ("--service", "tax"), ("--admin", "minh"):
+        assert office.undo(writer=writer, expect=PARTIAL) == {} and office.summary["writes_missed"]
 
 
 @pytest.mark.slow
