@@ -1,6 +1,8 @@
 /* job_program.c: see job_program.h. */
 #include "client/program/job_program.h"
 
+#include <errno.h>
+
 #include <internal/base/base.h>
 #include <internal/base/std_fds.h>
 #include <internal/program/help.h>
@@ -93,6 +95,11 @@ int job_program_main(const struct job_program *jobs, int argc, char **argv)
     struct args args = {.program = jobs->program};
     kho_std_fds_open();
     int code = dispatch(jobs, &args, argc, argv);
+    if (fflush(stdout) != 0 && code == EXIT_OK) {
+        args_fail(&args, "cannot write to standard output: %s", strerror(errno));
+        code = EXIT_OTHER;
+    }
+
     args_fini(&args);
-    return fflush(stdout) != 0 && code == EXIT_OK ? EXIT_OTHER : code;
+    return code;
 }

@@ -1,4 +1,6 @@
 /* main.c: the `kho-s3` program. It serves S3 (gateway.h), adds an access key, or prints help. */
+#include <errno.h>
+
 #include <internal/base/base.h>
 #include <internal/program/help.h>
 
@@ -29,6 +31,15 @@ static int add_key(const struct args *args)
     else
         printf("export AWS_ACCESS_KEY_ID=%s\nexport AWS_SECRET_ACCESS_KEY=%s\n", key.name,
                key.credential.secret);
+
+    /* A gateway may already have loaded the key, and the file has its secret, so it stays. */
+    if (fflush(stdout) != 0 || ferror(stdout)) {
+        args_fail(args,
+                  "the key '%s' was added, but cannot be printed: %s; read its secret in %s, or "
+                  "delete its line there",
+                  key.name, strerror(errno), args->words[0]);
+        return EXIT_OTHER;
+    }
     return EXIT_OK;
 }
 

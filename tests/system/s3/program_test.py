@@ -94,6 +94,16 @@ def test_add_key_creates_a_private_file():
     assert "invalid name 'a b'" in run(S3, "add-key", path("keys"), "a b", expect=2).text
 
 
+def test_output_that_cannot_be_written_is_reported():
+    def failure(*words):
+        return run("sh", "-c", '"$@" >/dev/full', "sh", S3, *words, expect=6).text
+
+    assert "cannot write to standard output: No space" in failure("version")
+    assert "the key 'scanner' was added, but cannot be printed: No space" in failure("add-key", path("keys"), "scanner")
+    with open(path("keys"), encoding="ascii") as file:
+        assert file.read().startswith("scanner ")
+
+
 @pytest.mark.filterwarnings("ignore:ssl.TLSVersion")
 def test_https_uses_modern_tls_and_a_renewed_certificate(cluster):
     gateway, first = https_gateway(cluster)
