@@ -111,6 +111,29 @@ static int describe_missing(struct connection *connection, const struct rename *
     return status;
 }
 
+/* Gets the data set that former_note_store() has noted for a name, or 0. */
+static int former_note_read(struct connection *connection, const char *name, uint64_t *ret_dataset)
+{
+    char *text;
+    int rc = health_read(connection, HEALTH_PREFIX_FORMER, name, &text);
+    *ret_dataset = text != NULL ? strtoull(text, NULL, 16) : 0;
+    free(text);
+    return rc;
+}
+
+/* Notes that a data set has had a name, for check_stand_in(). The note stays with the first holder
+ * of a family, because all later ones stand in for that. */
+static void former_note_store(struct connection *connection, const char *name, uint64_t dataset)
+{
+    uint64_t noted;
+    if (former_note_read(connection, name, &noted) != 0 || lineage_same_family(noted, dataset))
+        return;
+
+    char key[HEALTH_KEY_SIZE], *text = ops_format("%016llx", (unsigned long long)dataset);
+    (void)reserved_store(connection, health_key(HEALTH_PREFIX_FORMER, name, key), text);
+    free(text);
+}
+
 /* Gets the data set that was last backed up under the name, or 0 if no report says that. */
 static int saved_dataset_read(struct connection *connection, const char *name,
                               uint64_t *ret_dataset)
@@ -120,7 +143,7 @@ static int saved_dataset_read(struct connection *connection, const char *name,
     int rc = health_read(connection, HEALTH_PREFIX_BACKUP, name, &text);
     bool is_valid = text != NULL && run_record_decode(text, strlen(text), &report);
 
-    *ret_dataset = is_valid ? report.dataset : 0;
+    *ret_dataset = is_valid && report.started_at_ms != 0 ? report.dataset : 0;
     free(text);
     return rc;
 }
@@ -136,7 +159,8 @@ static bool has_own_ledger(const struct connection *connection, uint64_t dataset
 }
 
 /* The erasures of a stand-in concern the earlier points of its name (identity.h). Only a backup
- * records that it has had the name, so this fails if the name's last backup is of a relative. */
+ * records that it has had the name, so this fails if a relative has had the name, and the
+ * name's last backup is not known to be of this data set. */
 static int check_stand_in(struct connection *connection, uint64_t dataset,
                           const struct rename *rename, struct ops_error *error)
 {
@@ -145,6 +169,10 @@ static int check_stand_in(struct connection *connection, uint64_t dataset,
 
     uint64_t saved;
     int rc = saved_dataset_read(connection, rename->from, &saved);
+
+    /* The report is missing in a restored cluster, and if the backup job may not write it. */
+    if (rc == 0 && !lineage_same_family(saved, dataset))
+        rc = former_note_read(connection, rename->from, &saved);
     if (rc != 0)
         return ops_fail(error, rc, "cannot tell from %s whether '%s' has had a backup: %s",
                         HEALTH_COLLECTION, rename->from, ops_strerror(rc));
@@ -157,7 +185,7 @@ static int check_stand_in(struct connection *connection, uint64_t dataset,
     return ops_fail(error, OPS_EUSAGE,
                     "'%s' is a restored copy with erasures, and no backup shows that it has had "
                     "this name, so a restore of an earlier point would bring the erased records "
-                    "back; first run 'kho backup create DIR %s'",
+                    "back; first run 'kho backup create DIR %s' as an admin",
                     rename->from, rename->from);
 }
 
@@ -245,8 +273,12 @@ static int switch_name(struct connection *connection, const struct rename *renam
                        struct ops_error *error)
 {
     const struct kho_collection_info *from = connection_collection(connection, rename->from);
-    if (from != NULL && from->state != KHO_COLLECTION_TRASHED)
+    if (from != NULL && from->state != KHO_COLLECTION_TRASHED) {
+        /* The next call may replace the map, and with it `from`. */
+        const uint64_t dataset = from->dataset;
         note_store(connection, from->id, rename);
+        former_note_store(connection, rename->from, dataset);
+    }
 
     struct waited_status waited = {.done = false};
     int rc = kho_collection_rename(connection->client, rename->from, rename->to, rename->take_over,

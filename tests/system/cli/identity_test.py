@@ -143,10 +143,15 @@ def test_the_erasures_of_a_copy_that_had_the_name_between_two_backups_count(new)
     assert (values(target, "cases"), values(target, "cases-old")) == (["", "good"], ["good", "good"])
 
 
-def test_a_copy_with_erasures_passes_its_originals_name_on_only_after_a_backup(new):
+@pytest.mark.parametrize("has_report", (True, False))
+def test_a_copy_with_erasures_passes_its_originals_name_on_only_after_a_backup(new, has_report):
     cluster = new()
     fill(cluster, "cases", "good")
     back_up(cluster)
+    if not has_report:
+        cluster = new()
+        cluster.restore()
+
     cluster.kho("collection", "rename", "cases", "cases-old")
     cluster.restore("cases")
     for names in ("cases", "attempt"), ("attempt", "cases"):
