@@ -2,6 +2,17 @@
 # gateways. It also works while a machine is down.
 - import_playbook: check.yml
 
+# With --limit, Ansible would skip the play that applies the policy, or some members of etcd.
+- name: Check the selection
+  hosts: all:localhost
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
+    - name: Refuse to look at only a part of the cluster
+      fail: {msg: "This playbook must see all machines, so run it without --limit."}
+      when: ansible_limit is defined
+      run_once: true
+
 # This comes first, because a key for etcd can block map changes. No machine may prevent those by failing here.
 - name: Withdraw access to etcd
   hosts: all

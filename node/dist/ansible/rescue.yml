@@ -2,6 +2,16 @@
 # The key stays in memory and lasts three days. The next run of site.yml revokes it, because the inventory lacks it.
 - import_playbook: check.yml
 
+- name: Find the machines of the backups
+  hosts: all:localhost
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
+    - name: Refuse to lend a key to no machine
+      fail: {msg: "No selected machine has backup in its kho_jobs. Add that job to the machine with the backups, and omit --limit."}
+      when: "'backup' not in agent_names | intersect(ansible_play_hosts) | map('extract', hostvars, 'jobs') | flatten"
+      run_once: true
+
 - name: Lend an admin's key to the machines of the backups
   hosts: agents
   gather_facts: false

@@ -2,6 +2,16 @@
 # reboots the servers instead.
 - import_playbook: check.yml
 
+- name: Check the selection
+  hosts: all:localhost
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
+    - name: Refuse to restart no server
+      fail: {msg: "This playbook restarts only servers, and --limit selects none. Restart a job or a gateway with systemctl."}
+      when: server_names | intersect(ansible_play_hosts) | length == 0
+      run_once: true
+
 - name: Find the machines that respond
   hosts: servers
   gather_facts: false

@@ -158,6 +158,14 @@ def test_a_playbook_that_has_skipped_a_machine_fails_after_its_other_work(site):
     assert os.path.exists(site.certs(7, "repair/cert.pem"))
 
 
+def test_a_playbook_that_would_do_nothing_fails(site):
+    assert "No selected machine has backup" in site.play("rescue.yml", expect=2)
+    site.agents["vault"] = {"ansible_host": site.net + "9", "kho_jobs": ["backup"]}
+    for book, message in (("rescue.yml", "No selected machine has backup"), ("policy.yml", "without --limit"),
+                          ("restart.yml", "--limit selects none")):
+        assert message in site.play(book, "--limit", "gate", expect=2)
+
+
 def test_an_option_of_the_inventory_replaces_the_playbooks_line():
     if not shutil.which("ansible"):
         pytest.skip("Ansible is not installed; run tests/lib/install-deps --full")

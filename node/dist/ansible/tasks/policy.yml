@@ -7,6 +7,7 @@
       command: "{{ kho }} collection ls --all --json"
       register: listed
       changed_when: false
+      check_mode: false
 
     - name: Add the jobs' grants to the policy
       template: {src: policy.conf.j2, dest: "{{ cluster_dir }}/policy-applied.conf", mode: "644"}
