@@ -133,6 +133,7 @@ static void print_result_json(const struct import_result *result, bool dry_run)
                   "repeated", (json_int_t)counts->repeated, "failed", (json_int_t)counts->failed,
                   "bytes", (json_int_t)counts->bytes, "seconds", counts->seconds));
     json_object_set_new(json, "erased", json_integer((json_int_t)counts->erased));
+    json_object_set_new(json, "kept_earlier", json_integer((json_int_t)counts->kept_earlier));
 
     /* Only a CSV file has columns. */
     if (layout->dialect.columns > 0)

@@ -11,7 +11,7 @@
  * record only as the options allow. Unless duplicates are allowed, each replaced record is
  * reported, and the import continues. A second run cannot tell an earlier row that the first run
  * has stored from a record that was there before, so it does not replace that either. If it
- * is to skip existing records, it fails each key whose record equals an earlier row but not the
+ * is to skip existing records, it warns of the keys whose record equals an earlier row but not the
  * last.
  *
  * Failure: an invalid record is reported and skipped. An error that would affect
@@ -155,24 +155,27 @@ static void note_own_value(struct import *im, const struct batch *batch, const s
         key_set_insert(&im->key_set, batch->bytes + slot->key, slot->key_len)->number = own;
 }
 
-/* Fails the last row of each key whose skipped record equals an earlier row. */
+/* Counts the keys whose skipped record equals an earlier row but not the last, and warns of them.
+ * That is no failure, because a job that imports a growing file every day keeps such records. */
 static void report_kept_rows(struct import *im)
 {
+    uint64_t first_line = UINT64_MAX;
     for (size_t i = 0; i < im->key_set.capacity; i++) {
         uint64_t number = im->key_set.entries[i].number;
-        if (!batch_is_kept_row(number) || number == BATCH_KEPT_ROW)
-            continue;
-
-        struct ops_error failure;
-        ops_fail(&failure, OPS_EFAILED,
-                 "%s:%llu: the collection has an earlier row of this key, which an interrupted "
-                 "import may have stored; to replace it, import this row with --yes; to keep such "
-                 "records, import from a file instead of a pipe",
-                 im->options->splitter.source, (unsigned long long)(number - BATCH_KEPT_ROW));
-        im->options->failed(im->options->arg, &failure);
-        im->counts.skipped--;
-        im->counts.failed++;
+        if (batch_is_kept_row(number) && number != BATCH_KEPT_ROW) {
+            first_line = kho_min(first_line, number - BATCH_KEPT_ROW);
+            im->counts.kept_earlier++;
+        }
     }
+
+    struct small_text count;
+    if (im->counts.kept_earlier > 0)
+        ops_warn(im->options->observer,
+                 "%s:%llu: warning: --if-absent has kept an earlier row instead of the last for %s "
+                 "key%s, such as this one; if an interrupted import has stored those rows, import "
+                 "these keys again with --yes instead",
+                 im->options->splitter.source, (unsigned long long)first_line,
+                 human_count(im->counts.kept_earlier, &count), plural(im->counts.kept_earlier));
 }
 
 static void batch_finish(struct batch *batch)

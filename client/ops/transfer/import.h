@@ -43,6 +43,8 @@ struct import_counts {
     uint64_t repeated; /* records replaced by a later one with the same key */
     uint64_t failed;   /* invalid records, and records that could not be stored */
     uint64_t bytes;    /* total size of the values stored */
+    /* In input that is read only once, the keys whose skipped record equals an earlier row. */
+    uint64_t kept_earlier;
     double seconds;
 };
 

@@ -288,8 +288,7 @@ def test_a_pipe_and_a_file_treat_repeated_keys_alike(cluster, source):
         stored = values(cluster, name)
         return [stored[key] for key in ("near", "far", "kept")]
 
-    # A pipe cannot tell the record of `kept` from a row that an interrupted import has stored.
-    assert outcome("absent", "--if-absent", expect=6 if source == "-" else 0) == ["near,new", "far,new", "kept,old"]
+    assert outcome("absent", "--if-absent") == ["near,new", "far,new", "kept,old"]
     assert outcome("replaced", "--yes") == ["near,new", "far,new", "kept,new"]
     assert outcome("stopped", expect=USAGE)[2] == "kept,old"
 
@@ -302,15 +301,15 @@ def test_a_piped_import_that_ended_between_the_rows_of_a_key_says_how_to_continu
     stopped = cluster.kho(*command, stdin=whole, expect=USAGE).text
     assert "may have stored an earlier row" in stopped and "add --yes" in stopped and "--if-absent" not in stopped
     for rate in (), ("--rate", "99"):  # The rate gives each row a batch of its own.
-        kept = cluster.kho(*command, "--if-absent", *rate, stdin=whole + b"k,C\n", expect=6).text
-        assert "-:4: the collection has an earlier row of this key" in kept
-        cluster.kho(*command, "--if-absent", *rate, stdin=whole + b"k,A\n")
-        cluster.kho(*command, "--if-absent", *rate, stdin=b"id,v\nk,B\nk,C\n")
+        kept = cluster.kho(*command, "--if-absent", *rate, "--json", stdin=whole + b"k,C\n")
+        assert "-:4: warning: --if-absent has kept an earlier row" in kept.text and kept.json()["kept_earlier"] == 1
+        for rows in whole + b"k,A\n", b"id,v\nk,B\nk,C\n":
+            assert "warning" not in cluster.kho(*command, "--if-absent", *rate, stdin=rows).text
     assert values(cluster, "resumed") == {"k": "k,A"}
 
     cluster.kho(*command, "--yes", stdin=whole)
     assert values(cluster, "resumed") == {"k": "k,B"}
-    assert "note" not in cluster.kho(*command, "--if-absent", stdin=whole).text
+    assert "warning" not in cluster.kho(*command, "--if-absent", stdin=whole).text
 
 
 def start_import(cluster, collection, header, row):
