@@ -233,6 +233,26 @@ static int grant_ls_run(const struct args *args)
 
 /* --- Limits ----------------------------------------------------------------------------------- */
 
+/* Warns if a service without any grant gets a limit. A limit may precede the first grant, but the
+ * name may also be misspelt, and the intended service would then stay unlimited. */
+static void warn_of_unknown_service(const struct kho_map *map, const struct kho_limit *limit)
+{
+    if (limit->operations == 0 && limit->bytes == 0)
+        return;
+
+    for (uint32_t i = 0; i < rules_counts(map).grant_count; i++) {
+        struct kho_grant grant;
+        kho_map_grant(map, i, &grant);
+        if (strcmp(grant.service, limit->service) == 0)
+            return;
+    }
+
+    report_message("warning: no service named '%s' has a grant, so the limit slows nothing down "
+                   "yet; check the name with 'kho grant ls', and remove a wrong limit with 'kho "
+                   "limit set %s --ops 0 --bytes 0'",
+                   limit->service, limit->service);
+}
+
 static int limit_commit(const struct args *args, struct connection *connection,
                         struct kho_security_change *change)
 {
@@ -256,6 +276,8 @@ static int limit_commit(const struct args *args, struct connection *connection,
 
     /* The earlier view of the map became invalid when the commit ran the event loop. */
     map = policy_map(connection);
+    warn_of_unknown_service(&map, given);
+
     if (args_flag(args, "json"))
         policy_json_result(connection, policy_limit_json(given), changed);
     else

@@ -98,7 +98,9 @@ def test_grants_and_limits_are_added_replaced_listed_and_removed(nodes, seeds):
         assert "not found" in text and "tax has a grant on 'people' for the purpose 'assess" in text, text
     assert "no service has a limit" in said(seeds, "limit", "ls"), "an empty list is explained"
     assert "only to services" in said(seeds, "limit", "set", "lan", "--ops", "0"), "an admin has no limit"
-    kho(seeds, "limit", "set", "tax", "--ops", "500")
+    assert "no service named 'taxx'" in said(seeds, "limit", "set", "taxx", "--ops", "500"), "a misspelt name"
+    assert "warning" not in said(seeds, "limit", "set", "taxx", "--ops", "0", "--bytes", "0"), "the advice works"
+    assert "warning" not in said(seeds, "limit", "set", "tax", "--ops", "500"), "a service with a grant is known"
     kho(seeds, "limit", "set", "tax", "--bytes", "1M")
     assert kho(seeds, "limit", "ls")["limits"] == [{"service": "tax", "operations": 500, "bytes": 1 << 20}], "limit"
     text = run(KHO, "cluster", "map", "--cluster", seeds, "--certs", LAN).text
