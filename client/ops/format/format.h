@@ -196,6 +196,7 @@ struct splitter {
      * accepted as the header. */
     uint64_t unverified_header_line;
     uint64_t repeated_headers; /* csv: how many rows equal the header and were skipped */
+    uint64_t empty_rows;       /* csv: how many rows have only delimiters and were skipped */
     enum csv_keys_seen keys_seen;
     uint64_t possible_header_line; /* csv: of the first record that may be a header, or 0 */
     /* csv: how many rows look like several rows that stray quotes have joined. */

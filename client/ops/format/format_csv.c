@@ -1,7 +1,8 @@
 /* format_csv.c: CSV (RFC 4180) with any delimiter, and TSV. A row ends with LF, CRLF or CR outside
  * quotes. A field that starts with a quote ends with one; inside it, a doubled quote stands for a
  * quote, and delimiters and line ends are text. The value is the row's bytes without its line end.
- * The key is made of decoded fields: the first, or those that --key names. Empty rows are skipped.
+ * The key is made of decoded fields: the first, or those that --key names. Empty rows are skipped,
+ * and so are those that consist only of delimiters.
  *
  * The delimiter comes from the options, from Excel's "sep=" line, or from a sample of the file. The
  * sample is parsed with each candidate delimiter. The winner is the one with which the most rows
@@ -728,6 +729,15 @@ static bool repeats_header(const struct splitter *s, const struct format_record 
            memcmp(row->value, s->header, s->header_len) == 0;
 }
 
+/* Returns true if a row has only delimiters, which is how a spreadsheet saves an empty row. */
+static bool has_only_delimiters(const struct splitter *s, const struct format_record *row)
+{
+    for (size_t i = 0; i < row->value_len; i++)
+        if (row->value[i] != s->csv.delimiter)
+            return false;
+    return true;
+}
+
 static int read_header(struct splitter *s, const struct format_record *row)
 {
     struct field keys[KEY_FIELDS_MAX] = {0};
@@ -776,6 +786,11 @@ static int csv_key(struct splitter *s, struct format_record *record)
 
     if (repeats_header(s, record)) {
         s->repeated_headers++;
+        return 0;
+    }
+
+    if (!s->options.checks_export && has_only_delimiters(s, record)) {
+        s->empty_rows++;
         return 0;
     }
 

@@ -123,6 +123,12 @@ static void report_slot(struct import *im, const struct batch *batch, const stru
         : refuses_expiry ? "; or add --no-expiry to drop the file's expiry times"
                          : "; the import stops here; run it again to continue");
 
+    /* An import reads first, so the denial may suggest a right that would not be enough. */
+    if (first_stop && slot->status == KHO_EDENIED && batch->denial != NULL) {
+        ops_detail(&failure, "%s", batch->denial);
+        ops_detail(&failure, "an importing service needs the right 'write', which includes 'read'");
+    }
+
     im->stopping |= first_stop;
     if (first_stop)
         fail_import(im, &failure);

@@ -27,6 +27,7 @@ void batch_destroy(struct batch *batch)
 {
     if (batch == NULL)
         return;
+    free(batch->denial);
     free(batch->slots);
     free(batch->items);
     free(batch->slot_of);
@@ -150,12 +151,21 @@ static bool same_as_earlier(const struct batch *batch, const struct slot *slot,
     return false;
 }
 
+/* Keeps the explanation of the batch's first denial, because a result lasts only for its callback.
+ */
+static void keep_denial(struct batch *batch, const struct kho_result *result)
+{
+    if (result->status == KHO_EDENIED && result->detail != NULL && batch->denial == NULL)
+        batch->denial = abort_if_null(strdup(result->detail));
+}
+
 void batch_apply_read_results(struct batch *batch, const struct kho_result *results, size_t count)
 {
     bool needs_get = false;
     for (size_t i = 0; i < count && i < batch->item_count; i++) {
         struct slot *slot = &batch->slots[batch->slot_of[i]];
         int status = results[i].status;
+        keep_denial(batch, &results[i]);
 
         /* A put can replace a record that is damaged or unknown, unless the key has to be
          * absent. */
@@ -213,6 +223,7 @@ void batch_apply_put_results(struct batch *batch, const struct kho_result *resul
         slot->has_token = results[i].outcome == KHO_IN_DOUBT;
         slot->token = results[i].token;
         slot->stored = results[i].version;
+        keep_denial(batch, &results[i]);
 
         /* A create may have failed merely because the key exists, so a stat decides about its
          * record. */

@@ -85,6 +85,7 @@ struct batch {
     bool has_stored; /* a put has succeeded */
     bool has_erased; /* a slot is `erased`, so the first step must be a stat */
     bool found_keys; /* the cluster already had one of the keys */
+    char *denial;    /* names the missing right if a slot has KHO_EDENIED; owned, may be NULL */
 };
 
 struct batch *batch_create(void *owner, size_t capacity, uint64_t first);

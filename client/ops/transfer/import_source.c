@@ -159,6 +159,10 @@ void import_source_report_notes(const struct import_source *source)
         ops_warn(observer, "%s: note: skipped %s repeated header row%s", name,
                  human_count(s->repeated_headers, &count), plural(s->repeated_headers));
 
+    if (s->empty_rows > 0)
+        ops_warn(observer, "%s: note: skipped %s row%s with only empty fields", name,
+                 human_count(s->empty_rows, &count), plural(s->empty_rows));
+
     if (s->possible_header_line != 0)
         ops_warn(observer,
                  "%s:%llu: note: this row is taken as a record, but looks like a header; if it is "

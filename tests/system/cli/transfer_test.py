@@ -71,6 +71,7 @@ def test_dry_run_needs_no_cluster_shows_the_first_keys_and_finds_duplicates(numb
 @pytest.mark.parametrize("name, content, text", [
     ("joined.csv", b'id,d\na,"5 disk\nb,4 disk"\n', "joined.csv:2: note: starting here, quotes join 2 lines"),
     ("both.csv", b"id,d\na,x\nid,d\nb,y\n", "skipped 1 repeated header row"),
+    ("sheet.csv", b"id;d\r\n;\r\na;x\r\n;\r\n;", "skipped 3 rows with only empty fields"),
     ("reply.json", b'{"id":"r","data":[{"id":1},{"id":2}]}', "the whole file is one record"),
 ], ids=without_contents)
 def test_dry_run_notes_suspicious_contents(name, content, text):

@@ -113,7 +113,8 @@ def test_records_are_imported_and_copied_with_the_least_rights(clusters, cluster
 
     say("one service imports, and another exports and backs up")
     import_csv = "import", "records", "-", "--format", "csv", "--key", "id", "--certs", tax
-    cluster.kho(*import_csv, stdin=CSV, expect=DENIED)
+    text = cluster.kho(*import_csv, stdin=CSV, expect=DENIED).text
+    assert "kho grant add tax records" in text and "right 'write'" in text, "the error names the missing grant"
     cluster.grant("tax", "records", "write")
     assert "ask an admin to run this import once" in cluster.kho(*import_csv, stdin=CSV).text, \
         "only an admin's import can create the reserved collection"
