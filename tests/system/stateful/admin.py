@@ -107,7 +107,10 @@ class Admin:
 
         # The date may be left out only if it is still today when the command runs.
         is_today = datetime.datetime.fromtimestamp(time.time() + 900, offset).date() == moment.date()
-        return self.random.choice((date + " ", date + "T", *[""] * 2 * is_today)) + clock + suffix
+        prefix = self.random.choice((date + " ", date + "T", *[""] * 2 * is_today))
+
+        # Without a date or a space, a negative zone would look like the end of a range.
+        return prefix + clock + (" " if not prefix and suffix.startswith("-") else "") + suffix
 
     # --- Keys -------------------------------------------------------------------------------------
 
