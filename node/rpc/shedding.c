@@ -1,8 +1,8 @@
 /* shedding.c: measures a principal's queues, and decides which requests to shed (shedding.h).
  *
  * A shard can see two queues. Frames wait for the principal's rate limit, and READ requests wait
- * for the disk. Each may hold the work of about QUEUE_NS. The backlog of a busy CPU stays in the
- * sockets, where the shard cannot measure it, so only the clients limit that one.
+ * for the disk. Each may hold the work of about QUEUE_NS. A refusal would not relieve a busy CPU,
+ * so only the clients limit that queue (crowding.h).
  *
  * Nothing here can fail. */
 #include "node/rpc/shedding.h"

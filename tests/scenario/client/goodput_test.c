@@ -179,6 +179,35 @@ static void test_hopeless_calls(void **state)
     assert_true(held_is_hopeless(10 * SIM_S, 10 * SIM_S, 5 * SIM_S + 1));
 }
 
+/* A client writes one key ten times per second, so a surge leaves a queue of late writes for that
+ * key. The queue drains afterwards, although each write has little time left when its turn comes.
+ */
+static void test_busy_key_recovers(void **state)
+{
+    (void)state;
+    enum { PER_S = 10, SURGE = 4 * PER_S, RECOVERED = SURGE + 4 * PER_S, PUTS = RECOVERED + PER_S };
+    struct trial *t = begin(BOTTLENECK_LIMIT, LOAD_PUT, 1, SHORT_MS);
+    struct sim_client *writer = &t->cluster->clients[0];
+    struct call_result *puts = calloc(PUTS, sizeof *puts);
+    const struct kho_item item = {.key = "busy", .key_len = 4};
+    assert_non_null(puts);
+
+    for (uint32_t i = 0; i < PUTS; i++) {
+        assert_int_equal(
+            submit_records(&puts[i], writer, CLIENT_PUT, "records", &item, 1, SHORT_MS), 0);
+        load_run(&t->load, i < SURGE ? 5 * CAPACITY : CAPACITY / 2, SIM_S / PER_S);
+    }
+
+    for (uint32_t i = 0; i < PUTS; i++) {
+        assert_true(call_result_wait(&puts[i], writer, 60 * SIM_S));
+        if (i >= RECOVERED)
+            assert_int_equal(puts[i].results[0].status, 0);
+        call_result_fini(&puts[i]);
+    }
+    end(t);
+    free(puts);
+}
+
 /* At 60 % load, all disks stall for 3 s, and later a node freezes for 5 s. */
 static void test_recovery_from_stalls(void **state)
 {
@@ -452,6 +481,7 @@ int main(void)
         cmocka_unit_test(test_listings_beyond_a_limit),
         cmocka_unit_test(test_window_reopens),
         cmocka_unit_test(test_hopeless_calls),
+        cmocka_unit_test(test_busy_key_recovers),
         cmocka_unit_test(test_recovery_from_stalls),
         cmocka_unit_test(test_slow_link),
         cmocka_unit_test(test_burst_within_its_deadline),

@@ -40,11 +40,14 @@ static bool calls_are_failing(const struct client *client, struct kho_now now)
     return now.mono_ns < client->held.failing_until_ns;
 }
 
-/* The last key ops of a large call start late even without an overload, so it never gives up. */
+/* The last key ops of a large call start late even without an overload, so it never gives up. Nor
+ * does a write for which others of its key wait. It would block them until its deadline, so each of
+ * them would be hopeless in turn, for as long as the key is written. */
 static bool is_hopeless(const struct client *client, const struct key_op *key_op,
                         struct kho_now now)
 {
     return calls_are_failing(client, now) && key_op->call->count <= CONGESTION_SMALL_CALL_MAX &&
+           queue_empty(&key_op->waiters) &&
            held_is_hopeless(key_op->call->call.deadline_ns, timeout_ns(key_op), now.mono_ns);
 }
 
