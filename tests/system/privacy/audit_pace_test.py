@@ -221,6 +221,23 @@ def test_an_import_does_not_wait_after_its_last_record(site):
     assert site.count("piped") == 4096
 
 
+def test_a_restore_of_keys_waits_for_the_collector(site):
+    """Its look-ups, one per key, reach the pacer's first query while it plans."""
+    keys, backup = path("keys"), path("of-keys")
+    Path(keys).write_text("".join("%d\n" % number for number in range(4200)))
+    lines = "".join('{"id":"%d"}\n' % number for number in range(4200)).encode()
+    site.collect()
+    run(KHO, "import", "keyed", "-", "--format", "jsonl", "--key", "id", "--create", "--cluster", site.cluster.cluster,
+        stdin=lines)
+    site.cluster.kho("backup", "create", backup, "keyed", *site.key)
+    fill_a_fifth(site)
+
+    job = site.start("restore", backup, "keyed", "--keys-from", keys, "--yes", *site.key)
+    await_waiting(job)
+    site.collect()
+    job.wait()
+
+
 def test_a_complete_mirror_copies_a_hold_despite_a_backlog(site):
     def sync():
         return Program(KHO, "mirror", "sync", "cases", "--cluster", site.source, "--to", site.cluster.cluster,

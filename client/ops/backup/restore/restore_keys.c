@@ -266,11 +266,21 @@ static int fail(const struct restored_key *key, int status, struct ops_error *er
     return status;
 }
 
+/* Waits while the audit collector is behind, and counts one access. Look-ups are logged too. A
+ * signal ends the process meanwhile, as it does between any two requests. */
+static void await_collector(struct restore_keys *keys)
+{
+    (void)audit_pacer_await(&keys->pacer, 1, keys->plan->remote.connection,
+                            keys->plan->options->observer, NULL);
+}
+
 /* Performs one request for the key. KHO_ENOTFOUND and KHO_ECHANGED do not fill in `error`. */
-static int call(const struct restore_keys *keys, int operation, const struct restored_key *key,
+static int call(struct restore_keys *keys, int operation, const struct restored_key *key,
                 struct kho_item item, struct kho_completion *ret_completion,
                 struct ops_error *error)
 {
+    await_collector(keys);
+
     item.key = key->saved.key;
     item.key_len = key->saved.key_len;
     const struct kho_request request = {
@@ -408,6 +418,7 @@ int restore_keys_plan(struct restore_keys *keys, struct ops_error *error)
 {
     const struct restore_item *item = item_of(keys);
     selectors_init(keys);
+    audit_pacer_init(&keys->pacer, audit_pace_of(&item->settings));
     int rc = check_in_service(keys, error);
     if (rc == 0)
         rc = read_wanted(keys, block_cb, error);
@@ -537,6 +548,7 @@ static int write_object(struct restore_keys *keys, struct restored_key *key,
                         "%s is not whole in this backup; restore it from another point",
                         bytes_escape(key->saved.key, key->saved.key_len, &text));
 
+    await_collector(keys);
     head->upload = key->upload;
     head->info.time_ms = wall_clock_ms();
     rc = rc != 0 ? rc : head_commit(&keys->store, name_of(key), head, &options);
@@ -552,7 +564,7 @@ static int write_object(struct restore_keys *keys, struct restored_key *key,
 /* --- Writing ---------------------------------------------------------------------------------- */
 
 /* Looks at an absent key again, because its tombstone may have been purged since the plan. */
-static int observe_absent(const struct restore_keys *keys, struct restored_key *key,
+static int observe_absent(struct restore_keys *keys, struct restored_key *key,
                           struct ops_error *error)
 {
     struct kho_completion found;
@@ -565,8 +577,7 @@ static int observe_absent(const struct restore_keys *keys, struct restored_key *
     return rc == KHO_ENOTFOUND ? 0 : rc;
 }
 
-static int write_key(const struct restore_keys *keys, struct restored_key *key,
-                     struct ops_error *error)
+static int write_key(struct restore_keys *keys, struct restored_key *key, struct ops_error *error)
 {
     KHO_ASSERT(key->action <= KEY_OVERWRITE && key->head.body == NULL);
     struct kho_item item = {.value = key->saved.value,

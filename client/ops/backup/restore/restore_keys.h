@@ -1,12 +1,14 @@
 /* restore_keys.h: writes single records of a backup into a live collection, as new versions. It
  * never deletes a record that the backup lacks, and never brings back one that was erased. In a
- * collection of objects, each key stands for a whole object. */
+ * collection of objects, each key stands for a whole object. Both the plan and the writes wait for
+ * the audit collector (audit_pacer.h). */
 #ifndef KHO_CLIENT_OPS_BACKUP_RESTORE_RESTORE_KEYS_H
 #define KHO_CLIENT_OPS_BACKUP_RESTORE_RESTORE_KEYS_H
 
 #include "client/object/head.h"
 #include "client/object/store.h"
 #include "client/ops/backup/restore/restore_plan.h"
+#include "client/ops/cluster/audit_pacer.h"
 #include "client/ops/erasure/guard.h"
 #include "client/ops/transfer/key_set.h"
 
@@ -55,6 +57,7 @@ struct restore_keys {
     struct key_set indexes; /* has the index of each element of `keys` */
     struct object_store store;
     struct guard guard;
+    struct audit_pacer pacer;
     struct restored_key *uploading;
 };
 
