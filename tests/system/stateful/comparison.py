@@ -34,15 +34,18 @@ def compare_names(cluster, site):
                 for name in cluster.names if name.startswith("kho.hold.") or not name.startswith("kho.")),
          sorted([*(one.name for one in site.collections.values()), *site.holds]))
 
-    named = {}
-    for key, name, collection in (*(((one.dataset, one.identity), one.name, one) for one in site.collections.values()),
-                                  *((case, cluster.hold_name(case), hold) for case, hold in site.holds.items())):
-        same("the id of '%s'" % name, cluster.names[name], cluster.ids.setdefault(key, cluster.names[name]))
-        named[name] = collection
+    named = {one.name: one for one in site.collections.values()}
+    for name, one in named.items():
+        same("the id of '%s'" % name, cluster.names[name], cluster.ids.setdefault((one.dataset, one.identity), cluster.names[name]))
 
     trash = {cluster.entry_name(entry): entry for entry in site.trash}
-    trash |= {"kho.trash.%d" % cluster.ids[case]: hold for case, hold in site.released.items()}
+    trash |= {"kho.trash.%d" % cluster.ids.setdefault((case, "released"), cluster.ids[case]): hold
+              for case, hold in site.released.items()}
     same("the trash", sorted(name for name in cluster.names if name.startswith("kho.trash.")), sorted(trash))
+
+    # A mirror can bring a released hold back, with a new id.
+    for case, hold in site.holds.items():
+        named[cluster.hold_name(case)], cluster.ids[case] = hold, cluster.names[cluster.hold_name(case)]
     return named | trash
 
 

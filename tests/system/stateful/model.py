@@ -128,9 +128,7 @@ class Model(Recovery, Failover):
     def grant(self, service, target, rights):
         """The target is a data set or a case."""
         grants = (self.main.holds.get(target) or self.main.collections[target]).grants
-
-        # A grant that changes nothing may be the repetition of one that has narrowed the rights.
-        narrows = implied(grants.get(service, "")) - implied(rights) or grants.get(service) == rights
+        narrows = implied(grants.get(service, "")) - implied(rights)
         self._withdraw_from_trash(service, target)
         grants[service] = rights
         return self.main.withdrawal() if narrows else 0

@@ -199,7 +199,8 @@ class World:
     # --- The policy -------------------------------------------------------------------------------
 
     def grant(self, service, target, rights):
-        return self.command("grant add", [service, self.name(target), rights], ("--purpose", purpose(service)), ("--until", UNTIL))
+        return self.command("grant add", [service, self.name(target), rights], ("--purpose", purpose(service)),
+                            ("--until", UNTIL + " UTC"))
 
     def revoke_grant(self, service, target):
         return self.command("grant rm", [service, self.name(target)])
