@@ -502,10 +502,11 @@ static struct neighbours neighbours_find(const struct timeline *timeline,
     return found;
 }
 
-/* No map says when a failover or a restore has moved a data set to another cluster. Only a later
- * point of the same collection shows that this had not happened by the time. */
+/* No map says when a failover or a restore has moved a data set or a name to another cluster. Only
+ * a later point of the same collection shows that this had not happened by the time. */
 static const struct sighting *rival_elsewhere(const struct timeline *timeline,
-                                              const struct sighting *point, uint64_t time_ms)
+                                              const struct sighting *point, enum timeline_role role,
+                                              uint64_t time_ms)
 {
     const struct sighting *rival = NULL;
     SIGHTING_FOREACH (one, timeline) {
@@ -513,7 +514,9 @@ static const struct sighting *rival_elsewhere(const struct timeline *timeline,
             identity_equal(one->collection, point->collection))
             return NULL;
 
-        if (has_role(one, point, TIMELINE_DATASET) && one->state == KHO_COLLECTION_LIVE &&
+        /* Any cluster may have a collection with the name, so that counts only if it was saved. */
+        if (has_role(one, point, role) && (role == TIMELINE_DATASET || one->saved) &&
+            one->state == KHO_COLLECTION_LIVE &&
             !same_cluster(one->collection, point->collection) && one->until_ms > point->until_ms &&
             (rival == NULL || one->from_ms < rival->from_ms))
             rival = one;
@@ -534,7 +537,7 @@ const struct sighting *timeline_rival(const struct timeline *timeline, const str
         !(had_left && near.after != NULL))
         return near.before;
 
-    return role == TIMELINE_DATASET ? rival_elsewhere(timeline, point, time_ms) : NULL;
+    return rival_elsewhere(timeline, point, role, time_ms);
 }
 
 /* --- Kinship ---------------------------------------------------------------------------------- */

@@ -238,6 +238,8 @@ REGRESSIONS = {
     "a restore does not mix two collections although a failover has lost a rename":
         "back_up; mirror; rename people old; create new people slash; back_up; promote; take_over people latest;"
         "restore_keys people latest 1; take_over people 2; rename people old; restore new latest",
+    "a time after a failover does not select the collection that had the name in the other site":
+        "back_up; mirror; rename people old; create new people slash; back_up; promote; back_up; lose; restore people t7",
     "a record expires although a restart has put its version ahead":
         "stop main c; erase dpo people 1/b; start main; set people retention 1s; write registry people 1/b; expire",
 }
