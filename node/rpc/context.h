@@ -104,6 +104,8 @@ struct overload {
         uint64_t backlog_ns;
     } tally;
     struct overload_history disk, cpu;
+    uint64_t throttled_ns;  /* the accounts' total, as of the last second that was judged */
+    bool has_limit_history; /* some account has lately waited for its rate limit */
 };
 
 struct server {

@@ -119,6 +119,33 @@ static void judge_account(struct service_load *load, uint64_t first_second, uint
     load->disk_work -= load->disk_work / WORK_DECAY;
 }
 
+static bool shard_has_history(const struct overload *overload)
+{
+    return overload->disk.seconds != 0 || overload->cpu.seconds != 0;
+}
+
+/* Idle clients must cost nothing, so the accounts are visited only while something is short. */
+static void judge_accounts(struct server *server, bool had_history, uint64_t elapsed_s)
+{
+    struct overload *overload = &server->overload;
+    struct accounts *accounts = &server->shared.accounts;
+    bool throttled = accounts->throttled_ns != overload->throttled_ns;
+    if (!throttled && !overload->has_limit_history && !shard_has_history(overload))
+        return;
+
+    overload->throttled_ns = accounts->throttled_ns;
+    overload->has_limit_history = false;
+    for (uint32_t i = 0; i < accounts->count; i++) {
+        struct service_load *load = &accounts->table[i].load;
+        judge_account(load, overload->second, elapsed_s);
+        overload->has_limit_history |= load->limit.seconds != 0;
+
+        /* The work from before an overload has not decayed, and says nothing about its cause. */
+        if (!had_history)
+            load->cpu_work = load->disk_work = 0;
+    }
+}
+
 void overload_advance(struct server *server)
 {
     struct overload *overload = &server->overload;
@@ -128,9 +155,9 @@ void overload_advance(struct server *server)
         return;
 
     uint64_t elapsed_s = second - overload->second;
+    bool had_history = shard_has_history(overload);
     judge_shard(server, elapsed_s);
-    for (uint32_t i = 0; i < shared->accounts.count; i++)
-        judge_account(&shared->accounts.table[i].load, overload->second, elapsed_s);
+    judge_accounts(server, had_history, elapsed_s);
 
     overload->second = second;
     overload->tally = (struct overload_tally){0};
