@@ -78,6 +78,33 @@ static bool source_is_superseded(const struct track *track)
            lineage_supersedes(own->dataset, model->dataset);
 }
 
+/* Returns 1 if the target has promoted its copy, and the source has never got those records back.
+ * It returns 0 if the source has, or an error. The source's present collection shows nothing,
+ * because a restore replaces it just as a failback does. */
+static int failback_is_missing(const struct track *track, const struct view *view)
+{
+    const struct mirror_state *state = &track->claim.state;
+    if (view->current == NULL || view->current->state != KHO_COLLECTION_LIVE ||
+        view->current->fenced || state->copy_id == 0 || !follows_source(track))
+        return 0;
+
+    /* A failback leaves a state in the source. The mirror's own certificate may not read it, and
+     * then learns only whether that cluster has ever been a target. */
+    struct mirror_holder reader = {.target = &track->mirror->source.remote};
+    struct mirror_claim back = {.holder = &reader, .dataset = track->claim.dataset};
+    int rc = mirror_claim_load(&back);
+    if (rc == KHO_EDENIED)
+        return 0;
+    if (rc != 0)
+        return ops_fail(track->mirror->error, rc,
+                        "in the source cluster: " MIRROR_COLLECTION ": %s",
+                        remote_strerror(reader.target, rc));
+
+    /* Ids only grow, so this includes the successors of the promoted collection. */
+    return memcmp(back.state.source, track->mirror->target.remote.cluster, 16) != 0 ||
+           back.state.source_id < state->copy_id;
+}
+
 /* Fails unless the mirror may write to or replace the target's collections in `view`. If the
  * copy was promoted, it tells the source, which cannot find that out by itself. */
 static int check_rights(struct track *track, const struct view *view)
@@ -110,9 +137,15 @@ static int check_rights(struct track *track, const struct view *view)
                         "renamed to %s; mirror that too, or rename it in the target",
                         renamed->name);
 
+    int outdated = track->promoted;
+    if (!outdated && track->mirror->options->take_over)
+        outdated = failback_is_missing(track, view);
+    if (outdated < 0)
+        return outdated;
+
     /* The collection is not this mirror's copy. Only a take-over may replace it, and only from a
      * source that is in service. */
-    if (view->source == NULL || track->promoted)
+    if (view->source == NULL || outdated)
         cause = "its copy was promoted, so this source is outdated; run 'kho cluster fence' on it "
                 "and fail back as the runbook describes, or drop the promoted collection if that "
                 "was only a drill";

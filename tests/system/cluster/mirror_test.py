@@ -195,6 +195,26 @@ def test_takeover_failover_and_failback(main, spare, mirror):
     check_equal(records(spare, "people"), records(main, "people"), "the spare site is a mirror again")
 
 
+def test_a_replaced_collection_of_the_old_source_cannot_take_over_the_promoted_one(main, spare):
+    main.kho("collection", "create", "notes")
+    main.kho("mirror", "sync", "notes", *to(spare))
+    spare.kho("mirror", "promote", "notes", *PROMOTE)
+    spare.kho("put", "notes", "late", "only in the spare site")
+
+    main.kho("collection", "create", "restored")
+    main.kho("collection", "rename", "restored", "notes", "--take-over", "--yes")
+    refused(main.kho("mirror", "sync", "notes", *to(spare), "--take-over", "--json", expect=6),
+            "ECOLLECTIONEXISTS", "was promoted")
+    assert spare.kho("get", "notes", "late").out == b"only in the spare site"
+
+    say("after a failback, the same command makes the spare site a mirror again")
+    spare.kho("mirror", "sync", "notes", *to(main), "--take-over")
+    main.kho("mirror", "promote", "notes", *PROMOTE)
+    main.kho("mirror", "sync", "notes", *to(spare), "--take-over")
+    assert collections(spare)["notes"]["state"] == "mirrored"
+    assert main.kho("get", "notes", "late").out == b"only in the spare site"
+
+
 @pytest.mark.slow
 def test_one_mirror_follows_new_renamed_dropped_and_returning_collections(main, spare):
     def wait_for_copies(*names):
