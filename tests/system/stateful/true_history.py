@@ -47,11 +47,18 @@ class History:
         first = turns.index(self.turn_at(dataset, since + 1))
         return any(turn.name != turns[-1].name for turn in turns[first:]) or len(self.owners(turns[-1].name)) > 1
 
+    def has_left_a_trace(self, turn, site):
+        """Tells whether a restore in this site can know of a turn. A lost site's map survives only in its backups."""
+        return turn.site == site.identity or any(
+            step >= turn.step for turns in self.turns.values() for other in turns if other.site == turn.site
+            for step, _ in other.saves)
+
     def records_at(self, dataset, time, site):
         """Returns each key's last saved state before a time, in the collection that the services used then.
         Returns None if the backups lack such a state, so that any restore would be wrong."""
         turns = self.turns[dataset]
-        for collection in reversed([turn.collection for turn in turns if turn.step < time]):
+        known = [turn for turn in turns if turn.step < time and self.has_left_a_trace(turn, site)]
+        for collection in reversed([turn.collection for turn in known]):
             saves = [states for turn in turns if turn.collection is collection for _, states in turn.saves]
 
             # If a collection was never saved and is no longer in use, nothing may show that it has existed.
