@@ -99,6 +99,8 @@ def test_dead_nodes_are_replaced_while_enough_nodes_remain(clusters):
     members["c"].start()
     wait_for("the daemon reports that the node is back", lambda: daemon.lines("node_reachable"))
     await_replicas(cluster)
+    wait_for("the next repair replaces the report of the failed attempt",
+             lambda: cluster.kho("status", "--json", expect=None).json()["jobs"]["repair"]["state"] != "failed", 60)
     check_healthy(cluster, "a", "b", "c")
     daemon.process.send_signal(signal.SIGTERM)
     assert daemon.process.wait(10) == 0, "the daemon shuts down cleanly"

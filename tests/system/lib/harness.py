@@ -166,6 +166,11 @@ class Result:
         return json.loads(self.out)
 
 
+# A shell's background job ignores SIGINT, and the programs that the tests interrupt would inherit that.
+if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+
+
 class Program:
     """A background process that does not outlive the test. Its output is not read before wait(), so
     it must fit in a pipe buffer until then."""
