@@ -345,6 +345,24 @@ def test_a_former_name_is_pruned_and_is_gone_only_if_no_later_name_has_a_point(s
     assert site.prune() & {*names, "dropped-new"} == {"unsaved", "dropped-new"}
 
 
+def test_a_reused_name_raises_no_alarm_and_both_collections_stay_guarded(site):
+    for name in "cases", "claims":
+        site.create(name)
+    assert site.alarms_after_a_point() == set()
+
+    for name in "cases", "claims":
+        site.kho("collection", "rename", name, name + "-2026")
+        site.kho("collection", "create", name)
+        site.grant(name, "list")
+        load(site, name, range(200, 300), "second")
+    delete(site, "claims-2026", range(50))
+    site.back_up("--accept-new")
+    assert site.alarms_after_a_point() == {("claims", "vanished")}  # An alarm has the name of the points that it keeps.
+
+    delete(site, "cases", range(200, 250))
+    assert site.alarms_after_a_point() == {("claims", "vanished"), ("cases", "shrunk")}
+
+
 def test_no_rename_raises_a_threshold(site):
     site.job.args += ("--alarm-threshold", "people=1%,land=1%,queue-*=exempt")
     for name in "people", "orders", "queue-staging":

@@ -252,11 +252,14 @@ def create_guarded(clusters, target):
     job = Job("backup", "backup", str(directory), *key, "--alarm-threshold", "people=1%,queue-*=exempt")
     run_whole_check(job, directory)
 
-    # Once another collection has the former name, only the file "names" links queue-1 to it. That collection is
-    # empty, which raises the alarm `vanished`.
+    # Once another collection has the former name, only the file "names" links queue-1 to it. An empty collection then
+    # takes over from that one, which raises the alarm `vanished`.
     kho("collection", "rename", "people", "queue-1", "--yes")
-    kho("collection", "create", "people")
+    for name in "people", "empty":
+        kho("collection", "create", name)
+    kho("import", "people", "rows.csv", "--key", "id")
     kho("backup", "create", str(directory), "people", *key, "--accept-new")
+    kho("collection", "rename", "empty", "people", "--take-over", "--yes")
 
     kho("del", "orders", *list(ROWS)[:50])
     back_up()

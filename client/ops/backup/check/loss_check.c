@@ -36,6 +36,10 @@ struct check {
     struct census_point point;
     pthread_mutex_t mutex; /* guards `point` while the lanes read it */
     bool unrecorded;       /* the census has passed damage that the job does not know yet */
+    /* The first point of each name that waits until the other names have been checked. */
+    const struct catalog_entry **postponed;
+    size_t postponed_count;
+    bool may_postpone;
 };
 
 static int raise_alarm(const struct check *check, enum alarm_kind kind, uint32_t first,
@@ -281,9 +285,58 @@ static int compare_point(struct check *check, const struct catalog_file *file,
     return rc;
 }
 
+/* Returns 1 if the census of another name has passed a later full point of the collection, 0 if
+ * none has, or -errno. */
+static int is_followed_elsewhere(const struct check *check, struct ops_error *error)
+{
+    const struct catalog *catalog = &check->catalog;
+    const struct census_position *last = &check->position;
+    for (size_t i = 0; i < catalog->count; i++) {
+        const struct catalog_entry *entry = &catalog->entries[i];
+        struct point point;
+        if (!entry->full || strcmp(entry->collection, last->collection) == 0 ||
+            catalog_header(entry, &point, NULL) != 0)
+            continue;
+        if (point.collection_id != last->collection_id || point.started_ms <= last->started_ms ||
+            memcmp(point.cluster, last->cluster, sizeof point.cluster) != 0)
+            continue;
+
+        struct census_position other;
+        int rc = census_file_read(catalog, entry->collection, &other, NULL, error);
+        if (rc < 0 || (rc > 0 && other.number >= entry->number))
+            return rc;
+    }
+    return 0;
+}
+
+/* Returns true if the point is of a collection that is unrelated to the one in the census. */
+static bool is_of_stranger(const struct check *check, const struct catalog_entry *entry)
+{
+    const struct census_position *last = &check->position;
+    struct point point;
+    return last->number != 0 && entry->full && catalog_header(entry, &point, NULL) == 0 &&
+           !lineage_same_family(point.dataset, last->dataset) &&
+           !lineage_same_line(point.dataset, last->dataset);
+}
+
+/* Begins a new census if the name's collection was only renamed. The census of its new name now
+ * follows its records, so the next collection with this name need not have them. */
+static int release_name(struct check *check, struct ops_error *error)
+{
+    int rc = is_followed_elsewhere(check, error);
+    if (rc <= 0)
+        return rc;
+
+    free(check->census.sample.entries);
+    check->census = (struct census){.totals.seed = remote_random_id()};
+    check->position = (struct census_position){0};
+    return 0;
+}
+
 /* Judges one point. A collection that takes the name of another must have the records of that one,
- * and its own. A point is ignored if it lacks the required encryption, because anybody could have
- * written it, or if its map lacks its collection. */
+ * unless release_name() has ended its census, and its own. A point is ignored if it lacks the
+ * required encryption, because anybody could have written it, or if its map lacks its collection.
+ */
 static int check_point(struct check *check, const struct catalog_entry *entry,
                        struct ops_error *error)
 {
@@ -339,30 +392,6 @@ static bool is_gone(const struct check *check)
             return false;
     }
     return true;
-}
-
-/* Returns 1 if the census of another name has passed a later full point of the collection, 0 if
- * none has, or -errno. */
-static int is_followed_elsewhere(const struct check *check, struct ops_error *error)
-{
-    const struct catalog *catalog = &check->catalog;
-    const struct census_position *last = &check->position;
-    for (size_t i = 0; i < catalog->count; i++) {
-        const struct catalog_entry *entry = &catalog->entries[i];
-        struct point point;
-        if (!entry->full || strcmp(entry->collection, last->collection) == 0 ||
-            catalog_header(entry, &point, NULL) != 0)
-            continue;
-        if (point.collection_id != last->collection_id || point.started_ms <= last->started_ms ||
-            memcmp(point.cluster, last->cluster, sizeof point.cluster) != 0)
-            continue;
-
-        struct census_position other;
-        int rc = census_file_read(catalog, entry->collection, &other, NULL, error);
-        if (rc < 0 || (rc > 0 && other.number >= entry->number))
-            return rc;
-    }
-    return 0;
 }
 
 /* After a rename, only the check of the later name can tell a drop from a take-over. */
@@ -425,6 +454,7 @@ static int check_collection(struct check *check, const struct catalog_entry *fir
 
     const struct census_position start = *position;
     check->unrecorded = false;
+    bool postponed = false;
     int rc = 0;
     for (const struct catalog_entry *entry = first; rc == 0 && entry <= last; entry++) {
         if (entry->number <= start.number)
@@ -433,13 +463,24 @@ static int check_collection(struct check *check, const struct catalog_entry *fir
         /* An interim check interrupts other work, and a full point can take long to read. */
         if (entry->full && check->options->interim)
             break;
-        rc = check_point(check, entry, error);
+
+        /* If the earlier collection was renamed, its new name must inherit this census first. */
+        const bool is_reused = is_of_stranger(check, entry);
+        postponed = is_reused && check->may_postpone;
+        if (postponed) {
+            *ARRAY_PUSH(check->postponed, check->postponed_count) = first;
+            break;
+        }
+
+        rc = is_reused ? release_name(check, error) : 0;
+        if (rc == 0)
+            rc = check_point(check, entry, error);
     }
 
     /* The alarm is durable before the census is stored, so a crash can only repeat it. */
-    if (rc == 0 && !position->gone && is_gone(check))
+    if (rc == 0 && !postponed && !position->gone && is_gone(check))
         rc = report_gone(check, error);
-    if (rc == 0)
+    if (rc == 0 && !postponed)
         position->gone = is_gone(check);
 
     /* A cancelled check keeps its progress too. An inherited census is stored only once it has
@@ -528,6 +569,7 @@ static int check_collections(struct check *check, struct ops_error *error)
 {
     const struct catalog *catalog = &check->catalog;
     int status = 0;
+    check->may_postpone = true;
     for (size_t at = 0; status != KHO_ECANCELED && at < catalog->count;) {
         const struct catalog_entry *first = &catalog->entries[at];
         const struct catalog_entry *last = catalog_find(catalog, first->collection, 0);
@@ -548,6 +590,20 @@ static int check_collections(struct check *check, struct ops_error *error)
             *error = failure;
         }
     }
+
+    check->may_postpone = false;
+    for (size_t i = 0; status != KHO_ECANCELED && i < check->postponed_count; i++) {
+        const struct catalog_entry *first = check->postponed[i];
+        struct ops_error failure;
+        int rc =
+            check_collection(check, first, catalog_find(catalog, first->collection, 0), &failure);
+        if (rc != 0) {
+            status = rc;
+            *error = failure;
+        }
+    }
+
+    free(check->postponed);
     return status;
 }
 
