@@ -84,6 +84,13 @@ int mirror_store_map(const struct mirror_claim *claim, const void *bytes, size_t
 /* Reads that map, whose bytes the caller frees. Its length is 0 if none is stored. */
 int mirror_load_map(const struct mirror_claim *claim, struct policy_source *ret_source);
 
+/* Notes in the target's kho.health that the copy has been promoted, and from which source. A mirror
+ * in the opposite direction can read that with its own certificate, unlike the state. */
+int mirror_store_promotion(const struct mirror_claim *claim);
+/* Returns 1 if `source` has promoted a copy that it took from the claim's target after the claim's
+ * own copy was created there. Returns 0 if no note shows that, or an error of `source`. */
+int mirror_has_failed_back(const struct mirror_claim *claim, struct remote *source);
+
 /* Returns `copy` with all settings of `source` that can change. */
 struct kho_collection_info mirror_settings(const struct kho_collection_info *source,
                                            const struct kho_collection_info *copy);

@@ -78,31 +78,36 @@ static bool source_is_superseded(const struct track *track)
            lineage_supersedes(own->dataset, model->dataset);
 }
 
-/* Returns 1 if the target has promoted its copy, and the source has never got those records back.
- * It returns 0 if the source has, or an error. The source's present collection shows nothing,
- * because a restore replaces it just as a failback does. */
-static int failback_is_missing(const struct track *track, const struct view *view)
+/* Fails if a take-over would discard the writes since a failover. A promoted collection may be
+ * replaced only if it is fenced, or if the source has since promoted a copy of it. The source's
+ * present collection shows nothing, because a restore or a new cluster can have any records. */
+static int check_replaced(struct track *track, const struct kho_collection_info *replaced)
 {
-    const struct mirror_state *state = &track->claim.state;
-    if (view->current == NULL || view->current->state != KHO_COLLECTION_LIVE ||
-        view->current->fenced || state->copy_id == 0 || !follows_source(track))
+    struct mirror *mirror = track->mirror;
+    if (replaced->state != KHO_COLLECTION_LIVE || replaced->fenced)
         return 0;
 
-    /* A failback leaves a state in the source. The mirror's own certificate may not read it, and
-     * then learns only whether that cluster has ever been a target. */
-    struct mirror_holder reader = {.target = &track->mirror->source.remote};
-    struct mirror_claim back = {.holder = &reader, .dataset = track->claim.dataset};
-    int rc = mirror_claim_load(&back);
-    if (rc == KHO_EDENIED)
+    /* A collection that only has the same name has the state of another data set. */
+    struct mirror_claim claim = track->claim;
+    if (!lineage_same_line(replaced->dataset, claim.dataset)) {
+        claim = (struct mirror_claim){.holder = claim.holder, .dataset = replaced->dataset};
+        int loaded = mirror_claim_load(&claim);
+        if (loaded != 0)
+            return mirror_claim_fail(&claim, loaded, mirror->error);
+    }
+
+    /* Without a complete copy, nothing was promoted. */
+    if (claim.state.copy_id == 0)
         return 0;
+
+    int rc = mirror_has_failed_back(&claim, &mirror->source.remote);
     if (rc != 0)
-        return ops_fail(track->mirror->error, rc,
-                        "in the source cluster: " MIRROR_COLLECTION ": %s",
-                        remote_strerror(reader.target, rc));
-
-    /* Ids only grow, so this includes the successors of the promoted collection. */
-    return memcmp(back.state.source, track->mirror->target.remote.cluster, 16) != 0 ||
-           back.state.source_id < state->copy_id;
+        return rc > 0 ? 0 : session_fail(mirror, &mirror->source, rc);
+    return ops_fail(mirror->error, KHO_ECOLLECTIONEXISTS,
+                    "the target's collection was promoted, and no failback to this source is "
+                    "known; check --cluster and --to, and if the source does have the latest "
+                    "writes, first run 'kho cluster fence %s' on the target",
+                    replaced->name);
 }
 
 /* Fails unless the mirror may write to or replace the target's collections in `view`. If the
@@ -137,15 +142,9 @@ static int check_rights(struct track *track, const struct view *view)
                         "renamed to %s; mirror that too, or rename it in the target",
                         renamed->name);
 
-    int outdated = track->promoted;
-    if (!outdated && track->mirror->options->take_over)
-        outdated = failback_is_missing(track, view);
-    if (outdated < 0)
-        return outdated;
-
     /* The collection is not this mirror's copy. Only a take-over may replace it, and only from a
      * source that is in service. */
-    if (view->source == NULL || outdated)
+    if (view->source == NULL || track->promoted)
         cause = "its copy was promoted, so this source is outdated; run 'kho cluster fence' on it "
                 "and fail back as the runbook describes, or drop the promoted collection if that "
                 "was only a drill";
@@ -157,7 +156,7 @@ static int check_rights(struct track *track, const struct view *view)
     else if (view->source->fenced)
         cause = "the source is fenced, so it may be outdated; check --cluster and --to";
     else
-        return 0;
+        return check_replaced(track, view->current != NULL ? view->current : view->named);
     return ops_fail(track->mirror->error, KHO_ECOLLECTIONEXISTS, "%s", cause);
 }
 

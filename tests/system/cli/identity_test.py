@@ -4,7 +4,7 @@ apart, or refuse and list the choices."""
 import pytest
 
 from copies import collections
-from harness import KHO, moment, run, say
+from harness import KHO, PROBE, moment, run, say
 from preloading import clock_ahead
 from restore_test import DIR, KEY, ca, new, points  # noqa: F401 (fixtures)
 
@@ -165,6 +165,45 @@ def test_a_copy_with_erasures_passes_its_originals_name_on_only_after_a_backup(n
     cluster.kho("collection", "drop", "attempt", "--permanent", "--yes")
     cluster.restore("cases", "--point", "1", "--as", "look")
     assert values(cluster, "look") == ["", "good"]
+
+
+def test_a_take_over_replaces_a_promoted_collection_only_after_a_failback_or_a_fence(new, ca):
+    def take_over(source, target, **options):
+        return mirror(source, target, "cases", "--take-over", who="service/mirror", **options)
+
+    def admit_mirror(cluster):
+        cluster.grant("mirror", "cases", "list", "mirror")
+        cluster.grant("mirror", "kho.health", "write", "mirror")
+
+    ca.issue("service", "mirror")
+    main, spare = new(), new()
+    fill(main, "cases", "old")
+    back_up(main)
+    admit_mirror(main)
+    for source, target in (main, spare), (spare, main), (main, spare):
+        take_over(source, target)
+        target.kho("mirror", "promote", "--accept-grants", "--yes")
+    fill(spare, "cases", "late")
+
+    say("neither an earlier failback counts, nor a restored or a newly created collection")
+    main.restore("cases", "--take-over")
+    rebuilt = new()
+    rebuilt.kho(*PROBE, expect=None)
+    fill(rebuilt, "cases", "other")
+    admit_mirror(rebuilt)
+    for source in main, rebuilt:
+        assert "no failback" in " ".join(take_over(source, spare, expect=6).text.split())
+
+    say("nor does a failback that was given up")
+    take_over(spare, main)
+    main.kho("collection", "drop", "cases", "--yes")
+    main.restore("cases")
+    assert "no failback" in " ".join(mirror(main, spare, "cases", "--take-over", expect=6).text.split())
+    assert values(spare, "cases") == ["late", "late"]
+
+    spare.kho("cluster", "fence", "cases", "--yes")
+    take_over(rebuilt, spare)
+    assert values(spare, "cases") == ["other", "other"]
 
 
 def test_a_lost_cluster_gets_the_records_of_a_replaced_collection_only_on_request(new):

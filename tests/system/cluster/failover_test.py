@@ -354,6 +354,7 @@ def test_an_older_entry_of_the_trash_does_not_stand_in_for_the_copy(main, spare,
     spare.kho("collection", "create", "next", "--separator", "/")
     spare.kho("put", "next", "1/name", "next")
     spare.kho("collection", "rename", "next", "people", "--take-over")
+    main.kho("cluster", "fence", "people", "--yes")
     mirror_once(spare, main, certs, "--take-over")
     main.kho("trash", "empty", replaced, "--yes")
     # Unlike `kho grant rm`, a policy file can withdraw a grant and leave the same one in the trash.

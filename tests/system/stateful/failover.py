@@ -11,10 +11,16 @@ class Failover:
 
     def outdated(self):
         """Returns the spare site's own collections that an admin must drop before it becomes a mirror.
-        The main site either lacks them, or has undropped the collection that their promotion replaced."""
+        The main site lacks them, has undropped the collection that their promotion replaced, or has had no failback."""
         sources = {dataset: (self.main.identity, origin.identity) for dataset, origin in self.main.collections.items()}
         return [dataset for dataset, collection in self.spare.collections.items() if not self._follows(collection) and
-                (dataset not in sources or sources[dataset] == self.spare.followed.get(dataset))]
+                (dataset not in sources or sources[dataset] == self.spare.followed.get(dataset) or self._lacks_failback(collection))]
+
+    def _lacks_failback(self, collection):
+        """Tells whether the spare site has promoted the data set, and the main site has not promoted a copy of that since."""
+        origin = self.main.shared
+        return (not collection.mirrored and collection.dataset in self.spare.followed and
+                not (origin and origin.identity == self.spare.identity and collection.dataset in origin.collections))
 
     def _follows(self, collection):
         return collection.mirrored and collection.source[0] == self.main.identity
