@@ -111,27 +111,22 @@ static int describe_missing(struct connection *connection, const struct rename *
     return status;
 }
 
-/* Gets the data set that former_note_store() has noted for a name, or 0. */
-static int former_note_read(struct connection *connection, const char *name, uint64_t *ret_dataset)
+void rename_note_fresh(struct connection *connection, const char *name, uint64_t dataset)
+{
+    char key[HEALTH_KEY_SIZE], *text = ops_format("%016llx", (unsigned long long)dataset);
+    if (connection_create_collection(connection, HEALTH_COLLECTION) == 0)
+        (void)reserved_store(connection, health_key(HEALTH_PREFIX_FRESH, name, key), text);
+    free(text);
+}
+
+/* Gets the data set that rename_note_fresh() has noted for a name, or 0. */
+static int fresh_note_read(struct connection *connection, const char *name, uint64_t *ret_dataset)
 {
     char *text;
-    int rc = health_read(connection, HEALTH_PREFIX_FORMER, name, &text);
+    int rc = health_read(connection, HEALTH_PREFIX_FRESH, name, &text);
     *ret_dataset = text != NULL ? strtoull(text, NULL, 16) : 0;
     free(text);
     return rc;
-}
-
-/* Notes that a data set has had a name, for check_stand_in(). The note stays with the first holder
- * of a family, because all later ones stand in for that. */
-static void former_note_store(struct connection *connection, const char *name, uint64_t dataset)
-{
-    uint64_t noted;
-    if (former_note_read(connection, name, &noted) != 0 || lineage_same_family(noted, dataset))
-        return;
-
-    char key[HEALTH_KEY_SIZE], *text = ops_format("%016llx", (unsigned long long)dataset);
-    (void)reserved_store(connection, health_key(HEALTH_PREFIX_FORMER, name, key), text);
-    free(text);
 }
 
 /* Gets the data set that was last backed up under the name, or 0 if no report says that. */
@@ -158,33 +153,37 @@ static bool has_own_ledger(const struct connection *connection, uint64_t dataset
     return false;
 }
 
-/* The erasures of a stand-in concern the earlier points of its name (identity.h). Only a backup
- * records that it has had the name, so this fails if a relative has had the name, and the
- * name's last backup is not known to be of this data set. */
+/* The erasures of a stand-in concern the earlier points of its name (identity.h), and only a backup
+ * records that it has had the name. The map does not show which copies are stand-ins. So this fails
+ * for any copy with erasures, unless something proves that the rename loses nothing. */
 static int check_stand_in(struct connection *connection, uint64_t dataset,
                           const struct rename *rename, struct ops_error *error)
 {
     if (lineage_is_root(dataset) || !has_own_ledger(connection, dataset))
         return 0;
 
-    uint64_t saved;
+    uint64_t saved, fresh;
     int rc = saved_dataset_read(connection, rename->from, &saved);
-
-    /* The report is missing in a restored cluster, and if the backup job may not write it. */
-    if (rc == 0 && !lineage_same_family(saved, dataset))
-        rc = former_note_read(connection, rename->from, &saved);
+    if (rc == 0)
+        rc = fresh_note_read(connection, rename->from, &fresh);
     if (rc != 0)
         return ops_fail(error, rc, "cannot tell from %s whether '%s' has had a backup: %s",
                         HEALTH_COLLECTION, rename->from, ops_strerror(rc));
 
-    /* If the copy joins the data set of those points, it takes its ledger along. */
-    if (!lineage_same_family(saved, dataset) || saved == dataset ||
-        lineage_reaches(ledger_dataset_of(connection, rename->to), saved))
+    /* The backups know that the copy has the name, or no relative has had the name before. */
+    const bool saved_relative = lineage_same_family(saved, dataset);
+    if (saved == dataset || (fresh == dataset && !saved_relative))
+        return 0;
+
+    /* The copy takes its ledger along into a data set whose erasures reach those points. */
+    const uint64_t joined = ledger_dataset_of(connection, rename->to);
+    if (saved_relative ? lineage_reaches(joined, saved)
+                       : lineage_is_root(joined) && lineage_same_family(joined, dataset))
         return 0;
 
     return ops_fail(error, OPS_EUSAGE,
                     "'%s' is a restored copy with erasures, and no backup shows that it has had "
-                    "this name, so a restore of an earlier point would bring the erased records "
+                    "this name, so a restore of an earlier point could bring the erased records "
                     "back; first run 'kho backup create DIR %s' as an admin",
                     rename->from, rename->from);
 }
@@ -273,17 +272,19 @@ static int switch_name(struct connection *connection, const struct rename *renam
                        struct ops_error *error)
 {
     const struct kho_collection_info *from = connection_collection(connection, rename->from);
-    if (from != NULL && from->state != KHO_COLLECTION_TRASHED) {
-        /* The next call may replace the map, and with it `from`. */
-        const uint64_t dataset = from->dataset;
+    const bool in_use = from != NULL && from->state != KHO_COLLECTION_TRASHED;
+    const bool is_copy = in_use && !lineage_is_root(from->dataset);
+    if (in_use)
         note_store(connection, from->id, rename);
-        former_note_store(connection, rename->from, dataset);
-    }
 
     struct waited_status waited = {.done = false};
     int rc = kho_collection_rename(connection->client, rename->from, rename->to, rename->take_over,
                                    connection->deadline_ms, waited_status_cb, &waited);
     rc = connection_final_status(connection, connection_await(connection, rc, &waited));
+
+    /* A relative may have the name before the copy gets it back. */
+    if (rc == 0 && is_copy)
+        rename_note_fresh(connection, rename->from, 0);
     return rc == 0
                ? 0
                : ops_fail(error, rc, "%s: %s", rc == KHO_ENOCOLLECTION ? rename->from : rename->to,

@@ -176,7 +176,8 @@ void timeline_add_map(struct timeline *timeline, const struct kho_map *map, bool
                                     .epoch = map->epoch,
                                     .seen_ms = seen_ms,
                                     .from_ms = map->configured_ms,
-                                    .until_ms = seen_ms};
+                                    .until_ms = seen_ms,
+                                    .trashed_s = one.trashed_s};
         if (is_trashed(&sighting))
             sighting.from_ms = sighting.until_ms = trashed_ms(map, &one);
 
@@ -234,11 +235,12 @@ const struct sighting *timeline_last_of(const struct timeline *timeline, uint64_
     return last;
 }
 
-/* Returns the data set that directly continues `dataset`, or 0. */
-static uint64_t successor_of(const struct timeline *timeline, uint64_t dataset)
+/* Returns the first sighting of the data set that directly continues `dataset`, or NULL. `last` is
+ * the latest sighting of `dataset`, or NULL. */
+static const struct sighting *successor_find(const struct timeline *timeline, uint64_t dataset,
+                                             const struct sighting *last)
 {
-    const struct sighting *last = timeline_last_of(timeline, dataset), *merged = NULL,
-                          *renewed = NULL;
+    const struct sighting *merged = NULL, *renewed = NULL;
     SIGHTING_FOREACH (one, timeline) {
         if (last == NULL || !counts(one) || !seen_later(one, last))
             continue;
@@ -254,9 +256,15 @@ static uint64_t successor_of(const struct timeline *timeline, uint64_t dataset)
             renewed = one;
     }
 
-    if (merged != NULL && !lineage_is_copy(merged->dataset, last->dataset))
-        return merged->dataset;
-    return renewed != NULL ? renewed->dataset : 0;
+    return merged != NULL && !lineage_is_copy(merged->dataset, last->dataset) ? merged : renewed;
+}
+
+/* Returns the data set that directly continues `dataset`, or 0. */
+static uint64_t successor_of(const struct timeline *timeline, uint64_t dataset)
+{
+    const struct sighting *successor =
+        successor_find(timeline, dataset, timeline_last_of(timeline, dataset));
+    return successor != NULL ? successor->dataset : 0;
 }
 
 uint64_t timeline_heir(const struct timeline *timeline, uint64_t dataset)
@@ -268,6 +276,27 @@ uint64_t timeline_heir(const struct timeline *timeline, uint64_t dataset)
         dataset = successor;
     }
     return dataset;
+}
+
+/* Returns true if nothing shows that the data set was dropped after its latest sighting. */
+static bool is_lost(const struct timeline *timeline, const struct sighting *last)
+{
+    SIGHTING_FOREACH (one, timeline)
+        if (same_cluster(one->collection, last->collection) && seen_later(one, last))
+            return false;
+    return !is_trashed(last);
+}
+
+const struct sighting *timeline_doubtful_heir(const struct timeline *timeline, uint64_t dataset)
+{
+    for (unsigned i = 0; i < HEIRS_MAX; i++) {
+        const struct sighting *last = timeline_last_of(timeline, dataset);
+        const struct sighting *successor = successor_find(timeline, dataset, last);
+        if (successor == NULL || is_lost(timeline, last))
+            return successor;
+        dataset = successor->dataset;
+    }
+    return NULL;
 }
 
 static void dataset_note(struct datasets *datasets, uint64_t dataset)
@@ -400,6 +429,17 @@ struct datasets timeline_stand_ins(const struct timeline *timeline, uint64_t dat
     return found;
 }
 
+bool timeline_family_had_name(const struct timeline *timeline, uint64_t dataset, const char *name)
+{
+    /* Unlike the id of the family, these bits stay the same if erasures are distrusted. */
+    const uint64_t family = lineage_line(dataset) >> 32;
+    SIGHTING_FOREACH (one, timeline)
+        if (counts(one) && lineage_line(one->dataset) >> 32 == family &&
+            strcmp(one->name, name) == 0)
+            return true;
+    return false;
+}
+
 uint64_t timeline_meant(const struct timeline *timeline, uint64_t dataset, const char *name)
 {
     const uint64_t heir = timeline_heir(timeline, dataset);
@@ -475,6 +515,44 @@ static bool has_role(const struct sighting *one, const struct sighting *point,
                                                  : lineage_same_line(one->dataset, point->dataset));
 }
 
+/* What the maps of the points before and after a time say about the trash. Its dates are rounded to
+ * seconds, so they can put a drop on the wrong side of a point, whereas epochs cannot. */
+struct bracket {
+    struct timeline earlier; /* the entries that the earlier point's map has already */
+    uint64_t later_epoch;    /* of the collection's first point after the time, or UINT64_MAX */
+};
+
+/* The caller frees `earlier`. */
+static struct bracket bracket_of(const struct timeline *timeline, const struct sighting *point,
+                                 uint64_t time_ms)
+{
+    struct bracket bracket = {.later_epoch = UINT64_MAX};
+    SIGHTING_FOREACH (one, timeline) {
+        if (is_trashed(one) && same_cluster(one->collection, point->collection) &&
+            one->epoch == point->epoch)
+            timeline_add(&bracket.earlier, one);
+        if (one->saved && one->from_ms >= time_ms &&
+            identity_equal(one->collection, point->collection))
+            bracket.later_epoch = kho_min(bracket.later_epoch, one->epoch);
+    }
+    return bracket;
+}
+
+/* Returns true if `one` is an entry of the trash that did not get there between the two points. */
+static bool dropped_outside(const struct bracket *bracket, const struct sighting *one)
+{
+    if (!is_trashed(one))
+        return false;
+
+    SIGHTING_FOREACH (known, &bracket->earlier)
+        if (identity_equal(known->collection, one->collection) &&
+            known->trashed_s == one->trashed_s)
+            return true;
+
+    /* If it got there before the later point, that point's own map has the entry too. */
+    return one->epoch > bracket->later_epoch;
+}
+
 /* The sightings of one cluster that are closest to a time. One that spans it is on both sides. */
 struct neighbours {
     const struct sighting *before, *after;
@@ -485,8 +563,11 @@ static struct neighbours neighbours_find(const struct timeline *timeline,
                                          uint64_t time_ms)
 {
     struct neighbours found = {.before = point};
+    struct bracket bracket = bracket_of(timeline, point, time_ms);
     SIGHTING_FOREACH (one, timeline) {
         if (!has_role(one, point, role) || !same_cluster(one->collection, point->collection))
+            continue;
+        if (!identity_equal(one->collection, point->collection) && dropped_outside(&bracket, one))
             continue;
 
         /* A take-over ends one collection's time as it begins another's, so the entry of the trash
@@ -499,6 +580,8 @@ static struct neighbours neighbours_find(const struct timeline *timeline,
                                          (one->from_ms == after->from_ms && is_trashed(one))))
             found.after = one;
     }
+
+    timeline_fini(&bracket.earlier);
     return found;
 }
 

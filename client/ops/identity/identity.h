@@ -50,6 +50,7 @@ struct sighting {
     uint64_t epoch, seen_ms;
     /* It was in use during this period. In the trash, both are the second in which it got there. */
     uint64_t from_ms, until_ms;
+    uint64_t trashed_s; /* as in the map; it tells two drops of one collection apart */
 };
 
 /* A zeroed struct is empty. An addition invalidates all pointers to its sightings. */
@@ -77,6 +78,11 @@ const struct sighting *timeline_last_of(const struct timeline *timeline, uint64_
  * the next one that was backed up under its last name. A rename passes nothing on. */
 uint64_t timeline_heir(const struct timeline *timeline, uint64_t dataset);
 
+/* A data set is *lost* if it was still in use when its cluster was last seen, as after a failover
+ * without a copy of it. Another cluster may then give its name to the same people's records, or to
+ * unrelated ones. If the way to the heir has such a step, this returns the first point after it. */
+const struct sighting *timeline_doubtful_heir(const struct timeline *timeline, uint64_t dataset);
+
 struct datasets {
     uint64_t *ids; /* distinct; the caller frees them */
     size_t count;
@@ -92,6 +98,8 @@ struct datasets timeline_successors(const struct timeline *timeline,
  * and restores it. The services then go on with the same records in the stand-in, and erase there.
  * One that was permanently dropped between two maps is known by the name of its ledger. */
 struct datasets timeline_stand_ins(const struct timeline *timeline, uint64_t dataset);
+/* Returns true if a data set of this one's family has had the name. */
+bool timeline_family_had_name(const struct timeline *timeline, uint64_t dataset, const char *name);
 /* Returns the data set to which the records of `dataset` belong today if an admin asks for them by
  * `name`. That is a stand-in, unless there is none or `name` is the present name of the heir. */
 uint64_t timeline_meant(const struct timeline *timeline, uint64_t dataset, const char *name);

@@ -1,10 +1,12 @@
 """A name can pass from one collection to another. Restores, undos, pruning, holds, mirrors and exports keep the two
 apart, or refuse and list the choices."""
 
+import os
+
 import pytest
 
-from copies import collections
-from harness import KHO, PROBE, moment, run, say
+from copies import collections, records
+from harness import BIN, KHO, PROBE, moment, run, say
 from preloading import clock_ahead
 from restore_test import DIR, KEY, ca, new, points  # noqa: F401 (fixtures)
 
@@ -44,6 +46,14 @@ def refusal(cluster, *words):
 def mirror(source, target, *words, who="admin/lan", **options):
     return source.kho("mirror", "sync", *words, "--to", target.node.address, "--to-certs",
                       target.certs("admin/lan")[1], who=who, **options)
+
+
+def delete_reports(cluster):
+    """Empties kho.health, which the command line does not allow."""
+    commands = "open %s certs=%s\n" % (cluster.node.address, cluster.certs("admin/lan")[1])
+    commands += "".join("delete %s %s\n" % (b"kho.health".hex(), key.encode().hex()) for key in records(cluster, "kho.health"))
+    run(os.path.join(BIN, "conformance_driver"), stdin=commands.encode())
+    assert not records(cluster, "kho.health")
 
 
 def test_a_reused_name_keeps_the_records_and_erasures_of_two_collections_apart(new):
@@ -145,6 +155,7 @@ def test_the_erasures_of_a_copy_that_had_the_name_between_two_backups_count(new)
 
 @pytest.mark.parametrize("has_report", (True, False))
 def test_a_copy_with_erasures_passes_its_originals_name_on_only_after_a_backup(new, has_report):
+    """Without a report, the cluster has no note of the renames either, as if an older tool had made them."""
     cluster = new()
     fill(cluster, "cases", "good")
     back_up(cluster)
@@ -156,6 +167,13 @@ def test_a_copy_with_erasures_passes_its_originals_name_on_only_after_a_backup(n
     cluster.restore("cases")
     for names in ("cases", "attempt"), ("attempt", "cases"):
         cluster.kho("collection", "rename", *names)
+    if not has_report:
+        delete_reports(cluster)
+
+    say("a copy under a name of its own needs no backup")
+    cluster.restore("cases", "--as", "trial")
+    cluster.kho("erase", "trial", "p2", "--receipt", "receipts")
+    cluster.kho("collection", "rename", "trial", "trial-2")
 
     cluster.kho("erase", "cases", "p1", "--receipt", "receipts")
     assert "'kho backup create DIR cases'" in " ".join(
@@ -165,6 +183,46 @@ def test_a_copy_with_erasures_passes_its_originals_name_on_only_after_a_backup(n
     cluster.kho("collection", "drop", "attempt", "--permanent", "--yes")
     cluster.restore("cases", "--point", "1", "--as", "look")
     assert values(cluster, "look") == ["", "good"]
+
+
+def test_a_collection_that_a_failover_has_lost_gets_no_erasures_of_a_namesake_by_default(new):
+    keys = "p1", "p2", "p3"
+    source, target = new(), new()
+    fill(source, "cases", "lost", keys)
+    fill(source, "cars", "car")
+    back_up(source)
+    source.kho("erase", "cases", "p1", "--receipt", "receipts")
+    back_up(source)
+    mirror(source, target, "cars")
+    target.kho("mirror", "promote", "--accept-grants", "--yes")
+    fill(target, "cases", "new", keys)
+    before = moment()
+    back_up(target, "--accept-new")
+    target.kho("erase", "cases", "p2", "--receipt", "receipts-2")
+
+    text = refusal(target, "cases", "--point", "1", "--as", "lost")
+    assert "--accept-erasures" in text and "--trust-until" in text
+
+    say("the admin says that the two have the same people")
+    target.restore("cases", "--point", "1", "--as", "same", "--accept-erasures")
+    assert values(target, "same", keys) == ["", "", "lost"]
+
+    say("a restore of the cluster asks too, once it would bring back both")
+    target.kho("collection", "rename", "cases", "claims")
+    back_up(target, "claims")
+    assert "lost with its cluster" in refusal(new())
+
+    say("the admin says that they are unrelated, and the backups then keep them apart")
+    target.restore("cases", "--point", "1", "--trust-until", before)
+    target.kho("collection", "reopen", "cases", "--yes")
+    target.kho("erase", "claims", "p3", "--receipt", "receipts-2")
+    back_up(target)
+    rebuilt = new()
+    rebuilt.restore()
+    for cluster in target, rebuilt:
+        cluster.restore("cases", "--point", "1", "--as", "look")
+        assert values(cluster, "claims", keys) == ["new", "", ""]
+        assert values(cluster, "cases", keys) == values(cluster, "look", keys) == ["", "lost", "lost"]
 
 
 def test_a_take_over_replaces_a_promoted_collection_only_after_a_failback_or_a_fence(new, ca):

@@ -229,7 +229,7 @@ class World:
         return code
 
     def rename(self, dataset, name):
-        return self.command("collection rename", [self.name(dataset), name])
+        return self.request(Command("collection rename", [self.name(dataset), name])).code
 
     def replace(self, dataset):
         name, new = self.name(dataset), "new-%d" % (self.model.now + 1)

@@ -231,6 +231,34 @@ static int load_ledgers(struct restore_plan *plan, struct restore_item *item, st
     return rc;
 }
 
+/* Fails if the records would get the erasures of a collection that may be unrelated. Those of the
+ * collection that they replace apply in any case. */
+static int check_heir(const struct restore_plan *plan, const struct restore_item *item,
+                      struct ops_error *error)
+{
+    const struct timeline *timeline = &plan->inventory.timeline;
+    const struct point *point = &item->chain.point;
+    if (item->action != RESTORE_COPY || plan->options->accept_erasures)
+        return 0;
+
+    const struct sighting *later = timeline_doubtful_heir(timeline, point->dataset);
+    const uint64_t named = ledger_dataset_of(plan->remote.connection, item->name);
+    if (later == NULL || lineage_same_line(named, timeline_heir(timeline, point->dataset)))
+        return 0;
+
+    struct small_text time;
+    ops_fail(error, OPS_EUSAGE,
+             "nothing was restored, because point %u of %s is of a collection that was lost with "
+             "its cluster, and another cluster has since backed up another collection as %s",
+             point->number, point->collection, later->name);
+    ops_detail(error, "if that one continues it, add --accept-erasures to apply its erasures too");
+    ops_detail(error,
+               "if it is unrelated, rename it, and restore this point without --as and with a "
+               "--trust-until just before %s",
+               zoned_time(later->until_ms, &time));
+    return OPS_EUSAGE;
+}
+
 int erasures_plan(struct restore_plan *plan, struct ops_error *error)
 {
     int rc = 0;
@@ -239,7 +267,9 @@ int erasures_plan(struct restore_plan *plan, struct ops_error *error)
         if (item->settings.kind != KHO_COLLECTION_ORDINARY)
             continue;
 
-        rc = load_ledgers(plan, item, &item->ledger, error);
+        rc = check_heir(plan, item, error);
+        if (rc == 0)
+            rc = load_ledgers(plan, item, &item->ledger, error);
         if (rc == 0)
             rc = judge_ledger(plan, item, error);
     }

@@ -218,6 +218,36 @@ static void the_trash_dates_a_take_over_to_a_second(void **state)
     assert_int_equal(rival_id(&point, TIMELINE_DATASET, 41000), 0);
 }
 
+/* Adds an entry of the trash to the map of a second. It seems to have got there at `dated_ms`. */
+static void misdated(uint64_t time_s, uint32_t id, uint64_t dated_ms)
+{
+    struct sighting *entry = seen(time_s, id, "people", FIRST);
+    entry->state = KHO_COLLECTION_TRASHED;
+    entry->from_ms = entry->until_ms = dated_ms;
+}
+
+static void the_maps_of_two_points_overrule_the_dates_in_the_trash(void **state)
+{
+    (void)state;
+    const struct sighting first = saved(10, 1, "people", FIRST);
+    saved(20, 1, "people", FIRST);
+
+    /* Two take-overs follow that point so soon that their rounded dates precede it. */
+    misdated(21, 1, 19500);
+    misdated(21, 2, 19500);
+    assert_int_equal(rival_id(&first, TIMELINE_DATASET, 19400), 0);
+
+    /* The date of an entry can also be too late, if it has directly followed another. */
+    const struct sighting third = saved(30, 3, "people", FIRST);
+    misdated(30, 2, 30000);
+    misdated(40, 2, 30900);
+    assert_int_equal(rival_id(&third, TIMELINE_DATASET, 30500), 0);
+
+    /* Another drop of that collection counts. */
+    timeline.sightings[timeline.count - 1].trashed_s++;
+    assert_int_equal(rival_id(&third, TIMELINE_DATASET, 30500), 2);
+}
+
 static void only_a_later_point_rules_out_a_failover(void **state)
 {
     (void)state;
@@ -244,6 +274,7 @@ int main(void)
                                   reset),
         cmocka_unit_test_teardown(a_take_over_counts_before_the_next_point, reset),
         cmocka_unit_test_teardown(the_trash_dates_a_take_over_to_a_second, reset),
+        cmocka_unit_test_teardown(the_maps_of_two_points_overrule_the_dates_in_the_trash, reset),
         cmocka_unit_test_teardown(only_a_later_point_rules_out_a_failover, reset),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
