@@ -16,6 +16,7 @@
 #include "client/agent/backup/backup_metrics.h"
 #include "client/agent/backup/check_mark.h"
 #include "client/agent/backup/task.h"
+#include "client/ops/backup/create/backup_report.h"
 #include "client/ops/base/text.h"
 #include "client/program/jobs/backup_common.h"
 #include "client/program/jobs/threshold_option.h"

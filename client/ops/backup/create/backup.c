@@ -22,6 +22,7 @@
 #include <internal/base/clock.h>
 #include <internal/base/lineage.h>
 
+#include "client/ops/backup/create/backup_report.h"
 #include "client/ops/backup/create/dump.h"
 #include "client/ops/backup/create/saved_layouts.h"
 #include "client/ops/backup/create/succession.h"
@@ -105,25 +106,6 @@ static bool is_selected(const struct backup *backup, const struct kho_collection
 
 /* --- Reports ---------------------------------------------------------------------------------- */
 
-/* Returns the age at which a backup is overdue. Its minimum suits a daily backup. */
-static uint64_t valid_ms_of(uint64_t every_ms)
-{
-    return kho_max(2 * every_ms, 26ull * 3600 * 1000);
-}
-
-static int report(struct remote *remote, const char *prefix, const char *name,
-                  struct run_record record)
-{
-    int rc = remote_prepare(remote, HEALTH_COLLECTION);
-    return rc != 0 ? rc : remote_report(remote, prefix, name, run_record_encode(&record), true);
-}
-
-static const char *report_strerror(int status)
-{
-    return status == KHO_EDENIED ? "ask an admin to run 'kho status' once, and to grant write on it"
-                                 : kho_strerror(status);
-}
-
 /* Reports the point of an ordinary collection. Holds and ledgers are reported together. While a
  * full point is `outstanding`, the incremental ones must not hide its failure. */
 static void report_point(struct backup *backup, const struct point *point, bool outstanding)
@@ -138,15 +120,15 @@ static void report_point(struct backup *backup, const struct point *point, bool 
             remote_resume_report(&backup->remote, HEALTH_PREFIX_BACKUP, point->collection, &record);
     record.point = point->number;
     record.started_at_ms = point->started_ms;
-    record.valid_ms = valid_ms_of(backup->options->every_ms);
+    record.valid_ms = backup_report_valid_ms(backup->options->every_ms);
 
     /* After a transient failure to read the old report, a new one could erase the failure in it. */
     if (!copy_is_transient(rc))
-        rc = report(&backup->remote, HEALTH_PREFIX_BACKUP, point->collection, record);
+        rc = backup_report(&backup->remote, HEALTH_PREFIX_BACKUP, point->collection, record);
     if (rc != 0)
         ops_warn(backup->options->observer,
                  "%s was backed up, but 'kho status' will not show that: %s: %s", point->collection,
-                 HEALTH_COLLECTION, report_strerror(rc));
+                 HEALTH_COLLECTION, backup_report_strerror(rc));
     if (copy_is_transient(rc) && backup->options->unreported != NULL)
         backup->options->unreported(backup->options->arg);
 }
@@ -160,7 +142,7 @@ static void report_failure(struct backup *backup, const char *prefix, const char
         return;
     record.failed_at_ms = wall_clock_ms();
     snprintf(record.code, sizeof record.code, "%s", status_code_name(status));
-    (void)report(&backup->remote, prefix, name, record);
+    (void)backup_report(&backup->remote, prefix, name, record);
 }
 
 /* Reports the result of the backup's ledgers or holds. A failure keeps the last success, or the
@@ -170,64 +152,7 @@ static void report_part(struct backup *backup, const char *key, int status, uint
     if (status != 0)
         report_failure(backup, key, "", status);
     else
-        (void)report(&backup->remote, key, "", run_record_of(0, valid_ms));
-}
-
-/* Reports about the job that works in `dir`. */
-static void report_target(struct remote *remote, const char *prefix, const char *dir,
-                          struct run_record record)
-{
-    char *target = directory_name(dir);
-    remote_report_target(remote, prefix, target, record);
-    free(target);
-}
-
-static struct run_record check_record(struct remote *remote,
-                                      const struct backup_check_result *result)
-{
-    const struct backup_finding *finding = &result->finding;
-    struct run_record record = run_record_of(finding->status, valid_ms_of(result->every_ms));
-    record.started_at_ms = wall_clock_ms();
-    record.rotation_ms = result->rotation_ms;
-    if (result->finding_count > 1)
-        snprintf(record.subject, sizeof record.subject, "%s and %zu more", finding->subject,
-                 result->finding_count - 1);
-    else if (finding->kind != BACKUP_INCOMPLETE)
-        snprintf(record.subject, sizeof record.subject, "%s", finding->subject);
-
-    /* A new `started_at_ms` would end an admin's waiver of the report, so an unchanged result keeps
-     * its time until a check ends. If the last report cannot be read, this one counts as new. */
-    struct run_record last;
-    if (result->ends_check || remote_read_report(remote, HEALTH_KEY_CHECK, "", &last) != 0)
-        return record;
-
-    if (last.started_at_ms != 0 && strcmp(last.code, record.code) == 0 &&
-        strcmp(last.subject, record.subject) == 0)
-        record.started_at_ms = last.started_at_ms;
-
-    /* A result without the time of a rotation keeps the one that was last reported. */
-    if (record.rotation_ms == 0)
-        record.rotation_ms = last.rotation_ms;
-    return record;
-}
-
-int backup_report_check(const struct target *target, const char *dir,
-                        const struct backup_check_result *result, struct ops_error *error)
-{
-    struct remote remote = {.connection = NULL};
-    int rc = remote_init(&remote, target, error);
-    if (rc == 0) {
-        const struct run_record record = check_record(&remote, result);
-        rc = report(&remote, HEALTH_KEY_CHECK, "", record);
-        if (rc == 0)
-            report_target(&remote, HEALTH_TARGET_CHECK, dir, record);
-    }
-    remote_fini(&remote);
-
-    if (rc == 0)
-        return 0;
-    return ops_fail(error, rc, "'kho status' does not show the check of %s: %s: %s", dir,
-                    HEALTH_COLLECTION, report_strerror(rc));
+        (void)backup_report(&backup->remote, key, "", run_record_of(0, valid_ms));
 }
 
 /* --- Damage ----------------------------------------------------------------------------------- */
@@ -885,8 +810,8 @@ int backup_run(const struct target *target, const struct backup_options *options
     bool partial = rules_only || (options->interim && options->renew_reports);
     if (options->every_ms != 0 && !partial && backup.policy.collection_count > 0 &&
         (rc == 0 || failed))
-        report_target(&backup.remote, HEALTH_TARGET_BACKUP, options->dir,
-                      run_record_of(status, valid_ms_of(options->every_ms)));
+        backup_report_target(&backup.remote, HEALTH_TARGET_BACKUP, options->dir,
+                             run_record_of(status, backup_report_valid_ms(options->every_ms)));
 
     if (watched && rc != KHO_ECANCELED && options->every_ms != 0)
         alarms_report(&backup.remote, options->dir);

@@ -61,17 +61,4 @@ int backup_run(const struct target *target, const struct backup_options *options
 bool backup_knows_damage(const struct backup_options *options, const struct catalog *catalog,
                          const struct catalog_entry *entry);
 
-/* What the job's checks know about its directory. */
-struct backup_check_result {
-    struct backup_finding finding; /* the most urgent one, or zero */
-    size_t finding_count;
-    bool ends_check;      /* a check has just ended */
-    uint64_t every_ms;    /* the interval of the checks */
-    uint64_t rotation_ms; /* the time in which the job compares all keys with the ledgers, or 0 */
-};
-/* Reports the result for `kho status`. That ends a waiver if a check has ended or the findings have
- * changed. Returns 0, KHO_EDENIED, or another error of the cluster. */
-int backup_report_check(const struct target *target, const char *dir,
-                        const struct backup_check_result *result, struct ops_error *error);
-
 #endif
