@@ -106,6 +106,9 @@ def test_wrong_keys_and_plain_or_changed_files_are_refused(cluster, chain):
                 first_key)
         assert "--key-file" in cluster.kho("import", "x", EXPORT, "--create", *key, expect=6).text, \
             "the remedy is named"
+        for verb in "ls", "verify":
+            text = cluster.kho("backup", verb, DIR, *key, expect=None).text
+            assert text.count("--key-file") == 1 and "points need a master key" in text, text
 
     # The unencrypted points can be read with any key, but that must not let the backup write.
     files = sorted(os.listdir(path(DIR)))

@@ -37,6 +37,7 @@ struct check {
     bool *stays; /* NULL, or for each entry of the catalog, whether an alarm or a rename keeps it */
     bool canceled;
     bool any_failed; /* the verification of some point has failed */
+    size_t keyless;  /* the points whose master key was not supplied */
     struct ops_error
         unread;     /* unless its status is 0, a failed read for which points have stayed */
     bool postponed; /* old points have stayed because of another reader */
@@ -506,6 +507,14 @@ static void check_encryption(struct check *check, const struct catalog_entry *la
     }
 }
 
+/* Reports a point that has failed. A missing key affects many points, so only the first is named.
+ */
+static void report_failed_point(struct check *check, const struct ops_error *failure)
+{
+    if (failure->status != KHO_EWRONGKEY || check->keyless++ == 0)
+        check->backup->failed(check->backup->arg, failure);
+}
+
 /* Verifies the `count` points of one collection, and then removes its old ones. */
 static void check_collection(struct check *check, const struct catalog_entry *first, size_t count)
 {
@@ -551,7 +560,7 @@ static void check_collection(struct check *check, const struct catalog_entry *fi
         else if (backup->damaged != NULL && point_check_blames_file(rc))
             (void)backup->damaged(backup->arg, &check->catalog, entry, &failure);
         else if (rc != 0)
-            backup->failed(backup->arg, &failure);
+            report_failed_point(check, &failure);
         else if (!restorable && ends_chain)
             ops_warn(backup->observer,
                      "a chain is broken, so its points from the damage up to %s cannot be restored",
@@ -722,6 +731,10 @@ int check_backups(const struct check_options *options, struct ops_error *error)
             check_collection(&check, first, count);
         rc = check.canceled ? ops_fail(error, KHO_ECANCELED, "the check was cancelled") : 0;
     }
+
+    if (check.keyless > 1)
+        ops_warn(backup->observer, "in total, %zu points need a master key that was not supplied",
+                 check.keyless);
 
     /* Report a read that failed during the pruning only if all points have passed the verification.
      * Otherwise, the same damage could be reported twice. */

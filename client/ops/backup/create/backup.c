@@ -760,6 +760,20 @@ int backup_check_encryption(const struct target *target, const struct backup_opt
                     "FILE' and give --key-file FILE, or allow readable files with --unencrypted");
 }
 
+/* Fails if a single backup names only collections that do not exist. A job goes on, because it must
+ * still save the policy that has dropped them. */
+static int check_names(const struct backup *backup, struct ops_error *error)
+{
+    const char *const *names = backup->options->names;
+    if (names[0] == NULL || backup->options->every_ms != 0)
+        return 0;
+
+    for (size_t i = 0; names[i] != NULL; i++)
+        if (dataset_of(backup, names[i]) != 0)
+            return 0;
+    return ops_no_collection(error, names[0]);
+}
+
 int backup_run(const struct target *target, const struct backup_options *options,
                struct ops_error *error)
 {
@@ -769,6 +783,8 @@ int backup_run(const struct target *target, const struct backup_options *options
         rc = remote_init(&backup.remote, target, error);
     if (rc == 0)
         rc = fetch_map(&backup, error);
+    if (rc == 0)
+        rc = check_names(&backup, error);
 
     /* Compare the directory with its last report before new files can make up for lost ones. The
      * second call, below, reports the new files. */

@@ -54,7 +54,8 @@ int backup_check_encryption(const struct target *target, const struct backup_opt
                             struct ops_error *error);
 /* Returns 0 if it has tried every collection. Otherwise it returns -EBUSY if another backup has
  * locked the directory for longer than the deadline, KHO_ECANCELED, an error of
- * backup_check_encryption() or succession.h, or an error of the directory or the connection. */
+ * backup_check_encryption() or succession.h, or an error of the directory or the connection. If
+ * `every_ms` is 0 and none of the names exists, it writes nothing and returns KHO_ENOCOLLECTION. */
 int backup_run(const struct target *target, const struct backup_options *options,
                struct ops_error *error);
 /* Returns the result of the options' `is_damaged`, or false if they have none. */
