@@ -107,13 +107,18 @@ static void print_tolerance(unsigned failures, const char *unit)
         printf("All records stay readable and writable if any %u %ss fail.\n", failures, unit);
 }
 
-static void print_preview(const struct args *args, const struct preview *preview)
+static void print_preview(const struct args *args, const struct target *target,
+                          const struct preview *preview)
 {
+    /* The nodes of a secured cluster get the names in their certificates, which only they have. */
+    bool placeholders = target_certs(target) != NULL && args_text(args, "names") == NULL;
     const struct kho_map *map = &preview->map;
     struct topology_warning warning = topology_check_map(map, NULL);
     struct small_text count;
     if (args_flag(args, "json")) {
-        print_json_result(preview_json(map, preview, warning), true);
+        json_t *json = preview_json(map, preview, warning);
+        json_object_set_new(json, "placeholder_names", json_boolean(placeholders));
+        print_json_result(json, true);
     } else {
         printf("nodes %u  zones %u  partitions %s  replicas %u\n\n", map->node_count,
                preview->zones, human_count(map->partitions, &count), map->replicas);
@@ -121,7 +126,10 @@ static void print_preview(const struct args *args, const struct preview *preview
         putchar('\n');
         print_tolerance(preview->node_failures, "node");
         print_tolerance(preview->zone_failures, "zone");
-        puts("No node was contacted. To create the cluster, run the command without --plan.");
+        if (placeholders)
+            puts("The nodes' names are placeholders for those in their certificates.");
+        puts("No node was contacted, so it is unknown whether they are running and empty.");
+        puts("To create the cluster, run the command without --plan.");
         print_flush();
     }
     zone_warning_report(warning);
@@ -207,7 +215,7 @@ static int init_run(const struct args *args)
     if (rc == 0)
         rc = cluster_preview(&target, plan, &preview, &error);
     if (rc == 0 && args_flag(args, "plan"))
-        print_preview(args, &preview);
+        print_preview(args, &target, &preview);
     else if (rc == 0)
         rc = create_cluster(args, &target, plan, topology_check_map(&preview.map, NULL), &error);
 

@@ -33,6 +33,13 @@ def test_a_plan_predicts_fault_tolerance_and_overloaded_nodes(zones, options, to
         "the plan for %s %s: %s" % (zones, options, result)
 
 
+def test_a_plan_says_if_the_certificates_will_give_other_names():
+    secured = "--certs", issue("admin", "lan")
+    assert plan("xy", *secured)["placeholder_names"]
+    assert not plan("xy", *secured, "--names", "p,q")["placeholder_names"]
+    assert "names are placeholders" in run(KHO, "cluster", "init", "127.0.0.1:1", "--plan", *secured).text
+
+
 def test_a_plan_is_checked_like_the_real_command():
     result = run(KHO, "cluster", "init", "127.0.0.1:1", "--zones", "x,y", "--plan", expect=2)
     assert "one zone per node" in result.text
