@@ -65,6 +65,9 @@ const char *collector_strerror(int status)
 {
     if (status == KHO_EUNAVAILABLE)
         return "the node is unreachable; check 'kho status'";
+    if (status == OPS_EUNHEALTHY)
+        return "the node has already freed blocks that this archive lacks; check that the "
+               "directory is not an outdated copy of the archive";
     if (status == KHO_EDAMAGED)
         return "the node cannot write or read a block of its audit log; check its disk, and see "
                "--skip-after in 'kho help audit collect'";
@@ -230,6 +233,24 @@ static void source_failed(struct source *source, int status)
     source->done = collector->once;
 }
 
+/* Ends a single run's work on a shard that has not delivered all blocks up to the goal. Such a run
+ * does not wait for the shard to recover. */
+static void source_stopped_short(struct source *source, const struct kho_audit_result *result)
+{
+    /* An idle shard may have freed all its blocks. Its next one will then begin the chain late,
+     * which is no fault, or else break it. */
+    bool all_freed = result->oldest >= result->next && source->cursor < result->next;
+
+    if (source->rewound)
+        source_failed(source, KHO_EROLLEDBACK);
+    else if (!all_freed)
+        source_failed(source, KHO_EDAMAGED);
+    else if (chain_of(source)->sequence != 0)
+        source_failed(source, OPS_EUNHEALTHY);
+    else
+        source->done = true;
+}
+
 /* Updates the chain's collected_ms after a response, and schedules the next request. */
 static void source_advanced(struct source *source, const struct kho_audit_result *result,
                             bool progressed)
@@ -259,9 +280,7 @@ static void source_advanced(struct source *source, const struct kho_audit_result
         source->goal = 0;
         source->done = source->collector->once;
     } else if (!progressed && source->collector->once) {
-        /* A single run does not wait for a shard to recover, so one that stops short of its goal
-         * has failed. */
-        source_failed(source, source->rewound ? KHO_EROLLEDBACK : KHO_EDAMAGED);
+        source_stopped_short(source, result);
     }
 }
 

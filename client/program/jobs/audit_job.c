@@ -363,7 +363,16 @@ static int collect_once(struct job *job, struct connection **ret_connection,
                         collector->dir, HEALTH_PREFIX_VOLUMES,
                         credentials_crypto(collector->credentials)->self.name);
 
-    /* A cluster of an early release may lack the collection, and then expects no other archive. */
+    /* A cluster of an early release may lack the collection. Only its nodes can then tell that
+     * another archive has blocks which this one lacks. */
+    if (state->volumes.lacks_acknowledged &&
+        !connection_has_collection(*ret_connection, HEALTH_COLLECTION))
+        return ops_fail(error, OPS_EUNHEALTHY,
+                        "%s is not the auditor's current archive, because it lacks blocks that the "
+                        "auditor has acknowledged; name that archive, or ask an admin to run 'kho "
+                        "status', and then collect again",
+                        collector->dir);
+
     if (collector->provisional && is_listed(state, *ret_connection) &&
         connection_has_collection(*ret_connection, HEALTH_COLLECTION))
         return ops_fail(error, OPS_EUNHEALTHY,

@@ -90,10 +90,13 @@ class Audited:
         """Returns how much of its log the node keeps for the auditor."""
         return self.cluster.status()["a"]["stats"]["audit_percent"]
 
-    def fill_log(self, percent):
+    def read_many(self):
         """Reads as a service, which the node must never refuse."""
+        self.cluster.kho("stat", "records", *map(str, range(10000)), expect=1)
+
+    def fill_log(self, percent):
         while self.percent() < percent:
-            self.cluster.kho("stat", "records", *map(str, range(10000)), expect=1)
+            self.read_many()
 
 
 def test_the_real_archive_has_no_gap_if_its_volume_is_mounted_late(clusters):
@@ -182,6 +185,20 @@ def test_the_nodes_expose_a_wrong_directory_if_the_cluster_lacks_the_position(cl
     assert warnings(site.cluster) == {}
 
 
+def test_a_node_that_has_freed_all_blocks_is_not_blamed_for_a_wrong_directory(clusters):
+    site = Audited(clusters)
+    shutil.copytree(path("volume"), path("copy"))
+    site.mount("volume")
+    site.fill_log(15)
+    site.collect()
+    wait_for("the acknowledgements", lambda: site.percent() < 5)
+
+    for directory, advice in ("copy", "outdated copy"), ("mount point", "kho waiver add volumes/main"):
+        site.mount(directory)
+        text = site.collect(expect=8)
+        assert advice in text and "check its disk" not in text
+
+
 def test_an_admin_accepts_a_new_archive(clusters):
     site = Audited(clusters)
     site.fill_log(10)
@@ -229,6 +246,16 @@ def test_nothing_is_acknowledged_before_the_cluster_remembers_the_directory(clus
     site.fill_log(10)
     assert site.collect().count("kho.health does not exist") == 1
     assert site.percent() >= 10
+
+    # Once the collector has had to acknowledge blocks, the nodes expose another directory.
+    # The log is filled blindly, because a status of so many collections is slow.
+    for _ in range(30):
+        site.read_many()
+        if "their only copy" in site.collect():
+            break
+    site.mount("mount point")
+    assert "is not the auditor's current archive" in site.collect(expect=8)
+    site.mount("volume")
 
     site.cluster.kho("collection", "drop", "c0", "--permanent", "--yes")
     site.cluster.kho("status", "--deadline", "20s", expect=None)
