@@ -407,7 +407,7 @@ static void add_collection(struct scope scope, const struct snapshot *snapshot,
     add(scope, "kho_collection_replicas", collection->replicas,
         "The number of replicas of each record.");
     add(scope, "kho_collection_records", collection->contents.records,
-        "Records in the collection.");
+        "Records in the collection, including the tombstones of deleted keys.");
     add(scope, "kho_collection_size_bytes", collection->contents.bytes,
         "The size of the records before compression.");
     add(scope, "kho_collection_differing_partitions", collection->contents.partitions_differing,
