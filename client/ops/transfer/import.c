@@ -283,7 +283,7 @@ static void batch_plan_put(struct import *im, struct batch *batch)
         if (slot->state != SLOT_WAITING)
             continue;
 
-        slot->status = import_forecast_put(&im->forecast, slot);
+        slot->status = import_forecast_put(&im->forecast, batch, slot);
         slot->state = slot->status != 0 ? SLOT_FAILED : SLOT_PLANNED;
     }
 }
@@ -774,6 +774,7 @@ static void store_records(struct import *im)
             check_erasures(im);
     }
 
+    import_forecast_fini(&im->forecast);
     connection_off_interrupt(connection);
     ops_progress(im->options->observer, NULL);
     /* Let libuv finish closing the handles before their memory is freed. */

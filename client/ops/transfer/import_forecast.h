@@ -1,8 +1,9 @@
 /* import_forecast.h: predicts which puts of an import the nodes would refuse, for a plan that sends
  * none. It checks the client's grant, and the collection's expiry setting and quota.
  *
- * The quota is checked for the collection as a whole. The nodes may refuse a put earlier if the
- * records are spread unevenly, or later because they do not count the writes in flight. */
+ * The quota is checked for the collection as a whole, and for each shard's share of it. A shard's
+ * existing records are unknown, so only the imported ones count there. The nodes may thus refuse a
+ * put earlier, or later because they do not count the writes in flight. */
 #ifndef KHO_CLIENT_OPS_TRANSFER_IMPORT_FORECAST_H
 #define KHO_CLIENT_OPS_TRANSFER_IMPORT_FORECAST_H
 
@@ -14,15 +15,25 @@ struct import_forecast {
     bool takes_expiry;
     uint64_t quota_bytes; /* 0 if there is no quota */
     uint64_t used_bytes;  /* including the puts that the forecast has admitted */
+
+    /* `shards` is NULL unless their shares are checked. The forecast owns both arrays. */
+    struct kho *client;
+    uint32_t collection_id;
+    unsigned replicas;
+    struct forecast_shard *shards;
+    uint32_t *placement; /* for each partition, the indexes in `shards` of its replicas */
 };
 
 /* Initialises the forecast for an existing collection. If that has a quota, the call blocks to
  * measure it. Records that are unreachable, or that the client may not list, count as 0. */
 void import_forecast_init(struct import_forecast *forecast, struct connection *connection,
                           const char *collection);
+/* Frees what the forecast owns. A zeroed forecast is allowed. */
+void import_forecast_fini(struct import_forecast *forecast);
 
 /* Returns 0, KHO_EDENIED, KHO_ENOEXPIRY or KHO_EQUOTA for the put of a slot that has had its stat.
  * With 0, it counts the record towards the quota. */
-int import_forecast_put(struct import_forecast *forecast, const struct slot *slot);
+int import_forecast_put(struct import_forecast *forecast, const struct batch *batch,
+                        const struct slot *slot);
 
 #endif
