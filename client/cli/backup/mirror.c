@@ -101,7 +101,7 @@ static int forget(struct remote *remote, const struct args *args)
         return report_failure(&error);
 
     if (!changed)
-        report_message("nothing to do: this cluster has no such report of a mirror");
+        report_message("nothing to do: this cluster has already forgotten the mirror");
     if (args_flag(args, "json"))
         print_json_result(json_pack("{s:b}", "changed", changed), false);
     return EXIT_OK;
@@ -186,8 +186,9 @@ const struct command command_mirror_forget = {
     .words = "mirror forget",
     .arguments = "[COLLECTION...]",
     .summary = "Make a source stop watching a mirror that has ended.",
-    .details = "Run it against the source; it refuses a mirror's target. Also remove the mirror's "
-               "grants with 'kho grant rm', or 'kho status' warns that it has never been reported.",
+    .details = "Run it against the source; it refuses a mirror's target, and a cluster to which no "
+               "such mirror has reported. Also remove the mirror's grants with 'kho grant rm', or "
+               "'kho status' warns that it has never been reported.",
     .examples = "kho mirror forget people --cluster 10.0.0.1:7700",
     .run = end_mirror,
 };

@@ -201,7 +201,7 @@ static int drop_connected(const struct args *args, struct connection *connection
     if (rc == 0 && !plan)
         rc = collection_drop(connection, name, permanently, &error);
 
-    /* A missing collection is no error, so that a drop can be repeated. */
+    /* A missing collection may have been dropped by an earlier run. */
     if (rc != 0 && rc != KHO_ENOCOLLECTION)
         return report_failure(&error);
 
@@ -214,8 +214,19 @@ static int drop_connected(const struct args *args, struct connection *connection
                             "records; delete them with 'kho trash empty %s'",
                             name, name);
 
+    /* Nothing tells a mistyped name from one that was deleted, or that a script drops before it
+     * creates it. Such scripts rely on the success, and they all need --yes. */
+    if (rc != 0 && !trashed && !args_flag(args, "yes"))
+        return report_error(KHO_ENOCOLLECTION,
+                            "the cluster has no collection '%s', not even in the trash; check the "
+                            "name with 'kho collection ls'",
+                            name);
+
     if (rc != 0) {
-        report_message("collection '%s' is not in the cluster map", name);
+        report_message(trashed ? "collection '%s' is already in the trash"
+                               : "warning: the cluster has no collection '%s', not even in the "
+                                 "trash; check the name unless you have deleted it before",
+                       name);
         report_unchanged();
     }
 
@@ -418,8 +429,8 @@ const struct command command_collection_drop = {
     .details =
         "Services that still use the collection get the error ENOCOLLECTION. It stays in the trash "
         "with its grants for 7 days, and the repair daemon then deletes it. If the command is "
-        "interrupted, run it again. It also succeeds if the collection does not exist, unless you "
-        "give --permanent and the trash still has it.",
+        "interrupted, run it again. With --yes, it also succeeds if the collection does not exist, "
+        "unless you give --permanent and the trash still has it.",
     .examples = "kho collection drop drafts --plan\n"
                 "kho collection drop drafts --yes",
     .options = drop_options,

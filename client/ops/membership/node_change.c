@@ -183,6 +183,17 @@ static int replace_lost_authority(const struct rebalance *rebalance,
     return rc;
 }
 
+/* Fails if a removal names a node that is neither in the confirmed map nor known to have left. */
+static int check_removed_names(struct connection *connection, const struct kho_node_change *removal,
+                               struct ops_error *error)
+{
+    int rc = 0;
+    for (; rc == 0 && removal != NULL; removal = removal->next)
+        if (connection->refresh_error == 0 && !topology_has_node(connection->client, removal->name))
+            rc = removed_nodes_check(connection, removal->name, error);
+    return rc;
+}
+
 /* Removes the nodes one by one, because each is erased first. No data moves in between. */
 static int remove_each(struct rebalance *rebalance, const struct kho_node_change *wanted,
                        struct ops_error *error)
@@ -191,13 +202,6 @@ static int remove_each(struct rebalance *rebalance, const struct kho_node_change
     struct ops_error failure, last_failure = {.status = 0};
     bool unchanged = true;
     int rc = 0;
-
-    /* All names are checked first, so that a mistyped one changes nothing. */
-    struct connection *connection = rebalance->connection;
-    for (const struct kho_node_change *one = wanted; one != NULL; one = one->next)
-        if (connection->refresh_error == 0 && !topology_has_node(connection->client, one->name) &&
-            (rc = removed_nodes_check(connection, one->name, error)) != 0)
-            return rc;
 
     for (const struct kho_node_change *one = wanted; rc == 0 && one != NULL; one = one->next) {
         const struct kho_node_change removal = {.verb = KHO_NODE_REMOVE,
@@ -225,6 +229,11 @@ int node_change_run(struct rebalance *rebalance, struct kho_node_change wanted,
 {
     struct connection *connection = rebalance->connection;
     bool keeps_name = rebalance_keeps_name(&wanted);
+
+    /* A mistyped name must neither let other nodes be removed, nor wait for a rebalance. */
+    int rc = wanted.verb == KHO_NODE_REMOVE ? check_removed_names(connection, &wanted, error) : 0;
+    if (rc != 0)
+        return rc;
     if (wanted.verb == KHO_NODE_REMOVE && wanted.next != NULL)
         return remove_each(rebalance, &wanted, error);
 
@@ -237,7 +246,7 @@ int node_change_run(struct rebalance *rebalance, struct kho_node_change wanted,
     if (wanted.verb == KHO_NODE_REBALANCE)
         connection_node_stat(connection, "", STAT_epoch, MACHINES_QUERY_MS);
 
-    int rc = check_nodes(rebalance, &wanted, error);
+    rc = check_nodes(rebalance, &wanted, error);
     if (rc == 0 && wanted.force && wanted.verb == KHO_NODE_SET_AUTHORITY)
         rc = authority_check_force(connection, &wanted, rebalance->observer, error);
     else if (rc == 0 && wanted.force && !wanted.plan)

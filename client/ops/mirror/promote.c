@@ -19,8 +19,14 @@
 
 /* --- Forgetting a mirror ---------------------------------------------------------------------- */
 
+struct forgotten {
+    size_t now;    /* the reports that this run has deleted */
+    size_t before; /* those that were deleted earlier, and still have their tombstones */
+};
+
 /* Deletes a report, and counts it if it has existed. */
-static int forget_report(struct remote *remote, const char *prefix, const char *name, size_t *count)
+static int forget_report(struct remote *remote, const char *prefix, const char *name,
+                         struct forgotten *count)
 {
     char key[HEALTH_KEY_SIZE];
     const struct kho_item item = reserved_item(health_key(prefix, name, key), NULL);
@@ -28,11 +34,13 @@ static int forget_report(struct remote *remote, const char *prefix, const char *
         .operation = KHO_OP_GET, .collection = HEALTH_COLLECTION, .items = &item, .count = 1};
     struct kho_completion got = {0};
     int rc = remote_call(remote, get, &got);
+    if (rc == KHO_ENOTFOUND && got.count == 1 && got.records[0].version.counter != 0)
+        count->before++;
     kho_completions_release(&got, 1);
     if (rc == KHO_ENOTFOUND || rc == KHO_ENOCOLLECTION)
         return 0;
 
-    *count += 1;
+    count->now++;
     return remote_report(remote, prefix, name, NULL, true);
 }
 
@@ -53,7 +61,8 @@ static int check_forgotten_names(const struct kho_policy *policy, const char *co
 }
 
 static int forget_reports(struct remote *remote, const struct kho_policy *policy,
-                          const char *const *names, size_t *count, struct ops_error *error)
+                          const char *const *names, struct forgotten *count,
+                          struct ops_error *error)
 {
     int rc = 0;
     for (size_t i = 0; rc == 0 && i < policy->collection_count; i++) {
@@ -76,7 +85,7 @@ int mirror_forget(struct remote *remote, const char *const *names, bool *ret_cha
     remote_refresh(remote);
     struct kho_policy policy = policy_of_cluster(remote->connection);
     bool was_target = policy_collection(&policy, MIRROR_COLLECTION) != NULL;
-    size_t count = 0;
+    struct forgotten count = {.now = 0};
 
     /* All names are checked first, so that a mistyped one changes nothing. */
     int rc = check_forgotten_names(&policy, names, error);
@@ -86,11 +95,17 @@ int mirror_forget(struct remote *remote, const char *const *names, bool *ret_cha
     if (rc != 0)
         return rc;
 
-    if (count == 0 && was_target)
+    if (count.now == 0 && was_target)
         return ops_fail(error, OPS_EUSAGE,
                         "this cluster has been a mirror's target, and has no report to forget; "
                         "name the source with --cluster");
-    *ret_changed = count > 0;
+    if (count.now == 0 && count.before == 0)
+        return ops_fail(error, KHO_ENOTFOUND,
+                        "this cluster has no report of such a mirror, and has not recently "
+                        "forgotten one; check that --cluster names the source, whose 'kho status' "
+                        "shows its mirrors");
+
+    *ret_changed = count.now > 0;
     return 0;
 }
 

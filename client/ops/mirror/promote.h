@@ -59,7 +59,9 @@ void promotion_fini(struct promotion *promotion);
 /* Deletes the reports about the mirrors of these collections, which would otherwise show an ever
  * growing lag. An empty list selects every LIVE collection and every target. An unknown name gives
  * KHO_ENOCOLLECTION. It fails with OPS_EUSAGE if the cluster seems to be the target: if a name is
- * that of a copy, or if a former target has no such report. *ret_changed says if there was one. */
+ * that of a copy, or if a former target has no such report. Any other cluster without one gives
+ * KHO_ENOTFOUND, unless a tombstone shows that it was deleted. *ret_changed says if there was one.
+ */
 int mirror_forget(struct remote *remote, const char *const *names, bool *ret_changed,
                   struct ops_error *error);
 

@@ -67,9 +67,22 @@ def test_only_the_same_rename_or_drop_counts_as_done(cluster):
     cluster.kho("trash", "empty", "people", "--yes")
     cluster.kho(*drop, "--permanent")
 
+    # Only a script, which gives --yes, may drop a collection that does not exist.
+    cluster.kho("collection", "drop", "poeple", "--yes")
+    assert "already in the trash" in cluster.kho("collection", "drop", "poeple").text
+    for options in (), ("--permanent",):
+        refused_alike(cluster, MISSING, "ENOCOLLECTION", "collection", "drop", "recrods", *options)
+        assert "check the name" in cluster.kho("collection", "drop", "recrods", "--yes", *options).text
+
 
 def test_a_command_that_skips_its_collection_fails(cluster):
     cluster.kho("mirror", "forget", "recrods", expect=MISSING)
+    for names in (), ("records",):
+        refused(cluster.kho("mirror", "forget", *names, "--json", expect=1), "ENOTFOUND", "names the source")
+
+    cluster.kho("backup", "create", "backup", "recrods", "--unencrypted", expect=MISSING)
+    assert not Path(path("backup")).exists()
+
     cluster.kho("collection", "set", "records", "--retention", "5y")
     cluster.kho("collection", "create", "scans", "--objects")
     cluster.kho("put", "records", "lan", "value")
@@ -136,6 +149,17 @@ def test_the_plan_of_an_import_meets_the_collection(cluster):
     assert cluster.kho("export", "records", "-", "--format", "csv").out.count(b"\n") == 3, "a plan writes nothing"
     assert "changed.csv:3: 2: " in refused_alike(cluster, USAGE, "EUSAGE", "import", "records", "changed.csv").text
     assert cluster.kho("get", "records", "2").out == b"2,Binh"
+
+
+def test_the_plan_of_an_import_checks_the_share_of_each_shard(clusters):
+    cluster = clusters.of([clusters.member(name) for name in "abc"], partitions=16)
+    cluster.kho("collection", "create", "files", "--replicas", "1", "--separator", "/", "--quota", "4M")
+
+    # Each file takes about 60 % of the quota, but a single group must fit into a third of it.
+    for name, key in ("spread.csv", "%d/file"), ("group.csv", "one/%d"):
+        Path(path(name)).write_text("id,name\n" + "".join("%s,%s\n" % (key % n, 70 * "x") for n in range(20000)))
+    cluster.kho("import", "files", "spread.csv", "--plan")
+    refused_alike(cluster, OTHER, "EQUOTA", "import", "files", "group.csv")
 
 
 def test_the_plan_of_an_import_checks_the_grant_the_quota_and_the_expiry(cluster):
@@ -207,6 +231,7 @@ def test_plans_fail_without_an_admin_a_collector_a_node_or_the_authority(cluster
 def test_only_the_removal_of_a_former_node_counts_as_done(clusters):
     cluster = clusters.of([clusters.member("a")], partitions=16)
     b, c, d = (clusters.member(name, options=("--machine", "srv-" + name)).start() for name in "bcd")
+    refused_alike(cluster, MISSING, "ENONODE", "node", "rm", "x")
     cluster.kho("node", "add", "b", b.address, "d", d.address)
     cluster.kho("node", "drain", "d")
     for mistaken in ("x",), ("d", "x"), ("--machine", "x"):
@@ -218,6 +243,10 @@ def test_only_the_removal_of_a_former_node_counts_as_done(clusters):
     assert "nothing to do" in cluster.kho("node", "rm", "--machine", "srv-d").text
     refused_alike(cluster, MISSING, "ENONODE", "node", "replace", "x", "c", c.address)
     assert "a machine of that name" in cluster.kho("node", "rm", "127.0.0.1", expect=MISSING).text
+
+    # The repetition must not be taken for a removal of the last node.
+    cluster.kho("node", "drain", "c")
+    assert [cluster.kho("node", "rm", "c", "--json").json()["changed"] for _ in range(2)] == [True, False]
 
 
 def test_a_sync_in_the_wrong_direction_is_refused(clusters):
@@ -237,7 +266,8 @@ def test_a_sync_in_the_wrong_direction_is_refused(clusters):
 
     for names in (), ("records",):
         assert "name the source" in spare.kho("mirror", "forget", *names, expect=USAGE).text
-    assert [main.kho("mirror", "forget", "--json").json()["changed"] for _ in range(2)] == [True, False]
+    forgotten = [main.kho("mirror", "forget", *names, "--json").json()["changed"] for names in (["records"], ["records"], [])]
+    assert forgotten == [True, False, False]
 
     # A collection of the spare site's own must not hide the mistake.
     spare.kho("collection", "create", "own")

@@ -779,7 +779,7 @@ static int member_edit_subject(struct client *client, struct member *member,
 {
     bool identified = member->subject->identified;
     if (member->verb == KHO_NODE_REMOVE && parts->parts.node_count == 1)
-        return -EINVAL;
+        return parts_find_node(parts, member->subject->name) < 0 ? -ENOENT : -EINVAL;
     if (identified && member->subject->hello.feature_level < client->map.additions.feature_level)
         return KHO_EFEATURE;
     int rc = identified ? member_certificate_check(client, member) : 0;
