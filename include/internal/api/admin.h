@@ -760,7 +760,8 @@ KHO_API int kho_cluster_init(struct uv_loop_s *loop, const struct kho_cluster_pl
  * counts are placeholders, so it is only for kho_map_decode. `ret_map` must have room for
  * KHO_MAP_SIZE_MAX bytes.
  *
- * Returns the map's length. Otherwise returns -EINVAL, KHO_EADDRESS, KHO_ETOOLARGE or -ENOMEM, and
+ * Returns the map's length. Otherwise returns -EINVAL, KHO_EADDRESS, KHO_ETOOLARGE, -ENOMEM,
+ * KHO_EDENIED (the certificate is not an admin's) or the first error of the plan's options. It then
  * writes the cause to `ret_message`, a buffer of `message_size` bytes. */
 KHO_API int kho_cluster_preview(const struct kho_cluster_plan *plan, void *ret_map,
                                 char *ret_message, size_t message_size);
