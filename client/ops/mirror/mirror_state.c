@@ -194,9 +194,9 @@ int mirror_load_map(const struct mirror_claim *claim, struct policy_source *ret_
 
 /* --- Promotions ------------------------------------------------------------------------------- */
 
-/* The note of a promotion is a JSON object. "source" is the id of the source cluster. The mirror
- * has seen that cluster's collections up to the id "seen_id", and later ones have higher ids. */
-#define PROMOTION_MEMBERS "{s:s, s:I}"
+/* The note of a promotion is a JSON object with the members of struct mirror_promotion, and with
+ * the id of the source cluster as "source". */
+#define PROMOTION_MEMBERS "{s:s, s:I, s:I}"
 
 enum { LINE_TEXT_SIZE = 17 };
 
@@ -214,8 +214,9 @@ int mirror_store_promotion(const struct mirror_claim *claim)
 
     /* The id of a new collection is at least the epoch of its creation. */
     const uint64_t seen_id = kho_max(state->source_epoch, (uint64_t)state->source_id);
-    json_t *json = abort_if_null(
-        json_pack(PROMOTION_MEMBERS, "source", source, "seen_id", (json_int_t)seen_id));
+    json_t *json =
+        abort_if_null(json_pack(PROMOTION_MEMBERS, "source", source, "seen_id", (json_int_t)seen_id,
+                                "at_ms", (json_int_t)wall_clock_ms()));
     char *text = abort_if_null(json_dumps(json, JSON_COMPACT));
     json_decref(json);
 
@@ -223,7 +224,8 @@ int mirror_store_promotion(const struct mirror_claim *claim)
                          line_text(claim->dataset, line), text, true);
 }
 
-int mirror_has_failed_back(const struct mirror_claim *claim, struct remote *source)
+int mirror_load_promotion(const struct mirror_claim *claim, struct remote *source,
+                          struct mirror_promotion *ret_promotion)
 {
     char key[HEALTH_KEY_SIZE], line[LINE_TEXT_SIZE];
     const struct kho_item item = reserved_item(
@@ -236,19 +238,21 @@ int mirror_has_failed_back(const struct mirror_claim *claim, struct remote *sour
     kho_completions_release(&got, 1);
 
     /* The grant on kho.health is optional, so a denial only leaves the question open. */
-    if (rc != 0)
-        return is_absent(rc) || rc == KHO_EDENIED ? 0 : rc;
+    if (rc != 0 && !is_absent(rc) && rc != KHO_EDENIED)
+        return rc;
 
     const char *from;
-    json_int_t seen_id;
+    json_int_t seen_id, at_ms;
     uint8_t cluster[16];
-    bool has_failed_back =
-        json_unpack(json, PROMOTION_MEMBERS, "source", &from, "seen_id", &seen_id) == 0 &&
-        hex_decode(from, cluster, sizeof cluster) &&
-        memcmp(cluster, claim->holder->target->cluster, sizeof cluster) == 0 &&
-        seen_id >= claim->state.copy_id;
+    bool is_from_target = json_unpack(json, PROMOTION_MEMBERS, "source", &from, "seen_id", &seen_id,
+                                      "at_ms", &at_ms) == 0 &&
+                          hex_decode(from, cluster, sizeof cluster) &&
+                          memcmp(cluster, claim->holder->target->cluster, sizeof cluster) == 0;
     json_decref(json);
-    return has_failed_back;
+
+    *ret_promotion = (struct mirror_promotion){.at_ms = is_from_target ? (uint64_t)at_ms : 0,
+                                               .seen_id = is_from_target ? (uint64_t)seen_id : 0};
+    return 0;
 }
 
 /* --- The holder ------------------------------------------------------------------------------- */

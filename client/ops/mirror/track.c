@@ -18,8 +18,10 @@
 #include <internal/base/clock.h>
 #include <internal/base/lineage.h>
 
+#include "client/object/store.h"
 #include "client/ops/cluster/collection.h"
 #include "client/ops/copy/copy.h"
+#include "client/ops/erasure/walk.h"
 #include "client/ops/identity/identity.h"
 #include "client/ops/mirror/first_copy.h"
 #include "client/ops/mirror/layout.h"
@@ -30,6 +32,8 @@ enum { LEDGER_READ_S = 1, ERASE_S = 60 };
 /* While a node is away, the mirror repeats at most this many entries. It leaves the recompaction
  * for more to the repair daemon (ledger_catch_up()). */
 enum { REPEATED_MAX = 16384 };
+/* A write from before a promotion can be dated this much later, because clocks differ. */
+enum { PROMOTION_MARGIN_MS = 60000 };
 
 /* The collections that concern a track. Each may be NULL. */
 struct view {
@@ -78,9 +82,55 @@ static bool source_is_superseded(const struct track *track)
            lineage_supersedes(own->dataset, model->dataset);
 }
 
-/* Fails if a take-over would discard the writes since a failover. A promoted collection may be
- * replaced only if it is fenced, or if the source has since promoted a copy of it. The source's
- * present collection shows nothing, because a restore or a new cluster can have any records. */
+/* The search for a record that was written after a time. */
+struct late_write {
+    uint64_t after_ms;
+    bool found;
+};
+
+/* A deletion does not count, because records also expire in a site that nobody uses. */
+static void late_write_visit(void *arg, const struct kho_result *record)
+{
+    struct late_write *search = arg;
+    search->found |= !record->deleted && object_version_ms(record->version) > search->after_ms;
+}
+
+static bool late_write_proceed(void *arg)
+{
+    const struct late_write *search = arg;
+    return !search->found;
+}
+
+/* Fails if the target's collection has stayed in service since the source promoted a copy of it, as
+ * after a drill. The trash would keep its records, but not those that the source has erased. */
+static int check_unused(struct mirror *mirror, const char *name, uint64_t promoted_ms)
+{
+    struct late_write search = {.after_ms = promoted_ms + PROMOTION_MARGIN_MS};
+    const struct walk walk = {.visit = late_write_visit,
+                              .arg = &search,
+                              .proceed = late_write_proceed,
+                              .proceed_arg = &search};
+    const struct kho_feed_options headers = {.headers_only = 1};
+    struct connection *connection = session_target(mirror);
+    int rc = walk_changes(walk, connection, name, &headers, &promoted_ms);
+
+    /* A feed cannot begin before the last purge of tombstones, except at the start. */
+    if (rc == KHO_ECURSOR)
+        rc = walk_changes(walk, connection, name, &headers, &(uint64_t){0});
+    if (!search.found)
+        return session_fail(mirror, &mirror->target, rc);
+
+    return ops_fail(mirror->error, KHO_ECOLLECTIONEXISTS,
+                    "the target's collection has had writes since the source's was promoted, so it "
+                    "may be in service; check --cluster and --to, and if this is a failback, first "
+                    "run 'kho cluster fence %s' on the target",
+                    name);
+}
+
+/* Fails if a take-over would replace the collection that has the latest writes. A fence says that
+ * it is outdated. Without one, a promoted collection is outdated only if the source has since
+ * promoted a copy of it. The source's present collection shows nothing, because a restore or a new
+ * cluster can have any records. */
 static int check_replaced(struct track *track, const struct kho_collection_info *replaced)
 {
     struct mirror *mirror = track->mirror;
@@ -96,18 +146,23 @@ static int check_replaced(struct track *track, const struct kho_collection_info 
             return mirror_claim_fail(&claim, loaded, mirror->error);
     }
 
-    /* Without a complete copy, nothing was promoted. */
-    if (claim.state.copy_id == 0)
-        return 0;
-
-    int rc = mirror_has_failed_back(&claim, &mirror->source.remote);
+    struct mirror_promotion promotion;
+    int rc = mirror_load_promotion(&claim, &mirror->source.remote, &promotion);
     if (rc != 0)
-        return rc > 0 ? 0 : session_fail(mirror, &mirror->source, rc);
-    return ops_fail(mirror->error, KHO_ECOLLECTIONEXISTS,
-                    "the target's collection was promoted, and no failback to this source is "
-                    "known; check --cluster and --to, and if the source does have the latest "
-                    "writes, first run 'kho cluster fence %s' on the target",
-                    replaced->name);
+        return session_fail(mirror, &mirror->source, rc);
+
+    /* If the target has never had a complete copy, it has promoted nothing, and `copy_id` is 0. */
+    if (promotion.seen_id < claim.state.copy_id)
+        return ops_fail(mirror->error, KHO_ECOLLECTIONEXISTS,
+                        "the target's collection was promoted, and no failback to this source is "
+                        "known; check --cluster and --to, and if the source does have the latest "
+                        "writes, first run 'kho cluster fence %s' on the target",
+                        replaced->name);
+
+    /* The search is too costly to be repeated for each new map while the copy is being filled. */
+    if (promotion.at_ms == 0 || track->holding)
+        return 0;
+    return check_unused(mirror, replaced->name, promotion.at_ms);
 }
 
 /* Fails unless the mirror may write to or replace the target's collections in `view`. If the

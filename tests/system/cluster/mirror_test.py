@@ -11,7 +11,8 @@ import time
 import pytest
 
 from copies import check_equal, collections, delete, jobs, load, records, refused
-from harness import AGENT, PROBE, Program, say, wait_for
+from harness import AGENT, KHO, PROBE, Program, run, say, wait_for
+from preloading import clock_ahead
 import copies
 
 PROMOTE = "--no-rules", "--yes"
@@ -213,6 +214,31 @@ def test_a_replaced_collection_of_the_old_source_cannot_take_over_the_promoted_o
     main.kho("mirror", "sync", "notes", *to(spare), "--take-over")
     assert collections(spare)["notes"]["state"] == "mirrored"
     assert main.kho("get", "notes", "late").out == b"only in the spare site"
+
+
+def test_a_drill_cannot_take_over_the_site_that_is_in_service(clusters):
+    main, spare = clusters.loopback("a"), clusters.loopback("b")
+    spare.kho("collection", "drop", "records", "--permanent", "--yes")
+    main.kho("put", "records", "early", "mirrored")
+    main.kho("mirror", "sync", "records", "--to", spare.cluster)
+
+    # The clock dates the drill two minutes before the next write.
+    run(KHO, "mirror", "promote", *PROMOTE, "--cluster", spare.cluster, environment=clock_ahead(seconds=-120))
+    main.kho("put", "records", "late", "only in the main site")
+    swapped = "mirror", "sync", "records", "--to", main.cluster, "--take-over"
+    refused(spare.kho(*swapped, "--json", expect=6), "ECOLLECTIONEXISTS", "may be in service")
+    main.kho("put", "records", "later", "still writable")
+
+    main.kho("cluster", "fence", "records", "--yes")
+    spare.kho(*swapped)
+    main.grant("application", "records", "list")  # The take-over has removed the grant that the copy lacked.
+    assert set(records(main, "records")) == {"early"}
+
+    say("the guide's commands take the take-over back")
+    main.kho("collection", "undrop", "records", "--take-over", "--yes")
+    main.kho("mirror", "promote", "records", *PROMOTE)
+    assert collections(main)["records"]["state"] == "live"
+    assert set(records(main, "records")) == {"early", "late", "later"}
 
 
 @pytest.mark.slow
