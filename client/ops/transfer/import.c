@@ -749,7 +749,7 @@ static void store_records(struct import *im)
     struct connection *connection = im->connection;
     im->collection_id = connection_collection_id(connection, im->options->collection);
     if (im->plan != NULL)
-        import_forecast_init(&im->forecast, connection, im->options->collection);
+        import_forecast_init(&im->forecast, connection, im->options);
 
     im->bulk_records = topology_bulk_records(connection->client);
     im->begun = im->throttle_begun = seconds_now();

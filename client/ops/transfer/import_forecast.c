@@ -79,12 +79,14 @@ static void shares_init(struct import_forecast *forecast, const struct kho_map *
 }
 
 void import_forecast_init(struct import_forecast *forecast, struct connection *connection,
-                          const char *collection)
+                          const struct import_options *options)
 {
+    const char *collection = options->collection;
+
     /* A seed's map may lack the latest grant. If the collection has gone, the stats report that. */
     connection_refresh(connection);
     const struct kho_collection_info *settings = connection_collection(connection, collection);
-    *forecast = (struct import_forecast){.may_write = false};
+    *forecast = (struct import_forecast){.observer = options->observer};
     if (settings == NULL)
         return;
 
@@ -153,8 +155,14 @@ int import_forecast_put(struct import_forecast *forecast, const struct batch *ba
         return KHO_EDENIED;
     if (forecast->quota_bytes != 0 && forecast->used_bytes >= forecast->quota_bytes)
         return KHO_EQUOTA;
-    if (forecast->shards != NULL && !shards_accept(forecast, batch, slot))
-        return KHO_EQUOTA;
+
+    if (forecast->shards != NULL && !forecast->has_warned &&
+        !shards_accept(forecast, batch, slot)) {
+        ops_warn(forecast->observer,
+                 "warning: the records exceed a shard's share of the collection's quota, so the "
+                 "import may fail midway; raise the quota, or use smaller groups");
+        forecast->has_warned = true;
+    }
 
     count_record(&forecast->used_bytes, slot);
     return 0;

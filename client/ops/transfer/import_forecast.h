@@ -1,13 +1,14 @@
 /* import_forecast.h: predicts which puts of an import the nodes would refuse, for a plan that sends
  * none. It checks the client's grant, and the collection's expiry setting and quota.
  *
- * The quota is checked for the collection as a whole, and for each shard's share of it. A shard's
- * existing records are unknown, so only the imported ones count there. The nodes may thus refuse a
- * put earlier, or later because they do not count the writes in flight. */
+ * A put is refused if the collection as a whole has reached its quota. Whether a shard's share of
+ * it stops an import cannot be predicted: the shard's existing records are unknown, and it does not
+ * count the writes in flight. The forecast only warns if the imported records exceed a share. */
 #ifndef KHO_CLIENT_OPS_TRANSFER_IMPORT_FORECAST_H
 #define KHO_CLIENT_OPS_TRANSFER_IMPORT_FORECAST_H
 
 #include "client/ops/cluster/connection.h"
+#include "client/ops/transfer/import.h"
 #include "client/ops/transfer/import_batch.h"
 
 struct import_forecast {
@@ -22,12 +23,15 @@ struct import_forecast {
     unsigned replicas;
     struct forecast_shard *shards;
     uint32_t *placement; /* for each partition, the indexes in `shards` of its replicas */
+    const struct ops_observer *observer;
+    bool has_warned;
 };
 
 /* Initialises the forecast for an existing collection. If that has a quota, the call blocks to
- * measure it. Records that are unreachable, or that the client may not list, count as 0. */
+ * measure it. Records that are unreachable, or that the client may not list, count as 0. It borrows
+ * the options' observer. */
 void import_forecast_init(struct import_forecast *forecast, struct connection *connection,
-                          const char *collection);
+                          const struct import_options *options);
 /* Frees what the forecast owns. A zeroed forecast is allowed. */
 void import_forecast_fini(struct import_forecast *forecast);
 

@@ -151,15 +151,22 @@ def test_the_plan_of_an_import_meets_the_collection(cluster):
     assert cluster.kho("get", "records", "2").out == b"2,Binh"
 
 
-def test_the_plan_of_an_import_checks_the_share_of_each_shard(clusters):
+def test_the_plan_of_an_import_warns_of_the_share_of_a_shard(clusters):
     cluster = clusters.of([clusters.member(name) for name in "abc"], partitions=16)
     cluster.kho("collection", "create", "files", "--replicas", "1", "--separator", "/", "--quota", "4M")
 
     # Each file takes about 60 % of the quota, but a single group must fit into a third of it.
     for name, key in ("spread.csv", "%d/file"), ("group.csv", "one/%d"):
         Path(path(name)).write_text("id,name\n" + "".join("%s,%s\n" % (key % n, 70 * "x") for n in range(20000)))
-    cluster.kho("import", "files", "spread.csv", "--plan")
-    refused_alike(cluster, OTHER, "EQUOTA", "import", "files", "group.csv")
+    assert "share" not in cluster.kho("import", "files", "spread.csv", "--plan").text
+    assert cluster.kho("import", "files", "group.csv", "--plan").text.count("a shard's share") == 1
+    refused(cluster.kho("import", "files", "group.csv", "--json", expect=OTHER), "EQUOTA")
+
+    # A shard does not count the writes in flight, so it accepts a single batch that exceeds its share.
+    cluster.kho("collection", "create", "notes", "--replicas", "1", "--separator", "/", "--quota", "2K")
+    Path(path("few.csv")).write_text("id,name\n" + "".join("one/%d,%s\n" % (n, 70 * "x") for n in range(10)))
+    for options in ("--plan",), ():
+        cluster.kho("import", "notes", "few.csv", *options)
 
 
 def test_the_plan_of_an_import_checks_the_grant_the_quota_and_the_expiry(cluster):
