@@ -181,11 +181,12 @@ static int check_stand_in(struct connection *connection, uint64_t dataset,
                        : lineage_is_root(joined) && lineage_same_family(joined, dataset))
         return 0;
 
-    return ops_fail(error, OPS_EUSAGE,
-                    "'%s' is a restored copy with erasures, and no backup shows that it has had "
-                    "this name, so a restore of an earlier point could bring the erased records "
-                    "back; first run 'kho backup create DIR %s' as an admin",
-                    rename->from, rename->from);
+    return ops_fail(
+        error, OPS_EUSAGE,
+        "'%s' is a restored copy with erasures, and no backup shows that it has had "
+        "this name, so a restore of an earlier point could bring the erased records "
+        "back; first run 'kho backup create DIR %s' as an admin, where DIR has the earlier points",
+        rename->from, rename->from);
 }
 
 int rename_check(struct connection *connection, const struct rename *rename,

@@ -198,10 +198,12 @@ def test_a_collection_that_a_failover_has_lost_gets_no_erasures_of_a_namesake_by
     fill(target, "cases", "new", keys)
     before = moment()
     back_up(target, "--accept-new")
+    target.kho("restore", DIR, "cases", "--point", "1", "--take-over", "--plan", *KEY)
     target.kho("erase", "cases", "p2", "--receipt", "receipts-2")
 
-    text = refusal(target, "cases", "--point", "1", "--as", "lost")
-    assert "--accept-erasures" in text and "--trust-until" in text
+    for options in ("--as", "lost"), ("--take-over",):
+        text = refusal(target, "cases", "--point", "1", *options)
+        assert "--accept-erasures" in text and "--trust-until" in text
 
     say("the admin says that the two have the same people")
     target.restore("cases", "--point", "1", "--as", "same", "--accept-erasures")

@@ -231,8 +231,7 @@ static int load_ledgers(struct restore_plan *plan, struct restore_item *item, st
     return rc;
 }
 
-/* Fails if the records would get the erasures of a collection that may be unrelated. Those of the
- * collection that they replace apply in any case. */
+/* Fails if the records would get the erasures of a collection that may be unrelated. */
 static int check_heir(const struct restore_plan *plan, const struct restore_item *item,
                       struct ops_error *error)
 {
@@ -242,8 +241,15 @@ static int check_heir(const struct restore_plan *plan, const struct restore_item
         return 0;
 
     const struct sighting *later = timeline_doubtful_heir(timeline, point->dataset);
-    const uint64_t named = ledger_dataset_of(plan->remote.connection, item->name);
-    if (later == NULL || lineage_same_line(named, timeline_heir(timeline, point->dataset)))
+    if (later == NULL)
+        return 0;
+
+    /* An admin who restores into that collection joins the two on purpose, but may not know that
+     * it has had erasures. A restore of single keys names those that it leaves out. */
+    const struct connection *connection = plan->remote.connection;
+    const uint64_t named = ledger_dataset_of(connection, item->name);
+    if (lineage_same_line(named, timeline_heir(timeline, point->dataset)) &&
+        (plan->options->keys_only || ledger_find(connection, named, 0) == NULL))
         return 0;
 
     struct small_text time;
