@@ -165,10 +165,16 @@ void shard_received(struct shard *shard, int32_t conn, const uint8_t *bytes, siz
     server_received(&shard->server, conn, bytes, len);
 }
 
-void shard_report_backlog(struct shard *shard, uint32_t connections, uint64_t took_ns,
-                          struct kho_now now)
+void shard_readable(struct shard *shard, int32_t conn, struct kho_now now)
 {
-    crowding_note_backlog(&shard->server.shared.crowding, connections, took_ns, now.mono_ns);
+    shard->server.shared.now = now;
+    server_readable(&shard->server, conn);
+}
+
+int32_t shard_next_readable(struct shard *shard, struct kho_now now)
+{
+    shard->server.shared.now = now;
+    return server_next_readable(&shard->server);
 }
 
 void shard_disconnected(struct shard *shard, int32_t conn, struct kho_now now)

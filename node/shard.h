@@ -67,17 +67,19 @@ void shard_progress(const struct shard *shard, uint64_t *ret_done, uint64_t *ret
  * verified identity, or NULL if it does not use TLS. It is borrowed for the call. */
 void shard_accepted(struct shard *shard, int32_t conn, const struct wire_hello_client *hello,
                     const struct principal *peer, struct kho_now now);
+/* Reports that the connection's socket has bytes. The driver leaves them there until
+ * shard_next_readable() returns the connection. A repeated report has no effect. */
+void shard_readable(struct shard *shard, int32_t conn, struct kho_now now);
+/* Returns the connection whose socket the driver should read next, once, or -1 if there is none.
+ * The driver skips one that it has been told not to read (OP_RECEIVE). If the work takes long, it
+ * should end the step first, so that the responses do not wait for all the other sockets. */
+int32_t shard_next_readable(struct shard *shard, struct kho_now now);
 /* Returns how many bytes the driver should read from the connection at most: 256 KiB, or less while
  * memory is short. A driver that reads more wastes memory, but does no other harm. */
 size_t shard_receive_max(struct shard *shard, int32_t conn);
 /* Passes in at most 256 KiB of received bytes, which are borrowed for the call. */
 void shard_received(struct shard *shard, int32_t conn, const uint8_t *bytes, size_t len,
                     struct kho_now now);
-/* Reports that this many connections have had bytes for the shard at once, and that the work for
- * them takes at least `took_ns`. Only the driver can see that, because the bytes wait in its
- * sockets. It may call this before each shard_received(). */
-void shard_report_backlog(struct shard *shard, uint32_t connections, uint64_t took_ns,
-                          struct kho_now now);
 /* Reports that the client closed the connection or that it failed. The shard then issues
  * OP_CLOSE. */
 void shard_disconnected(struct shard *shard, int32_t conn, struct kho_now now);

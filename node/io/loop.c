@@ -62,10 +62,11 @@ struct driver {
     uint64_t propagation_deadline_ns; /* when to stop waiting for the other shards */
     uint64_t map_retry_ns; /* the earliest time to try again to adopt another shard's map */
     struct task wakeup;
-    bool unhealthy;      /* what this shard last reported with mailbox_report_health() */
-    bool serving;        /* MAILBOX_SERVING has been reported */
-    bool stop_requested; /* the stop command has arrived */
-    bool stopping;       /* shard_stop() has been called */
+    bool unhealthy;          /* what this shard last reported with mailbox_report_health() */
+    bool serving;            /* MAILBOX_SERVING has been reported */
+    bool stop_requested;     /* the stop command has arrived */
+    bool stopping;           /* shard_stop() has been called */
+    bool has_unread_sockets; /* the result of sockets_receive() in this step */
 };
 
 /* A shard of this process has fallen back to the posix engine. */
@@ -286,6 +287,7 @@ static void inputs_feed(struct driver *driver)
 
     /* Receiving reads the clock again, and the shard's time must not go back after that. */
     io_engine_reap(driver->engine);
+    driver->has_unread_sockets = sockets_receive(driver->sockets);
     driver->now = sockets_time(driver->sockets);
 
     disk_take_completed(&driver->done, &ended);
@@ -353,7 +355,7 @@ static void outputs_execute(struct driver *driver)
 
 static uint64_t wait_ns(const struct driver *driver)
 {
-    if (!queue_empty(&driver->done))
+    if (!queue_empty(&driver->done) || driver->has_unread_sockets)
         return 0;
     uint64_t deadline = kho_min(shard_deadline(driver->shard), acceptor_deadline(driver->acceptor));
     deadline = kho_min(deadline, disk_deadline(driver->disk));

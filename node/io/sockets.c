@@ -1,10 +1,11 @@
 /* sockets.c: the sockets of a shard's connections, from HELLO to close.
  *
  * A socket that has sent its HELLO gets a connection handle. While the core wants its bytes
- * (OP_RECEIVE), the engine polls it. When it is readable, up to one buffer is received and passed
- * to the shard, and the poll is armed again. All sockets share that buffer, because the shard
- * consumes or copies the bytes before it returns. An idle connection therefore needs no buffer, and
- * the buffer stays in the CPU cache. While receiving is stopped, bytes stay in the socket.
+ * (OP_RECEIVE), the engine polls it. When it is readable and has its turn, up to one buffer is
+ * received and passed to the shard, and the poll is armed again. All sockets share that buffer,
+ * because the shard consumes or copies the bytes before it returns. An idle connection therefore
+ * needs no buffer, and the buffer stays in the CPU cache. While receiving is stopped, bytes stay in
+ * the socket.
  *
  * With TLS, all received bytes are decrypted at once into a second shared buffer, because a poll
  * cannot see bytes that wait inside OpenSSL. A response is encrypted in slices, each after the
@@ -29,6 +30,10 @@
 #include "node/base/env.h"
 
 #define SECOND_NS ((uint64_t)1000000000)
+
+/* A step reads no further socket after this time. A request of a light client, and each disk
+ * operation, may have to wait for that long. */
+static const uint64_t RECEIVING_MAX_NS = SECOND_NS / 40;
 
 enum {
     BUFFER_BYTES = KHO_FRAME_MAX,
@@ -72,8 +77,7 @@ struct sockets {
     struct queue *done;
     struct kho_now now;
     uint64_t step_began_ns;
-    uint32_t step_receives; /* the sockets that have been read since then */
-    bool stopped;           /* new sockets are refused */
+    bool stopped; /* new sockets are refused */
     struct sock *table;
     uint32_t connections_max;
     uint32_t open;
@@ -148,7 +152,6 @@ void sockets_set_time(struct sockets *sockets, struct kho_now now)
 {
     sockets->now = now;
     sockets->step_began_ns = now.mono_ns;
-    sockets->step_receives = 0;
 }
 
 struct kho_now sockets_time(const struct sockets *sockets)
@@ -397,10 +400,6 @@ static void socket_receive(struct sock *sock)
         sockets->now = (struct kho_now){.mono_ns = clock_ns(), .wall_ms = wall_clock_ms()};
         sock->tries = 0;
 
-        /* A step reads each socket once, and all of them were readable when it began. */
-        shard_report_backlog(sockets->shard, ++sockets->step_receives,
-                             sockets->now.mono_ns - sockets->step_began_ns, sockets->now);
-
         if (sock->tls != NULL)
             socket_decrypt(sock, (size_t)len);
         else
@@ -420,7 +419,7 @@ static void readable_ended(struct task *task, int result)
                sock->tries++ < RETRIES_MAX) {
         socket_arm(sock);
     } else if (result >= 0 && sock->receiving) {
-        socket_receive(sock);
+        shard_readable(sock->sockets->shard, sock->conn, sock->sockets->now);
     } else if (result < 0 || (result & (POLLERR | POLLHUP)) != 0) {
         socket_failed(sock); /* unread requests are dropped, since no response could be sent */
     }
@@ -552,6 +551,21 @@ void sockets_start(struct sockets *sockets, struct op *op)
 }
 
 /* --- Once per step ---------------------------------------------------------------------------- */
+
+bool sockets_receive(struct sockets *sockets)
+{
+    int32_t conn;
+    while ((conn = shard_next_readable(sockets->shard, sockets->now)) >= 0) {
+        /* If the core has paused the connection, the poll that resumes it finds the bytes again. */
+        struct sock *sock = &sockets->table[conn];
+        if (sock->receiving && !sock->disconnected && sock->close_op == NULL)
+            socket_receive(sock);
+
+        if (sockets->now.mono_ns >= sockets->step_began_ns + RECEIVING_MAX_NS)
+            return true;
+    }
+    return false;
+}
 
 void sockets_recycle(struct sockets *sockets)
 {

@@ -21,9 +21,9 @@ struct token_bucket {
     uint64_t empty_ns; /* when the bucket has exactly 0 tokens; until then it is in debt */
 };
 
-/* The READ requests of a principal's gets that wait for the disk (shedding.c). */
+/* What waits for a disk's reads (shedding.c), such as the READ requests of a principal's gets. */
 struct disk_queue {
-    uint32_t requests;
+    uint32_t requests, awaited_reads;
     uint64_t long_since_ns;       /* since when there have been enough of them to be a queue */
     uint64_t overloaded_until_ns; /* until then, even a burst may not exceed the limit */
     uint64_t period;              /* the number of the period in which `reads` counts */
@@ -43,6 +43,18 @@ struct service_load {
     struct overload_history limit;
 };
 
+/* A *tenant* is either the services or the tools (overload.h) of one principal. Tenants share a
+ * busy shard equally, so a bulk job cannot starve its own service, even without certificates. */
+struct tenant {
+    uint64_t write_bytes;       /* its writes that wait for a commit (write_queue.h) */
+    uint64_t promised_until_ns; /* when the disk will have written the puts that it has begun */
+    uint64_t long_wait_ns;      /* when it was last seen to wait long for the CPU (crowding.h) */
+    struct disk_queue reads;    /* counts all of its reads in flight, instead of requests */
+    /* Scratch space for fair_queue_sort(). The queues are valid only while `has_line` is set. */
+    struct queue line, link;
+    bool has_line;
+};
+
 struct account {
     /* The account's owner. The fingerprint and validity come from one of its certificates. */
     struct principal principal;
@@ -58,6 +70,7 @@ struct account {
     uint32_t waiters;      /* the connections whose next frame waits for the rate limit */
     uint64_t queued_ns[2]; /* the sum of their `queued_ns`, indexed by `queued_put` */
     struct disk_queue disk_queue;
+    struct tenant tenants[2]; /* indexed by conn.is_tool */
     struct service_load load;
     uint64_t shed, next_shed_log_ns; /* its shed requests; when they may next be logged */
     uint64_t audit_bytes;            /* the bytes of audit log it uses (auditing.c) */

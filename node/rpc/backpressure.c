@@ -6,6 +6,7 @@
 
 #include "node/rpc/access.h"
 #include "node/rpc/auditing.h"
+#include "node/rpc/write_queue.h"
 
 /* The store's capacity is how much it can accept for commits that are not yet durable. User writes
  * must leave this much of it free for repairs. */
@@ -43,6 +44,11 @@ bool backpressure_check_store(struct conn *conn, uint64_t bytes, uint32_t record
 {
     struct server *server = server_of(conn);
     is_repair = is_repair && !access_restricted(conn);
+
+    if (write_queue_is_full(conn)) {
+        backpressure_wait(conn, CONN_WAIT_WRITES);
+        return false;
+    }
 
     /* A new user write must not overtake the ones that already wait for the store. */
     bool behind_others = !is_repair && !server->shared.resuming && server->store_waiters > 0;
@@ -89,6 +95,9 @@ bool backpressure_may_resume(struct server *server, const struct conn *conn, boo
                      store_accepts_now(server, conn->wait_bytes, conn->wait_records,
                                        conn->wait_may_use_reserve);
         *store_full = *store_full || !may_resume;
+        break;
+    case CONN_WAIT_WRITES:
+        may_resume = !write_queue_is_full(conn);
         break;
     case CONN_WAIT_BUDGET:
         may_resume = buffers_available(budget, conn->wait_bytes, conn->wait_may_use_reserve);

@@ -26,7 +26,7 @@ bool backpressure_check_signatures(struct conn *conn);
  * response. Otherwise the connection waits. */
 bool backpressure_check(struct server *server, struct conn *conn, const struct wire_header *header);
 /* Returns true if the resource that the connection waits for may be available. The caller passes
- * the same `store_full` flag for all paused connections, in order of arrival. The flag is set once
+ * the same `store_full` flag for all paused connections, in their order. The flag is set once
  * a connection finds no capacity in the store, so that later user writes do not overtake that
  * connection. */
 bool backpressure_may_resume(struct server *server, const struct conn *conn, bool *store_full);

@@ -103,7 +103,8 @@ void conn_open(struct conn *conn, struct conn_shared *shared, int32_t handle, ui
 
     struct queue *queues[] = {&conn->dirty_link,      &conn->closed_link,      &conn->paused_link,
                               &conn->work_link,       &conn->send_queue,       &conn->coroutines,
-                              &conn->incoming_values, &conn->large_send_queue, &conn->watched_link};
+                              &conn->incoming_values, &conn->large_send_queue, &conn->watched_link,
+                              &conn->readable_link};
     for (size_t i = 0; i < KHO_COUNT_OF(queues); i++)
         queue_init(queues[i]);
 
@@ -178,6 +179,7 @@ void conn_drain(struct conn *conn)
     conn->phase = CONN_DRAINING;
     conn->last_progress_ns = conn->shared->now.mono_ns;
     conn_end_wait(conn);
+    queue_remove(&conn->readable_link);
     conn_input_release(conn);
     conn_want_receive(conn, false);
     conn_arm_sweep(conn);
@@ -191,6 +193,7 @@ void conn_abort(struct conn *conn)
         return;
     conn->phase = CONN_CLOSING;
     conn_end_wait(conn);
+    queue_remove(&conn->readable_link);
     conn_input_release(conn);
     conn_send_queue_release(conn);
     conn_want_receive(conn, false);
@@ -425,8 +428,10 @@ static void conn_frame_seal(struct conn *conn, uint8_t flags, int32_t status)
     /* This flag lets a repair hurry while the shard serves no puts or gets. */
     if (shared->now.mono_ns - shared->last_user_request_ns >= KHO_QUIET_NS)
         header.flags |= KHO_FRAME_QUIET;
-    if (crowding_marks(&shared->crowding, header.type, shared->now.mono_ns))
+    if (conn->is_crowded) {
         header.flags |= KHO_FRAME_CROWDED;
+        shared->crowded_responses++;
+    }
 
     wire_frame_seal_split(frame, &header, true,
                           buffer->zero_copy_body != NULL ? buffer->zero_copy_body

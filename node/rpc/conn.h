@@ -17,7 +17,6 @@
 
 #include "node/rpc/account_limits.h"
 #include "node/rpc/buffers.h"
-#include "node/rpc/crowding.h"
 
 #include <internal/proto/wire_codec.h>
 
@@ -38,6 +37,7 @@ enum conn_wait {
     CONN_WAIT_NOTHING = 0,
     CONN_WAIT_OWN_LIMIT,  /* too much is in flight or unsent; reading resumes at half the limit */
     CONN_WAIT_STORE,      /* the store has no capacity for more writes */
+    CONN_WAIT_WRITES,     /* the disk has a long queue of writes (write_queue.h) */
     CONN_WAIT_BUDGET,     /* the buffer budget is exhausted */
     CONN_WAIT_LARGE,      /* there is no memory for another large value */
     CONN_WAIT_SIGNATURES, /* this step has reached its limit of signature operations */
@@ -52,7 +52,7 @@ struct conn_shared {
     struct store *store;
     struct buffer_budget budget;
     struct accounts accounts;
-    struct crowding crowding;
+    uint64_t crowded_responses; /* a counter that STATUS reports */
     /* The work for services and for tools in the current second (overload.c). */
     uint64_t service_work, tool_work;
     bool resuming;       /* the current frame is being retried after a wait */
@@ -101,6 +101,7 @@ struct conn {
     bool admitted;        /* counted in shared->admitted_count */
     bool accepts_notices; /* the client accepts NOTICE frames */
     bool is_tool;         /* the client is no service, but a command or a job (overload.h) */
+    bool is_crowded;      /* its latest bytes have waited for many others (crowding.h) */
     bool admin; /* the client connected as an admin, and has sent no user put or get since */
     /* Its coroutines (coroutine.h) wait for a read slot or for memory, so `work_link` is in
      * server->starved. */
@@ -118,12 +119,14 @@ struct conn {
     struct conn_audit audit;
     bool map_served;       /* the first MAP request, which is exempt from rate limits, was served */
     struct queue lru_link; /* in shared->lru */
-    struct queue watched_link; /* in shared->watched */
-    struct queue dirty_link;   /* in shared->dirty */
-    struct queue closed_link;  /* in shared->closed */
-    struct queue paused_link;  /* in server->paused */
-    struct queue work_link;    /* in server->runnable or server->starved */
-    uint64_t wait_bytes;       /* the memory or store capacity that the waiting frame needs */
+    struct queue watched_link;                       /* in shared->watched */
+    struct queue dirty_link;                         /* in shared->dirty */
+    struct queue closed_link;                        /* in shared->closed */
+    struct queue paused_link;                        /* in server->paused */
+    struct queue work_link;                          /* in server->runnable or server->starved */
+    struct queue readable_link;                      /* in server->cpu_queue */
+    uint64_t readable_since_ns, readable_since_turn; /* when it joined that queue */
+    uint64_t wait_bytes; /* the memory or store capacity that the waiting frame needs */
     uint32_t wait_records;
     /* For shedding.c: the time that the rate limit needs for the waiting frame if it is of the
      * first round, and otherwise 0; and the frames that were shed since `shed_since_ns`. */
@@ -270,6 +273,10 @@ bool conn_idle(const struct conn *conn);
 /* Closes a connection to make room for another. If it is idle and `notify` is set, the client is
  * told not to reconnect until it has a request. Otherwise its remaining responses are discarded. */
 void conn_evict(struct conn *conn, bool notify);
+static inline struct tenant *conn_tenant(const struct conn *conn)
+{
+    return &conn->account->tenants[conn->is_tool];
+}
 /* Returns a rough measure of work, by which the loads of different clients are compared. */
 static inline uint64_t conn_work(uint64_t operations, uint64_t bytes)
 {

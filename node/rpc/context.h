@@ -108,6 +108,26 @@ struct overload {
     bool has_limit_history; /* some account has lately waited for its rate limit */
 };
 
+/* The connections whose sockets wait to be read (crowding.h). */
+struct cpu_queue {
+    struct queue conns;
+    bool is_sorted;
+    uint64_t turns; /* how many connections have left it to be read */
+    uint64_t next_warnings_ns;
+};
+
+/* The writes that wait for a commit (write_queue.h). */
+struct write_queue {
+    uint64_t bytes;
+    uint64_t limited_until_ns; /* the queue has a limit until this time */
+    uint64_t latency_ns;       /* how long a write takes without a queue */
+    uint64_t first_late_ns;    /* when the first of the recent late writes was done */
+    uint64_t last_done_ns;
+    struct {
+        uint64_t busy_ns, bytes, records;
+    } done; /* the disk's recent work, in which older work counts less */
+};
+
 struct server {
     struct conn_shared shared; /* must be first, because server_of() casts conn->shared */
     const struct shard_options *options;
@@ -123,8 +143,11 @@ struct server {
 
     struct queue
         awaiting_commit;    /* writes and flushes that wait for a commit, sorted by sequence */
-    struct queue paused;    /* connections whose next frame waits, in order of arrival */
+    struct queue paused;    /* connections whose next frame waits, in the order of their turns */
     uint32_t store_waiters; /* how many of those wait for capacity in the store */
+
+    struct cpu_queue cpu_queue;
+    struct write_queue write_queue;
 
     struct queue awaiting_mark;     /* requests that wait for the promise mark to be durable (R8) */
     struct queue awaiting_boundary; /* ERASE requests whose boundary is not durable yet (R14) */

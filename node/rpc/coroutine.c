@@ -8,7 +8,7 @@
  * - the step's work units are used up (the shard then requests another step immediately);
  * - its connection has too many unsent responses;
  * - the responses of all connections exhaust the buffer budget; or
- * - all read slots are in use.
+ * - all read slots are in use, or its tenant already has a long queue for the disk.
  *
  * If the map changes or the connection closes, the coroutine stops issuing reads and ends when
  * those in flight have completed. */
@@ -56,6 +56,13 @@ static uint32_t slot_budget_needed(uint32_t expected_bytes)
     return bytes > RESPONSE_BUFFER_MIDDLE / 2 ? RESPONSE_BUFFER_MIDDLE : bytes;
 }
 
+bool slot_available(const struct request *request)
+{
+    /* A request that has its turn issues its reads together, because neighbours share one. */
+    return server_of(request->conn)->free_slot_count > 0 &&
+           (request->slots_held > 0 || !shedding_defers_read(request->conn));
+}
+
 struct read_slot *slot_begin(struct request *request, uint32_t record_bytes,
                              uint32_t expected_bytes, enum coroutine_result *ret_why)
 {
@@ -78,7 +85,10 @@ struct read_slot *slot_begin(struct request *request, uint32_t record_bytes,
      * `pinned_max` does not apply if nothing else is pinned, so that a large record cannot wait for
      * ever. */
     uint32_t reserved_bytes = slot_budget_needed(expected_bytes + WIRE_READ_RESPONSE);
-    if (server->free_slot_count == 0 || !coroutine_may_write(server, reserved_bytes) ||
+    request->awaits_slot = !slot_available(request);
+    if (request->awaits_slot)
+        shedding_note_disk_wait(request, true);
+    if (request->awaits_slot || !coroutine_may_write(server, reserved_bytes) ||
         (server->pinned_bytes > 0 && server->pinned_bytes + pinned > server->pinned_max)) {
         *ret_why = COROUTINE_STARVED;
         return NULL;
@@ -100,7 +110,7 @@ struct read_slot *slot_begin(struct request *request, uint32_t record_bytes,
     server->pinned_bytes += pinned;
     server->slot_reserved_bytes += reserved_bytes;
     conn->expected_bytes += slot->expected_bytes;
-    shedding_note_disk_wait(request, true);
+    shedding_note_read_begun(request);
     slot->began_ns = server->shared.now.mono_ns;
     request->reads_in_flight++;
     request->slots_held++;
@@ -116,7 +126,7 @@ void slot_completed(struct read_slot *slot)
                request->conn->expected_bytes >= slot->expected_bytes);
     slot->completed = true;
     request->reads_in_flight--;
-    shedding_note_disk_read(request);
+    shedding_note_read_ended(request, slot->used_disk);
     request->conn->expected_bytes -= slot->expected_bytes;
     coroutine_schedule(request->conn);
 }

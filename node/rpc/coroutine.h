@@ -21,6 +21,7 @@ struct read_slot {
      * `expected_bytes`, rounded up to the size of a response buffer if it is large. */
     uint32_t reserved_bytes;
     bool read_started; /* `read` was passed to the store, so store_read_end() must be called */
+    bool used_disk;    /* the store had to wait for the disk */
     bool completed;
 };
 
@@ -49,6 +50,8 @@ static inline enum coroutine_result coroutine_await_audit(struct request *reques
 }
 /* Ends the coroutine if it was stopped and has nothing in flight. Returns true if it ended. */
 bool coroutine_finish_if_stopped(struct request *request);
+/* Returns true if a slot is free, and the request may take it (shedding_defers_read()). */
+bool slot_available(const struct request *request);
 /* Takes a slot for reading one record. `record_bytes` is the record's size, which the read pins in
  * the store's memory. `expected_bytes` is how much of it will be written to the response when the
  * read completes; that is less for a header-only read or a large value. If the coroutine must wait,

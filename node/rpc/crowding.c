@@ -1,58 +1,73 @@
-/* crowding.c: remembers until when a shard is crowded (crowding.h). Nothing here can fail. */
+/* crowding.c: owns the queue of readable connections (crowding.h). Nothing here can fail. */
 #include "node/rpc/crowding.h"
 
-#include <internal/base/mutation.h>
-#include <internal/proto/wire.h>
+#include "node/rpc/fair_queue.h"
 
-void crowding_note_backlog(struct crowding *crowding, uint32_t connections, uint64_t took_ns,
-                           uint64_t now_ns)
+#include <internal/base/mutation.h>
+
+/* A connection is crowded if this many others have gone before it, and that has taken this long. */
+enum { CROWD_MIN = 8 };
+static const uint64_t CROWD_NS = UINT64_C(25000000);
+
+void crowding_enqueue(struct conn *conn)
 {
-    if (connections < CROWD_MIN || took_ns < CROWD_NS || KHO_MUTATION(busy_cpu_unmarked))
+    struct cpu_queue *queue = &server_of(conn)->cpu_queue;
+    if (conn->phase != CONN_OPEN || !queue_empty(&conn->readable_link))
         return;
 
-    /* The next backlog shows only once the CPU has worked on it for a while, so the mark must last
-     * until then. */
-    crowding->until_ns[CROWDED_BY_CPU] = now_ns + 4 * CROWD_NS;
-    crowding->has_long_queue |= took_ns >= KHO_LONG_QUEUE_NS;
+    conn->readable_since_ns = conn->shared->now.mono_ns;
+    conn->readable_since_turn = queue->turns;
+    queue_push(&queue->conns, &conn->readable_link);
+    queue->is_sorted = false;
 }
 
-static bool is_crowd(struct crowd_writes writes)
+struct conn *crowding_dequeue(struct server *server)
 {
-    return writes.count >= CROWD_MIN && writes.bytes >= CROWD_WRITE_BYTES;
+    struct cpu_queue *queue = &server->cpu_queue;
+    if (!queue->is_sorted)
+        fair_queue_sort(&queue->conns, offsetof(struct conn, readable_link));
+    queue->is_sorted = true;
+
+    struct queue *link = queue_pop(&queue->conns);
+    if (link == NULL)
+        return NULL;
+
+    struct conn *conn = KHO_CONTAINER_OF(link, struct conn, readable_link);
+    conn->is_crowded = queue->turns - conn->readable_since_turn >= CROWD_MIN &&
+                       server->shared.now.mono_ns >= conn->readable_since_ns + CROWD_NS &&
+                       !KHO_MUTATION(busy_cpu_unmarked);
+    queue->turns++;
+    return conn;
 }
 
-void crowding_note_commit(struct crowding *crowding, const struct crowd_commit *commit,
-                          uint64_t now_ns)
+void crowding_note_starved(struct conn *conn, uint32_t ahead)
 {
-    /* A shard writes one commit at a time, so this one began when the previous one had ended. */
-    uint64_t began_ns = kho_max(commit->oldest_ns, crowding->last_commit_ns);
-    bool long_by_crowd = is_crowd(commit->completed) && now_ns >= began_ns + KHO_LONG_QUEUE_NS;
-    crowding->last_commit_ns = now_ns;
-
-    if ((is_crowd(commit->waiting) || long_by_crowd) && !KHO_MUTATION(busy_disk_unmarked))
-        crowding->until_ns[CROWDED_BY_DISK] = now_ns + 1;
+    conn->is_crowded |= ahead >= CROWD_MIN && !KHO_MUTATION(starved_unmarked);
 }
 
-bool crowding_must_warn(struct crowding *crowding, uint64_t now_ns)
+void crowding_warn(struct server *server)
 {
-    bool due = crowding->has_long_queue && now_ns >= crowding->next_warnings_ns;
-    crowding->has_long_queue = false;
-    if (due)
-        crowding->next_warnings_ns = now_ns + KHO_LONG_QUEUE_NS;
-    return due;
-}
+    struct cpu_queue *queue = &server->cpu_queue;
+    uint64_t now_ns = server->shared.now.mono_ns;
+    if (now_ns < queue->next_warnings_ns)
+        return;
+    queue->next_warnings_ns = now_ns + KHO_LONG_QUEUE_NS / 2;
 
-bool crowding_marks(struct crowding *crowding, uint8_t type, uint64_t now_ns)
-{
-    bool acknowledges = type == WIRE_WRITE || type == WIRE_WRITE_LARGE || type == WIRE_WRITE_BLOCKS;
-    enum crowd_cause cause;
-    if (now_ns < crowding->until_ns[CROWDED_BY_CPU])
-        cause = CROWDED_BY_CPU;
-    else if (acknowledges && now_ns < crowding->until_ns[CROWDED_BY_DISK])
-        cause = CROWDED_BY_DISK;
-    else
-        return false;
+    bool has_long_wait = false;
+    QUEUE_FOREACH (link, &queue->conns) {
+        struct conn *conn = KHO_CONTAINER_OF(link, struct conn, readable_link);
+        if (now_ns >= conn->readable_since_ns + KHO_LONG_QUEUE_NS) {
+            conn_tenant(conn)->long_wait_ns = now_ns;
+            has_long_wait = true;
+        }
+    }
+    if (!has_long_wait)
+        return;
 
-    crowding->marks[cause]++;
-    return true;
+    /* The tenant's idle clients would hedge their next reads before a warning could reach them. */
+    QUEUE_FOREACH (link, &server->shared.lru) {
+        struct conn *conn = KHO_CONTAINER_OF(link, struct conn, lru_link);
+        if (conn_tenant(conn)->long_wait_ns == now_ns)
+            conn_warn_of_queue(conn);
+    }
 }

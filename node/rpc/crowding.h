@@ -1,64 +1,34 @@
-/* crowding.h: tells the clients that many of them wait for this shard (R18).
+/* crowding.h: the queue for a shard's CPU, and what the shard tells those who stand in it (R18).
  *
- * Shedding (shedding.h) cannot relieve a busy CPU, because a refusal costs it nearly as much as a
- * response. Only the clients can, by sending less. A client that has a single request in flight
- * cannot tell a queue from a slow link or a stall, though, and to pause for those would only
- * prolong them. The shard therefore marks its responses with KHO_FRAME_CROWDED while it is
- * *crowded*, which means that several requests stand in a queue. The same holds for writes that
- * wait for the disk's bandwidth.
+ * A request waits for the CPU in its socket. The driver reports each socket that has bytes, and
+ * then reads them in the order that this module chooses, in which the tenants take turns
+ * (fair_queue.h).
  *
- * If the CPU's queue is long, a client may get no response before it gives its connection up, and
- * reconnections would add to the load. The shard therefore also *warns* its idle connections, with
- * a marked heartbeat.
+ * Shedding (shedding.h) cannot shorten that queue, because a refusal costs the CPU nearly as much
+ * as a response. Only the clients can, by sending less. A client that has a single request in
+ * flight cannot tell a queue from a slow link or a stall, though, and to pause for those would only
+ * prolong them. If a connection has had to wait for many others, it is therefore *crowded*, and its
+ * responses are marked with KHO_FRAME_CROWDED. A light tenant beside a crowd is not.
+ *
+ * If the queue is long, a client may get no response before it gives its connection up, and
+ * reconnections would add to the load. The shard therefore also *warns* all connections of a tenant
+ * that waits long, with a marked heartbeat.
  *
  * The mark alone changes nothing. A client pauses only if its calls also fail
  * (client/lib/base/congestion_window.h). Released libraries ignore the mark. */
 #ifndef KHO_NODE_RPC_CROWDING_H
 #define KHO_NODE_RPC_CROWDING_H
 
-#include <internal/base/base.h>
+#include "node/rpc/context.h"
 
-/* A queue is a crowd if it has this many members, and has lasted this long. */
-enum { CROWD_MIN = 8 };
-static const uint64_t CROWD_NS = UINT64_C(25000000);
-/* Waiting writes must also have this size. If they are smaller, they wait for the disk's latency,
- * and fewer writes would wait just as long. */
-enum { CROWD_WRITE_BYTES = 256 << 10 };
-
-enum crowd_cause { CROWDED_BY_CPU, CROWDED_BY_DISK, CROWD_CAUSES };
-
-/* A zeroed struct marks nothing. */
-struct crowding {
-    uint64_t until_ns[CROWD_CAUSES];
-    bool has_long_queue; /* in this step */
-    uint64_t next_warnings_ns;
-    uint64_t last_commit_ns;      /* when the previous commit completed */
-    uint64_t marks[CROWD_CAUSES]; /* counters that STATUS reports */
-};
-
-/* Notes that the CPU has had work for `took_ns` from this many connections at once. */
-void crowding_note_backlog(struct crowding *crowding, uint32_t connections, uint64_t took_ns,
-                           uint64_t now_ns);
-
-struct crowd_writes {
-    uint64_t count, bytes;
-};
-
-/* A commit that has just completed. */
-struct crowd_commit {
-    uint64_t oldest_ns; /* when its first write arrived */
-    struct crowd_writes completed, waiting;
-};
-
-/* Decides whether the acknowledgements of a commit are marked. They are if it leaves a crowd
- * waiting, or if a crowd has made it long. The writes that have only waited for a stall to end are
- * thus not marked. */
-void crowding_note_commit(struct crowding *crowding, const struct crowd_commit *commit,
-                          uint64_t now_ns);
-
-/* Returns true if a round of warnings is due. It then counts as done. */
-bool crowding_must_warn(struct crowding *crowding, uint64_t now_ns);
-/* Returns true if a response of this type (enum wire_type) gets the mark, and then counts it. */
-bool crowding_marks(struct crowding *crowding, uint8_t type, uint64_t now_ns);
+/* Queues an open connection whose socket has bytes, unless it is queued already. */
+void crowding_enqueue(struct conn *conn);
+/* Removes and returns the connection whose socket is to be read next, or NULL if none waits. */
+struct conn *crowding_dequeue(struct server *server);
+/* Notes that the connection's coroutines lack a resource, for which `ahead` others wait before it.
+ * Listings are not shed, so a crowd of them can only be marked. */
+void crowding_note_starved(struct conn *conn, uint32_t ahead);
+/* Warns the tenants that have long been waiting. Call it in each step. */
+void crowding_warn(struct server *server);
 
 #endif

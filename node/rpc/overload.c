@@ -4,6 +4,8 @@
  * Nothing here can fail. */
 #include "node/rpc/overload.h"
 
+#include <internal/base/mutation.h>
+
 #define MS_NS     UINT64_C(1000000)
 #define SECOND_NS (1000 * MS_NS)
 
@@ -66,7 +68,8 @@ static void history_add_second(struct overload_history *history, bool overloaded
         *history = (struct overload_history){0};
     else if (history->lasting_s > 0)
         history->lasting_s++;
-    else if (__builtin_popcountll(history->seconds) >= OVERLOADED_S)
+    else if (__builtin_popcountll(history->seconds) >= OVERLOADED_S ||
+             KHO_MUTATION(overload_reported_at_once))
         history->lasting_s = (uint32_t)(64 - __builtin_clzll(history->seconds));
 }
 
@@ -88,7 +91,7 @@ static uint64_t judge(const struct server *server, enum kho_resource resource, u
 {
     const struct overload_tally *tally = &server->overload.tally;
     uint64_t shed = tally->shed[resource];
-    if (service_work <= server->shared.tool_work)
+    if (service_work <= server->shared.tool_work && !KHO_MUTATION(overload_blames_tools))
         return shed > 0 && 4 * shed >= tally->first_rounds;
     return kho_max(queued_s, shed > 0);
 }
@@ -192,7 +195,8 @@ uint32_t overload_seconds(const struct server *server, const struct account *acc
     if (lasting_s == 0 || work_of(account, resource) == 0)
         return 0;
     for (uint32_t i = 0; i < accounts->count; i++)
-        if (work_of(&accounts->table[i], resource) > work_of(account, resource))
+        if (work_of(&accounts->table[i], resource) > work_of(account, resource) &&
+            !KHO_MUTATION(overload_blames_bystander))
             return 0;
     return lasting_s;
 }

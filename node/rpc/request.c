@@ -7,6 +7,7 @@
 
 #include "node/rpc/auditing.h"
 #include "node/rpc/shedding.h"
+#include "node/rpc/write_queue.h"
 
 enum { REQUESTS_PER_CHUNK = 64 };
 struct request_chunk {
@@ -165,6 +166,7 @@ void request_await_commit(struct server *server, struct request *request)
         before = before->prev;
     queue_push_front(before, &request->link);
     request->accepted_ns = server->shared.now.mono_ns;
+    write_queue_add(request);
 }
 
 /* --- Responses -------------------------------------------------------------------------------- */

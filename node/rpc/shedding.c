@@ -1,13 +1,14 @@
 /* shedding.c: measures a principal's queues, and decides which requests to shed (shedding.h).
  *
- * A shard can see two queues. Frames wait for the principal's rate limit, and READ requests wait
- * for the disk. Each may hold the work of about QUEUE_NS. A refusal would not relieve a busy CPU,
- * so only the clients limit that queue (crowding.h).
+ * Frames wait for the principal's rate limit, and READ requests wait for the disk. Each of these
+ * queues may hold the work of about QUEUE_NS. write_queue.h measures the writes. A refusal would
+ * not relieve a busy CPU, so only the clients limit that queue (crowding.h).
  *
  * Nothing here can fail. */
 #include "node/rpc/shedding.h"
 
 #include "node/rpc/overload.h"
+#include "node/rpc/write_queue.h"
 
 #include <internal/base/mutation.h>
 
@@ -25,6 +26,8 @@ enum {
     BYTE_LIMITED_FRAMES_MAX = 32,
     /* This many requests may always wait for the disk, so that it has enough to do in parallel. */
     DISK_REQUESTS_MIN = 8,
+    /* A batch counts as at most this many reads, because the cache may have most of its keys. */
+    BATCH_READS_MAX = 16,
     /* The limit on a connection's shed frames per QUEUE_NS. They cost no tokens, so a client could
      * otherwise keep the shard busy beyond its rate limit. libkho has fewer in flight. */
     CONN_SHED_MAX = 128
@@ -97,6 +100,15 @@ static void disk_queue_advance(struct disk_queue *queue, uint64_t now_ns)
     queue->period = period;
 }
 
+static void disk_queue_count(struct disk_queue *queue, bool joins, uint32_t reads, uint64_t now_ns)
+{
+    queue->awaited_reads += joins ? reads : -reads;
+    if (!joins)
+        queue->requests--;
+    else if (++queue->requests == DISK_REQUESTS_MIN)
+        queue->long_since_ns = now_ns;
+}
+
 void shedding_note_disk_wait(struct request *request, bool waits)
 {
     struct disk_queue *queue = &request->conn->account->disk_queue;
@@ -104,24 +116,35 @@ void shedding_note_disk_wait(struct request *request, bool waits)
         return;
 
     request->awaits_disk = waits;
-    if (!waits)
-        queue->requests--;
-    else if (++queue->requests == DISK_REQUESTS_MIN)
-        queue->long_since_ns = request->conn->shared->now.mono_ns;
+    disk_queue_count(queue, waits, (uint32_t)kho_min(request->count, BATCH_READS_MAX),
+                     request->conn->shared->now.mono_ns);
 }
 
-void shedding_note_disk_read(struct request *request)
+void shedding_note_read_begun(struct request *request)
 {
-    struct disk_queue *queue = &request->conn->account->disk_queue;
+    disk_queue_count(&conn_tenant(request->conn)->reads, true, 1,
+                     request->conn->shared->now.mono_ns);
+    shedding_note_disk_wait(request, true);
+}
+
+void shedding_note_read_ended(struct request *request, bool used_disk)
+{
+    struct conn *conn = request->conn;
+    struct disk_queue *reads = &conn_tenant(conn)->reads, *gets = &conn->account->disk_queue;
+    uint64_t now_ns = conn->shared->now.mono_ns;
+
+    disk_queue_count(reads, false, 1, now_ns);
+    disk_queue_advance(reads, now_ns);
+    reads->reads += used_disk;
     if (!request->is_first_round)
         return;
 
-    disk_queue_advance(queue, request->conn->shared->now.mono_ns);
-    queue->reads++;
+    disk_queue_advance(gets, now_ns);
+    gets->reads++;
     shedding_note_disk_wait(request, request->reads_in_flight > 0);
 }
 
-/* The queue may hold as many requests as the disk has lately completed reads in QUEUE_NS. A burst
+/* The queue may hold as many reads as the disk has lately completed in QUEUE_NS. A burst
  * may exceed that for QUEUE_NS, because an idle disk has not shown how fast it is. Shortly after an
  * overload it may not, or the waiting clients would flood the disk whenever the queue got short. */
 static bool disk_queue_is_full(struct disk_queue *queue, uint64_t now_ns)
@@ -130,12 +153,28 @@ static bool disk_queue_is_full(struct disk_queue *queue, uint64_t now_ns)
         return false;
 
     disk_queue_advance(queue, now_ns);
-    if (queue->requests < DISK_REQUESTS_MIN + kho_max(queue->reads, queue->reads_before))
+    if (queue->awaited_reads < DISK_REQUESTS_MIN + kho_max(queue->reads, queue->reads_before))
         return false;
 
     if (now_ns - queue->long_since_ns >= QUEUE_NS)
         queue->overloaded_until_ns = now_ns + OVERLOAD_KEPT_NS;
     return now_ns < queue->overloaded_until_ns;
+}
+
+bool shedding_defers_read(const struct conn *conn)
+{
+    return disk_queue_is_full(&conn_tenant(conn)->reads, conn->shared->now.mono_ns) &&
+           !KHO_MUTATION(reads_fill_queue);
+}
+
+/* A tool's puts are not shed. Nobody gives up on them, so they may as well wait in their socket. */
+static bool disk_is_busy(struct conn *conn, const struct wire_header *header)
+{
+    if (header->type == WIRE_PREPARE)
+        return !conn->is_tool && !write_queue_admits(conn, header->count) &&
+               !KHO_MUTATION(puts_never_shed);
+    return header->type == WIRE_READ &&
+           disk_queue_is_full(&conn->account->disk_queue, conn->shared->now.mono_ns);
 }
 
 /* --- Refusing --------------------------------------------------------------------------------- */
@@ -145,8 +184,8 @@ static void log_shedding(const struct conn *conn, enum shed_cause cause)
     static const char *const reasons[SHED_CAUSES] = {
         [SHED_BY_LIMIT] = "it exceeds its rate limit; raise that with 'kho limit set', or reduce "
                           "its load",
-        [SHED_BY_DISK] = "the disk cannot keep up with its reads; add memory or nodes, or slow it "
-                         "down with 'kho limit set'"};
+        [SHED_BY_DISK] = "the disk cannot keep up with it; add nodes, or memory for reads, or slow "
+                         "it down with 'kho limit set'"};
     struct account *account = conn->account;
     uint64_t now_ns = conn->shared->now.mono_ns;
     if (now_ns < account->next_shed_log_ns)
@@ -170,7 +209,7 @@ bool shedding_refuses(struct conn *conn, const struct wire_header *header)
 
     if (limit_queue_is_full(conn, header))
         cause = SHED_BY_LIMIT;
-    else if (header->type == WIRE_READ && disk_queue_is_full(&conn->account->disk_queue, now_ns))
+    else if (disk_is_busy(conn, header))
         cause = SHED_BY_DISK;
     else
         return false;

@@ -9,8 +9,8 @@
  * that has its promises is never shed, and neither is any request with an admin's or an auditor's
  * certificate. Listings, feeds and repairs ask by fingerprint, and are not shed either. The
  * exception is a listing with only the right `group`, which reads its records by key, and then
- * tries again. Each principal has its own queues, so the load of one never gets another's request
- * shed. */
+ * tries again. A request is shed only if its own principal has a queue, so a light service is never
+ * refused for the load of another. */
 #ifndef KHO_NODE_RPC_SHEDDING_H
 #define KHO_NODE_RPC_SHEDDING_H
 
@@ -27,7 +27,12 @@ void shedding_note_queued(struct conn *conn, const struct wire_header *header);
 /* Notes whether a request waits for the disk. Only a READ of the first round is counted. One that
  * waits for its client must not be, or a slow client would get the service's other ones shed. */
 void shedding_note_disk_wait(struct request *request, bool waits);
-/* Notes that one of the request's reads has completed. */
-void shedding_note_disk_read(struct request *request);
+/* These note each read of any request. `used_disk` is false if the cache had the record. */
+void shedding_note_read_begun(struct request *request);
+void shedding_note_read_ended(struct request *request, bool used_disk);
+/* Returns true if the tenant's reads in flight are all that the disk can do in a short time. The
+ * disk knows no turns, so further reads must wait in the shard. That also covers the listings and
+ * the batches, which shedding does not limit. */
+bool shedding_defers_read(const struct conn *conn);
 
 #endif

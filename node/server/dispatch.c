@@ -16,6 +16,8 @@
 #include "node/rpc/backpressure.h"
 #include "node/rpc/conn_admission.h"
 #include "node/rpc/coroutine.h"
+#include "node/rpc/crowding.h"
+#include "node/rpc/fair_queue.h"
 #include "node/rpc/overload.h"
 #include "node/rpc/request.h"
 #include "node/rpc/request_fields.h"
@@ -51,6 +53,7 @@ void dispatch_resume(struct server *server)
     /* A connection that must still wait joins server->paused again, so the loop works on a list of
      * its own. Those that wait for the store are counted afresh. */
     queue_append_all(&waiting, &server->paused);
+    fair_queue_sort(&waiting, offsetof(struct conn, paused_link));
     server->store_waiters = 0;
 
     /* This flag exempts the retried frames from queuing behind the others that wait. */
@@ -507,6 +510,12 @@ static enum coroutine_result coroutine_run(struct request *request)
         return COROUTINE_DONE;
     }
 
+    /* A starved coroutine runs in every step. If hundreds of them repeated their lookups each time,
+     * they would use up all work units, and keep the CPU busy for nothing. */
+    if (request->awaits_slot && request->slots_held == 0 && !slot_available(request))
+        return COROUTINE_STARVED;
+    request->awaits_slot = false;
+
     /* A coroutine pauses for a rate limit only while it holds nothing that other clients need,
      * which is a read slot or a place in the queue of streams. */
     if (request->slots_held == 0 && request->type != WIRE_STREAM && conn_throttled(request->conn)) {
@@ -578,8 +587,10 @@ void dispatch_coroutines(struct server *server)
 
     /* Each connection runs at most once per step, even if this loop schedules it again. */
     struct queue round;
+    uint32_t starved_count = 0;
     queue_init(&round);
     queue_append_all(&round, &server->runnable);
+    fair_queue_sort(&round, offsetof(struct conn, work_link));
     while (server->work_units_left > 0 && (link = queue_pop(&round)) != NULL) {
         struct conn *conn = KHO_CONTAINER_OF(link, struct conn, work_link);
         conn->starved = conn->awaits_audit = false;
@@ -589,6 +600,7 @@ void dispatch_coroutines(struct server *server)
             queue_remove(&conn->work_link);
             queue_push(&server->starved, &conn->work_link);
             conn->starved = true;
+            crowding_note_starved(conn, starved_count++);
         } else if (result == COROUTINE_YIELD) {
             coroutine_schedule(conn);
         }

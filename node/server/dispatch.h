@@ -10,7 +10,7 @@
 /* Handles the connection's buffered input and then `bytes`. Bytes that cannot be handled yet are
  * buffered. */
 void dispatch_bytes(struct server *server, struct conn *conn, const uint8_t *bytes, size_t len);
-/* Retries the frames of the paused connections, in order of arrival. */
+/* Retries the frames of the paused connections, whose tenants take turns (fair_queue.h). */
 void dispatch_resume(struct server *server);
 /* Runs the coroutines that can make progress. */
 void dispatch_coroutines(struct server *server);

@@ -10,6 +10,7 @@
 #include "node/rpc/auditing.h"
 #include "node/rpc/conn_admission.h"
 #include "node/rpc/coroutine.h"
+#include "node/rpc/crowding.h"
 #include "node/rpc/overload.h"
 #include "node/rpc/request.h"
 #include "node/server/admin/handle_admin.h"
@@ -57,6 +58,7 @@ int server_init(struct server *server, const struct shard_options *options, stru
     for (size_t i = 0; i < KHO_COUNT_OF(queues); i++)
         queue_init(queues[i]);
     queue_init(&server->health.disk_ops);
+    queue_init(&server->cpu_queue.conns);
 
     /* With a single shard, a pushed map has no other shards to wait for. */
     server->propagated_epoch = options->shard_count > 1 ? 0 : UINT64_MAX;
@@ -233,6 +235,17 @@ void server_accepted(struct server *server, int32_t handle, const struct wire_he
         health_epoch_seen(server, hello->epoch);
 }
 
+void server_readable(struct server *server, int32_t handle)
+{
+    crowding_enqueue(server_conn(server, handle));
+}
+
+int32_t server_next_readable(struct server *server)
+{
+    const struct conn *conn = crowding_dequeue(server);
+    return conn != NULL ? conn->handle : -1;
+}
+
 size_t server_receive_max(struct server *server, int32_t handle)
 {
     const struct buffer_budget *budget = &server->shared.budget;
@@ -313,6 +326,7 @@ static void server_store_done(struct server *server)
             continue;
         }
         struct read_slot *slot = done.read->owner;
+        slot->used_disk = true;
         overload_note_disk(slot->request->conn, 1, slot->pinned_bytes, slot->began_ns);
         if (slot->request->type == WIRE_LIST)
             handle_list_done(slot);
@@ -350,10 +364,7 @@ void server_step(struct server *server)
     handle_changes_resume(server);
     handle_erase_resume(server);
     dispatch_coroutines(server);
-
-    if (crowding_must_warn(&server->shared.crowding, server->shared.now.mono_ns))
-        QUEUE_FOREACH (link, &server->shared.lru)
-            conn_warn_of_queue(KHO_CONTAINER_OF(link, struct conn, lru_link));
+    crowding_warn(server);
 
     /* Collect what the store has just completed without disk I/O. */
     server_store_done(server);

@@ -72,6 +72,9 @@ enum store_class { STORE_USER, STORE_DELETE_OR_REPAIR };
 bool store_has_capacity(const struct store *store, uint64_t bytes, uint32_t records);
 /* Tells the store that a write is waiting for capacity. */
 void store_capacity_awaited(struct store *store, struct kho_now now);
+/* Says whether the disk's bandwidth is short. If it is, the store spends none of it on zero-filling
+ * the next segment, which would only save latency. */
+void store_set_bandwidth_short(struct store *store, bool is_short);
 
 /* Writes a record. The caller has checked its encoding, hash, partition and access rights. The
  * bytes are copied during the call. `hash` is the hash of the key.

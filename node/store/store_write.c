@@ -70,6 +70,11 @@ void store_capacity_awaited(struct store *store, struct kho_now now)
         log->first_segment_wait_ns = now.mono_ns;
 }
 
+void store_set_bandwidth_short(struct store *store, bool is_short)
+{
+    store->log.bandwidth_is_short = is_short;
+}
+
 /* Checks a record against the durable record with the same version (R6). Content hashes are
  * compared only if that record is cached. */
 static int check_same_version(struct store *store, struct key_fingerprint fingerprint,

@@ -283,7 +283,19 @@
     X(limit_queue_unbounded, "any number of requests may wait for a rate limit")                   \
     X(disk_queue_unbounded, "any number of requests may wait for the disk")                        \
     X(busy_cpu_unmarked, "a shard does not tell its clients that they crowd its CPU")              \
-    X(busy_disk_unmarked, "a shard does not tell its clients that their writes crowd its disk")    \
+    X(tenants_take_no_turns, "a light service waits behind every connection of a crowd")           \
+    X(write_queue_unbounded, "writes may queue for a slow disk until the store is full")           \
+    X(puts_never_shed, "new puts join a long queue for the disk")                                  \
+    X(bulk_writes_fill_queue, "writes that are not shed may queue for any time")                   \
+    X(reads_fill_queue, "listings may queue any number of reads for a slow disk")                  \
+    X(starved_unmarked, "a shard does not tell its clients that their listings crowd its disk")    \
+    X(shed_burst_reversed, "the calls of a burst that was shed start again from the newest")       \
+    X(burst_hedged, "a burst of reads is hedged although it waits at every replica")               \
+    X(light_writer_waits, "a light service's puts are shed for the queue of another")              \
+    X(busy_key_hopeless, "a late write is held although others of its key wait for it")            \
+    X(overload_blames_tools, "the bulk job of a tool is reported as an overload")                  \
+    X(overload_reported_at_once, "a short surge is reported as a lasting overload")                \
+    X(overload_blames_bystander, "every service is named as the cause of an overload")             \
     X(window_never_paced, "a client always has one request at a crowded shard")                    \
     X(paced_without_mark, "a client pauses after a stall, although no queue has caused it")        \
     X(listings_never_pause, "listings ignore the pauses for a crowded shard")                      \

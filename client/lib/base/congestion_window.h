@@ -69,7 +69,7 @@ void congestion_window_note_success(struct congestion_window *window, uint64_t l
 /* Notes that the calls of this window get a crowded shard's time, but are of no use. If the limit
  * cannot shrink any further, the window is paced, or its pauses become longer. */
 void congestion_window_note_crowding(struct congestion_window *window);
-/* Notes the first frame of a successful response, even if its call has ended. `crowded` says
+/* Notes a successful response, even if its call has ended. `crowded` says
  * whether the shard has marked it. The request must still count in `sent`. */
 void congestion_window_note_response(struct congestion_window *window, struct call_timing call,
                                      bool crowded, struct kho_random *random, uint64_t now_ns);

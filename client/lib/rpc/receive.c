@@ -196,10 +196,13 @@ static void response_note(struct client *client, struct session *session,
                           struct kho_now now)
 {
     /* Only the first frame of a response shows the response time. */
-    if (!inflight->answered) {
+    if (!inflight->answered)
         latency_window_add(&session->response_times, now.mono_ns - inflight->sent_ns, now.mono_ns);
+
+    /* A listing may wait for the disk after each of its frames, so only the last shows its delay.
+     */
+    if (inflight->type == WIRE_LIST ? response_is_last(header) : !inflight->answered)
         response_note_crowding(client, session, header, inflight, now);
-    }
     inflight->answered = true;
 
     session->wall_ms = header->wall_ms;

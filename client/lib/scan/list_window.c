@@ -52,6 +52,18 @@ bool list_window_enter(struct client *client, struct list_ticket *ticket, struct
     return ticket->state == TICKET_RUNNING;
 }
 
+/* Returns the earliest time at which a listing may go to the session's shard. A paced session has
+ * one request at a time, and its response begins the next pause, so that is looked for regularly.
+ */
+static uint64_t session_reopen_ns(const struct session *session, struct kho_now now)
+{
+    const struct congestion_window *window = &session->windows[TRAFFIC_READS];
+    if (window->pace == 0 || now.mono_ns >= window->limited_until_ns)
+        return 0;
+    return kho_max(window->reopen_ns,
+                   session->inflight_count > 0 ? now.mono_ns + 100 * CLIENT_MS_NS : 0);
+}
+
 /* Returns the first time at which a quorum of the partition's shards is not pausing. */
 static uint64_t pause_end_ns(const struct client *client, uint32_t partition, uint32_t replicas,
                              struct kho_now now)
@@ -67,12 +79,11 @@ static uint64_t pause_end_ns(const struct client *client, uint32_t partition, ui
         for (uint32_t k = 0; k < count; k++) {
             const struct session *session =
                 client->endpoints[nodes[k]]->sessions[routing_shard(client, nodes[k], partition)];
-            const struct congestion_window *window =
-                session != NULL ? &session->windows[TRAFFIC_READS] : NULL;
-            if (window == NULL || window->pace == 0 || window->reopen_ns <= end_ns)
+            uint64_t reopen_ns = session != NULL ? session_reopen_ns(session, now) : 0;
+            if (reopen_ns <= end_ns)
                 open |= replica_bit(k);
             else
-                next_ns = kho_min(next_ns, window->reopen_ns);
+                next_ns = kho_min(next_ns, reopen_ns);
         }
 
         if (next_ns == CLIENT_NEVER || placements_have_quorum(placements, open))

@@ -102,10 +102,7 @@
     X(shed_by_limit, "requests shed since start because too many waited for a rate limit")         \
     X(shed_by_disk, "requests shed since start because too many waited for the disk")              \
     X(overloaded, "1 if services have long been waiting for a rate limit, the disk or the CPU")    \
-    X(crowded_by_cpu,                                                                              \
-      "responses since start that were sent while many clients waited for the CPU")                \
-    X(crowded_by_disk,                                                                             \
-      "acknowledgements since start that were sent while many writes waited for the disk")
+    X(crowded_responses, "responses since start to clients that had waited behind many others")
 
 enum wire_stat {
 #define KHO_STAT_ENUM(name, sentence) STAT_##name,

@@ -467,12 +467,12 @@
 #define KHO_FRAME_QUIET    64u
 #define KHO_FRAME_ATTESTED 128u /* the entries carry attestations (attestation.h) */
 #define KHO_QUIET_NS       1000000000ull
-/* Response: many clients wait for the shard (node/rpc/crowding.h). Only requests use this bit for
- * KHO_FRAME_COPY. */
+/* Response: the client has waited behind many others (node/rpc/crowding.h). Only requests use this
+ * bit for KHO_FRAME_COPY. */
 #define KHO_FRAME_CROWDED 2u
 /* A queue is long if it takes the first time. A marked NOTICE says so, and holds for the second. */
 #define KHO_LONG_QUEUE_NS    250000000ull
-#define KHO_QUEUE_WARNING_NS 20000000000ull
+#define KHO_QUEUE_WARNING_NS 5000000000ull
 
 #define KHO_READ_RECORD    0u
 #define KHO_READ_HEADER    1u

@@ -60,8 +60,7 @@ void handle_status_stats(const struct server *server, uint64_t *stats)
     stats[STAT_shed_by_limit] = server->requests_shed[SHED_BY_LIMIT];
     stats[STAT_shed_by_disk] = server->requests_shed[SHED_BY_DISK];
     stats[STAT_overloaded] = overload_is_reported(server);
-    stats[STAT_crowded_by_cpu] = server->shared.crowding.marks[CROWDED_BY_CPU];
-    stats[STAT_crowded_by_disk] = server->shared.crowding.marks[CROWDED_BY_DISK];
+    stats[STAT_crowded_responses] = server->shared.crowded_responses;
     stats[STAT_throttled_ms] = server->shared.accounts.throttled_ns / 1000000u;
     stats[STAT_writes_over_quota] = server->writes_over_quota;
     stats[STAT_uptime_ms] = (server->shared.now.mono_ns - server->metrics.started_ns) / 1000000u;

@@ -14,6 +14,7 @@
 
 #include "node/rpc/auditing.h"
 #include "node/rpc/overload.h"
+#include "node/rpc/write_queue.h"
 #include "node/server/data/attested.h"
 #include "node/server/data/quota.h"
 
@@ -399,42 +400,12 @@ static void write_respond(struct request *request, bool durable)
     request_end(request);
 }
 
-/* Tells crowding.h about the commit that has reached `durable`, if it completes any write. */
-static void note_commit(struct server *server, uint64_t durable)
-{
-    struct queue *awaiting = &server->awaiting_commit;
-    if (queue_empty(awaiting))
-        return;
-    const struct request *oldest = KHO_CONTAINER_OF(awaiting->next, struct request, link);
-    if (oldest->sequence > durable)
-        return;
-
-    /* Only writes that have waited can be a crowd, so a fast disk is spared the count. */
-    uint64_t now_ns = server->shared.now.mono_ns;
-    struct crowd_commit commit = {.oldest_ns = oldest->tally.received_ns};
-    if (now_ns >= commit.oldest_ns + CROWD_NS) {
-        QUEUE_FOREACH (link, awaiting) {
-            const struct request *request = KHO_CONTAINER_OF(link, struct request, link);
-            struct crowd_writes *writes =
-                request->sequence <= durable ? &commit.completed : &commit.waiting;
-            writes->count++;
-            writes->bytes += request->frame_bytes;
-        }
-
-        /* A write waits for the store only if that is full, so its size does not matter. */
-        commit.waiting.count += server->store_waiters;
-        commit.waiting.bytes += (uint64_t)server->store_waiters * CROWD_WRITE_BYTES;
-    }
-    crowding_note_commit(&server->shared.crowding, &commit, now_ns);
-}
-
 void handle_write_acknowledge(struct server *server)
 {
     uint64_t reached = store_durable(server->store);
     if (KHO_MUTATION(ack_before_durable))
         reached = store_sequence_accepted(server->store);
     bool failed = store_failed(server->store) != 0;
-    note_commit(server, reached);
 
     while (!queue_empty(&server->awaiting_commit)) {
         struct request *request =
@@ -445,6 +416,7 @@ void handle_write_acknowledge(struct server *server)
         if (request->type != WIRE_FLUSH)
             overload_note_disk(request->conn, request->count, request->frame_bytes,
                                request->accepted_ns);
+        write_queue_remove(request);
         write_respond(request, durable);
     }
 }

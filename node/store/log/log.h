@@ -127,9 +127,10 @@ struct log {
     struct log_footer footer;
     uint32_t commit_bytes_mean; /* moving average of the commit size, excluding copies */
     /* Bytes of the current segment that were written while `commit_bytes_mean` was at least
-     * LARGE_COMMIT_BYTES. They do not count when zero-filling is paced
+     * LARGE_COMMIT_BYTES, or the bandwidth was short. They do not count when zero-filling is paced
      * (log_prealloc_pace()). */
     uint64_t large_commit_bytes;
+    bool bandwidth_is_short; /* set by store_set_bandwidth_short() */
     uint64_t idle_since_ns;
     uint64_t first_segment_wait_ns; /* when a write began to wait for the first segment, or 0 */
     uint64_t apply_retry_ns;        /* when to retry applying after a lack of memory, or 0 */

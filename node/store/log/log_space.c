@@ -163,9 +163,14 @@ static bool ready_lacks_space(const struct log *log)
     return !log_fits_current(log, &demand);
 }
 
-/* Tracks whether commits are small enough to benefit from a zero-filled segment. Zero-filling saves
- * each commit about 100 µs of file system journaling, but costs as much disk bandwidth as the
- * commit itself. For commits of LARGE_COMMIT_BYTES or more, the cost exceeds the saving. */
+/* Zero-filling saves each commit about 100 µs of file system journaling, but costs as much disk
+ * bandwidth as the commit itself. For commits of LARGE_COMMIT_BYTES or more, the cost exceeds the
+ * saving. So it does for any commit if the writes already wait for that bandwidth. */
+static bool zeros_cost_too_much(const struct log *log)
+{
+    return log->commit_bytes_mean >= LARGE_COMMIT_BYTES || log->bandwidth_is_short;
+}
+
 void log_account_commit(struct log *log, const struct commit *commit)
 {
     enum { MEAN_COMMITS = 64 };
@@ -174,7 +179,7 @@ void log_account_commit(struct log *log, const struct commit *commit)
     log->bytes_accepted += client_bytes;
     log->commit_bytes_mean -= log->commit_bytes_mean / MEAN_COMMITS;
     log->commit_bytes_mean += client_bytes / MEAN_COMMITS;
-    if (log->commit_bytes_mean >= LARGE_COMMIT_BYTES && log_wants_segment(log))
+    if (zeros_cost_too_much(log) && log_wants_segment(log))
         log->large_commit_bytes += commit->length;
 }
 
@@ -203,9 +208,8 @@ struct prealloc_pace log_prealloc_pace(const struct log *log, uint64_t size, str
 
     /* An idle disk has time for the zeros, but they cost large commits more than they save. */
     if (now.mono_ns >= log_idle_from_ns(log))
-        return log->commit_bytes_mean >= LARGE_COMMIT_BYTES
-                   ? (struct prealloc_pace){.unzeroed = true}
-                   : (struct prealloc_pace){.zeroed_bytes = size};
+        return zeros_cost_too_much(log) ? (struct prealloc_pace){.unzeroed = true}
+                                        : (struct prealloc_pace){.zeroed_bytes = size};
 
     /* The work is spread over the time in which the log fills the current segment from 1/8 to
      * 13/16, so that it ends before the limit of 7/8 above. Small commits advance the zeros, which

@@ -74,8 +74,8 @@ static void test_puts_crowd_the_cpus(void **state)
     struct trial *t = begin_crowd(BOTTLENECK_CPU, LOAD_PUT);
     assert_in_range(settled_goodput(t, 500), 60, 110);
     expect_recovery(t);
-    assert_true(sum_of_nodes(t, STAT_crowded_by_cpu) > 0);
-    assert_int_equal(sum_of_nodes(t, STAT_crowded_by_disk), 0);
+    assert_true(sum_of_nodes(t, STAT_crowded_responses) > 0);
+    assert_int_equal(sum_of_nodes(t, STAT_shed_by_disk), 0);
     end(t);
 }
 
@@ -117,9 +117,37 @@ static void test_puts_crowd_the_disks(void **state)
 {
     (void)state;
     struct trial *t = begin_crowd(BOTTLENECK_DISK, LOAD_PUT);
-    assert_in_range(settled_goodput(t, 200), 60, 110);
-    assert_true(sum_of_nodes(t, STAT_crowded_by_disk) > 0);
-    assert_int_equal(sum_of_nodes(t, STAT_crowded_by_cpu), 0);
+    trial_offer(t, 200, 5);
+    assert_in_range(trial_offer(t, 200, 10), 80, 110);
+    expect_recovery(t);
+    assert_true(sum_of_nodes(t, STAT_shed_by_disk) > 0);
+    assert_int_equal(sum_of_nodes(t, STAT_crowded_responses), 0);
+    end(t);
+}
+
+/* Listings are not shed, so the shard marks those that wait for the disk. */
+static void test_listings_crowd_the_disks(void **state)
+{
+    (void)state;
+    struct trial *t =
+        begin(&(struct trial_options){BOTTLENECK_DISK, LOAD_LIST, CLIENTS, DEADLINE_MS, 150, 1});
+    trial_offer(t, 200, 5);
+    assert_true(sum_of_nodes(t, STAT_crowded_responses) > 0);
+    expect_recovery(t);
+    end(t);
+}
+
+/* All connections break at once. The handshakes alone then take longer than the clients' limit on
+ * silence, yet no client reconnects twice. */
+static void test_crowd_reconnects(void **state)
+{
+    (void)state;
+    struct trial *t = begin_crowd(BOTTLENECK_CPU, LOAD_GET);
+    for (uint32_t i = 0; i < 3; i++)
+        vnet_break_node(t->cluster->net, i);
+
+    assert_in_range(trial_recover(t, 30), 0, 29);
+    assert_in_range(reconnects(t), CLIENTS, 3 * CLIENTS);
     end(t);
 }
 
@@ -147,6 +175,8 @@ int main(void)
         cmocka_unit_test(test_surge_stays_in_the_clients),
         cmocka_unit_test(test_listings_crowd_the_cpus),
         cmocka_unit_test(test_puts_crowd_the_disks),
+        cmocka_unit_test(test_listings_crowd_the_disks),
+        cmocka_unit_test(test_crowd_reconnects),
         cmocka_unit_test(test_stall_causes_no_pause),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

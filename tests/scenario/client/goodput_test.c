@@ -248,21 +248,41 @@ static void test_slow_link(void **state)
 
 /* --- Bursts and bulk jobs --------------------------------------------------------------------- */
 
-/* At 60 % load, a burst arrives that takes 7 s to work off. No call fails, although new ones keep
- * arriving for longer than the deadline until the backlog is gone. The disks also write the audit
- * log, and serve the clients less evenly, so their burst is smaller. */
+/* At 60 % load, a burst arrives within a second, and takes `work_s` to work off. No call fails,
+ * although new ones keep arriving for longer than the deadline until the backlog is gone. */
+static void expect_burst_to_fit(struct trial *t, uint32_t work_s)
+{
+    for (int tenth = 0; tenth < 10; tenth++) {
+        load_burst(&t->load, work_s * t->capacity / 10);
+        assert_int_equal(load_run(&t->load, t->capacity * 6 / 10, SIM_S / 10).failed, 0);
+    }
+    trial_offer(t, 60, 20);
+    assert_int_equal(t->load.counts.failed, 0);
+    end(t);
+}
+
 static void test_burst_within_its_deadline(void **state)
 {
     (void)state;
-    for (enum bottleneck bottleneck = 0; bottleneck < BOTTLENECKS; bottleneck++) {
-        enum load_kind kind = bottleneck == BOTTLENECK_DISK ? LOAD_GET : LOAD_PUT;
-        struct trial *t = begin(bottleneck, kind, 20, LONG_MS);
-        uint32_t burst_s = bottleneck == BOTTLENECK_DISK ? 5 : 7;
-        for (int tenth = 0; tenth < 10; tenth++) {
-            load_burst(&t->load, burst_s * CAPACITY / 10);
-            assert_int_equal(load_run(&t->load, CAPACITY * 6 / 10, SIM_S / 10).failed, 0);
-        }
-        trial_offer(t, 60, 20);
+    expect_burst_to_fit(begin(BOTTLENECK_LIMIT, LOAD_PUT, 20, LONG_MS), 7);
+    expect_burst_to_fit(begin(BOTTLENECK_CPU, LOAD_PUT, 20, LONG_MS), 7);
+    expect_burst_to_fit(
+        trial_create(&(struct trial_options){BOTTLENECK_DISK, LOAD_PUT, 4, LONG_MS, 50, 1}), 7);
+
+    /* The disks also write the audit log, and serve the readers less evenly. */
+    expect_burst_to_fit(begin(BOTTLENECK_DISK, LOAD_GET, 20, LONG_MS), 5);
+}
+
+/* Six seconds of reads arrive at the same moment, before any response has shown how slow the disks
+ * are. If they were hedged, the work would no longer fit. */
+static void test_sudden_burst_of_reads(void **state)
+{
+    (void)state;
+    for (uint32_t clients = 4; clients <= 20; clients += 16) {
+        struct trial *t = begin(BOTTLENECK_DISK, LOAD_GET, clients, LONG_MS);
+        load_run(&t->load, 0, SIM_S);
+        load_burst(&t->load, 6 * CAPACITY);
+        trial_offer(t, 60, 16);
         assert_int_equal(t->load.counts.failed, 0);
         end(t);
     }
@@ -485,6 +505,7 @@ int main(void)
         cmocka_unit_test(test_recovery_from_stalls),
         cmocka_unit_test(test_slow_link),
         cmocka_unit_test(test_burst_within_its_deadline),
+        cmocka_unit_test(test_sudden_burst_of_reads),
         cmocka_unit_test(test_bulk_job_completes),
         cmocka_unit_test(test_outcomes_are_true),
         cmocka_unit_test(test_reads_beside_throttled_writers),

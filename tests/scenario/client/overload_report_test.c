@@ -81,17 +81,28 @@ static void test_reads_from_the_disk(void **state)
     expect_report(BOTTLENECK_DISK, LOAD_GET, 4, SHORT_MS);
 }
 
-/* In this test and the next, the clients hold their calls back, and no request is shed. */
 static void test_writes_to_the_disk(void **state)
 {
     (void)state;
     expect_report(BOTTLENECK_DISK, LOAD_PUT, 4, SHORT_MS);
 }
 
+/* Here the clients hold their calls back, and no request is shed. */
 static void test_cpu(void **state)
 {
     (void)state;
     expect_report(BOTTLENECK_CPU, LOAD_PUT, 4, SHORT_MS);
+}
+
+/* A light service shares the overloaded CPU, but is not named as the cause. */
+static void test_bystander_is_not_named(void **state)
+{
+    (void)state;
+    struct trial *t = begin(BOTTLENECK_CPU, LOAD_PUT, 4, SHORT_MS);
+    trial_add_bystander(t);
+    trial_offer(t, 200, LASTING_S);
+    assert_int_equal(reported(t), 1u << KHO_RESOURCE_CPU);
+    end(t);
 }
 
 /* A service that uses 60 % of a resource overloads nothing. Nor does a tool that takes all of it,
@@ -133,6 +144,7 @@ int main(void)
         cmocka_unit_test(test_reads_from_the_disk),
         cmocka_unit_test(test_writes_to_the_disk),
         cmocka_unit_test(test_cpu),
+        cmocka_unit_test(test_bystander_is_not_named),
         cmocka_unit_test(test_ordinary_work),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -178,7 +178,7 @@ static void node_tear_down(struct node *node, bool silent)
         drain_log_events(s);
         queue_init(&s->completed_ops);
         s->zeroing_file = 0;
-        memset(s->work_ends_ns, 0, sizeof s->work_ends_ns);
+        s->busy_until_ns = 0;
         shard_destroy(s->shard);
         s->shard = NULL;
     }
@@ -434,36 +434,61 @@ static size_t net_node_receive_max(void *owner, uint32_t index, int32_t conn)
 {
     return shard_receive_max(shard_of(node_of(owner, index), conn)->shard, conn);
 }
-static uint64_t net_node_work(void *owner, uint32_t index, int32_t conn, uint32_t entries)
+/* Occupies the shard's CPU for `work_ns` more. */
+static void cpu_add_work(struct node_shard *s, uint64_t work_ns)
+{
+    uint64_t now_ns = s->node->cluster->sim->now_ns;
+    if (s->busy_until_ns < now_ns)
+        s->busy_since_ns = s->busy_until_ns = now_ns;
+    s->busy_until_ns += work_ns;
+
+    /* A real shard would take long steps for as long as it has a backlog. */
+    if (s->shard != NULL)
+        shard_report_work(s->shard, work_ns, now_ns - s->busy_since_ns);
+}
+/* Gives the CPU to the connection that the shard chooses, until none waits for it. */
+static void cpu_next_turn(void *owner, uint64_t generation)
+{
+    struct node_shard *s = owner;
+    struct node *node = s->node;
+    struct sim *sim = node->cluster->sim;
+    if (node->generation != generation || !node->up)
+        return;
+
+    while (kho_max(s->busy_until_ns, paused_until(node)) <= sim->now_ns) {
+        int32_t conn = shard_next_readable(s->shard, node_now(node));
+        if (conn < 0) {
+            s->turn_generation = 0;
+            return;
+        }
+        cpu_add_work(s, vnet_take_turn(node->cluster->net, node->index, conn, node->entry_ns));
+    }
+    sim_at(sim, kho_max(s->busy_until_ns, paused_until(node)), cpu_next_turn, s, generation);
+}
+static bool net_node_readable(void *owner, uint32_t index, int32_t conn)
 {
     struct node *node = node_of(owner, index);
-    uint64_t now_ns = node->cluster->sim->now_ns;
+    if (node->entry_ns == 0)
+        return false;
+
+    struct node_shard *s = shard_of(node, conn);
+    shard_readable(s->shard, conn, node_now(node));
+    if (s->turn_generation != node->generation) {
+        s->turn_generation = node->generation;
+        sim_after(node->cluster->sim, 0, cpu_next_turn, s, node->generation);
+    }
+    return true;
+}
+/* A HELLO costs as much as one entry. Real handshakes have threads of their own, so it waits only
+ * for the work that has begun. The first shard stands in for the one that it names. */
+static uint64_t net_node_hello_ns(void *owner, uint32_t index)
+{
+    struct node *node = node_of(owner, index);
     if (node->entry_ns == 0)
         return 0;
 
-    /* The first shard stands in for the one that a HELLO names. */
-    struct node_shard *s = conn < 0 ? &node->shards[0] : shard_of(node, conn);
-    uint64_t *ends_ns = s->work_ends_ns;
-
-    /* A real shard would take the whole backlog of its sockets in one step. */
-    if (ends_ns[0] < now_ns)
-        s->busy_since_ns = now_ns;
-    if (s->shard != NULL)
-        shard_report_work(s->shard, entries * node->entry_ns, now_ns - s->busy_since_ns);
-
-    memmove(ends_ns + 1, ends_ns, (NODE_WORK_TRACKED - 1) * sizeof *ends_ns);
-    ends_ns[0] = kho_max(ends_ns[1], now_ns) + entries * node->entry_ns;
-    return ends_ns[0] - now_ns;
-}
-/* A connection has one frame at a time in the CPU's queue, so the frames count the connections. */
-static void report_backlog(struct node_shard *s)
-{
-    uint64_t now_ns = s->node->cluster->sim->now_ns;
-    uint32_t frames = 0;
-    while (frames < NODE_WORK_TRACKED && s->work_ends_ns[frames] > now_ns)
-        frames++;
-    if (frames > 0)
-        shard_report_backlog(s->shard, frames, s->work_ends_ns[0] - now_ns, node_now(s->node));
+    cpu_add_work(&node->shards[0], node->entry_ns);
+    return node->shards[0].busy_until_ns - node->cluster->sim->now_ns;
 }
 static void net_node_received(void *owner, uint32_t index, int32_t conn, const uint8_t *bytes,
                               size_t len)
@@ -472,7 +497,6 @@ static void net_node_received(void *owner, uint32_t index, int32_t conn, const u
     struct node_shard *s = shard_of(node, conn);
     deliver_completions(s);
     CLUSTER_OBSERVE(node->cluster, received, s, conn, bytes, len);
-    report_backlog(s);
     shard_received(s->shard, conn, bytes, len, node_now(node));
     node_step_soon(node);
 }
@@ -715,7 +739,8 @@ static const struct vnet_callbacks net_callbacks = {
     .node_accepted = net_node_accepted,
     .node_refused = net_node_refused,
     .node_receive_max = net_node_receive_max,
-    .node_work = net_node_work,
+    .node_readable = net_node_readable,
+    .node_hello_ns = net_node_hello_ns,
     .node_received = net_node_received,
     .node_disconnected = net_node_disconnected,
     .node_completed = net_node_completed,

@@ -112,8 +112,6 @@ struct cluster_options {
 
 struct cluster;
 
-enum { NODE_WORK_TRACKED = 16 };
-
 struct node_shard {
     struct node *node;
     uint32_t number;
@@ -122,11 +120,11 @@ struct node_shard {
     struct queue completed_ops; /* completed operations to deliver */
     struct fake_cipher cipher;
     uint64_t steps;
-    uint64_t busy_since_ns; /* when its CPU was last idle */
-    /* When its CPU will have worked off each of the latest frames, the newest first. */
-    uint64_t work_ends_ns[NODE_WORK_TRACKED];
-    uint64_t map_hash;    /* of the map that cluster.on_map received last */
-    int32_t zeroing_file; /* 1 + the handle of a file that is zeroed but not synced, or 0 */
+    uint64_t busy_since_ns;   /* when its CPU was last idle */
+    uint64_t busy_until_ns;   /* when its CPU has done the work that it has begun */
+    uint64_t turn_generation; /* the node's generation, if the next turn is scheduled in it */
+    uint64_t map_hash;        /* of the map that cluster.on_map received last */
+    int32_t zeroing_file;     /* 1 + the handle of a file that is zeroed but not synced, or 0 */
     /* FILE_MANIFEST or FILE_MAP if that file is damaged, so that the shard must refuse to start.
      * Otherwise 0. */
     uint8_t corrupt_file;

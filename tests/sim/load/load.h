@@ -27,6 +27,7 @@ struct load_options {
     uint32_t first_client, clients;
     uint32_t deadline_ms;
     uint32_t value_len; /* of puts; at most LOAD_VALUE_MAX */
+    uint32_t first_key; /* is added to the keys of puts, to keep them apart from another load's */
     /* Unless this is 0, an arrival is dropped if that many calls are in flight, as in a service
      * with a fixed number of threads. */
     uint32_t calls_max;

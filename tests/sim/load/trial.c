@@ -30,15 +30,19 @@ static bool writes_to_full_disks(const struct trial_options *options)
            (options->kind == LOAD_PUT || options->kind == LOAD_UPDATE);
 }
 
+static void change_policy(struct trial *trial, const struct kho_security_change *change)
+{
+    struct call_result result = {0};
+    if (submit_security_change(&result, trial->admin, change, 0) != 0 ||
+        !call_result_wait(&result, trial->admin, 60 * SIM_S) || result.status != 0)
+        sim_fail(&trial->sim, "the trial cannot set its rate limit or its grant");
+    call_result_fini(&result);
+}
+
 static void set_limit(struct trial *trial, uint64_t operations)
 {
-    const struct kho_security_change change = {.action = KHO_SECURITY_LIMIT,
-                                               .limit = {CLUSTER_SERVICE, operations, 0}};
-    struct call_result result = {0};
-    if (submit_security_change(&result, trial->admin, &change, 0) != 0 ||
-        !call_result_wait(&result, trial->admin, 60 * SIM_S) || result.status != 0)
-        sim_fail(&trial->sim, "the trial cannot set its rate limit");
-    call_result_fini(&result);
+    change_policy(trial, &(struct kho_security_change){.action = KHO_SECURITY_LIMIT,
+                                                       .limit = {CLUSTER_SERVICE, operations, 0}});
 }
 
 static void narrow_node(struct node *node, const struct trial_options *options)
@@ -113,6 +117,31 @@ void trial_destroy(struct trial *trial)
     cluster_destroy(trial->cluster);
     sim_fini(&trial->sim);
     free(trial);
+}
+
+void trial_add_bystander(struct trial *trial)
+{
+    struct cluster *cluster = trial->cluster;
+    const struct kho_security_change change = {
+        .action = KHO_SECURITY_GRANT,
+        .grant = {"bystander", "test", 1, CLUSTER_SERVICE_RIGHTS, FAKE_FOREVER_S}};
+    change_policy(trial, &change);
+
+    uint32_t index = cluster_client_add(cluster);
+    fake_crypto_init(&trial->bystander, KHO_ROLE_SERVICE, "bystander", 0);
+    sim_client_restart_as(&cluster->clients[index], &trial->bystander.crypto);
+
+    struct load_options options = {.kind = LOAD_GET,
+                                   .first_client = index,
+                                   .clients = 1,
+                                   .deadline_ms = 1000,
+                                   .value_len = SMALL_VALUE_LEN,
+                                   .first_key = 1u << 30};
+    load_init(&trial->bystander_gets, cluster, &options);
+    load_set_rate(&trial->bystander_gets, trial->load.options.kind != LOAD_PUT);
+    options.kind = LOAD_PUT;
+    load_init(&trial->bystander_puts, cluster, &options);
+    load_set_rate(&trial->bystander_puts, 1);
 }
 
 uint32_t trial_offer(struct trial *trial, uint32_t percent, uint32_t seconds)

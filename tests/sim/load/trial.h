@@ -29,11 +29,18 @@ struct trial {
     struct sim_client *admin;
     struct load load;
     uint32_t capacity;
+    /* Set by trial_add_bystander(). */
+    struct fake_crypto bystander;
+    struct load bystander_gets, bystander_puts;
 };
 
 /* Creates the cluster, fills it, and connects the clients. If that fails, `sim.failed` is set. */
 struct trial *trial_create(const struct trial_options *options);
 void trial_destroy(struct trial *trial);
+
+/* Adds a second service, whose one client makes a get and a put per second, with a deadline of one
+ * second. In a trial of puts, there is nothing to get, so it only puts. */
+void trial_add_bystander(struct trial *trial);
 
 /* Offers `percent` of the capacity for `seconds`. Returns the goodput, in percent of the capacity.
  * `load.counts` then has the calls of that period. */

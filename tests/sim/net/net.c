@@ -275,35 +275,55 @@ void vconn_notify_end(struct vconn *c, int side, int error)
 
 /* --- Delivery --------------------------------------------------------------------------------- */
 
+/* Returns the header of the first frame that has not had the CPU. A client sends only whole frames,
+ * so it is complete. */
+static const uint8_t *unworked_header(const struct flow *flow)
+{
+    return flow->bytes + flow->start + (flow->worked - flow->delivered);
+}
+
 /* Returns how many bytes the node may receive now. If its CPU has a finite rate, the frames of a
- * client arrive one by one, each after the work for it. The connections thereby take turns, and the
- * backlog stays in their sockets. If the result is 0, the next delivery is scheduled. */
+ * client arrive one by one, each after the work for it, and the backlog stays in the sockets. If
+ * the result is 0, the delivery continues by itself or with vnet_take_turn(). */
 static size_t bytes_within_cpu_rate(struct vconn *c)
 {
     struct vnet *net = c->net;
     struct flow *flow = &c->flow[CLIENT];
-    if (c->raw || net->callbacks.node_work == NULL)
+    uint64_t now_ns = net->sim->now_ns;
+    if (c->raw || net->callbacks.node_readable == NULL)
         return flow->len;
 
-    /* A client sends only whole frames, so each header is complete. */
-    while (flow->worked < flow->delivered + flow->len) {
-        const uint8_t *header = flow->bytes + flow->start + (flow->worked - flow->delivered);
-        bool has_ready_bytes = flow->worked > flow->delivered;
-        if (has_ready_bytes && flow->work_takes_time)
-            break;
+    if (flow->worked == 0) {
+        flow->worked = KHO_HELLO_CLIENT_SIZE;
+        flow->worked_ns = now_ns + net->callbacks.node_hello_ns(net->owner, c->node);
+    }
+    if (now_ns < flow->worked_ns) {
+        vconn_schedule_delivery(c, CLIENT, flow->worked_ns - now_ns);
+        return 0;
+    }
 
-        /* A HELLO waits for the CPU like a frame of one entry. */
-        bool hello = flow->worked == 0;
-        uint32_t entries = hello ? 1 : (uint32_t)kho_max(kho_load16(header + 6), 1);
-        uint64_t work_ns = net->callbacks.node_work(net->owner, c->node, c->handle[NODE], entries);
-        flow->worked += hello ? KHO_HELLO_CLIENT_SIZE : kho_load32(header);
-        flow->work_takes_time = work_ns > 0;
-        if (work_ns > 0) {
-            vconn_schedule_delivery(c, CLIENT, work_ns);
-            return 0;
-        }
+    /* An infinitely fast CPU takes all frames at once. */
+    if (flow->worked == flow->delivered &&
+        !net->callbacks.node_readable(net->owner, c->node, c->handle[NODE])) {
+        while (flow->worked < flow->delivered + flow->len)
+            flow->worked += kho_load32(unworked_header(flow));
     }
     return (size_t)kho_min(flow->worked - flow->delivered, flow->len);
+}
+
+uint64_t vnet_take_turn(struct vnet *net, uint32_t node, int32_t conn, uint64_t entry_ns)
+{
+    struct vconn *c = net->by_handle[node][conn];
+    struct flow *flow = c != NULL ? &c->flow[CLIENT] : NULL;
+    if (flow == NULL || !flow->receiving || flow->len == 0 || flow->worked > flow->delivered)
+        return 0;
+
+    const uint8_t *header = unworked_header(flow);
+    uint64_t work_ns = entry_ns * kho_max(kho_load16(header + 6), 1);
+    flow->worked += kho_load32(header);
+    flow->worked_ns = net->sim->now_ns + work_ns;
+    vconn_schedule_delivery(c, CLIENT, work_ns);
+    return work_ns;
 }
 
 /* Delivers the next bytes of a flow to its receiver. */

@@ -39,10 +39,11 @@ struct vnet_callbacks {
     /* Returns the maximum bytes of the next delivery, as shard_receive_max() does. NULL is
      * allowed. */
     size_t (*node_receive_max)(void *owner, uint32_t node, int32_t conn);
-    /* Queues the work for a frame with `entries` entries on the shard's CPU. Returns the time until
-     * it is done, and the frame is delivered only then. For a HELLO, `conn` is -1. NULL is allowed.
-     */
-    uint64_t (*node_work)(void *owner, uint32_t node, int32_t conn, uint32_t entries);
+    /* Returns true if the connection's next frame needs the shard's CPU. It then waits for
+     * vnet_take_turn(). NULL is allowed, and then node_hello_ns must be NULL too. */
+    bool (*node_readable)(void *owner, uint32_t node, int32_t conn);
+    /* Gives a HELLO the node's CPU, and returns the time until it has been worked off. */
+    uint64_t (*node_hello_ns)(void *owner, uint32_t node);
     void (*node_received)(void *owner, uint32_t node, int32_t conn, const uint8_t *bytes,
                           size_t len);
     void (*node_disconnected)(void *owner, uint32_t node, int32_t conn, int error);
@@ -72,6 +73,9 @@ struct vnet_options *vnet_options(struct vnet *net);
 /* These start an operation of a core. */
 void vnet_client_op(struct vnet *net, uint32_t client, struct client_op *op);
 void vnet_node_op(struct vnet *net, uint32_t node, struct op *op);
+/* Begins the work for the connection's next frame, which takes `entry_ns` per entry, and delivers
+ * the frame when that is done. Returns that time, or 0 if there is no frame to receive. */
+uint64_t vnet_take_turn(struct vnet *net, uint32_t node, int32_t conn, uint64_t entry_ns);
 /* The node has crashed with all its operations. If `silent` is set, as after a power cut, its peers
  * notice only after a long time. Otherwise they notice soon. */
 void vnet_node_crashed(struct vnet *net, uint32_t node, bool silent);

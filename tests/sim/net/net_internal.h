@@ -25,13 +25,13 @@ struct flow {
     uint8_t *bytes; /* sent but not yet delivered */
     size_t start, len, capacity;
     uint64_t sent, delivered; /* total bytes */
-    uint64_t worked;          /* the end of the last frame that node_work() was given */
+    uint64_t worked;          /* the end of the last frame whose work on the CPU has begun */
+    uint64_t worked_ns;       /* when that work is done */
     uint64_t pushed_ns;       /* when the oldest bytes in flight were sent */
     uint64_t slow_until;      /* the receiver does not read until this time */
     struct send *sends;
     size_t send_count, send_capacity;
     bool delivery_scheduled; /* a delivery is scheduled */
-    bool work_takes_time;    /* the last result of node_work() was not 0 */
     bool receiving;          /* the receiver accepts bytes */
     bool fin;                /* the sender has closed the flow */
 };

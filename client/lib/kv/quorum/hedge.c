@@ -17,7 +17,8 @@
  *
  * If a quorum of a key's replicas takes longer than hedge_ms, the cause is a queue or a slow link,
  * and hedges would only add to the load (R18). Both thresholds then rise to HEDGE_LAG_FACTOR times
- * that quorum's response time. A node that hangs is thus still hidden, only later.
+ * that quorum's response time. The same holds if reads are waiting at all of the replicas. A node
+ * that hangs is thus still hidden, only later.
  *
  * A large value always takes longer than that threshold, and reading it twice is expensive. A read
  * that may return one is therefore hedged only if the node is silent, or if nothing of it has
@@ -339,10 +340,56 @@ static void hedge_list(struct client *client, struct queue *unhedged, uint64_t a
     }
 }
 
+/* Returns the session's oldest READ that may still be hedged, or NULL. */
+static const struct request_frame *hedge_oldest_read(const struct session *session)
+{
+    const struct queue *unhedged = &session->unhedged[REPLICA_OP_READ];
+    return queue_empty(unhedged) ? NULL
+                                 : KHO_CONTAINER_OF(unhedged->next, struct request_frame, unhedged);
+}
+
+/* Returns how long a read would have to wait at the session's shard, as far as the client knows. */
+static uint64_t hedge_wait_at_ns(const struct client *client, const struct session *session,
+                                 struct kho_now now)
+{
+    const struct request_frame *frame = hedge_oldest_read(session);
+    uint64_t waited_ns = frame != NULL ? now.mono_ns - kho_min(frame->sent_ns, now.mono_ns) : 0;
+    uint64_t lag_ns = hedge_lag_ns(session, now);
+    return kho_max(waited_ns, lag_ns > client->hedge_ns ? lag_ns : 0);
+}
+
+/* A burst queues at all replicas before any response can show their lag. If reads wait everywhere,
+ * the session therefore becomes more patient, although they have already been sent. */
+static void hedge_notice_burst(const struct client *client, struct session *session,
+                               struct kho_now now)
+{
+    const struct request_frame *frame = hedge_oldest_read(session);
+    if (frame == NULL || KHO_MUTATION(burst_hedged) ||
+        now.mono_ns < frame->sent_ns + hedge_after(client, session, REPLICA_OP_READ))
+        return;
+
+    uint32_t entry = frame->hedged;
+    while (entry < frame->count && !hedge_helps(frame->replica_ops[entry]))
+        entry++;
+    if (entry == frame->count)
+        return;
+
+    uint64_t least_ns = now.mono_ns - frame->sent_ns;
+    REPLICA_FOREACH (r, frame->replica_ops[entry]->key_op)
+        if (session_serving(r->session))
+            least_ns = kho_min(least_ns, hedge_wait_at_ns(client, r->session, now));
+
+    /* Shorter waits are those of ordinary work, which must not delay the hedge for a hung node. */
+    if (least_ns >= client->hedge_ns / 4)
+        session->patience_ns = kho_max(session->patience_ns, HEDGE_LAG_FACTOR * least_ns);
+}
+
 void hedge_session(struct client *client, struct session *session, struct kho_now now)
 {
     if (!hedge_possible(client, session))
         return;
+    hedge_notice_burst(client, session, now);
+
     bool silent =
         now.mono_ns - session->waiting_since_ns >= replica_session_silence_ns(client, session);
     if (!silent && now.mono_ns < session->hedge_wait_ns)

@@ -11,6 +11,9 @@
 #define BACKOFF_MAX_NS (1000 * CLIENT_MS_NS)
 #define RETRY_DIVISOR  32u /* a key op that has begun pauses for this part of the backoff */
 
+/* How many older key ops a shed one passes at most, to find its place among the held ones. */
+enum { REQUEUE_PASSED_MAX = 256 };
+
 /* --- Times ------------------------------------------------------------------------------------ */
 
 static uint64_t timeout_ns(const struct key_op *key_op)
@@ -47,7 +50,7 @@ static bool is_hopeless(const struct client *client, const struct key_op *key_op
                         struct kho_now now)
 {
     return calls_are_failing(client, now) && key_op->call->count <= CONGESTION_SMALL_CALL_MAX &&
-           queue_empty(&key_op->waiters) &&
+           (queue_empty(&key_op->waiters) || KHO_MUTATION(busy_key_hopeless)) &&
            held_is_hopeless(key_op->call->call.deadline_ns, timeout_ns(key_op), now.mono_ns);
 }
 
@@ -187,14 +190,24 @@ bool congestion_hold(struct client *client, struct key_op *key_op, struct kho_no
     return true;
 }
 
-void congestion_hold_again(struct client *client, struct key_op *key_op)
-{
-    queue_push_front(&held_queue_for(client, key_op)->fresh, &key_op->link);
-}
-
 static struct key_op *key_op_at(struct queue *link)
 {
     return KHO_CONTAINER_OF(link, struct key_op, link);
+}
+
+void congestion_hold_again(struct client *client, struct key_op *key_op)
+{
+    struct queue *fresh = &held_queue_for(client, key_op)->fresh, *before = fresh;
+
+    /* A burst is shed from its oldest call on, so those that have returned before must stay ahead.
+     * The search is limited, because a client may have very many. */
+    for (uint32_t passed = 0; passed < REQUEUE_PASSED_MAX && before->next != fresh; passed++) {
+        if (key_op_at(before->next)->call->call.deadline_ns >= key_op->call->call.deadline_ns ||
+            KHO_MUTATION(shed_burst_reversed))
+            break;
+        before = before->next;
+    }
+    queue_push_front(before, &key_op->link);
 }
 
 static bool is_stale(struct queue *link, uint64_t now_ns)

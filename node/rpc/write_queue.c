@@ -1,0 +1,136 @@
+/* write_queue.c: measures the disk's rate and latency for writes, and derives the limit on their
+ * queue (write_queue.h). Nothing here can fail. */
+#include "node/rpc/write_queue.h"
+
+#include <internal/base/mutation.h>
+
+#define MS_NS UINT64_C(1000000)
+
+/* The target for a write's delay exceeds twice the disk's latency by this much, so the disk is
+ * never left idle. */
+static const uint64_t TARGET_NS = 100 * MS_NS;
+/* The limit ends if it has held nothing back for this long. */
+static const uint64_t LIMIT_KEPT_NS = 5000 * MS_NS;
+/* The store saves bandwidth for this much longer, or its zeros would bring the queue back. */
+static const uint64_t SHORTAGE_KEPT_NS = 300000 * MS_NS;
+/* The measurements of the disk's rate lose half of their weight in this time. */
+static const uint64_t HALF_LIFE_NS = 500 * MS_NS;
+
+/* The lowest limit, and what each tenant may always have in the queue. */
+enum { SHORT_QUEUE_BYTES = 64 << 10 };
+
+/* A large value has arrived in further frames. */
+static uint32_t bytes_of(const struct request *request)
+{
+    return (uint32_t)kho_max(request->frame_bytes, request->body_len);
+}
+
+static uint64_t target_ns(const struct write_queue *queue)
+{
+    return TARGET_NS + 2 * queue->latency_ns;
+}
+
+static uint64_t limit_bytes(const struct write_queue *queue)
+{
+    uint64_t bytes_per_ms = queue->done.bytes / (queue->done.busy_ns / MS_NS + 1);
+    return kho_max(bytes_per_ms * (target_ns(queue) / MS_NS), SHORT_QUEUE_BYTES);
+}
+
+/* --- Measuring -------------------------------------------------------------------------------- */
+
+void write_queue_add(struct request *request)
+{
+    struct write_queue *queue = &server_of(request->conn)->write_queue;
+    queue->bytes += bytes_of(request);
+    conn_tenant(request->conn)->write_bytes += bytes_of(request);
+    request->in_short_queue = queue->bytes <= SHORT_QUEUE_BYTES;
+}
+
+static void measure_rate(struct write_queue *queue, const struct request *request, uint64_t now_ns)
+{
+    uint64_t halvings = kho_min(now_ns / HALF_LIFE_NS - queue->last_done_ns / HALF_LIFE_NS, 63);
+    queue->done.busy_ns >>= halvings;
+    queue->done.bytes >>= halvings;
+    queue->done.records >>= halvings;
+
+    /* The disk has turned to this write when it had completed the previous one. */
+    queue->done.busy_ns += now_ns - kho_max(request->accepted_ns, queue->last_done_ns);
+    queue->done.bytes += bytes_of(request);
+    queue->done.records += request->count;
+    queue->last_done_ns = now_ns;
+}
+
+/* Returns true if a write has been late again. It must be done well after the first late one,
+ * because a single stall delays many writes, which are then done together. */
+static bool is_standing(struct write_queue *queue, const struct request *request, uint64_t now_ns)
+{
+    if (now_ns - request->accepted_ns < KHO_LONG_QUEUE_NS + 2 * queue->latency_ns)
+        return false;
+
+    if (request->accepted_ns >= queue->first_late_ns + LIMIT_KEPT_NS)
+        queue->first_late_ns = now_ns;
+    return now_ns >= queue->first_late_ns + KHO_LONG_QUEUE_NS &&
+           !KHO_MUTATION(write_queue_unbounded);
+}
+
+void write_queue_remove(const struct request *request)
+{
+    struct conn_shared *shared = request->conn->shared;
+    struct write_queue *queue = &server_of(request->conn)->write_queue;
+    struct tenant *tenant = conn_tenant(request->conn);
+    uint64_t now_ns = shared->now.mono_ns;
+
+    /* Only a short queue shows the disk's latency. The estimate rises gradually, and once per
+     * commit, so that a stall does not count as latency. */
+    if (request->in_short_queue && now_ns != queue->last_done_ns)
+        queue->latency_ns =
+            kho_min(now_ns - request->accepted_ns, queue->latency_ns * 5 / 4 + 5 * MS_NS);
+    measure_rate(queue, request, now_ns);
+
+    bool limits = is_standing(queue, request, now_ns) || now_ns < queue->limited_until_ns;
+    if (limits && queue->bytes >= limit_bytes(queue))
+        queue->limited_until_ns = now_ns + LIMIT_KEPT_NS;
+    if (queue->limited_until_ns != 0)
+        store_set_bandwidth_short(shared->store,
+                                  now_ns < queue->limited_until_ns + SHORTAGE_KEPT_NS);
+
+    KHO_ASSERT(tenant->write_bytes >= bytes_of(request));
+    tenant->write_bytes -= bytes_of(request);
+    queue->bytes -= bytes_of(request);
+}
+
+/* --- Limiting --------------------------------------------------------------------------------- */
+
+/* Returns true if the queue has this multiple of its limit, and the tenant a real part in that. */
+static bool queue_reaches(const struct conn *conn, uint64_t limits)
+{
+    const struct write_queue *queue = &server_of(conn)->write_queue;
+    return conn->shared->now.mono_ns < queue->limited_until_ns &&
+           queue->bytes >= limits * limit_bytes(queue) &&
+           (conn_tenant(conn)->write_bytes >= SHORT_QUEUE_BYTES ||
+            KHO_MUTATION(light_writer_waits));
+}
+
+bool write_queue_admits(const struct conn *conn, uint32_t count)
+{
+    struct write_queue *queue = &server_of(conn)->write_queue;
+    struct tenant *tenant = conn_tenant(conn);
+    uint64_t now_ns = conn->shared->now.mono_ns;
+    if (now_ns >= queue->limited_until_ns)
+        return true;
+    if (queue_reaches(conn, 1) || tenant->promised_until_ns >= now_ns + TARGET_NS) {
+        queue->limited_until_ns = now_ns + LIMIT_KEPT_NS;
+        return false;
+    }
+
+    /* A write follows only once its put has a quorum of promises. All waiting clients could get one
+     * meanwhile, and would then flood the disk. So puts begin little faster than it writes them. */
+    uint64_t put_ns = queue->done.busy_ns / (queue->done.records + 1) * 7 / 8;
+    tenant->promised_until_ns = kho_max(tenant->promised_until_ns, now_ns) + count * put_ns;
+    return true;
+}
+
+bool write_queue_is_full(const struct conn *conn)
+{
+    return queue_reaches(conn, conn->is_tool ? 1 : 2) && !KHO_MUTATION(bulk_writes_fill_queue);
+}
