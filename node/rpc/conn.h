@@ -107,6 +107,7 @@ struct conn {
      * server->starved. */
     bool starved;
     bool awaits_audit; /* a coroutine waits for the audit log, rather than for a slot or memory */
+    bool awaits_disk;  /* likewise, for the earlier reads of its tenant (shedding_defers_read()) */
     /* The waiting frame is a repair or admin request, so it may use the capacity that
      * user requests must leave free. */
     bool wait_may_use_reserve;

@@ -213,7 +213,7 @@ static bool lacks_memory(const struct conn *conn)
 {
     return conn->wait_reason == CONN_WAIT_BUDGET || conn->wait_reason == CONN_WAIT_LARGE ||
            conn->wait_reason == CONN_WAIT_POOL ||
-           (conn->starved && !conn->awaits_audit && !conn_throttled(conn));
+           (conn->starved && !conn->awaits_audit && !conn->awaits_disk && !conn_throttled(conn));
 }
 
 void admission_relieve_waiters(struct server *server)

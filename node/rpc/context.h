@@ -121,10 +121,11 @@ struct write_queue {
     uint64_t bytes;
     uint64_t limited_until_ns; /* the queue has a limit until this time */
     uint64_t latency_ns;       /* how long a write takes without a queue */
-    uint64_t first_late_ns;    /* when the first of the recent late writes was done */
+    uint64_t last_late_ns;     /* when the latest group of late writes was done, or 0 */
     uint64_t last_done_ns;
+    bool has_shed; /* a put has been shed since then */
     struct {
-        uint64_t busy_ns, bytes, records;
+        uint64_t busy_ns, bytes;
     } done; /* the disk's recent work, in which older work counts less */
 };
 

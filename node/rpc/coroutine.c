@@ -56,11 +56,17 @@ static uint32_t slot_budget_needed(uint32_t expected_bytes)
     return bytes > RESPONSE_BUFFER_MIDDLE / 2 ? RESPONSE_BUFFER_MIDDLE : bytes;
 }
 
-bool slot_available(const struct request *request)
+bool slot_await(struct request *request)
 {
     /* A request that has its turn issues its reads together, because neighbours share one. */
-    return server_of(request->conn)->free_slot_count > 0 &&
-           (request->slots_held > 0 || !shedding_defers_read(request->conn));
+    bool has_free_slot = server_of(request->conn)->free_slot_count > 0;
+    bool deferred = has_free_slot && !request->has_turn && shedding_defers_read(request->conn);
+
+    request->conn->awaits_disk |= deferred;
+    request->awaits_slot = deferred || !has_free_slot;
+    if (request->awaits_slot)
+        shedding_note_disk_wait(request, true);
+    return !request->awaits_slot;
 }
 
 struct read_slot *slot_begin(struct request *request, uint32_t record_bytes,
@@ -85,10 +91,7 @@ struct read_slot *slot_begin(struct request *request, uint32_t record_bytes,
      * `pinned_max` does not apply if nothing else is pinned, so that a large record cannot wait for
      * ever. */
     uint32_t reserved_bytes = slot_budget_needed(expected_bytes + WIRE_READ_RESPONSE);
-    request->awaits_slot = !slot_available(request);
-    if (request->awaits_slot)
-        shedding_note_disk_wait(request, true);
-    if (request->awaits_slot || !coroutine_may_write(server, reserved_bytes) ||
+    if (!slot_await(request) || !coroutine_may_write(server, reserved_bytes) ||
         (server->pinned_bytes > 0 && server->pinned_bytes + pinned > server->pinned_max)) {
         *ret_why = COROUTINE_STARVED;
         return NULL;
@@ -98,6 +101,7 @@ struct read_slot *slot_begin(struct request *request, uint32_t record_bytes,
     KHO_ASSERT(link != NULL);
     struct read_slot *slot = KHO_CONTAINER_OF(link, struct read_slot, link);
     server->free_slot_count--;
+    request->has_turn = true;
     static const struct read_slot blank;
     *slot = blank;
     queue_init(&slot->link);

@@ -50,8 +50,9 @@ static inline enum coroutine_result coroutine_await_audit(struct request *reques
 }
 /* Ends the coroutine if it was stopped and has nothing in flight. Returns true if it ended. */
 bool coroutine_finish_if_stopped(struct request *request);
-/* Returns true if a slot is free, and the request may take it (shedding_defers_read()). */
-bool slot_available(const struct request *request);
+/* Returns true if a slot is free, and the request may take it (shedding_defers_read()). Otherwise
+ * it notes that the request waits. */
+bool slot_await(struct request *request);
 /* Takes a slot for reading one record. `record_bytes` is the record's size, which the read pins in
  * the store's memory. `expected_bytes` is how much of it will be written to the response when the
  * read completes; that is less for a header-only read or a large value. If the coroutine must wait,

@@ -42,7 +42,10 @@ struct conn *crowding_dequeue(struct server *server)
 
 void crowding_note_starved(struct conn *conn, uint32_t ahead)
 {
-    conn->is_crowded |= ahead >= CROWD_MIN && !KHO_MUTATION(starved_unmarked);
+    /* All connections wait for the audit log together, and fewer would wait just as long. */
+    conn->is_crowded |= ahead >= CROWD_MIN && !conn->awaits_audit &&
+                        conn->shared->now.mono_ns >= conn->received_ns + CROWD_NS &&
+                        !KHO_MUTATION(starved_unmarked);
 }
 
 void crowding_warn(struct server *server)

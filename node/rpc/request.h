@@ -37,8 +37,10 @@ struct request {
     struct queue queued_slots;
     struct read_slot *large_slot; /* READ: the large value that is being sent or waits to be sent */
     bool is_first_round, awaits_disk; /* READ: for the queue for the disk (shedding.h) */
+    bool in_write_queue;              /* WRITE, FLUSH: it waits for the disk (write_queue.h) */
     bool in_short_queue;              /* WRITE, FLUSH: it and those ahead of it are small */
-    bool awaits_slot;                 /* its latest call of slot_begin() has found none free */
+    bool awaits_slot;                 /* its latest call of slot_await() has returned false */
+    bool has_turn;                    /* it has taken a slot in its current run */
     bool reading_large;               /* READ: the read in flight is for a large value */
     bool done;                        /* LIST: all reads have been issued */
     /* LIST, CHANGES, DIGEST: the range. partition_from and the fingerprint are the cursor. */

@@ -30,10 +30,14 @@ static uint64_t target_ns(const struct write_queue *queue)
     return TARGET_NS + 2 * queue->latency_ns;
 }
 
+static uint64_t bytes_per_ms(const struct write_queue *queue)
+{
+    return kho_max(queue->done.bytes / (queue->done.busy_ns / MS_NS + 1), 1);
+}
+
 static uint64_t limit_bytes(const struct write_queue *queue)
 {
-    uint64_t bytes_per_ms = queue->done.bytes / (queue->done.busy_ns / MS_NS + 1);
-    return kho_max(bytes_per_ms * (target_ns(queue) / MS_NS), SHORT_QUEUE_BYTES);
+    return kho_max(bytes_per_ms(queue) * (target_ns(queue) / MS_NS), SHORT_QUEUE_BYTES);
 }
 
 /* --- Measuring -------------------------------------------------------------------------------- */
@@ -41,8 +45,16 @@ static uint64_t limit_bytes(const struct write_queue *queue)
 void write_queue_add(struct request *request)
 {
     struct write_queue *queue = &server_of(request->conn)->write_queue;
+    struct tenant *tenant = conn_tenant(request->conn);
+
+    /* A write that was refused, or that the store already had, says nothing about the disk. */
+    request->in_write_queue = request->sequence > store_durable(request->conn->shared->store);
+    if (!request->in_write_queue)
+        return;
+
     queue->bytes += bytes_of(request);
-    conn_tenant(request->conn)->write_bytes += bytes_of(request);
+    tenant->write_bytes += bytes_of(request);
+    tenant->record_bytes = bytes_of(request) / (uint32_t)kho_max(request->count, 1);
     request->in_short_queue = queue->bytes <= SHORT_QUEUE_BYTES;
 }
 
@@ -51,25 +63,24 @@ static void measure_rate(struct write_queue *queue, const struct request *reques
     uint64_t halvings = kho_min(now_ns / HALF_LIFE_NS - queue->last_done_ns / HALF_LIFE_NS, 63);
     queue->done.busy_ns >>= halvings;
     queue->done.bytes >>= halvings;
-    queue->done.records >>= halvings;
 
     /* The disk has turned to this write when it had completed the previous one. */
     queue->done.busy_ns += now_ns - kho_max(request->accepted_ns, queue->last_done_ns);
     queue->done.bytes += bytes_of(request);
-    queue->done.records += request->count;
     queue->last_done_ns = now_ns;
 }
 
-/* Returns true if a write has been late again. It must be done well after the first late one,
- * because a single stall delays many writes, which are then done together. */
+/* Returns true if a late write follows an earlier one without a break. It must be done well after
+ * that one, because a single stall delays many writes, which are then done together. */
 static bool is_standing(struct write_queue *queue, const struct request *request, uint64_t now_ns)
 {
-    if (now_ns - request->accepted_ns < KHO_LONG_QUEUE_NS + 2 * queue->latency_ns)
+    uint64_t previous_ns = queue->last_late_ns;
+    if (now_ns - request->accepted_ns < KHO_LONG_QUEUE_NS + 2 * queue->latency_ns ||
+        now_ns < previous_ns + KHO_LONG_QUEUE_NS)
         return false;
 
-    if (request->accepted_ns >= queue->first_late_ns + LIMIT_KEPT_NS)
-        queue->first_late_ns = now_ns;
-    return now_ns >= queue->first_late_ns + KHO_LONG_QUEUE_NS &&
+    queue->last_late_ns = now_ns;
+    return previous_ns != 0 && request->accepted_ns < previous_ns + KHO_LONG_QUEUE_NS &&
            !KHO_MUTATION(write_queue_unbounded);
 }
 
@@ -79,6 +90,8 @@ void write_queue_remove(const struct request *request)
     struct write_queue *queue = &server_of(request->conn)->write_queue;
     struct tenant *tenant = conn_tenant(request->conn);
     uint64_t now_ns = shared->now.mono_ns;
+    if (!request->in_write_queue)
+        return;
 
     /* Only a short queue shows the disk's latency. The estimate rises gradually, and once per
      * commit, so that a stall does not count as latency. */
@@ -88,8 +101,10 @@ void write_queue_remove(const struct request *request)
     measure_rate(queue, request, now_ns);
 
     bool limits = is_standing(queue, request, now_ns) || now_ns < queue->limited_until_ns;
-    if (limits && queue->bytes >= limit_bytes(queue))
+    if (limits && (queue->bytes >= limit_bytes(queue) || queue->has_shed))
         queue->limited_until_ns = now_ns + LIMIT_KEPT_NS;
+    queue->has_shed = false;
+
     if (queue->limited_until_ns != 0)
         store_set_bandwidth_short(shared->store,
                                   now_ns < queue->limited_until_ns + SHORTAGE_KEPT_NS);
@@ -119,14 +134,17 @@ bool write_queue_admits(const struct conn *conn, uint32_t count)
     if (now_ns >= queue->limited_until_ns)
         return true;
     if (queue_reaches(conn, 1) || tenant->promised_until_ns >= now_ns + TARGET_NS) {
-        queue->limited_until_ns = now_ns + LIMIT_KEPT_NS;
+        queue->has_shed = true;
         return false;
     }
 
     /* A write follows only once its put has a quorum of promises. All waiting clients could get one
      * meanwhile, and would then flood the disk. So puts begin little faster than it writes them. */
-    uint64_t put_ns = queue->done.busy_ns / (queue->done.records + 1) * 7 / 8;
-    tenant->promised_until_ns = kho_max(tenant->promised_until_ns, now_ns) + count * put_ns;
+    uint64_t writes_ns = (uint64_t)count * tenant->record_bytes * MS_NS / bytes_per_ms(queue);
+
+    /* The size of a batch is only a guess, so it must not block its tenant for long. */
+    tenant->promised_until_ns =
+        kho_max(tenant->promised_until_ns, now_ns) + kho_min(writes_ns * 7 / 8, 2 * TARGET_NS);
     return true;
 }
 

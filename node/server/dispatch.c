@@ -512,9 +512,9 @@ static enum coroutine_result coroutine_run(struct request *request)
 
     /* A starved coroutine runs in every step. If hundreds of them repeated their lookups each time,
      * they would use up all work units, and keep the CPU busy for nothing. */
-    if (request->awaits_slot && request->slots_held == 0 && !slot_available(request))
+    request->has_turn = false;
+    if (request->awaits_slot && request->slots_held == 0 && !slot_await(request))
         return COROUTINE_STARVED;
-    request->awaits_slot = false;
 
     /* A coroutine pauses for a rate limit only while it holds nothing that other clients need,
      * which is a read slot or a place in the queue of streams. */
@@ -547,11 +547,12 @@ static enum coroutine_result coroutine_run(struct request *request)
  * COROUTINE_DONE, even if some are blocked. */
 static enum coroutine_result conn_run_coroutines(struct conn *conn)
 {
-    struct queue round, *link;
+    struct queue round, served, *link;
     enum coroutine_result result =
         handle_read_send_large(conn) ? COROUTINE_DONE : COROUTINE_STARVED;
 
     queue_init(&round);
+    queue_init(&served);
     queue_append_all(&round, &conn->coroutines);
     while (result != COROUTINE_YIELD && (link = queue_pop(&round)) != NULL) {
         struct request *request = KHO_CONTAINER_OF(link, struct request, link);
@@ -563,8 +564,17 @@ static enum coroutine_result conn_run_coroutines(struct conn *conn)
             result = outcome;
     }
 
+    /* Those that have read come last, or a long listing would take every turn at the disk. */
+    QUEUE_FOREACH_SAFE (ran, &conn->coroutines) {
+        if (KHO_CONTAINER_OF(ran, struct request, link)->has_turn) {
+            queue_remove(ran);
+            queue_push(&served, ran);
+        }
+    }
+
     /* The coroutines that did not run come first next time. */
     queue_append_all(&round, &conn->coroutines);
+    queue_append_all(&round, &served);
     queue_append_all(&conn->coroutines, &round);
     return result;
 }
@@ -593,7 +603,7 @@ void dispatch_coroutines(struct server *server)
     fair_queue_sort(&round, offsetof(struct conn, work_link));
     while (server->work_units_left > 0 && (link = queue_pop(&round)) != NULL) {
         struct conn *conn = KHO_CONTAINER_OF(link, struct conn, work_link);
-        conn->starved = conn->awaits_audit = false;
+        conn->starved = conn->awaits_audit = conn->awaits_disk = false;
         enum coroutine_result result = conn_run_coroutines(conn);
         if (result == COROUTINE_STARVED) {
             /* The run may have made the connection runnable again, which uses the same link. */

@@ -21,7 +21,7 @@ void server_hello(const struct server *server, struct wire_hello_node *ret_hello
  * serving. */
 void server_accepted(struct server *server, int32_t handle, const struct wire_hello_client *hello,
                      const struct principal *peer, int refusal);
-/* Implements shard_receive_max(). */
+/* These implement shard_readable(), shard_next_readable() and shard_receive_max(). */
 void server_readable(struct server *server, int32_t handle);
 int32_t server_next_readable(struct server *server);
 size_t server_receive_max(struct server *server, int32_t handle);

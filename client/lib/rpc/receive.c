@@ -199,8 +199,7 @@ static void response_note(struct client *client, struct session *session,
     if (!inflight->answered)
         latency_window_add(&session->response_times, now.mono_ns - inflight->sent_ns, now.mono_ns);
 
-    /* A listing may wait for the disk after each of its frames, so only the last shows its delay.
-     */
+    /* A listing may wait for the disk after each frame, so only the last shows its delay. */
     if (inflight->type == WIRE_LIST ? response_is_last(header) : !inflight->answered)
         response_note_crowding(client, session, header, inflight, now);
     inflight->answered = true;

@@ -53,8 +53,7 @@ bool list_window_enter(struct client *client, struct list_ticket *ticket, struct
 }
 
 /* Returns the earliest time at which a listing may go to the session's shard. A paced session has
- * one request at a time, and its response begins the next pause, so that is looked for regularly.
- */
+ * one request at a time, and its response begins the next pause, so the caller must poll. */
 static uint64_t session_reopen_ns(const struct session *session, struct kho_now now)
 {
     const struct congestion_window *window = &session->windows[TRAFFIC_READS];

@@ -257,6 +257,11 @@ void store_capacity_awaited(struct store *store, struct kho_now now)
 {
     (void)store, (void)now;
 }
+
+void store_set_bandwidth_short(struct store *store, bool is_short)
+{
+    (void)store, (void)is_short;
+}
 int store_write(struct store *store, uint32_t partition, struct key_hash hash,
                 const struct record *record, bool copy, uint64_t purge_generation,
                 struct kho_now now, uint64_t *ret_sequence)

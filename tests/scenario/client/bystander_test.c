@@ -60,11 +60,17 @@ static void test_crowd_on_the_cpus(void **state)
         begin(&(struct trial_options){BOTTLENECK_CPU, LOAD_GET, CROWD, LONG_MS, 50, 1}));
 }
 
+/* The bystander also writes a batch of small records. They are not judged by the size of the
+ * crowd's, so its later puts are still admitted. */
 static void test_crowd_of_writers_on_the_disks(void **state)
 {
     (void)state;
-    expect_no_starvation(
-        begin(&(struct trial_options){BOTTLENECK_DISK, LOAD_PUT, CROWD, SHORT_MS, 50, 1}));
+    struct trial *t =
+        begin(&(struct trial_options){BOTTLENECK_DISK, LOAD_PUT, CROWD, SHORT_MS, 50, 1});
+    trial_offer(t, 500, 4);
+
+    load_burst(&t->bystander_puts, 1000);
+    expect_no_starvation(t);
 }
 
 /* Nothing of a tool is shed, and with its long deadline it would fill the store. */

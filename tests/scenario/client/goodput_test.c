@@ -225,6 +225,23 @@ static void test_recovery_from_stalls(void **state)
     end(t);
 }
 
+/* All disks stall twice within a few seconds, and are prompt in between. That is no standing queue,
+ * so no put is shed. */
+static void test_short_stalls_shed_nothing(void **state)
+{
+    (void)state;
+    struct trial *t = begin(BOTTLENECK_DISK, LOAD_PUT, 4, LONG_MS);
+    for (int stall = 0; stall < 2; stall++) {
+        trial_offer(t, 15, 2);
+        for (uint32_t i = 0; i < 3; i++)
+            vdisk_faults(t->cluster->nodes[i].disk)->hung_until_ns = t->sim.now_ns + 400 * SIM_MS;
+    }
+
+    trial_offer(t, 15, 2);
+    assert_int_equal(sum_of_nodes(t, STAT_shed_by_disk), 0);
+    end(t);
+}
+
 /* If every round trip takes longer than hedge_ms, no read is hedged. A node that then hangs still
  * fails no read. */
 static void test_slow_link(void **state)
@@ -503,6 +520,7 @@ int main(void)
         cmocka_unit_test(test_hopeless_calls),
         cmocka_unit_test(test_busy_key_recovers),
         cmocka_unit_test(test_recovery_from_stalls),
+        cmocka_unit_test(test_short_stalls_shed_nothing),
         cmocka_unit_test(test_slow_link),
         cmocka_unit_test(test_burst_within_its_deadline),
         cmocka_unit_test(test_sudden_burst_of_reads),
