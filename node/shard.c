@@ -171,6 +171,11 @@ void shard_readable(struct shard *shard, int32_t conn, struct kho_now now)
     server_readable(&shard->server, conn);
 }
 
+uint32_t shard_reads_max(const struct shard *shard)
+{
+    return server_reads_max(&shard->server);
+}
+
 int32_t shard_next_readable(struct shard *shard, struct kho_now now)
 {
     shard->server.shared.now = now;
@@ -280,6 +285,7 @@ int shard_manifest_key_id(const uint8_t *bytes, size_t len, struct kho_id *ret_i
 
 void shard_report_work(struct shard *shard, uint64_t worked_ns, uint64_t waited_ns)
 {
+    server_note_work(&shard->server, worked_ns);
     overload_note_cpu(&shard->server, worked_ns, waited_ns);
 }
 

@@ -74,8 +74,10 @@ void shard_readable(struct shard *shard, int32_t conn, struct kho_now now);
  * The driver skips one that it has been told not to read (OP_RECEIVE). If the work takes long, it
  * should end the step first, so that the responses do not wait for all the other sockets. */
 int32_t shard_next_readable(struct shard *shard, struct kho_now now);
+/* Returns how many sockets the driver should read at most in this step. */
+uint32_t shard_reads_max(const struct shard *shard);
 /* Returns how many bytes the driver should read from the connection at most: 256 KiB, or less while
- * memory is short. A driver that reads more wastes memory, but does no other harm. */
+ * memory or CPU time is short. A driver that reads more wastes memory, but does no other harm. */
 size_t shard_receive_max(struct shard *shard, int32_t conn);
 /* Passes in at most 256 KiB of received bytes, which are borrowed for the call. */
 void shard_received(struct shard *shard, int32_t conn, const uint8_t *bytes, size_t len,
@@ -113,7 +115,7 @@ void shard_report_tls(struct shard *shard, const struct shard_tls_stats *stats);
  * false if the shard does not need the file, or has nothing of it to save. */
 bool shard_file_lost(struct shard *shard, struct file_name name);
 /* Reports that the shard has worked for `worked_ns` while new requests had to wait `waited_ns` for
- * its CPU. It affects only what the shard reports as an overload. */
+ * its CPU. The shard shortens its steps if they take long, and reports a lasting overload. */
 void shard_report_work(struct shard *shard, uint64_t worked_ns, uint64_t waited_ns);
 /* Sets the number of lost files that the shard still needs. */
 void shard_report_files_lost(struct shard *shard, uint32_t count);

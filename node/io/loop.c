@@ -384,9 +384,7 @@ static enum loop_exit loop(struct driver *driver)
         shard_step_end(driver->shard, driver->now);
         outputs_execute(driver);
 
-        /* A request that arrives during a step waits for about as long as the step takes. */
         uint64_t step_ns = clock_ns() - began_ns;
-        shard_report_work(driver->shard, step_ns, step_ns);
         if (!phase_handle(driver, &result))
             return result;
 
@@ -399,6 +397,12 @@ static enum loop_exit loop(struct driver *driver)
         int code = io_engine_wait(driver->engine, wait);
         if (code != 0)
             engine_failed(code);
+
+        /* A request that arrives during a step waits for about as long as the step takes. If the
+         * engine was not to wait, its time was work too, or a pause for the CPU quota. */
+        if (wait == 0)
+            step_ns = clock_ns() - began_ns;
+        shard_report_work(driver->shard, step_ns, step_ns);
     }
 }
 

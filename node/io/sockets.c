@@ -554,6 +554,7 @@ void sockets_start(struct sockets *sockets, struct op *op)
 
 bool sockets_receive(struct sockets *sockets)
 {
+    uint32_t reads_left = shard_reads_max(sockets->shard);
     int32_t conn;
     while ((conn = shard_next_readable(sockets->shard, sockets->now)) >= 0) {
         /* If the core has paused the connection, the poll that resumes it finds the bytes again. */
@@ -561,7 +562,7 @@ bool sockets_receive(struct sockets *sockets)
         if (sock->receiving && !sock->disconnected && sock->close_op == NULL)
             socket_receive(sock);
 
-        if (sockets->now.mono_ns >= sockets->step_began_ns + RECEIVING_MAX_NS)
+        if (--reads_left == 0 || sockets->now.mono_ns >= sockets->step_began_ns + RECEIVING_MAX_NS)
             return true;
     }
     return false;

@@ -43,7 +43,7 @@ struct kho_now sockets_time(const struct sockets *sockets);
 /* Starts OP_SEND, OP_RECEIVE or OP_CLOSE. */
 void sockets_start(struct sockets *sockets, struct op *op);
 /* Reads the readable sockets, in the order that the shard chooses. Call it once per step, after
- * io_engine_reap(). Returns true if it has run out of time, so that the next step must follow at
+ * io_engine_reap(). Returns true if some may be left, so that the next step must follow at
  * once. */
 bool sockets_receive(struct sockets *sockets);
 /* Makes the handles of closed connections reusable. Call it once per step, after the shard has

@@ -19,6 +19,7 @@ enum {
     /* The budget of work per step, which limits how long coroutines (coroutine.h) can delay other
      * requests. Processing one entry of a request costs about one unit. */
     SERVER_WORK_UNITS = 4096,
+    SERVER_WORK_UNITS_MIN = 256, /* the budget shrinks to this if steps take long */
     /* Once a step has made or checked this many signatures, requests that need more must wait. */
     SERVER_SIGNATURES = 32,
     SERVER_MALFORMED_LOGS_PER_SECOND = 4 /* log lines about malformed frames per second */
@@ -114,6 +115,7 @@ struct cpu_queue {
     bool is_sorted;
     uint64_t turns; /* how many connections have left it to be read */
     uint64_t next_warnings_ns;
+    uint64_t crowded_ns; /* when a connection was last found to be crowded, or 0 */
 };
 
 /* The writes that wait for a commit (write_queue.h). */
@@ -168,6 +170,7 @@ struct server {
     uint64_t pinned_bytes, pinned_max; /* the store memory that reads pin, and its limit */
     uint64_t
         slot_reserved_bytes;  /* the bytes of the buffer budget that all read slots have reserved */
+    uint32_t work_units;      /* the budget of the next step */
     uint32_t work_units_left; /* work units left in this step */
     uint32_t signatures_left; /* signatures left in this step */
     bool more_work;           /* coroutines need another step immediately */

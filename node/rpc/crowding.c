@@ -36,8 +36,18 @@ struct conn *crowding_dequeue(struct server *server)
     conn->is_crowded = queue->turns - conn->readable_since_turn >= CROWD_MIN &&
                        server->shared.now.mono_ns >= conn->readable_since_ns + CROWD_NS &&
                        !KHO_MUTATION(busy_cpu_unmarked);
+    if (conn->is_crowded)
+        queue->crowded_ns = server->shared.now.mono_ns;
+
     queue->turns++;
     return conn;
+}
+
+bool crowding_cpu_is_short(const struct server *server)
+{
+    uint64_t crowded_ns = server->cpu_queue.crowded_ns;
+    return crowded_ns != 0 && server->shared.now.mono_ns < crowded_ns + 2 * KHO_LONG_QUEUE_NS &&
+           !KHO_MUTATION(busy_cpu_sheds);
 }
 
 void crowding_note_starved(struct conn *conn, uint32_t ahead)

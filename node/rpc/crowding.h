@@ -25,6 +25,9 @@
 void crowding_enqueue(struct conn *conn);
 /* Removes and returns the connection whose socket is to be read next, or NULL if none waits. */
 struct conn *crowding_dequeue(struct server *server);
+/* Returns true if a connection has just waited in a crowd for the CPU. The shard then notices late
+ * that its disk has finished, and a refusal would only be repeated at the CPU's expense. */
+bool crowding_cpu_is_short(const struct server *server);
 /* Notes that the connection's coroutines lack a resource, for which `ahead` others wait before it.
  * Listings are not shed, so a crowd of them can only be marked. */
 void crowding_note_starved(struct conn *conn, uint32_t ahead);

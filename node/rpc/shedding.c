@@ -7,6 +7,7 @@
  * Nothing here can fail. */
 #include "node/rpc/shedding.h"
 
+#include "node/rpc/crowding.h"
 #include "node/rpc/overload.h"
 #include "node/rpc/write_queue.h"
 
@@ -205,6 +206,10 @@ bool shedding_refuses(struct conn *conn, const struct wire_header *header)
     uint64_t now_ns = conn->shared->now.mono_ns;
     enum shed_cause cause;
     if (conn->peer.role == KHO_ROLE_ADMIN || conn->peer.role == KHO_ROLE_AUDITOR)
+        return false;
+
+    /* The repetitions of shed requests could keep a slow CPU crowded for ever. */
+    if (conn->is_crowded && crowding_cpu_is_short(server_of(conn)))
         return false;
 
     if (limit_queue_is_full(conn, header))

@@ -2,6 +2,8 @@
  * queue (write_queue.h). Nothing here can fail. */
 #include "node/rpc/write_queue.h"
 
+#include "node/rpc/crowding.h"
+
 #include <internal/base/mutation.h>
 
 #define MS_NS UINT64_C(1000000)
@@ -101,7 +103,8 @@ void write_queue_remove(const struct request *request)
     measure_rate(queue, request, now_ns);
 
     bool limits = is_standing(queue, request, now_ns) || now_ns < queue->limited_until_ns;
-    if (limits && (queue->bytes >= limit_bytes(queue) || queue->has_shed))
+    if (limits && !crowding_cpu_is_short(server_of(request->conn)) &&
+        (queue->bytes >= limit_bytes(queue) || queue->has_shed))
         queue->limited_until_ns = now_ns + LIMIT_KEPT_NS;
     queue->has_shed = false;
 

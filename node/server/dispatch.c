@@ -618,6 +618,10 @@ void dispatch_coroutines(struct server *server)
 
     /* The connections for which no work units were left come first in the next step. */
     if (!queue_empty(&round)) {
+        uint32_t ahead = 0;
+        QUEUE_FOREACH (left, &round)
+            crowding_note_starved(KHO_CONTAINER_OF(left, struct conn, work_link), ahead++);
+
         queue_append_all(&round, &server->runnable);
         queue_append_all(&server->runnable, &round);
     }

@@ -36,6 +36,13 @@ static const uint64_t STORE_CAPACITY_POLL_NS = 5ull * 1000 * 1000;
  * so these sweeps need no wakeup of their own. */
 static const uint64_t IDLE_SWEEP_NS = 1000ull * 1000 * 1000;
 
+/* Every round trip of a light client waits for a step, so a longer one halves the budget of work.
+ * Each step raises it again by an eighth. */
+static const uint64_t LONG_STEP_NS = 75ull * 1000 * 1000;
+
+/* Reading a socket and sending its responses costs about this many units of that budget. */
+enum { READ_UNITS = 32 };
+
 /* The most bytes that are read from a socket beyond the end of its current frame while memory for
  * large values is short. */
 enum { SERVER_READ_AHEAD_BYTES = 4 << 10 };
@@ -49,6 +56,7 @@ int server_init(struct server *server, const struct shard_options *options, stru
     memset(server, 0, sizeof *server);
     server->options = options;
     server->env = env;
+    server->work_units = SERVER_WORK_UNITS;
 
     struct queue *queues[] = {
         &server->free_requests,  &server->request_chunks,   &server->awaiting_commit,
@@ -246,18 +254,26 @@ int32_t server_next_readable(struct server *server)
     return conn != NULL ? conn->handle : -1;
 }
 
+/* Under a CPU quota, the clock does not show in time that a step has begun too much. */
+uint32_t server_reads_max(const struct server *server)
+{
+    return server->work_units < SERVER_WORK_UNITS ? server->work_units / READ_UNITS : UINT32_MAX;
+}
+
 size_t server_receive_max(struct server *server, int32_t handle)
 {
     const struct buffer_budget *budget = &server->shared.budget;
+    size_t most = (size_t)KHO_FRAME_MAX * server->work_units / SERVER_WORK_UNITS;
     if (budget->large_used + KHO_VALUE_MAX + KHO_FRAME_MAX <= budget->large_max)
-        return KHO_FRAME_MAX;
+        return most;
+
     /* Memory for large values is short, so this connection may have to wait at its next large
      * value. The value's data must then stay in the socket. If it were read and buffered, the
      * waiting connections would exhaust the very budget that they wait for. */
     const struct conn *conn = server_conn(server, handle);
     int frame = conn->input_len > 0 ? wire_frame_length(conn_input(conn), conn->input_len) : 0;
     size_t remaining = frame > (int)conn->input_len ? (size_t)frame - conn->input_len : 0;
-    return kho_min(remaining + SERVER_READ_AHEAD_BYTES, KHO_FRAME_MAX);
+    return kho_min(remaining + SERVER_READ_AHEAD_BYTES, most);
 }
 
 void server_received(struct server *server, int32_t handle, const uint8_t *bytes, size_t len)
@@ -335,10 +351,17 @@ static void server_store_done(struct server *server)
     }
 }
 
+void server_note_work(struct server *server, uint64_t worked_ns)
+{
+    if (worked_ns >= LONG_STEP_NS)
+        server->work_units = (uint32_t)kho_max(server->work_units / 2, SERVER_WORK_UNITS_MIN);
+}
+
 void server_step(struct server *server)
 {
-    server->work_units_left = SERVER_WORK_UNITS;
-    server->signatures_left = SERVER_SIGNATURES;
+    server->work_units_left = server->work_units;
+    server->signatures_left = SERVER_SIGNATURES * server->work_units / SERVER_WORK_UNITS;
+    server->work_units = (uint32_t)kho_min(server->work_units * 9 / 8, SERVER_WORK_UNITS);
     server->more_work = false;
     overload_advance(server);
 

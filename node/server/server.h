@@ -21,13 +21,16 @@ void server_hello(const struct server *server, struct wire_hello_node *ret_hello
  * serving. */
 void server_accepted(struct server *server, int32_t handle, const struct wire_hello_client *hello,
                      const struct principal *peer, int refusal);
-/* These implement shard_readable(), shard_next_readable() and shard_receive_max(). */
+/* These implement the functions of shard.h with the same names. */
 void server_readable(struct server *server, int32_t handle);
 int32_t server_next_readable(struct server *server);
+uint32_t server_reads_max(const struct server *server);
 size_t server_receive_max(struct server *server, int32_t handle);
 void server_received(struct server *server, int32_t handle, const uint8_t *bytes, size_t len);
 void server_disconnected(struct server *server, int32_t handle);
 void server_completed(struct op *op);
+/* Notes how long a step has taken. If that was long, the next ones do less. */
+void server_note_work(struct server *server, uint64_t worked_ns);
 /* Handles the store's completions, resumes paused connections and runs coroutines. Call it once per
  * step. */
 void server_step(struct server *server);

@@ -226,6 +226,7 @@ static const struct known_scenario {
     {MUTATION_starved_unmarked, "crowd_test"},
     {MUTATION_shed_burst_reversed, "goodput_test"},
     {MUTATION_burst_hedged, "goodput_test"},
+    {MUTATION_busy_cpu_sheds, "crowd_test"},
     {MUTATION_light_writer_waits, "bystander_test"},
     {MUTATION_busy_key_hopeless, "goodput_test"},
     {MUTATION_overload_blames_tools, "overload_report_test"},

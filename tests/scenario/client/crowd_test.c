@@ -137,6 +137,19 @@ static void test_listings_crowd_the_disks(void **state)
     end(t);
 }
 
+/* An admin limits the service that crowds the CPUs. A refusal costs them as much as a response, so
+ * the refusals of the limit must not take its place. */
+static void test_limit_on_crowded_cpus(void **state)
+{
+    (void)state;
+    struct trial *t =
+        begin(&(struct trial_options){BOTTLENECK_CPU, LOAD_PUT, 60, 10000, CAPACITY, 1});
+    trial_set_limit(t, CAPACITY);
+    trial_offer(t, 200, 12);
+    assert_in_range(trial_offer(t, 200, 12), 30, 60);
+    end(t);
+}
+
 /* All connections break at once. The handshakes alone then take longer than the clients' limit on
  * silence, yet no client reconnects twice. */
 static void test_crowd_reconnects(void **state)
@@ -176,6 +189,7 @@ int main(void)
         cmocka_unit_test(test_listings_crowd_the_cpus),
         cmocka_unit_test(test_puts_crowd_the_disks),
         cmocka_unit_test(test_listings_crowd_the_disks),
+        cmocka_unit_test(test_limit_on_crowded_cpus),
         cmocka_unit_test(test_crowd_reconnects),
         cmocka_unit_test(test_stall_causes_no_pause),
     };

@@ -231,6 +231,9 @@ static void test_short_stalls_shed_nothing(void **state)
 {
     (void)state;
     struct trial *t = begin(BOTTLENECK_DISK, LOAD_PUT, 4, LONG_MS);
+    load_run(&t->load, 0, 6 * SIM_S);
+    uint64_t shed = sum_of_nodes(t, STAT_shed_by_disk);
+
     for (int stall = 0; stall < 2; stall++) {
         trial_offer(t, 15, 2);
         for (uint32_t i = 0; i < 3; i++)
@@ -238,7 +241,7 @@ static void test_short_stalls_shed_nothing(void **state)
     }
 
     trial_offer(t, 15, 2);
-    assert_int_equal(sum_of_nodes(t, STAT_shed_by_disk), 0);
+    assert_int_equal(sum_of_nodes(t, STAT_shed_by_disk), shed);
     end(t);
 }
 

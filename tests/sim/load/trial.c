@@ -39,7 +39,7 @@ static void change_policy(struct trial *trial, const struct kho_security_change 
     call_result_fini(&result);
 }
 
-static void set_limit(struct trial *trial, uint64_t operations)
+void trial_set_limit(struct trial *trial, uint64_t operations)
 {
     change_policy(trial, &(struct kho_security_change){.action = KHO_SECURITY_LIMIT,
                                                        .limit = {CLUSTER_SERVICE, operations, 0}});
@@ -100,12 +100,12 @@ struct trial *trial_create(const struct trial_options *options)
         .value_len = writes_to_full_disks(options) ? DISK_VALUE_LEN : SMALL_VALUE_LEN};
     load_init(&trial->load, cluster, &load_options);
     if (options->bottleneck == BOTTLENECK_LIMIT)
-        set_limit(trial, UINT32_MAX);
+        trial_set_limit(trial, UINT32_MAX);
     load_run(&trial->load, options->clients, 3 * SIM_S);
     load_run(&trial->load, 0, SIM_S);
 
     if (options->bottleneck == BOTTLENECK_LIMIT)
-        set_limit(trial, options->capacity * call_costs[options->kind].operations / NODES);
+        trial_set_limit(trial, options->capacity * call_costs[options->kind].operations / NODES);
     for (uint32_t i = 0; i < NODES; i++)
         narrow_node(&cluster->nodes[i], options);
     trial_recover(trial, 60);

@@ -38,6 +38,8 @@ struct trial {
 struct trial *trial_create(const struct trial_options *options);
 void trial_destroy(struct trial *trial);
 
+/* Limits the service to this many operations per second on each node. A put takes two. */
+void trial_set_limit(struct trial *trial, uint64_t operations);
 /* Adds a second service, whose one client makes a get and a put per second, with a deadline of one
  * second. In a trial of puts, there is nothing to get, so it only puts. */
 void trial_add_bystander(struct trial *trial);
