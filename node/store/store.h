@@ -73,7 +73,8 @@ bool store_has_capacity(const struct store *store, uint64_t bytes, uint32_t reco
 /* Tells the store that a write is waiting for capacity. */
 void store_capacity_awaited(struct store *store, struct kho_now now);
 /* Says whether the disk's bandwidth is short. If it is, the store spends none of it on zero-filling
- * the next segment, which would only save latency, and compacts no faster than it must. */
+ * the next segment, which would only save latency, and queues few of compaction's copies at a time.
+ */
 void store_set_bandwidth_short(struct store *store, bool is_short);
 
 /* Writes a record. The caller has checked its encoding, hash, partition and access rights. The

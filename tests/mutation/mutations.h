@@ -292,6 +292,7 @@
     X(shed_burst_reversed, "the calls of a burst that was shed start again from the newest")       \
     X(burst_hedged, "a burst of reads is hedged although it waits at every replica")               \
     X(busy_cpu_sheds, "a shard spends its short CPU time on refusals")                             \
+    X(compaction_fills_queue, "compaction queues several MiB for a disk that is too slow")         \
     X(light_writer_waits, "a light service's puts are shed for the queue of another")              \
     X(busy_key_hopeless, "a late write is held although others of its key wait for it")            \
     X(overload_blames_tools, "the bulk job of a tool is reported as an overload")                  \

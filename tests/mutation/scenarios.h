@@ -227,6 +227,7 @@ static const struct known_scenario {
     {MUTATION_shed_burst_reversed, "goodput_test"},
     {MUTATION_burst_hedged, "goodput_test"},
     {MUTATION_busy_cpu_sheds, "crowd_test"},
+    {MUTATION_compaction_fills_queue, "bystander_test"},
     {MUTATION_light_writer_waits, "bystander_test"},
     {MUTATION_busy_key_hopeless, "goodput_test"},
     {MUTATION_overload_blames_tools, "overload_report_test"},

@@ -356,6 +356,14 @@ bool log_accepts_copies(const struct log *log)
            queue_empty(&log->ready);
 }
 
+uint64_t log_pending_copy_bytes(const struct log *log)
+{
+    uint64_t bytes = 0;
+    for (uint32_t i = 0; i < log->slots; i++)
+        bytes += log->commits[i].state != COMMIT_FREE ? log->commits[i].copied_bytes : 0;
+    return bytes;
+}
+
 int log_copy(struct log *log, struct zstd_encoder *zstd, uint32_t collection, const uint8_t *raw,
              uint32_t raw_len, const struct log_copy *copies, uint32_t count, struct kho_now now,
              uint64_t *ret_sequence)

@@ -171,6 +171,8 @@ struct log_copy {
 /* Returns true if a block of compaction's copies appended now would be submitted at the end of this
  * step, so that it would not delay any client write. */
 bool log_accepts_copies(const struct log *log);
+/* Returns the bytes of copies in the commits that are not durable yet. */
+uint64_t log_pending_copy_bytes(const struct log *log);
 /* Appends `count` copies from one collection as a separate block. `raw` is borrowed, and holds
  * their records in `raw_len` bytes: either small records or one large record. Copies have the
  * highest priority for disk space (R4): if no further segment can be created, the last one is

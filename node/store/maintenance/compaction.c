@@ -383,8 +383,20 @@ static void note_starvation(struct compaction *compaction, struct kho_now now)
                           compaction->log->durable > compaction->accepted_durable;
 }
 
+/* Returns true if the clients' writes wait for the disk's bandwidth, and copies are among them. Any
+ * configured rate may be more than such a disk has, so it gets one slice at a time (R18). */
+static bool has_its_share(const struct compaction *compaction)
+{
+    const struct log *log = compaction->log;
+    return log->bandwidth_is_short && log->in_flight_count > 0 &&
+           log_pending_copy_bytes(log) >= COMPACT_SLICE / 2 &&
+           !state_disk_low(compaction->shared) && !KHO_MUTATION(compaction_fills_queue);
+}
+
 static bool may_copy(const struct compaction *compaction)
 {
+    if (has_its_share(compaction))
+        return false;
     return compaction->urgent || ((log_accepts_copies(compaction->log) || compaction->starved) &&
                                   !(compaction->reclustering && awaits_calm(compaction)));
 }
@@ -595,17 +607,6 @@ static uint64_t full_rate(const struct compaction *compaction)
                                       : COMPACT_RATE_DEFAULT / kho_max(options->shard_count, 1);
 }
 
-/* Returns the rate that the disk can spare. If the clients' writes wait for its bandwidth, any
- * configured rate may be all that it has, so compaction then only just keeps up with them (R18). */
-static uint64_t spare_rate(const struct compaction *compaction)
-{
-    if (!compaction->log->bandwidth_is_short || compaction->write_rate <= QUIET_BYTES_PER_S ||
-        compaction->urgent || state_disk_low(compaction->shared))
-        return UINT64_MAX;
-    return compaction->write_rate * (KEEP_UP_FACTOR / 2) * 100 /
-           kho_max(compaction->shared->options.compact_dead_percent, 1);
-}
-
 /* Returns the current rate limit in segment bytes read per second. Compaction adds to client
  * latency, so under load it runs only fast enough to keep up with the clients' writes
  * (KEEP_UP_FACTOR). */
@@ -631,8 +632,7 @@ static uint64_t current_rate(const struct compaction *compaction)
                  kho_max(options->compact_dead_percent, 1);
 
     /* The deadline of an erasure may require more than the configured rate (R14.4). */
-    uint64_t rate = kho_min(kho_max(needed, full / SLOWED_FACTOR), full);
-    return kho_max(kho_min(rate, spare_rate(compaction)),
+    return kho_max(kho_min(kho_max(needed, full / SLOWED_FACTOR), full),
                    kho_min(compaction->shared->erasure_rate, full * DEADLINE_FACTOR));
 }
 

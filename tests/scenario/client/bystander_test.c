@@ -88,6 +88,24 @@ static void test_import_on_the_disks(void **state)
     expect_no_starvation(t);
 }
 
+/* Overwrites make the shards compact, at a configured rate that is far beyond these disks. */
+static void test_compaction_on_the_disks(void **state)
+{
+    (void)state;
+    struct trial *t =
+        begin(&(struct trial_options){BOTTLENECK_DISK, LOAD_UPDATE, 4, SHORT_MS, 50, 1});
+    const struct node *node = &t->cluster->nodes[0];
+    for (int s = 0; s < 120 && node_stat(node, STAT_compaction_copied_bytes) < 1 << 20; s++)
+        trial_offer(t, 300, 1);
+
+    uint64_t copied = node_stat(node, STAT_compaction_copied_bytes);
+    t->bystander_puts.counts = (struct load_counts){0};
+    trial_offer(t, 300, 15);
+    assert_true(node_stat(node, STAT_compaction_copied_bytes) > copied + (4 << 20));
+    assert_int_equal(t->bystander_puts.counts.failed, 0);
+    trial_destroy(t);
+}
+
 /* Listings are not shed either. */
 static void test_listings_on_the_disks(void **state)
 {
@@ -102,6 +120,7 @@ int main(void)
         cmocka_unit_test(test_crowd_on_the_cpus),
         cmocka_unit_test(test_crowd_of_writers_on_the_disks),
         cmocka_unit_test(test_import_on_the_disks),
+        cmocka_unit_test(test_compaction_on_the_disks),
         cmocka_unit_test(test_listings_on_the_disks),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
