@@ -231,6 +231,17 @@ static int load_ledgers(struct restore_plan *plan, struct restore_item *item, st
     return rc;
 }
 
+/* Returns true if the target accepts some saved policy of this cluster. */
+static bool has_genuine_policy(const struct inventory *inventory, const uint8_t *cluster)
+{
+    for (size_t i = 0; i < inventory->source_count; i++) {
+        const struct policy_source *source = &inventory->sources[i];
+        if (source->refusal == NULL && memcmp(source->cluster, cluster, 16) == 0)
+            return true;
+    }
+    return false;
+}
+
 /* Fails if the records would get the erasures of a collection that may be unrelated. */
 static int check_heir(const struct restore_plan *plan, const struct restore_item *item,
                       struct ops_error *error)
@@ -242,6 +253,11 @@ static int check_heir(const struct restore_plan *plan, const struct restore_item
 
     const struct sighting *later = timeline_doubtful_heir(timeline, point->dataset);
     if (later == NULL)
+        return 0;
+
+    /* Somebody with a revoked key must not be able to block a restore by forging a backup. */
+    if (has_genuine_policy(&plan->inventory, point->cluster) &&
+        !has_genuine_policy(&plan->inventory, later->collection.cluster))
         return 0;
 
     /* An admin who restores into that collection joins the two on purpose, but may not know that
