@@ -383,7 +383,7 @@ static void socket_receive(struct sock *sock)
 {
     struct sockets *sockets = sock->sockets;
 
-    /* The core asks for smaller reads while its memory for large values is short. */
+    /* The core asks for smaller reads while its memory or its CPU time is short. */
     size_t receive_max = kho_min(shard_receive_max(sockets->shard, sock->conn), BUFFER_BYTES);
     ssize_t len = recv(sock->fd, sockets->buffer, receive_max, MSG_DONTWAIT);
     int error = len < 0 ? -errno : 0;

@@ -658,7 +658,8 @@ static const char *conn_stall_reason(const struct conn *conn)
     bool partial = conn->input_len > 0 || !queue_empty(&conn->incoming_values);
     if (conn->unsent_bytes > 0 || (conn->phase == CONN_DRAINING && conn->send_in_flight))
         return "it had unread responses";
-    if (conn->wait_reason == CONN_WAIT_NOTHING && partial)
+    /* The client is not at fault if the node has yet to read what it has sent. */
+    if (conn->wait_reason == CONN_WAIT_NOTHING && partial && queue_empty(&conn->readable_link))
         return "its frame or value was incomplete";
     /* Waiting for the budget counts as a stall too, because the connection's own incomplete value
      * may be what exhausts the budget. */
@@ -670,12 +671,6 @@ static const char *conn_stall_reason(const struct conn *conn)
 /* Closes the connection if its client has stalled. */
 static void conn_close_stalled(struct conn *conn, bool large_memory_awaited)
 {
-    /* The client is not at fault if the node has yet to read what it has sent. */
-    if (!queue_empty(&conn->readable_link) && conn->unsent_bytes == 0) {
-        conn->rate_start_ns = 0;
-        return;
-    }
-
     /* Memory is low if the budget cannot hold one more user frame of the largest size. Stalled
      * connections then block the others. */
     bool low_memory = !buffers_available(&conn->shared->budget, RESPONSE_BUFFER_LARGE, false);

@@ -20,7 +20,8 @@ enum {
      * requests. Processing one entry of a request costs about one unit. */
     SERVER_WORK_UNITS = 4096,
     SERVER_WORK_UNITS_MIN = 256, /* the budget shrinks to this if steps take long */
-    /* Once a step has made or checked this many signatures, requests that need more must wait. */
+    /* Once a step has made or checked this many signatures, requests that need more must wait. The
+       number shrinks with the budget of work. */
     SERVER_SIGNATURES = 32,
     SERVER_MALFORMED_LOGS_PER_SECOND = 4 /* log lines about malformed frames per second */
 };

@@ -171,6 +171,10 @@ bool shedding_defers_read(const struct conn *conn)
 /* A tool's puts are not shed. Nobody gives up on them, so they may as well wait in their socket. */
 static bool disk_is_busy(struct conn *conn, const struct wire_header *header)
 {
+    /* The repetitions of shed requests could keep a slow CPU crowded for ever. */
+    if (conn->is_crowded && crowding_cpu_is_short(server_of(conn)))
+        return false;
+
     if (header->type == WIRE_PREPARE)
         return !conn->is_tool && !write_queue_admits(conn, header->count) &&
                !KHO_MUTATION(puts_never_shed);
@@ -206,10 +210,6 @@ bool shedding_refuses(struct conn *conn, const struct wire_header *header)
     uint64_t now_ns = conn->shared->now.mono_ns;
     enum shed_cause cause;
     if (conn->peer.role == KHO_ROLE_ADMIN || conn->peer.role == KHO_ROLE_AUDITOR)
-        return false;
-
-    /* The repetitions of shed requests could keep a slow CPU crowded for ever. */
-    if (conn->is_crowded && crowding_cpu_is_short(server_of(conn)))
         return false;
 
     if (limit_queue_is_full(conn, header))

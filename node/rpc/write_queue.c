@@ -20,6 +20,7 @@ static const uint64_t HALF_LIFE_NS = 500 * MS_NS;
 
 /* The lowest limit, and what each tenant may always have in the queue. */
 enum { SHORT_QUEUE_BYTES = 64 << 10 };
+enum { LONG_QUEUE_BYTES = 1 << 20 };
 
 /* A large value has arrived in further frames. */
 static uint32_t bytes_of(const struct request *request)
@@ -86,6 +87,23 @@ static bool is_standing(struct write_queue *queue, const struct request *request
            !KHO_MUTATION(write_queue_unbounded);
 }
 
+/* Begins the limit, or keeps it in force. */
+static void update_limit(const struct request *request, uint64_t now_ns)
+{
+    struct server *server = server_of(request->conn);
+    struct write_queue *queue = &server->write_queue;
+    bool cpu_is_short = crowding_cpu_is_short(server);
+    bool has_limit = now_ns < queue->limited_until_ns;
+
+    /* Writes are late on a busy CPU too, so the disk is then blamed only for a very long queue. */
+    bool begins =
+        is_standing(queue, request, now_ns) && (!cpu_is_short || queue->bytes >= LONG_QUEUE_BYTES);
+    bool reached = queue->bytes >= limit_bytes(queue) || (queue->has_shed && !cpu_is_short);
+    if ((begins || has_limit) && reached)
+        queue->limited_until_ns = now_ns + LIMIT_KEPT_NS;
+    queue->has_shed = false;
+}
+
 void write_queue_remove(const struct request *request)
 {
     struct conn_shared *shared = request->conn->shared;
@@ -102,12 +120,7 @@ void write_queue_remove(const struct request *request)
             kho_min(now_ns - request->accepted_ns, queue->latency_ns * 5 / 4 + 5 * MS_NS);
     measure_rate(queue, request, now_ns);
 
-    bool limits = is_standing(queue, request, now_ns) || now_ns < queue->limited_until_ns;
-    if (limits && !crowding_cpu_is_short(server_of(request->conn)) &&
-        (queue->bytes >= limit_bytes(queue) || queue->has_shed))
-        queue->limited_until_ns = now_ns + LIMIT_KEPT_NS;
-    queue->has_shed = false;
-
+    update_limit(request, now_ns);
     if (queue->limited_until_ns != 0)
         store_set_bandwidth_short(shared->store,
                                   now_ns < queue->limited_until_ns + SHORTAGE_KEPT_NS);

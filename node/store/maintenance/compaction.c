@@ -388,9 +388,15 @@ static void note_starvation(struct compaction *compaction, struct kho_now now)
 static bool has_its_share(const struct compaction *compaction)
 {
     const struct log *log = compaction->log;
-    return log->bandwidth_is_short && log->in_flight_count > 0 &&
-           log_pending_copy_bytes(log) >= COMPACT_SLICE / 2 &&
-           !state_disk_low(compaction->shared) && !KHO_MUTATION(compaction_fills_queue);
+    bool clients_write = compaction->sampled_ns < compaction->writing_until_ns;
+    if (!log->bandwidth_is_short || !clients_write || log->in_flight_count == 0 ||
+        state_disk_low(compaction->shared) || KHO_MUTATION(compaction_fills_queue))
+        return false;
+
+    /* Much dead space needs more, and an erasure's deadline may need a second of its rate (R14.4).
+     */
+    uint64_t share = compaction->urgent ? COMPACT_SLICE : COMPACT_SLICE / 2;
+    return log_pending_copy_bytes(log) >= kho_max(share, compaction->shared->erasure_rate);
 }
 
 static bool may_copy(const struct compaction *compaction)

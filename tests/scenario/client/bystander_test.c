@@ -111,7 +111,7 @@ static void test_listings_on_the_disks(void **state)
 {
     (void)state;
     expect_no_starvation(
-        begin(&(struct trial_options){BOTTLENECK_DISK, LOAD_LIST, CROWD, SHORT_MS, 75, 1}));
+        begin(&(struct trial_options){BOTTLENECK_DISK, LOAD_LIST, 20, LONG_MS, 50, 1}));
 }
 
 int main(void)

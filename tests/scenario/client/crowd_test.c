@@ -137,16 +137,35 @@ static void test_listings_crowd_the_disks(void **state)
     end(t);
 }
 
-/* An admin limits the service that crowds the CPUs. A refusal costs them as much as a response, so
- * the refusals of the limit must not take its place. */
+/* An admin limits the service that crowds the CPUs. A refusal costs them as much as a response, yet
+ * the service gets most of what its limit allows. */
 static void test_limit_on_crowded_cpus(void **state)
 {
     (void)state;
     struct trial *t =
         begin(&(struct trial_options){BOTTLENECK_CPU, LOAD_PUT, 60, 10000, CAPACITY, 1});
-    trial_set_limit(t, CAPACITY);
-    trial_offer(t, 200, 12);
-    assert_in_range(trial_offer(t, 200, 12), 30, 60);
+
+    /* The limit allows a fifth of the capacity, and at least three fifths of that must succeed. */
+    trial_set_limit(t, 2 * CAPACITY / 5);
+    assert_in_range(trial_offer(t, 200, 20), 12, 22);
+    end(t);
+}
+
+/* The disks slow down while a crowd waits for the CPUs. The repetitions of shed gets would only
+ * lengthen that wait, so only those few are shed that have found a short queue. */
+static void test_crowded_cpus_shed_little(void **state)
+{
+    (void)state;
+    struct trial *t = begin(&(struct trial_options){BOTTLENECK_DISK, LOAD_GET, 40, 10000, 150, 1});
+    for (uint32_t i = 0; i < 3; i++)
+        t->cluster->nodes[i].entry_ns = 30 * SIM_MS;
+    trial_offer(t, 200, 2);
+    uint64_t shed = sum_of_nodes(t, STAT_shed_by_disk);
+
+    for (uint32_t i = 0; i < 3; i++)
+        vdisk_faults(t->cluster->nodes[i].disk)->operations_per_s = 10;
+    trial_offer(t, 200, 3);
+    assert_in_range(sum_of_nodes(t, STAT_shed_by_disk) - shed, 0, 10);
     end(t);
 }
 
@@ -183,6 +202,7 @@ static void test_stall_causes_no_pause(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_crowded_cpus_shed_little),
         cmocka_unit_test(test_puts_crowd_the_cpus),
         cmocka_unit_test(test_surge_of_gets),
         cmocka_unit_test(test_surge_stays_in_the_clients),
