@@ -20,6 +20,7 @@ static const uint64_t HALF_LIFE_NS = 500 * MS_NS;
 
 /* The lowest limit, and what each tenant may always have in the queue. */
 enum { SHORT_QUEUE_BYTES = 64 << 10 };
+/* A queue of this size can get a limit even while the CPU is short. */
 enum { LONG_QUEUE_BYTES = 1 << 20 };
 
 /* A large value has arrived in further frames. */
