@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from harness import AGENT, KHO, ROOT, STATUS, path, pause, run, say, wait_for
+from preloading import preloaded
 
 UUID = "3f2b8c1e-9a47-0d65-b1c0-5e7a92d4f803"
 LOOKALIKE = UUID.replace("-", "%2D", 1)
@@ -599,46 +600,24 @@ def test_calls_end_quickly_while_nodes_are_down(clusters):
     cluster.kho("put", "notes", "two-down", "v", expect=3, within=15)
 
 
-def queued_bytes(port):
-    """Returns the number of bytes for the port that wait in send or receive queues."""
-    with open("/proc/net/tcp") as file:
-        rows = [line.replace(":", " ").split() for line in file][1:]
-    return sum(int(sent, 16) * (int(remote, 16) == port) + int(read, 16) * (int(local, 16) == port)
-               for _, _, local, _, remote, _, sent, read, *_ in rows)
-
-
 def test_write_in_doubt_is_resumed_with_its_token(clusters):
-    cluster = clusters.local(None)
-    cluster.kho("collection", "create", "resumed")
-    token = None
-    value = random.randbytes(16 << 20)  # a compressible value would be sent too quickly
-    stopped = [cluster.pid("b"), cluster.pid("c")]
-    port = cluster.port("b")
-    for _ in range(10):  # retry if the nodes receive the whole value before they are paused
-        process = subprocess.Popen(
-            [KHO, "--dir", cluster.dir, "put", "resumed", "doubt", "-", "--json", "--deadline", "4s"],
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
-        process.stdin.write(value)
-        process.stdin.close()
-        while process.poll() is None and queued_bytes(port) < 100000:
-            pass
-        for pid in stopped:
-            os.kill(pid, signal.SIGSTOP)
-        out = process.stdout.read()
-        err = process.stderr.read()
-        code = process.wait(20)
-        for pid in stopped:
-            os.kill(pid, signal.SIGCONT)
-        assert code in (0, 3, 4), \
-            "the write is applied, not applied or in doubt, but the exit code is %d: %s" % (code, err)
-        if code == 4:
-            report = json.loads(out)
-            assert (report["code"], report["outcome"]) == ("EINDOUBT", "in_doubt"), \
-                "the JSON result says that the write is in doubt: %s" % report
-            token = report["token"]
-            assert token.encode() in err, "the token is printed"
-            break
-    assert token is not None, "at least one attempt ended in doubt"
+    slow, value = Path(path("slow")), random.randbytes(100000)
+    poor_disk = {**preloaded("libpoor_disk.so"), "KHO_IO_ENGINE": "posix", "KHO_DISK_SLOW": str(slow)}
+    cluster = clusters.of([clusters.member("a"), *(clusters.member(name, environment=poor_disk) for name in "bc")], "resumed")
+
+    def put_in_doubt():
+        """Two disks take longer than the deadline. A busy machine may also reach it before the write is sent."""
+        put = cluster.kho("put", "resumed", "doubt", "-", "--json", "--deadline", "1400ms", stdin=value, expect=None)
+        assert put.code in (3, 4), "the write is not applied or in doubt: %s" % put
+        return put if put.code == 4 else None
+
+    slow.touch()
+    put = wait_for("a write in doubt", put_in_doubt, 120)
+    slow.unlink()
+    report = put.json()
+    token = report["token"]
+    assert (report["code"], report["outcome"]) == ("EINDOUBT", "in_doubt") and token.encode() in put.err
+
     verdict = cluster.kho("put", "resumed", "doubt", "-", "--token", token, "--json", stdin=value, expect=None)
     if verdict.code != 0:
         assert verdict.json()["code"] == "ENOTAPPLIED", "the token gets a verdict: %s" % verdict

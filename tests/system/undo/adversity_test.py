@@ -138,7 +138,7 @@ def test_the_clock_of_the_backups_does_not_decide_which_erasures_are_trusted(off
                       *KEY_FILE, "--yes").text
     office.kho("collection", "reopen", "people", "--yes")
     assert office.people() == good("2/a")
-    since = "".join(re.search(r"erasure since (\S+ \S+) (\S+),", text).groups())
+    since = "".join(re.search(r"erasure since (\S+ \S+) (\S+) \(", text).groups())
     assert datetime.datetime.fromisoformat(since).timestamp() < stolen
 
 
