@@ -102,6 +102,18 @@ int node_check_collected(struct connection *connection, const char *name)
     return collected ? 0 : KHO_EAUDIT;
 }
 
+bool node_is_collected(struct connection *connection, const char *name)
+{
+    struct kho_map map = policy_map(connection);
+    struct kho_map_node node;
+    if (kho_map_auditor_count(&map) == 0 || !topology_find(connection->client, name, &node) ||
+        node.state != KHO_STATE_DRAINING)
+        return false;
+
+    struct backlog backlog = {.node = name, .stat = STAT_audit_backlog_bytes};
+    return backlog_read(&backlog, connection) == 0 && backlog.bytes == 0;
+}
+
 static void warn_if_uncollected(const struct rebalance *rebalance, const char *node,
                                 bool has_auditor)
 {
@@ -166,7 +178,8 @@ static int erase_node(const struct rebalance *rebalance, const struct kho_map_no
     /* No collector reads the log of a removed node. The check precedes the erasure, which is logged
      * too, so that an auditor who collects only now and then can satisfy it. A node that does not
      * respond passes, so that a dead one can be removed. */
-    if (node->state == KHO_STATE_DRAINING && node_check_collected(connection, change->name) != 0)
+    if (node->state == KHO_STATE_DRAINING && !rebalance->was_collected &&
+        node_check_collected(connection, change->name) != 0)
         return KHO_EAUDIT;
 
     const struct kho_erasure erasure = {.node = change->name, .flags = KHO_ERASE_NOW};

@@ -17,6 +17,10 @@ int node_erase_and_remove(struct rebalance *rebalance, const struct kho_node_cha
  * grows, so it suffices that a collector is at work on it. */
 int node_check_collected(struct connection *connection, const char *name);
 
+/* Returns true if the node is drained, and responds that an auditor has collected its whole log. It
+ * does not wait for a collector. */
+bool node_is_collected(struct connection *connection, const char *name);
+
 /* Commits the removal of a drained node without erasing it. Returns 0, an error of
  * rebalance_commit(), or KHO_EAUDIT if an auditor is listed and the node responds that its log is
  * not collected. A running collector gets a few seconds to catch up. */

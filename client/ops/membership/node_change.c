@@ -7,6 +7,7 @@
 
 #include <internal/base/address.h>
 
+#include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
 #include "client/ops/cluster/node_conditions.h"
 #include "client/ops/cluster/peers.h"
@@ -203,7 +204,16 @@ static int remove_each(struct rebalance *rebalance, const struct kho_node_change
     bool unchanged = true;
     int rc = 0;
 
+    /* The remaining nodes log the map of each removal. Their logs are checked before the first one,
+     * so that an auditor who collects only now and then can satisfy the whole command. */
+    bool *collected = NULL;
+    size_t count = 0, index = 0;
+    for (const struct kho_node_change *one = wanted; one != NULL; one = one->next)
+        *ARRAY_PUSH(collected, count) =
+            !wanted->plan && !wanted->force && node_is_collected(rebalance->connection, one->name);
+
     for (const struct kho_node_change *one = wanted; rc == 0 && one != NULL; one = one->next) {
+        rebalance->was_collected = collected[index++];
         const struct kho_node_change removal = {.verb = KHO_NODE_REMOVE,
                                                 .name = one->name,
                                                 .force = wanted->force,
@@ -218,6 +228,8 @@ static int remove_each(struct rebalance *rebalance, const struct kho_node_change
             rc = 0;
     }
 
+    free(collected);
+    rebalance->was_collected = false;
     rebalance->unchanged = unchanged;
     if (last_failure.status != 0 && error != NULL)
         *error = last_failure;

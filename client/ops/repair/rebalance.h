@@ -16,6 +16,8 @@ struct rebalance {
     /* If not NULL, rebalance_run() calls it instead of rebalance_commit() to remove a node, or to
      * plan that. */
     int (*remove)(struct rebalance *rebalance, const struct kho_node_change *wanted);
+    /* Set if the node to remove had no uncollected audit entries when the command began. */
+    bool was_collected;
 
     /* The results. */
     struct kho_node_change_result change;
