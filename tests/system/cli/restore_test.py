@@ -586,6 +586,7 @@ def test_site_that_returns_after_a_failover_does_not_become_the_latest_backup(ol
     saved = points()
     old.grant("police", "people", "read")
     refused(old.back_up(expect=6), "EFOREIGN", "people", "another cluster", "--accept-new")
+    old.kho("cluster", "fence", "--yes")
     mirror(spare, old)
     refused(old.back_up(expect=6), "EFOREIGN", "people", "another cluster")
     assert points() == saved
@@ -798,6 +799,7 @@ def test_a_restore_is_no_success_if_the_ledger_cannot_be_applied_after_its_switc
     text = cluster.kho("restore", DIR, "people", "--yes", "--deadline", "3s", expect=8).text
     assert "restored people" in text and "may have erased records" in " ".join(text.split())
     assert cluster.kho("get", "people", "k/1").code == 0
+    assert collections(cluster)["people"]["replicas"] == 3, "the older entry of the trash does not decide the settings"
 
 
 def test_restore_warns_if_the_files_of_a_ledger_are_missing(old, new):

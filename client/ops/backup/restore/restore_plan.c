@@ -550,7 +550,29 @@ static int plan_dropped(struct restore_plan *plan, struct restore_item *item,
     return 0;
 }
 
-/* Returns the collection that has a data set's latest settings in a head's policy, or NULL. */
+/* Returns true if an entry of the cluster's trash was dropped before the item's point was saved.
+ * The point's own map shows that exactly, but only the clocks can order two clusters. */
+static bool was_dropped_before(const struct restore_plan *plan, const struct restore_item *item,
+                               const uint8_t cluster[16], const struct kho_map_collection *dropped)
+{
+    const struct policy_source *source = source_of(plan, item->chain.last);
+    struct kho_map map;
+    if (kho_map_decode(source->bytes, source->len, &map) != 0)
+        return false;
+    if (memcmp(map.cluster, cluster, sizeof map.cluster) != 0)
+        return dropped->trashed_s < item->chain.point.started_ms / 1000;
+
+    for (uint32_t i = 0; i < map.collection_count; i++) {
+        struct kho_map_collection one;
+        kho_map_collection(&map, i, &one);
+        if (one.id == dropped->id)
+            return one.trashed_s == dropped->trashed_s;
+    }
+    return false;
+}
+
+/* Returns the collection that has a data set's latest settings in a head's policy. Returns NULL if
+ * there is none, or if the first item's point has later ones. */
 static const struct kho_collection_info *
 ruler_of(const struct restore_plan *plan, const struct inventory_head *head, uint64_t dataset)
 {
@@ -562,9 +584,12 @@ ruler_of(const struct restore_plan *plan, const struct inventory_head *head, uin
 
     if (head->source != NULL && kho_map_decode(head->source->bytes, head->source->len, &map) != 0)
         return NULL;
-    return identity_last_dropped(&map, dataset, &dropped)
-               ? policy_collection(&head->policy, dropped.name)
-               : NULL;
+
+    /* After a permanent drop of the saved collection, the trash may still have an older one. */
+    if (!identity_last_dropped(&map, dataset, &dropped) ||
+        was_dropped_before(plan, plan->items, head->cluster, &dropped))
+        return NULL;
+    return policy_collection(&head->policy, dropped.name);
 }
 
 /* Warns if the latest point is of a collection that `listed` has replaced in the head's cluster. */
