@@ -5,8 +5,11 @@
  * it back cannot revive a grant that was withdrawn meanwhile. */
 #include "client/lib/admin/dataset.h"
 
+#include <stdlib.h>
+
 #include <internal/base/lineage.h>
 #include <internal/proto/erasure.h>
+#include <internal/proto/name_marker.h>
 
 #include "client/lib/map/map_draft.h"
 #include "client/lib/rpc/clock_skew.h"
@@ -219,9 +222,61 @@ static void ledgers_mark(struct map_update_parts *parts, const struct map_collec
         struct map_collection *ledger = &parts->collections[i];
         if (ledger->kind != KHO_COLLECTION_LEDGER || ledger->dataset != deleted->dataset)
             continue;
-        ledger_orphan_name(ledger->id, name, ledger->name);
+        if (!name_marker_is(ledger->name))
+            ledger_orphan_name(ledger->id, name, ledger->name);
         ledger->quarantined = deleted->quarantined;
     }
+}
+
+/* Adds a marker that records the same as one with the name `name`, unless the data set has no
+ * ledger. Returns 0 or KHO_ETOOLARGE. */
+static int name_marker_append(struct map_update_parts *parts, const char *name, uint64_t dataset)
+{
+    const struct map_collection *ledger = NULL;
+    uint32_t number = 1;
+    for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
+        const struct map_collection *other = &parts->collections[i];
+        if (other->kind == KHO_COLLECTION_LEDGER && other->dataset == dataset)
+            ledger = other;
+        if (strncmp(other->name, name, NAME_MARKER_STEM_LEN) == 0)
+            number = kho_max(number,
+                             (uint32_t)strtoul(other->name + NAME_MARKER_STEM_LEN, NULL, 10) + 1);
+    }
+    if (ledger == NULL)
+        return 0;
+
+    struct map_collection marker = {.replicas = ledger->replicas,
+                                    .separator = KHO_NO_SEPARATOR,
+                                    .kind = KHO_COLLECTION_LEDGER,
+                                    .dataset = dataset,
+                                    .quarantined = ledger->quarantined};
+    snprintf(marker.name, sizeof marker.name, "%s", name);
+    name_marker_renumber(marker.name, number);
+    return map_draft_add_collection(parts, &marker);
+}
+
+/* If a copy with a ledger of its own is about to give up its name, this records that name. The
+ * collection `previous` has had the new name, and may be NULL. Returns 0 or KHO_ETOOLARGE. */
+static int name_marker_add(struct map_update_parts *parts, const struct map_collection *copy,
+                           const char *new_name, const struct map_collection *previous)
+{
+    const char *name = copy->state == KHO_COLLECTION_TRASHED ? copy->former_name : copy->name;
+    if (copy->kind != KHO_COLLECTION_ORDINARY || lineage_is_root(copy->dataset) ||
+        strcmp(name, new_name) == 0 || dataset_has_other_current(parts, copy))
+        return 0;
+
+    /* A restore or a mirror fills a collection under a reserved name, which no service has used. */
+    if (strncmp(name, "kho.", strlen("kho.")) == 0)
+        return 0;
+
+    /* If the copy joins the root of its family, its erasures reach all relatives anyway. */
+    if (previous != NULL && lineage_is_root(previous->dataset) &&
+        lineage_same_family(previous->dataset, copy->dataset))
+        return 0;
+
+    char marker[KHO_NAME_MAX + 1];
+    return name_marker_append(parts, name_marker_format(name, copy->dataset, marker),
+                              copy->dataset);
 }
 
 /* The circumstances of a rename. */
@@ -280,10 +335,14 @@ static void dataset_follow_name(struct map_update_parts *parts, struct map_colle
     collection->quarantined |= previous != NULL && previous->quarantined;
 }
 
-void dataset_rename(struct map_update_parts *parts, struct map_collection *collection,
-                    const char *name, const struct map_collection *holder, bool take_over)
+int dataset_rename(struct map_update_parts *parts, struct map_collection *collection,
+                   const char *name, const struct map_collection *holder, bool take_over)
 {
     const struct map_collection *previous = holder != NULL ? holder : predecessor_find(parts, name);
+    int status = name_marker_add(parts, collection, name, previous);
+    if (status != 0)
+        return status;
+
     bool comes_into_use = collection->state == KHO_COLLECTION_TRASHED ||
                           (collection->state == KHO_COLLECTION_FILLING && take_over);
     const struct renaming renaming = {
@@ -315,6 +374,7 @@ void dataset_rename(struct map_update_parts *parts, struct map_collection *colle
         collection->fenced |= previous != NULL && previous->fenced;
         dataset_extend_fence(parts, collection);
     }
+    return 0;
 }
 
 int dataset_quarantine(struct map_update_parts *parts, uint64_t dataset, bool quarantined)
@@ -335,6 +395,15 @@ int dataset_supersede(struct map_update_parts *parts, uint64_t dataset, uint64_t
     uint16_t kept = 0;
     if (!lineage_supersedes(successor, dataset))
         return successor == dataset ? -EALREADY : KHO_ECHANGED;
+
+    /* A thief may have written to a marker too, so the successor gets new ones. A full map must not
+     * prevent the recovery. */
+    for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
+        const struct map_collection *one = &parts->collections[i];
+        if (one->dataset == dataset && name_marker_is(one->name))
+            (void)name_marker_append(parts, one->name, successor);
+    }
+
     for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
         const struct map_collection one = parts->collections[i];
         if (one.kind != KHO_COLLECTION_LEDGER || !lineage_supersedes(successor, one.dataset))

@@ -12,7 +12,6 @@
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/cluster/trash.h"
 #include "client/ops/erasure/ledger.h"
-#include "client/ops/health/job_record.h"
 #include "client/ops/transfer/csv_layout.h"
 
 enum { COLLECTIONS_MAX = 1024 };
@@ -50,43 +49,34 @@ static void note_store(struct connection *connection, uint32_t id, const struct 
     free(text);
 }
 
-struct health_query {
+struct note_query {
     struct waited_status waited;
-    char *text;
+    char *text; /* NULL if there is no note */
 };
 
-static void health_cb(struct kho *client, const struct kho_result *record, size_t count, void *arg)
+static void note_cb(struct kho *client, const struct kho_result *record, size_t count, void *arg)
 {
-    struct health_query *query = arg;
+    struct note_query *query = arg;
     (void)count;
     if (record->status == 0 && record->value_len > 0)
         query->text = ops_format("%.*s", (int)record->value_len, (const char *)record->value);
     waited_status_cb(client, record->status, &query->waited);
 }
 
-/* Sets *ret_text to a record of kho.health, or to NULL if there is none. The caller frees it. */
-static int health_read(struct connection *connection, const char *prefix, const char *name,
-                       char **ret_text)
-{
-    char key[HEALTH_KEY_SIZE];
-    const struct kho_item item = reserved_item(health_key(prefix, name, key), NULL);
-    struct health_query query = {.text = NULL};
-
-    int rc = kho_get(connection->client, HEALTH_COLLECTION, &item, 1, connection->deadline_ms,
-                     health_cb, &query, NULL);
-    rc = connection_await(connection, rc, &query.waited);
-    *ret_text = query.text;
-    return rc == KHO_ENOTFOUND || rc == KHO_ENOCOLLECTION ? 0 : rc;
-}
-
 /* Returns true if the collection with this id has got its name by this very rename. */
 static bool was_renamed(struct connection *connection, uint32_t id, const struct rename *rename)
 {
-    char *note, *expected = note_text(id, rename);
-    (void)health_read(connection, HEALTH_PREFIX_RENAMED, rename->to, &note);
-    bool matches = note != NULL && strcmp(note, expected) == 0;
+    char key[HEALTH_KEY_SIZE];
+    const struct kho_item item =
+        reserved_item(health_key(HEALTH_PREFIX_RENAMED, rename->to, key), NULL);
+    struct note_query query = {.text = NULL};
+    int rc = kho_get(connection->client, HEALTH_COLLECTION, &item, 1, connection->deadline_ms,
+                     note_cb, &query, NULL);
+    (void)connection_await(connection, rc, &query.waited);
 
-    free(note);
+    char *expected = note_text(id, rename);
+    bool matches = query.text != NULL && strcmp(query.text, expected) == 0;
+    free(query.text);
     free(expected);
     return matches;
 }
@@ -111,84 +101,6 @@ static int describe_missing(struct connection *connection, const struct rename *
     return status;
 }
 
-void rename_note_fresh(struct connection *connection, const char *name, uint64_t dataset)
-{
-    char key[HEALTH_KEY_SIZE], *text = ops_format("%016llx", (unsigned long long)dataset);
-    if (connection_create_collection(connection, HEALTH_COLLECTION) == 0)
-        (void)reserved_store(connection, health_key(HEALTH_PREFIX_FRESH, name, key), text);
-    free(text);
-}
-
-/* Gets the data set that rename_note_fresh() has noted for a name, or 0. */
-static int fresh_note_read(struct connection *connection, const char *name, uint64_t *ret_dataset)
-{
-    char *text;
-    int rc = health_read(connection, HEALTH_PREFIX_FRESH, name, &text);
-    *ret_dataset = text != NULL ? strtoull(text, NULL, 16) : 0;
-    free(text);
-    return rc;
-}
-
-/* Gets the data set that was last backed up under the name, or 0 if no report says that. */
-static int saved_dataset_read(struct connection *connection, const char *name,
-                              uint64_t *ret_dataset)
-{
-    struct run_record report;
-    char *text;
-    int rc = health_read(connection, HEALTH_PREFIX_BACKUP, name, &text);
-    bool is_valid = text != NULL && run_record_decode(text, strlen(text), &report);
-
-    *ret_dataset = is_valid && report.started_at_ms != 0 ? report.dataset : 0;
-    free(text);
-    return rc;
-}
-
-/* Returns true if the data set has a ledger besides those of its originals. */
-static bool has_own_ledger(const struct connection *connection, uint64_t dataset)
-{
-    const struct kho_collection_info *ledger;
-    for (size_t i = 0; (ledger = ledger_find(connection, dataset, i)) != NULL; i++)
-        if (ledger->dataset == dataset)
-            return true;
-    return false;
-}
-
-/* The erasures of a stand-in concern the earlier points of its name (identity.h), and only a backup
- * records that it has had the name. The map does not show which copies are stand-ins. So this fails
- * for any copy with erasures, unless something proves that the rename loses nothing. */
-static int check_stand_in(struct connection *connection, uint64_t dataset,
-                          const struct rename *rename, struct ops_error *error)
-{
-    if (lineage_is_root(dataset) || !has_own_ledger(connection, dataset))
-        return 0;
-
-    uint64_t saved, fresh;
-    int rc = saved_dataset_read(connection, rename->from, &saved);
-    if (rc == 0)
-        rc = fresh_note_read(connection, rename->from, &fresh);
-    if (rc != 0)
-        return ops_fail(error, rc, "cannot tell from %s whether '%s' has had a backup: %s",
-                        HEALTH_COLLECTION, rename->from, ops_strerror(rc));
-
-    /* The backups know that the copy has the name, or no relative has had the name before. */
-    const bool saved_relative = lineage_same_family(saved, dataset);
-    if (saved == dataset || (fresh == dataset && !saved_relative))
-        return 0;
-
-    /* The copy takes its ledger along into a data set whose erasures reach those points. */
-    const uint64_t joined = ledger_dataset_of(connection, rename->to);
-    if (saved_relative ? lineage_reaches(joined, saved)
-                       : lineage_is_root(joined) && lineage_same_family(joined, dataset))
-        return 0;
-
-    return ops_fail(
-        error, OPS_EUSAGE,
-        "'%s' is a restored copy with erasures, and no backup shows that it has had "
-        "this name, so a restore of an earlier point could bring the erased records "
-        "back; first run 'kho backup create DIR %s' as an admin, where DIR has the earlier points",
-        rename->from, rename->from);
-}
-
 int rename_check(struct connection *connection, const struct rename *rename,
                  struct ops_error *error)
 {
@@ -211,16 +123,10 @@ int rename_check(struct connection *connection, const struct rename *rename,
     if (holder != NULL && (rc = check_movable(holder, error)) != 0)
         return rc;
 
-    /* The next call may replace the map, and with it `from`. */
-    const uint64_t dataset = from->dataset;
-    const bool is_trashed = from->state == KHO_COLLECTION_TRASHED;
-    if (!is_trashed && (rc = check_stand_in(connection, dataset, rename, error)) != 0)
-        return rc;
-
     /* Under its new name, a copy must stay within reach of the erasures of its data set. */
-    bool is_copy = is_trashed || !lineage_is_root(dataset);
-    return is_copy ? ledger_check_name(connection, dataset, rename->to, rename->observer, error)
-                   : 0;
+    if (from->state != KHO_COLLECTION_TRASHED && lineage_is_root(from->dataset))
+        return 0;
+    return ledger_check_name(connection, from->dataset, rename->to, rename->observer, error);
 }
 
 /* Fails if the switch would erase records that no erasure has deleted: those of the first data set
@@ -273,9 +179,7 @@ static int switch_name(struct connection *connection, const struct rename *renam
                        struct ops_error *error)
 {
     const struct kho_collection_info *from = connection_collection(connection, rename->from);
-    const bool in_use = from != NULL && from->state != KHO_COLLECTION_TRASHED;
-    const bool is_copy = in_use && !lineage_is_root(from->dataset);
-    if (in_use)
+    if (from != NULL && from->state != KHO_COLLECTION_TRASHED)
         note_store(connection, from->id, rename);
 
     struct waited_status waited = {.done = false};
@@ -283,9 +187,11 @@ static int switch_name(struct connection *connection, const struct rename *renam
                                    connection->deadline_ms, waited_status_cb, &waited);
     rc = connection_final_status(connection, connection_await(connection, rc, &waited));
 
-    /* A relative may have the name before the copy gets it back. */
-    if (rc == 0 && is_copy)
-        rename_note_fresh(connection, rename->from, 0);
+    if (rc == KHO_ETOOLARGE)
+        return ops_fail(error, rc,
+                        "the cluster map has no room to record the former name of the copy '%s'; "
+                        "first delete a collection with 'kho trash empty ENTRY'",
+                        rename->from);
     return rc == 0
                ? 0
                : ops_fail(error, rc, "%s: %s", rc == KHO_ENOCOLLECTION ? rename->from : rename->to,

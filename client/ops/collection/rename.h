@@ -16,9 +16,8 @@ struct rename {
 
 /* Checks whether the rename is possible, and changes nothing. Returns 0, -EALREADY if it has been
  * done already, KHO_ENOCOLLECTION, KHO_ECOLLECTIONEXISTS, or OPS_EUSAGE for a collection that
- * is incomplete, a hold, a ledger, or a possible stand-in (identity.h) with erasures but no backup.
- * -EMEDIUMTYPE means that objects would replace records, or the reverse. For a copy, it also
- * returns like ledger_check_name(), or an error of libkho. */
+ * is incomplete, a hold or a ledger. -EMEDIUMTYPE means that objects would replace records, or the
+ * reverse. For a copy, it also returns like ledger_check_name(). */
 int rename_check(struct connection *connection, const struct rename *rename,
                  struct ops_error *error);
 /* Renames the collection as kho_collection_rename() does, after rename_check() has allowed it. If
@@ -29,10 +28,5 @@ int rename_check(struct connection *connection, const struct rename *rename,
  * The collection brings its ledgers along. Any entry may be forged, so if one covers a record that
  * its data set still has, the call fails with OPS_EUSAGE unless `accept_erasures` is set. */
 int rename_run(struct connection *connection, const struct rename *rename, struct ops_error *error);
-
-/* Notes that no relative of the copy `dataset` has had its name, so that it is no stand-in, and can
- * be renamed without a backup. The data set 0 clears the note. A failure is ignored, because it
- * only makes that backup necessary. */
-void rename_note_fresh(struct connection *connection, const char *name, uint64_t dataset);
 
 #endif

@@ -15,6 +15,7 @@
 #include <internal/api/feed_cursor.h>
 #include <internal/base/clock.h>
 #include <internal/base/lineage.h>
+#include <internal/proto/name_marker.h>
 
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"
@@ -361,7 +362,8 @@ void ledger_name_after(struct ledger *ledger, const void *map, size_t len, uint6
     for (uint32_t i = 0; i < view.collection_count; i++) {
         struct kho_map_collection one;
         kho_map_collection(&view, i, &one);
-        if (one.dataset != dataset || one.state == KHO_COLLECTION_FILLING)
+        if (one.dataset != dataset || one.state == KHO_COLLECTION_FILLING ||
+            name_marker_is(one.name))
             continue;
         /* Once the collection has left the trash, only its ledger has the name. */
         if (one.kind == KHO_COLLECTION_LEDGER && ledger->name[0] == '\0')
@@ -372,15 +374,44 @@ void ledger_name_after(struct ledger *ledger, const void *map, size_t len, uint6
     }
 }
 
+static int ledger_create(struct connection *connection, uint64_t dataset, const char *name)
+{
+    const struct kho_collection_info settings = {
+        .name = name, .separator = -1, .kind = KHO_COLLECTION_LEDGER, .dataset = dataset};
+    struct waited_status waited = {0};
+    int status = kho_collection_create(connection->client, &settings, 0, waited_status_cb, &waited);
+    return connection_await(connection, status, &waited);
+}
+
+int ledger_adopt_markers(struct connection *connection, uint64_t dataset, const void *map,
+                         size_t len, struct ops_error *error)
+{
+    struct kho_map view;
+    if (find(connection, dataset, false, 0) == NULL || kho_map_decode(map, len, &view) != 0)
+        return 0;
+
+    for (uint32_t i = 0; i < view.collection_count; i++) {
+        struct kho_map_collection one;
+        kho_map_collection(&view, i, &one);
+        if (one.kind != KHO_COLLECTION_LEDGER || one.dataset != dataset ||
+            !name_marker_is(one.name) || connection_collection(connection, one.name) != NULL)
+            continue;
+
+        /* A full map must not stop a restore, or the copying of erasures. */
+        int status = ledger_create(connection, dataset, one.name);
+        if (status != 0 && status != KHO_ECOLLECTIONEXISTS && status != KHO_ETOOLARGE)
+            return ops_fail(error, status, "cannot create the ledger of erasures '%s': %s",
+                            one.name, ops_strerror(status));
+    }
+    return 0;
+}
+
 /* Finds the name of one of the data set's ledgers, and creates that ledger if there is none. It
  * prefers the name `wanted`, unless that is empty. */
 static int ledger_prepare(struct connection *connection, uint64_t dataset, const char *wanted,
                           char ret_name[KHO_NAME_MAX + 1])
 {
-    const struct kho_collection_info settings = {
-        .name = ret_name, .separator = -1, .kind = KHO_COLLECTION_LEDGER, .dataset = dataset};
     const struct kho_collection_info *found;
-    struct waited_status waited = {0};
 
     /* If the name is taken, either another client has just created the ledger, or the next name is
      * tried. */
@@ -388,9 +419,7 @@ static int ledger_prepare(struct connection *connection, uint64_t dataset, const
         snprintf(ret_name, KHO_NAME_MAX + 1, LEDGER_NAME_FORMAT, (unsigned long long)tag);
         if (tag == dataset && wanted[0] != '\0')
             snprintf(ret_name, KHO_NAME_MAX + 1, "%s", wanted);
-        int status =
-            kho_collection_create(connection->client, &settings, 0, waited_status_cb, &waited);
-        status = connection_await(connection, status, &waited);
+        int status = ledger_create(connection, dataset, ret_name);
         if (status != KHO_ECOLLECTIONEXISTS)
             return status;
     }

@@ -117,6 +117,10 @@ void ledger_name_after(struct ledger *ledger, const void *map, size_t len, uint6
  * erases nothing. It needs an admin. */
 int ledger_store(const struct ledger *ledger, struct connection *connection, uint64_t dataset,
                  struct ops_error *error);
+/* Creates the name markers (name_marker.h) that the data set has in another cluster's encoded map.
+ * It does nothing if the data set has no ledger of its own here. It needs an admin. */
+int ledger_adopt_markers(struct connection *connection, uint64_t dataset, const void *map,
+                         size_t len, struct ops_error *error);
 /* Returns 1 if ledger_store() would add an entry to the data set, else 0 or an error. */
 int ledger_adds_to(const struct ledger *ledger, struct connection *connection, uint64_t dataset,
                    struct ops_error *error);

@@ -11,6 +11,7 @@
 
 #include <internal/base/lineage.h>
 #include <internal/proto/erasure.h>
+#include <internal/proto/name_marker.h>
 
 #include "client/ops/base/memory.h"
 
@@ -164,7 +165,8 @@ void timeline_add_map(struct timeline *timeline, const struct kho_map *map, bool
     for (uint32_t i = 0; i < map->collection_count; i++) {
         struct kho_map_collection one;
         kho_map_collection(map, i, &one);
-        bool is_ledger_of_copy = one.kind == KHO_COLLECTION_LEDGER && !lineage_is_root(one.dataset);
+        bool is_ledger_of_copy = one.kind == KHO_COLLECTION_LEDGER &&
+                                 (!lineage_is_root(one.dataset) || name_marker_is(one.name));
         if (!is_complete(one.kind, one.state) && !is_ledger_of_copy)
             continue;
 
@@ -365,27 +367,32 @@ static struct timeline names_of(const struct timeline *timeline, uint64_t datase
     return names;
 }
 
-/* Returns true if `ledger` has outlived a collection that had the name in `earlier` after that
- * sighting. If no saved map lists that collection, this is its only trace. */
-static bool outlived_later_holder(const struct timeline *timeline, const struct sighting *ledger,
-                                  const struct sighting *earlier)
+/* Returns true if no sighting up to `earlier` has this ledger's name. A ledger stays for ever, so
+ * only its first sighting under a name dates the drop or the rename that the name records. */
+static bool named_after(const struct timeline *timeline, const struct sighting *ledger,
+                        const struct sighting *earlier)
 {
-    if (ledger->kind != KHO_COLLECTION_LEDGER || !ledger_is_orphan_of(ledger->name, earlier->name))
-        return false;
-
-    /* A ledger stays for ever, so only its first sighting under this name dates the drop. */
     SIGHTING_FOREACH (one, timeline)
         if (strcmp(one->name, ledger->name) == 0 && !seen_later(one, earlier))
             return false;
     return true;
 }
 
-/* Returns true if `one` shows that a collection had the name in `earlier` after that sighting. */
+/* Returns true if `one` shows that a copy in the family of `earlier` had its name after that
+ * sighting. If no saved map lists the copy under that name, a ledger's name is the only trace. */
 static bool got_name(const struct timeline *timeline, const struct sighting *one,
                      const struct sighting *earlier)
 {
-    return counts(one) ? strcmp(one->name, earlier->name) == 0 && used_after(one, earlier)
-                       : outlived_later_holder(timeline, one, earlier);
+    const bool is_copy = !lineage_is_root(one->dataset) &&
+                         name_marker_family(one->dataset) == name_marker_family(earlier->dataset);
+    if (counts(one))
+        return is_copy && strcmp(one->name, earlier->name) == 0 && used_after(one, earlier);
+    if (one->kind != KHO_COLLECTION_LEDGER)
+        return false;
+
+    const bool was_dropped = is_copy && ledger_is_orphan_of(one->name, earlier->name);
+    const bool was_renamed = name_marker_records(one->name, earlier->name, earlier->dataset);
+    return (was_dropped || was_renamed) && named_after(timeline, one, earlier);
 }
 
 /* Notes the copies that have got a name of the data set. */
@@ -394,12 +401,11 @@ static void stand_ins_note(const struct timeline *timeline, uint64_t dataset,
 {
     struct timeline names = names_of(timeline, dataset);
     SIGHTING_FOREACH (one, timeline) {
-        if (lineage_is_root(one->dataset) || lineage_same_line(one->dataset, dataset))
+        if (lineage_same_line(one->dataset, dataset))
             continue;
 
         SIGHTING_FOREACH (former, &names)
-            if (lineage_same_family(one->dataset, former->dataset) &&
-                got_name(timeline, one, former))
+            if (got_name(timeline, one, former))
                 dataset_note(found, one->dataset);
     }
     timeline_fini(&names);
@@ -427,17 +433,6 @@ struct datasets timeline_stand_ins(const struct timeline *timeline, uint64_t dat
     if (found.count > 0)
         memmove(found.ids, found.ids + own, found.count * sizeof *found.ids);
     return found;
-}
-
-bool timeline_family_had_name(const struct timeline *timeline, uint64_t dataset, const char *name)
-{
-    /* Unlike the id of the family, these bits stay the same if erasures are distrusted. */
-    const uint64_t family = lineage_line(dataset) >> 32;
-    SIGHTING_FOREACH (one, timeline)
-        if (counts(one) && lineage_line(one->dataset) >> 32 == family &&
-            strcmp(one->name, name) == 0)
-            return true;
-    return false;
 }
 
 uint64_t timeline_meant(const struct timeline *timeline, uint64_t dataset, const char *name)

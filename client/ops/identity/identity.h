@@ -60,7 +60,7 @@ struct timeline {
 };
 
 void timeline_add(struct timeline *timeline, const struct sighting *sighting);
-/* Adds the ordinary collections of a map, and the ledgers of copies. `in_force` says that its
+/* Adds a map's ordinary collections, name markers and ledgers of copies. `in_force` says that its
  * cluster has this map now. */
 void timeline_add_map(struct timeline *timeline, const struct kho_map *map, bool in_force);
 void timeline_fini(struct timeline *timeline);
@@ -96,10 +96,8 @@ struct datasets timeline_successors(const struct timeline *timeline,
 /* Returns the *stand-ins* of a data set, and the data sets that continue those. A stand-in is a
  * copy that has got one of the data set's names, as when an admin moves a damaged collection aside
  * and restores it. The services then go on with the same records in the stand-in, and erase there.
- * One that was permanently dropped between two maps is known by the name of its ledger. */
+ * One that has had the name only between two maps is known by the name of a ledger. */
 struct datasets timeline_stand_ins(const struct timeline *timeline, uint64_t dataset);
-/* Returns true if a data set of this one's family has had the name. */
-bool timeline_family_had_name(const struct timeline *timeline, uint64_t dataset, const char *name);
 /* Returns the data set to which the records of `dataset` belong today if an admin asks for them by
  * `name`. That is a stand-in, unless there is none or `name` is the present name of the heir. */
 uint64_t timeline_meant(const struct timeline *timeline, uint64_t dataset, const char *name);

@@ -7,7 +7,7 @@ The true history says which records belong to a time (true_history.py).
 from copy import deepcopy
 
 from state import (ADMIN, KEYS, NOT_FOUND, PARTIAL, SHORT_RETENTION, USAGE, Collection, Record, Site, State, covers,
-                   original, reaches)
+                   original)
 
 
 def is_time(point):
@@ -114,19 +114,12 @@ class Recovery:
         last = self.backups.last_named.get(self.name_of(dataset))
         return point == "latest" and last is not None and last.dataset != dataset
 
-    def _may_be_stand_in(self, dataset):
-        """Tells whether a copy may have erasures of its own, and has left the site or the name that its restore gave it."""
-        has_erasures = any(reaches(erased, dataset) for erased, _, _ in self.main.ledger)
-        return dataset != original(dataset) and has_erasures and len({(turn.site, turn.name) for turn in self.history.turns[dataset]}) > 1
-
     def may_refuse(self, kind, *words):
         """Tells whether the guides let a command refuse, because a name or a time may be ambiguous."""
         if kind in ("restore", "take_over", "restore_keys", "copy"):
             return self._is_ambiguous(*words[:2])
         if kind == "restore_cluster":
             return bool(words) and any(self._is_ambiguous(dataset, words[0]) for dataset in self.lacking())
-        if kind == "rename":
-            return self._may_be_stand_in(words[0])
         if kind == "undo":
             return self.history.has_name_changed(words[0], self.undo_points(words[0], int(words[1][1:]))[0].saved_at)
         return False

@@ -10,8 +10,6 @@
  * earlier point. Otherwise it discards the copy. */
 #include "client/ops/backup/restore/restore.h"
 
-#include <internal/base/lineage.h>
-
 #include "client/ops/backup/check/check.h"
 #include "client/ops/backup/create/recovery_point.h"
 #include "client/ops/backup/create/saved_layouts.h"
@@ -20,7 +18,6 @@
 #include "client/ops/backup/restore/load.h"
 #include "client/ops/backup/restore/repetition.h"
 #include "client/ops/cluster/reserved.h"
-#include "client/ops/collection/rename.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/transfer/csv_layout.h"
 
@@ -144,7 +141,16 @@ static int adopt(struct restore_plan *plan, struct restore_item *item, struct op
         item->settings.id = created.id;
         item->settings.dataset = created.dataset;
     }
-    return ledger_store(&item->ledger, plan->remote.connection, item->settings.dataset, error);
+
+    struct connection *connection = plan->remote.connection;
+    int rc = ledger_store(&item->ledger, connection, item->settings.dataset, error);
+    for (size_t i = 0; rc == 0 && i < plan->inventory.head_count; i++) {
+        const struct policy_source *saved = plan->inventory.heads[i].source;
+        if (saved != NULL)
+            rc = ledger_adopt_markers(connection, item->settings.dataset, saved->bytes, saved->len,
+                                      error);
+    }
+    return rc;
 }
 
 /* --- Copying ---------------------------------------------------------------------------------- */
@@ -248,17 +254,6 @@ static void keep_layout(struct restore_plan *plan, const struct restore_item *it
         csv_layout_inherit(connection, replaced->id, item->settings.id, plan->options->observer);
 }
 
-/* Only the backups show whether a new copy stands in for a relative, and a rename cannot read
- * them. */
-static void note_fresh_name(struct restore_plan *plan, const struct restore_item *item)
-{
-    const uint64_t dataset = item->settings.dataset;
-    if (!is_whole(plan) && restore_creates(item) &&
-        item->settings.kind == KHO_COLLECTION_ORDINARY && !lineage_is_root(dataset) &&
-        !timeline_family_had_name(&plan->inventory.timeline, dataset, item->name))
-        rename_note_fresh(plan->remote.connection, item->name, dataset);
-}
-
 /* The switch stands even if this fails, so the restore goes on, and only the item shows that. */
 static int after_switch(struct restore_plan *plan, struct restore_item *item,
                         struct ops_error *error)
@@ -280,7 +275,6 @@ static int after_switch(struct restore_plan *plan, struct restore_item *item,
                  item->name, error->message);
 
     keep_layout(plan, item);
-    note_fresh_name(plan, item);
     return 0;
 }
 
