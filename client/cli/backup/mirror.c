@@ -142,8 +142,8 @@ static int sync_run(const struct args *args)
 static const struct option_spec sync_options[] = {
     MIRROR_OPTIONS,
     {"take-over", NULL,
-     "Replace the target's collections that are not this mirror's copies. They go to the trash, "
-     "and their names keep their grants, except outdated ones."},
+     "Replace the target's collections that are not this mirror's copies. Fence them first. They "
+     "go to the trash, and their names keep their grants, except outdated ones."},
     {NULL, NULL, NULL},
 };
 

@@ -14,8 +14,6 @@
  *   directory/N  what a directory holds; also an auditor's volumes/NAME; see directory_watch.h
  *   restore/NAME how far the restore of the collection NAME has come; see backup/restore_plan.h
  *   renamed/NAME which collection was last renamed to NAME; see collection/rename.c
- *   fresh/NAME   the copy that was the first of its family to get the name; see collection/rename.h
- *   promoted/ID  where the last promoted copy of a data set came from; see mirror/mirror_state.h
  *   removed/HASH a node that has left the map; see removed_nodes.h
  *   expiry/NAME/ the schedule of each lane for the collection NAME; see repair/expiry_schedule.h
  *   waived/KEY   the waiver of one of these reports; see health/protection.h
@@ -46,8 +44,6 @@
 #define HEALTH_PREFIX_EXPIRY    "expiry/"
 #define HEALTH_PREFIX_RESTORE   "restore/"
 #define HEALTH_PREFIX_RENAMED   "renamed/"
-#define HEALTH_PREFIX_FRESH     "fresh/"
-#define HEALTH_PREFIX_PROMOTED  "promoted/"
 #define HEALTH_PREFIX_REMOVED   "removed/"
 #define HEALTH_PREFIX_MIRROR    "mirror/"
 /* One of health_targets follows these. The last says only that a target has found no number. */

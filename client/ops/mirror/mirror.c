@@ -155,7 +155,16 @@ static int check_direction(struct mirror *mirror)
     if (once && mirror->track_count == 0)
         return ops_fail(mirror->error, KHO_ENOCOLLECTION,
                         "the source has no live collection; check --cluster");
-    return 0;
+
+    /* Each track checks this too, but by then others may have copied the wrong site's erasures. */
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && mirror->options->take_over && i < mirror->track_count; i++) {
+        const uint64_t dataset = mirror->tracks[i]->claim.dataset;
+        const struct kho_collection_info *current = policy_current(&mirror->target.policy, dataset);
+        if (current != NULL)
+            rc = track_check_replaced(mirror, dataset, current);
+    }
+    return rc;
 }
 
 /* `copies_selected` is set once select_copies() has succeeded. */

@@ -20,7 +20,6 @@
 
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
-#include "client/ops/cluster/reserved.h"
 #include "client/ops/copy/copy.h"
 
 #define STATE_MEMBERS "{s:i, s:s, s:s, s:s, s:s, s:b, s:I, s:I, s:I, s:I, s:I, s:I, s:s, s:I}"
@@ -190,69 +189,6 @@ int mirror_load_map(const struct mirror_claim *claim, struct policy_source *ret_
     ret_source->bytes = ops_copy(rc == 0 ? read.records[0].value : NULL, ret_source->len);
     kho_completions_release(&read, 1);
     return is_absent(rc) ? 0 : rc;
-}
-
-/* --- Promotions ------------------------------------------------------------------------------- */
-
-/* The note of a promotion is a JSON object with the members of struct mirror_promotion, and with
- * the id of the source cluster as "source". */
-#define PROMOTION_MEMBERS "{s:s, s:I, s:I}"
-
-enum { LINE_TEXT_SIZE = 17 };
-
-static const char *line_text(uint64_t dataset, char ret_text[LINE_TEXT_SIZE])
-{
-    snprintf(ret_text, LINE_TEXT_SIZE, "%016llx", (unsigned long long)lineage_line(dataset));
-    return ret_text;
-}
-
-int mirror_store_promotion(const struct mirror_claim *claim)
-{
-    const struct mirror_state *state = &claim->state;
-    char source[2 * sizeof state->source + 1], line[LINE_TEXT_SIZE];
-    hex_encode(state->source, sizeof state->source, source);
-
-    /* The id of a new collection is at least the epoch of its creation. */
-    const uint64_t seen_id = kho_max(state->source_epoch, (uint64_t)state->source_id);
-    json_t *json =
-        abort_if_null(json_pack(PROMOTION_MEMBERS, "source", source, "seen_id", (json_int_t)seen_id,
-                                "at_ms", (json_int_t)wall_clock_ms()));
-    char *text = abort_if_null(json_dumps(json, JSON_COMPACT));
-    json_decref(json);
-
-    return remote_report(claim->holder->target, HEALTH_PREFIX_PROMOTED,
-                         line_text(claim->dataset, line), text, true);
-}
-
-int mirror_load_promotion(const struct mirror_claim *claim, struct remote *source,
-                          struct mirror_promotion *ret_promotion)
-{
-    char key[HEALTH_KEY_SIZE], line[LINE_TEXT_SIZE];
-    const struct kho_item item = reserved_item(
-        health_key(HEALTH_PREFIX_PROMOTED, line_text(claim->dataset, line), key), NULL);
-    const struct kho_request get = {
-        .operation = KHO_OP_GET, .collection = HEALTH_COLLECTION, .items = &item, .count = 1};
-    struct kho_completion got = {0};
-    int rc = remote_call(source, get, &got);
-    json_t *json = rc == 0 ? json_loadb(got.records->value, got.records->value_len, 0, NULL) : NULL;
-    kho_completions_release(&got, 1);
-
-    /* The grant on kho.health is optional, so a denial only leaves the question open. */
-    if (rc != 0 && !is_absent(rc) && rc != KHO_EDENIED)
-        return rc;
-
-    const char *from;
-    json_int_t seen_id, at_ms;
-    uint8_t cluster[16];
-    bool is_from_target = json_unpack(json, PROMOTION_MEMBERS, "source", &from, "seen_id", &seen_id,
-                                      "at_ms", &at_ms) == 0 &&
-                          hex_decode(from, cluster, sizeof cluster) &&
-                          memcmp(cluster, claim->holder->target->cluster, sizeof cluster) == 0;
-    json_decref(json);
-
-    *ret_promotion = (struct mirror_promotion){.at_ms = is_from_target ? (uint64_t)at_ms : 0,
-                                               .seen_id = is_from_target ? (uint64_t)seen_id : 0};
-    return 0;
 }
 
 /* --- The holder ------------------------------------------------------------------------------- */

@@ -84,20 +84,6 @@ int mirror_store_map(const struct mirror_claim *claim, const void *bytes, size_t
 /* Reads that map, whose bytes the caller frees. Its length is 0 if none is stored. */
 int mirror_load_map(const struct mirror_claim *claim, struct policy_source *ret_source);
 
-/* What a cluster's kho.health says about its last promotion of a data set's copy. A mirror in the
- * opposite direction can read that with its own certificate, unlike the state. */
-struct mirror_promotion {
-    uint64_t at_ms;   /* when the copy was promoted */
-    uint64_t seen_id; /* the collections that its source has created later have higher ids */
-};
-
-/* Notes in the target's kho.health that the copy has just been promoted, and from which source. */
-int mirror_store_promotion(const struct mirror_claim *claim);
-/* Gets the note that `source` has promoted a copy which it took from the claim's target. The result
- * is zero if there is no such note, or if it may not be read. An error is one of `source`. */
-int mirror_load_promotion(const struct mirror_claim *claim, struct remote *source,
-                          struct mirror_promotion *ret_promotion);
-
 /* Returns `copy` with all settings of `source` that can change. */
 struct kho_collection_info mirror_settings(const struct kho_collection_info *source,
                                            const struct kho_collection_info *copy);

@@ -571,6 +571,10 @@ int promotion_init(struct promotion *promotion, struct remote *remote,
 
     policy_fini(&target);
     policy_fini(&source);
+
+    /* A running mirror may be changing what has failed, so the admin must stop that first. */
+    if (rc != 0 && promotion->refusal.status == -EBUSY)
+        return ops_fail(error, -EBUSY, "%s", promotion->refusal.message);
     return rc;
 }
 
@@ -611,21 +615,6 @@ static int secure_copy(struct promotion *promotion, struct promotion_copy *copy,
     return rc;
 }
 
-/* If this promotion ends a failback, the note lets the other site become a mirror again. It is
- * written last, so that it never stands for a promotion that has failed. */
-static void note_promotion(struct promotion *promotion, const struct promotion_copy *copy)
-{
-    struct remote *remote = promotion->holder.target;
-    int rc = remote_prepare(remote, HEALTH_COLLECTION);
-    if (rc == 0)
-        rc = mirror_store_promotion(&copy->claim);
-    if (rc != 0)
-        ops_warn(promotion->options->observer,
-                 "warning: %s is promoted, but " HEALTH_COLLECTION " lacks a note of that: %s; if "
-                 "this is a failback, fence the other site before you make it a mirror again",
-                 copy->name, remote_strerror(remote, rc));
-}
-
 /* Removes what the mirror leaves behind. The promotion stands even if that fails. */
 static void clean_up(struct promotion *promotion, struct promotion_copy *copy)
 {
@@ -657,10 +646,8 @@ int promotion_commit(struct promotion *promotion, struct ops_error *error)
     if (rc == 0)
         rc = policy_plan_apply(&promotion->plan, remote->connection, error);
 
-    for (size_t i = 0; rc == 0 && i < promotion->copy_count; i++) {
-        note_promotion(promotion, &promotion->copies[i]);
+    for (size_t i = 0; rc == 0 && i < promotion->copy_count; i++)
         clean_up(promotion, &promotion->copies[i]);
-    }
     return rc;
 }
 

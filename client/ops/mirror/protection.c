@@ -519,6 +519,11 @@ int protection_copy_ledgers(struct track *track)
                      "an erasure in the source is dated in the future; check this machine's clock");
     if (rc == 0 && entries.count > 0)
         rc = store_entries(track, with_heartbeat(&entries, mirror));
+
+    /* The entries may have been made under a name that the mirror has never seen. */
+    if (rc == 0 && entries.count > 0)
+        rc = ledger_adopt_markers(session_target(mirror), track->claim.dataset, mirror->source.map,
+                                  mirror->source.map_len, mirror->error);
     ledger_fini(&entries);
     if (rc != 0)
         return rc;

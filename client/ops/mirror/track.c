@@ -18,7 +18,6 @@
 #include <internal/base/clock.h>
 #include <internal/base/lineage.h>
 
-#include "client/object/store.h"
 #include "client/ops/cluster/collection.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/erasure/walk.h"
@@ -32,8 +31,6 @@ enum { LEDGER_READ_S = 1, ERASE_S = 60 };
 /* While a node is away, the mirror repeats at most this many entries. It leaves the recompaction
  * for more to the repair daemon (ledger_catch_up()). */
 enum { REPEATED_MAX = 16384 };
-/* A write from before a promotion can be dated this much later, because clocks differ. */
-enum { PROMOTION_MARGIN_MS = 60000 };
 
 /* The collections that concern a track. Each may be NULL. */
 struct view {
@@ -82,87 +79,57 @@ static bool source_is_superseded(const struct track *track)
            lineage_supersedes(own->dataset, model->dataset);
 }
 
-/* The search for a record that was written after a time. */
-struct late_write {
-    uint64_t after_ms;
-    bool found;
-};
-
-/* A deletion does not count, because records also expire in a site that nobody uses. */
-static void late_write_visit(void *arg, const struct kho_result *record)
+static void ignore_record(void *arg, const struct kho_result *record)
 {
-    struct late_write *search = arg;
-    search->found |= !record->deleted && object_version_ms(record->version) > search->after_ms;
+    (void)arg, (void)record;
 }
 
-static bool late_write_proceed(void *arg)
+/* Both clusters look the same after a drill as after a failover, so only a fence shows which one is
+ * out of service. The trash would keep the replaced records, but not those that the source has
+ * erased. */
+int track_check_replaced(struct mirror *mirror, uint64_t dataset,
+                         const struct kho_collection_info *replaced)
 {
-    const struct late_write *search = arg;
-    return !search->found;
-}
-
-/* Fails if the target's collection has stayed in service since the source promoted a copy of it, as
- * after a drill. The trash would keep its records, but not those that the source has erased. */
-static int check_unused(struct mirror *mirror, const char *name, uint64_t promoted_ms)
-{
-    struct late_write search = {.after_ms = promoted_ms + PROMOTION_MARGIN_MS};
-    const struct walk walk = {.visit = late_write_visit,
-                              .arg = &search,
-                              .proceed = late_write_proceed,
-                              .proceed_arg = &search};
-    const struct kho_feed_options headers = {.headers_only = 1};
-    struct connection *connection = session_target(mirror);
-    int rc = walk_changes(walk, connection, name, &headers, &promoted_ms);
-
-    /* A feed cannot begin before the last purge of tombstones, except at the start. */
-    if (rc == KHO_ECURSOR)
-        rc = walk_changes(walk, connection, name, &headers, &(uint64_t){0});
-    if (!search.found)
-        return session_fail(mirror, &mirror->target, rc);
-
-    return ops_fail(mirror->error, KHO_ECOLLECTIONEXISTS,
-                    "the target's collection has had writes since the source's was promoted, so it "
-                    "may be in service; check --cluster and --to, and if this is a failback, first "
-                    "run 'kho cluster fence %s' on the target",
-                    name);
-}
-
-/* Fails if a take-over would replace the collection that has the latest writes. A fence says that
- * it is outdated. Without one, a promoted collection is outdated only if the source has since
- * promoted a copy of it. The source's present collection shows nothing, because a restore or a new
- * cluster can have any records. */
-static int check_replaced(struct track *track, const struct kho_collection_info *replaced)
-{
-    struct mirror *mirror = track->mirror;
     if (replaced->state != KHO_COLLECTION_LIVE || replaced->fenced)
         return 0;
 
-    /* A collection that only has the same name has the state of another data set. */
-    struct mirror_claim claim = track->claim;
-    if (!lineage_same_line(replaced->dataset, claim.dataset)) {
-        claim = (struct mirror_claim){.holder = claim.holder, .dataset = replaced->dataset};
-        int loaded = mirror_claim_load(&claim);
-        if (loaded != 0)
-            return mirror_claim_fail(&claim, loaded, mirror->error);
+    /* An unrelated collection loses nothing if it is empty, as when a policy has created it. */
+    if (!lineage_same_line(replaced->dataset, dataset)) {
+        struct walk walk = {.visit = ignore_record, .records_max = 1};
+        int rc = walk_list(&walk, session_target(mirror), replaced->name);
+        if (rc != 0 || walk.records == 0)
+            return session_fail(mirror, &mirror->target, rc);
     }
 
-    struct mirror_promotion promotion;
-    int rc = mirror_load_promotion(&claim, &mirror->source.remote, &promotion);
-    if (rc != 0)
-        return session_fail(mirror, &mirror->source, rc);
+    return ops_fail(mirror->error, KHO_ECOLLECTIONEXISTS,
+                    "the target's collection is not fenced, so it may be in service; check "
+                    "--cluster and --to, and if the source does have the latest writes, first run "
+                    "'kho cluster fence %s' on the target",
+                    replaced->name);
+}
 
-    /* If the target has never had a complete copy, it has promoted nothing, and `copy_id` is 0. */
-    if (promotion.seen_id < claim.state.copy_id)
-        return ops_fail(mirror->error, KHO_ECOLLECTIONEXISTS,
-                        "the target's collection was promoted, and no failback to this source is "
-                        "known; check --cluster and --to, and if the source does have the latest "
-                        "writes, first run 'kho cluster fence %s' on the target",
-                        replaced->name);
-
-    /* The search is too costly to be repeated for each new map while the copy is being filled. */
-    if (promotion.at_ms == 0 || track->holding)
+/* Fails if the first erasures from this source would reach a restored copy that may be in service.
+ * That copy can have replaced its original, in which case no other check sees swapped clusters. */
+static int check_restored_copies(const struct track *track)
+{
+    const struct mirror *mirror = track->mirror;
+    const bool has_followed = follows_source(track) && track->claim.state.copy_id == 0;
+    if (track->holding || has_followed ||
+        ledger_find(mirror->source.remote.connection, track->claim.dataset, 0) == NULL)
         return 0;
-    return check_unused(mirror, replaced->name, promotion.at_ms);
+
+    for (size_t i = 0; i < mirror->target.policy.collection_count; i++) {
+        const struct kho_collection_info *one = &mirror->target.policy.collections[i];
+        if (one->kind == KHO_COLLECTION_ORDINARY && one->state == KHO_COLLECTION_LIVE &&
+            !one->fenced && lineage_is_copy(one->dataset, track->claim.dataset))
+            return ops_fail(
+                mirror->error, KHO_ECOLLECTIONEXISTS,
+                "the source's erasures would reach the target's restored copy %s, which "
+                "may be in service; check --cluster and --to, and if they are right, "
+                "first drop or fence that copy",
+                one->name);
+    }
+    return 0;
 }
 
 /* Fails unless the mirror may write to or replace the target's collections in `view`. If the
@@ -184,8 +151,10 @@ static int check_rights(struct track *track, const struct view *view)
         return ops_fail(track->mirror->error, KHO_ECOLLECTIONEXISTS,
                         "the target has distrusted erasures that the source still applies; run "
                         "'kho restore --distrust-erasures-after' in the source too");
-    if (view->owned || (view->current == NULL && view->named == NULL))
+    if (view->owned)
         return 0;
+    if (view->current == NULL && view->named == NULL)
+        return check_restored_copies(track);
 
     /* Not even a take-over may merge two data sets that the source keeps apart. */
     const struct kho_collection_info *renamed =
@@ -204,14 +173,15 @@ static int check_rights(struct track *track, const struct view *view)
                 "and fail back as the runbook describes, or drop the promoted collection if that "
                 "was only a drill";
     else if (!track->mirror->options->take_over)
-        cause = "the target's collection is not a mirror of this cluster; rename it, or replace it "
-                "with 'kho mirror sync --take-over'";
+        cause = "the target's collection is not a mirror of this cluster; rename it, or fence it "
+                "and replace it with 'kho mirror sync --take-over'";
     else if (view->source->state != KHO_COLLECTION_LIVE)
         cause = "the source is itself a mirror's copy; check --cluster and --to, or promote it";
     else if (view->source->fenced)
         cause = "the source is fenced, so it may be outdated; check --cluster and --to";
     else
-        return check_replaced(track, view->current != NULL ? view->current : view->named);
+        return track_check_replaced(track->mirror, track->claim.dataset,
+                                    view->current != NULL ? view->current : view->named);
     return ops_fail(track->mirror->error, KHO_ECOLLECTIONEXISTS, "%s", cause);
 }
 

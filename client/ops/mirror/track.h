@@ -12,4 +12,10 @@ int track_step(struct track *track);
 /* Frees the track, whose streams may be open. */
 void track_destroy(struct track *track);
 
+/* Fails with KHO_ECOLLECTIONEXISTS if the target's collection `replaced` may be in service, so that
+ * a take-over must not replace it with a copy of the data set. It can also return an error of the
+ * target. */
+int track_check_replaced(struct mirror *mirror, uint64_t dataset,
+                         const struct kho_collection_info *replaced);
+
 #endif

@@ -1,12 +1,10 @@
 """A name can pass from one collection to another. Restores, undos, pruning, holds, mirrors and exports keep the two
 apart, or refuse and list the choices."""
 
-import os
-
 import pytest
 
-from copies import collections, records
-from harness import BIN, KHO, PROBE, moment, run, say
+from copies import collections
+from harness import KHO, moment, run, say
 from preloading import clock_ahead
 from restore_test import DIR, KEY, ca, new, points  # noqa: F401 (fixtures)
 
@@ -46,14 +44,6 @@ def refusal(cluster, *words):
 def mirror(source, target, *words, who="admin/lan", **options):
     return source.kho("mirror", "sync", *words, "--to", target.node.address, "--to-certs",
                       target.certs("admin/lan")[1], who=who, **options)
-
-
-def delete_reports(cluster):
-    """Empties kho.health, which the command line does not allow."""
-    commands = "open %s certs=%s\n" % (cluster.node.address, cluster.certs("admin/lan")[1])
-    commands += "".join("delete %s %s\n" % (b"kho.health".hex(), key.encode().hex()) for key in records(cluster, "kho.health"))
-    run(os.path.join(BIN, "conformance_driver"), stdin=commands.encode())
-    assert not records(cluster, "kho.health")
 
 
 def test_a_reused_name_keeps_the_records_and_erasures_of_two_collections_apart(new):
@@ -153,36 +143,95 @@ def test_the_erasures_of_a_copy_that_had_the_name_between_two_backups_count(new)
     assert (values(target, "cases"), values(target, "cases-old")) == (["", "good"], ["good", "good"])
 
 
-@pytest.mark.parametrize("has_report", (True, False))
-def test_a_copy_with_erasures_passes_its_originals_name_on_only_after_a_backup(new, has_report):
-    """Without a report, the cluster has no note of the renames either, as if an older tool had made them."""
-    cluster = new()
+def erase_in_stand_in(cluster):
+    """Erases p1 in a copy that has the name of its original, and p2 in a copy that has never had it. No backup in DIR sees them."""
     fill(cluster, "cases", "good")
     back_up(cluster)
-    if not has_report:
-        cluster = new()
-        cluster.restore()
-
     cluster.kho("collection", "rename", "cases", "cases-old")
-    cluster.restore("cases")
-    for names in ("cases", "attempt"), ("attempt", "cases"):
-        cluster.kho("collection", "rename", *names)
-    if not has_report:
-        delete_reports(cluster)
-
-    say("a copy under a name of its own needs no backup")
-    cluster.restore("cases", "--as", "trial")
-    cluster.kho("erase", "trial", "p2", "--receipt", "receipts")
+    for name, key in ("cases", "p1"), ("trial", "p2"):
+        cluster.restore("cases", "--point", "1", "--as", name)
+        cluster.kho("erase", name, key, "--receipt", "receipts")
     cluster.kho("collection", "rename", "trial", "trial-2")
 
-    cluster.kho("erase", "cases", "p1", "--receipt", "receipts")
-    assert "'kho backup create DIR cases'" in " ".join(
-        cluster.kho("collection", "rename", "cases", "attempt", expect=2).text.split())
-    back_up(cluster, "cases")
-    cluster.kho("collection", "rename", "cases", "attempt")
-    cluster.kho("collection", "drop", "attempt", "--permanent", "--yes")
+
+@pytest.mark.parametrize("fate", ("renamed", "dropped", "merged", "distrusted", "undropped"))
+def test_the_erasures_of_a_copy_count_after_it_has_passed_its_originals_name_on(new, fate):
+    cluster = new()
+    erase_in_stand_in(cluster)
+    cluster.kho("backup", "create", "elsewhere", *KEY)
+    fill(cluster, "cars", "car", ["c1"])
+    if fate in ("merged", "distrusted"):
+        cluster.kho("collection", "rename", "cases", "cars", "--take-over", "--yes")
+    elif fate == "undropped":
+        cluster.kho("collection", "drop", "cases", "--yes")
+        cluster.kho("collection", "undrop", "cases", "--as", "attempt")
+    else:
+        cluster.kho("collection", "rename", "cases", "attempt")
+        cluster.kho("collection", "rename", "attempt", "attempt-2")
+    if fate == "dropped":
+        cluster.kho("collection", "drop", "attempt-2", "--permanent", "--yes")
+    elif fate == "distrusted":
+        cluster.kho("backup", "create", "other", *KEY)
+        cluster.kho("restore", "other", "cars", "--take-over", "--distrust-erasures-after", "1", "--yes", *KEY)
+
     cluster.restore("cases", "--point", "1", "--as", "look")
-    assert values(cluster, "look") == ["", "good"]
+    assert (values(cluster, "look"), values(cluster, "cases-old")) == (["", "good"], ["good", "good"])
+
+    say("the next backup passes that knowledge on")
+    cluster.kho("collection", "drop", "look", "--permanent", "--yes")
+    back_up(cluster)
+    target = new()
+    target.restore("cases", "--point", "1", "--as", "look")
+    assert values(target, "look") == ["", "good"]
+
+
+def test_a_copy_that_has_the_name_again_counts_for_the_points_in_between(new):
+    def rename(*pairs):
+        for pair in pairs:
+            cluster.kho("collection", "rename", *pair.split())
+
+    cluster = new()
+    erase_in_stand_in(cluster)
+    rename("cases attempt", "cases-old cases")
+    cluster.kho("backup", "create", "between", *KEY)
+    rename("cases cases-old", "attempt cases")
+    cluster.kho("erase", "cases", "p2", "--receipt", "receipts")
+    rename("cases attempt")
+
+    cluster.kho("restore", "between", "cases", "--point", "1", "--as", "look", "--yes", *KEY)
+    assert values(cluster, "look") == ["", ""]
+
+
+def test_the_erasures_of_a_drill_do_not_reach_a_restored_copy_that_is_in_service(new):
+    main, spare = new(), new()
+    fill(main, "cases", "real")
+    back_up(main)
+    mirror(main, spare)
+    spare.kho("mirror", "promote", "--accept-grants", "--yes")
+    spare.kho("erase", "cases", "p1", "--receipt", "receipts")
+    spare.kho("collection", "drop", "cases", "--yes")
+
+    main.kho("collection", "rename", "cases", "cases-old")
+    main.restore("cases")
+    main.kho("collection", "drop", "cases-old", "--yes")
+    assert "may be in service" in " ".join(mirror(spare, main, expect=6).text.split())
+    assert values(main, "cases") == ["real", "real"]
+
+
+@pytest.mark.parametrize("way", ("mirror", "restore"))
+def test_another_cluster_learns_the_former_name_of_a_copy_with_erasures(new, way):
+    source, target = new(), new()
+    erase_in_stand_in(source)
+    source.kho("collection", "rename", "cases", "attempt")
+    if way == "mirror":
+        mirror(source, target)
+        target.kho("mirror", "promote", "--accept-grants", "--yes")
+    else:
+        source.kho("backup", "create", "elsewhere", *KEY)
+        target.kho("restore", "elsewhere", *KEY, "--yes")
+
+    target.restore("cases", "--point", "1", "--as", "look")
+    assert values(target, "look") == ["", "good"]
 
 
 def test_a_collection_that_a_failover_has_lost_gets_no_erasures_of_a_namesake_by_default(new):
@@ -227,42 +276,36 @@ def test_a_collection_that_a_failover_has_lost_gets_no_erasures_of_a_namesake_by
         assert values(cluster, "cases", keys) == values(cluster, "look", keys) == ["", "lost", "lost"]
 
 
-def test_a_take_over_replaces_a_promoted_collection_only_after_a_failback_or_a_fence(new, ca):
-    def take_over(source, target, **options):
-        return mirror(source, target, "cases", "--take-over", who="service/mirror", **options)
+def test_a_take_over_replaces_only_a_fenced_collection_or_an_empty_namesake(new):
+    def check_refused(source, target):
+        before = values(target, "cases")
+        assert "kho cluster fence cases" in " ".join(mirror(source, target, "--take-over", expect=6).text.split())
+        assert values(target, "cases") == before and collections(target)["cases"]["state"] == "live"
 
-    def admit_mirror(cluster):
-        cluster.grant("mirror", "cases", "list", "mirror")
-        cluster.grant("mirror", "kho.health", "write", "mirror")
-
-    ca.issue("service", "mirror")
     main, spare = new(), new()
-    fill(main, "cases", "old")
-    back_up(main)
-    admit_mirror(main)
-    for source, target in (main, spare), (spare, main), (main, spare):
-        take_over(source, target)
-        target.kho("mirror", "promote", "--accept-grants", "--yes")
-    fill(spare, "cases", "late")
+    fill(main, "cases", "real")
+    fill(spare, "cases", "", keys=())
 
-    say("neither an earlier failback counts, nor a restored or a newly created collection")
-    main.restore("cases", "--take-over")
+    say("of two unrelated collections, only the empty one can be replaced")
+    check_refused(spare, main)
+    mirror(main, spare, "--take-over")
+
+    say("a drill's erasure does not reach the site that is in service, even if that has had no write since")
+    spare.kho("mirror", "promote", "--accept-grants", "--yes")
+    fill(spare, "drafts", "of the drill")
+    for name in "cases", "drafts":
+        spare.kho("erase", name, "p1", "--receipt", "receipts")
+    check_refused(spare, main)
+    main.kho("repair")
+    assert values(main, "cases") == ["real", "real"]
+    assert not [name for name in collections(main) if name.startswith("kho.erased.")]
+
+    say("a new cluster replaces the promoted collection only after a fence")
     rebuilt = new()
-    rebuilt.kho(*PROBE, expect=None)
     fill(rebuilt, "cases", "other")
-    admit_mirror(rebuilt)
-    for source in main, rebuilt:
-        assert "no failback" in " ".join(take_over(source, spare, expect=6).text.split())
-
-    say("nor does a failback that was given up")
-    take_over(spare, main)
-    main.kho("collection", "drop", "cases", "--yes")
-    main.restore("cases")
-    assert "no failback" in " ".join(mirror(main, spare, "cases", "--take-over", expect=6).text.split())
-    assert values(spare, "cases") == ["late", "late"]
-
+    check_refused(rebuilt, spare)
     spare.kho("cluster", "fence", "cases", "--yes")
-    take_over(rebuilt, spare)
+    mirror(rebuilt, spare, "--take-over")
     assert values(spare, "cases") == ["other", "other"]
 
 
@@ -443,6 +486,7 @@ def test_the_csv_header_stays_with_the_records(new, ca):
     assert export(target) == export(target, who="service/tax") == (ROWS, False)
     assert "removed" in target.kho("grant", "rm", "local", "kho.imports").text
     target.kho("grant", "rm", "tax", "kho.imports")
+    source.kho("cluster", "fence", "people", "--yes")
     mirror(target, source, "people", "--take-over")
     source.kho("collection", "drop", "look", "--yes")  # A site with live collections would keep its own grants anyway.
     source.kho("mirror", "promote", "--yes")

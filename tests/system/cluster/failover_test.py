@@ -68,6 +68,13 @@ def mirror_once(source, target, certs, *options):
     source.kho("mirror", "sync", *as_mirror(source, target, certs), *options)
 
 
+def take_over(source, target, certs):
+    """Replaces the target's collections, which must be fenced unless they are copies."""
+    if any(row["state"] == "live" for name, row in collections(target).items() if not name.startswith("kho.")):
+        target.kho("cluster", "fence", "--yes")
+    mirror_once(source, target, certs, "--take-over")
+
+
 def policy(cluster):
     return [line for line in cluster.kho("policy", "export").out.decode().splitlines()
             if line and not line.startswith("#")]
@@ -120,7 +127,7 @@ class Runbook:
     @staticmethod
     def commands(heading):
         commands = "".join(blocks("runbook.md", heading)).splitlines()
-        assert len(commands) <= 5, "%s takes at most five commands" % heading
+        assert len(commands) <= 6, "%s takes at most six commands" % heading
         return commands
 
 
@@ -163,8 +170,8 @@ def test_the_runbook_fails_over_and_back(main, spare, certs):
         node.start()
     assert "was promoted" in Program(AGENT, *runbook.agent_args).wait(expect=6).text
     runbook.run(fence)
-    take_over, *switch = runbook.commands("Failing back")
-    runbook.run(take_over)
+    replace, *switch = runbook.commands("Failing back")
+    runbook.run(replace)
     assert code_of(main, certs["registry"], "put", "people", "7/name", "early") == "EDENIED"
     spare.kho("put", "people", "late/name", "late", "--certs", certs["registry"])
     for command in switch:
@@ -203,7 +210,7 @@ def test_a_failback_brings_back_no_grant_that_either_site_has_withdrawn(main, sp
     spare.kho("grant", "rm", "customs", "people")
     spare.grant("police", "people", "read")
 
-    mirror_once(spare, main, {"mirror": os.environ["KHO_CERTS"]} if party == "admin" else certs, "--take-over")
+    take_over(spare, main, {"mirror": os.environ["KHO_CERTS"]} if party == "admin" else certs)
     text = main.kho("mirror", "promote", "--yes").text
     assert sorted(re.findall(r"grant to (\w+) on people", text)) == ["police", "registry", "tax"]
     assert access(main) == {"registry": "OK", "tax": "EDENIED", "customs": "EDENIED", "police": "EDENIED"}
@@ -215,7 +222,7 @@ def test_a_failback_brings_back_no_grant_that_either_site_has_withdrawn(main, sp
     assert [line for line in policy(main) if "police" in line] == [line for line in policy(spare) if "police" in line]
 
     say("a grant that an admin has given again survives the next failover")
-    mirror_once(main, spare, certs, "--take-over")
+    take_over(main, spare, certs)
     main.grant("tax", "people", "read")
     mirror_once(main, spare, certs)
     spare.kho(*FAIL_OVER)
@@ -244,6 +251,7 @@ def test_a_take_over_repeats_the_withdrawals_of_the_promoted_site(main, spare, c
     spare.grant("registry", "people", "list", "2099-01-01")
     spare.kho("grant", "add", "registry", "people", "read", "--purpose", "census", "--until", "2098-01-01")
 
+    main.kho("cluster", "fence", "--yes")
     text = spare.kho("mirror", "sync", *as_mirror(spare, main, certs), "--take-over", "--json").text
     assert (readers(main, certs), readers(main, certs, hold)) == (["police", "registry", "tax"], ["tax"])
     assert sorted(re.findall(r"grant to (\w+) on (\S+)", text)) == [
@@ -252,7 +260,7 @@ def test_a_take_over_repeats_the_withdrawals_of_the_promoted_site(main, spare, c
     assert (readers(main, certs), readers(main, certs, hold)) == (["police", "registry", "tax"], ["tax"])
     assert code_of(main, certs["registry"], "put", "people", "7/name", "new") == "EDENIED"
     assert [line.split("until=")[1] for line in policy(main) if "census" in line] == ["2098-01-01"]
-    mirror_once(main, spare, certs, "--take-over")  # The mirror's own grants have stayed.
+    take_over(main, spare, certs)  # The mirror's own grants have stayed.
 
 
 @pytest.mark.slow
@@ -260,7 +268,7 @@ def test_a_failback_keeps_what_was_withdrawn_on_the_copy_after_the_take_over(mai
     """Nor does the promotion adopt what the source has given again or widened."""
     mirror_once(main, spare, certs)
     spare.kho(*FAIL_OVER)
-    mirror_once(spare, main, certs, "--take-over")
+    take_over(spare, main, certs)
     main.kho("grant", "rm", "tax", "people")
     main.grant("registry", "people", "read")
     spare.grant("registry", "people", "write")
@@ -301,7 +309,7 @@ def fail_over(main, spare, certs):
 
 def fail_over_and_take_over(main, spare, certs):
     fail_over(main, spare, certs)
-    mirror_once(spare, main, certs, "--take-over")
+    take_over(spare, main, certs)
 
 
 EVERY_SERVICE = ["customs", "dpo", "mirror", "police", "registry", "tax"]
@@ -312,7 +320,7 @@ def test_dropping_a_copy_that_has_taken_over_undoes_no_withdrawal(main, spare, c
     mirror_once(main, spare, certs)
     main.kho("grant", "rm", "tax", "people")
     spare.kho(*FAIL_OVER)
-    mirror_once(spare, main, certs, "--take-over")
+    take_over(spare, main, certs)
     main.kho("grant", "rm", "police", "people")
     for options in [], ["--permanent"], []:
         main.kho("collection", "drop", "people", "--yes", *options)
@@ -355,7 +363,7 @@ def test_an_older_entry_of_the_trash_does_not_stand_in_for_the_copy(main, spare,
     spare.kho("put", "next", "1/name", "next")
     spare.kho("collection", "rename", "next", "people", "--take-over")
     main.kho("cluster", "fence", "people", "--yes")
-    mirror_once(spare, main, certs, "--take-over")
+    take_over(spare, main, certs)
     main.kho("trash", "empty", replaced, "--yes")
     # Unlike `kho grant rm`, a policy file can withdraw a grant and leave the same one in the trash.
     with open(path("policy"), "w") as file:
@@ -377,7 +385,7 @@ def test_dropping_the_outdated_collection_before_a_failback_undoes_no_withdrawal
     main.kho("grant", "rm", "tax", "people")
     spare.kho(*FAIL_OVER)
     main.kho("collection", "drop", "people", "--yes", *options)
-    mirror_once(spare, main, {"mirror": os.environ["KHO_CERTS"]} if party == "admin" else certs, "--take-over")
+    take_over(spare, main, {"mirror": os.environ["KHO_CERTS"]} if party == "admin" else certs)
     assert not_adopted(main.kho("mirror", "promote", "--yes", "--json")) == EVERY_SERVICE
     assert readers(main, certs) == []
 
@@ -385,7 +393,7 @@ def test_dropping_the_outdated_collection_before_a_failback_undoes_no_withdrawal
 def fail_over_and_back(main, spare, certs):
     fail_over_and_take_over(main, spare, certs)
     main.kho("mirror", "promote", "--yes")
-    mirror_once(main, spare, certs, "--take-over")
+    take_over(main, spare, certs)
 
 
 @pytest.mark.parametrize("party, options, again",
@@ -452,7 +460,7 @@ def drop_twice(cluster, latest, *options):
 def test_a_failback_takes_no_grant_from_the_targets_trash(main, spare, certs, latest, options):
     fail_over(main, spare, certs)
     drop_twice(main, latest, *options)
-    mirror_once(spare, main, certs, "--take-over")
+    take_over(spare, main, certs)
     assert not_adopted(main.kho("mirror", "promote", "--yes", "--json")) == EVERY_SERVICE
     assert readers(main, certs) == []
 
@@ -501,13 +509,13 @@ def test_a_failback_keeps_no_auditor_or_health_grant_that_either_site_has_remove
     for cluster, name in (main, "police"), (spare, "tax"):
         cluster.kho("auditor", "rm", name)
         cluster.kho("grant", "rm", name, "kho.health")
-    mirror_once(spare, main, certs, "--take-over")
+    take_over(spare, main, certs)
     result = main.kho("mirror", "promote", "--yes", "--json")
     assert cluster_wide(main) == (["customs"], ["customs", "mirror"])
     assert not_adopted(result, "kho.health") == ["police"] and "kho auditor add police" in result.text
 
     say("a failover keeps the target's own, and names them")
-    mirror_once(main, spare, certs, "--take-over")
+    take_over(main, spare, certs)
     assert re.findall(r"to remove it, run: (.*)", spare.kho(*FAIL_OVER).text) == [
         "kho auditor rm police --cluster " + spare.cluster,
         "kho grant rm police kho.health --purpose test --cluster " + spare.cluster]
@@ -534,7 +542,7 @@ def test_the_commands_of_a_promotion_can_be_pasted_and_reach_the_target(main, sp
     spare.kho("grant", "add", "tax", "orders", "read", "--purpose", "';false;'$HOME", "--until", "1y")
     main.kho("grant", "rm", "police", "orders")
     main.grant("backup", "kho.health", "write")
-    mirror_once(spare, main, certs, "--take-over")
+    take_over(spare, main, certs)
     time.sleep(max(0, ended - time.time()))
     before = policy(spare)
     result = main.kho("mirror", "promote", "--yes")
@@ -572,7 +580,7 @@ def test_a_new_cluster_adopts_every_grant_in_a_failback(main, spare, certs, clus
     mirror_once(main, spare, certs)
     spare.kho(*FAIL_OVER)
     rebuilt = site(clusters, "ghi")
-    mirror_once(spare, rebuilt, {"mirror": os.environ["KHO_CERTS"]}, "--take-over")
+    take_over(spare, rebuilt, {"mirror": os.environ["KHO_CERTS"]})
     assert not_adopted(rebuilt.kho(*FAIL_OVER, "--json")) == []
     assert readers(rebuilt, certs) == ["customs", "police", "registry", "tax"]
 
@@ -614,7 +622,7 @@ def test_list_and_write_narrow_each_other_to_read(main, spare, certs):
     spare.kho(*FAIL_OVER)
     spare.grant("tax", "people", "write")
     main.grant("police", "people", "write")
-    mirror_once(spare, main, certs, "--take-over")
+    take_over(spare, main, certs)
     assert readers(main, certs) == ["customs", "police", "registry", "tax"]
     main.kho("mirror", "promote", "--yes")
     assert readers(main, certs) == ["customs", "police", "registry", "tax"]

@@ -11,8 +11,7 @@ import time
 import pytest
 
 from copies import check_equal, collections, delete, jobs, load, records, refused
-from harness import AGENT, KHO, PROBE, Program, run, say, wait_for
-from preloading import clock_ahead
+from harness import AGENT, PROBE, Program, say, wait_for
 import copies
 
 PROMOTE = "--no-rules", "--yes"
@@ -179,11 +178,13 @@ def test_takeover_failover_and_failback(main, spare, mirror):
 
     say("failback: the old source is replaced, and keeps its unmirrored write in the trash")
     old = "kho.trash.%d" % collections(main)["people"]["id"]
+    main.kho("cluster", "fence", "people", "--yes")
     spare.kho("mirror", "sync", "people", *to(main), "--take-over")
     mirror = spare.agent("mirror", "people", *to(main))
     load(spare, "people", range(400, 420), "last")
     wait_for("the last writes arrive", lambda: "k/419" in records(main, "people"))
     mirror.stop()
+    spare.kho("cluster", "fence", "people", "--yes")
     spare.kho("mirror", "sync", "people", *to(main))
     main.kho("mirror", "promote", "people", *PROMOTE)
     check_equal(records(main, "people"), records(spare, "people"), "the main site has all records")
@@ -205,11 +206,13 @@ def test_a_replaced_collection_of_the_old_source_cannot_take_over_the_promoted_o
     main.kho("collection", "create", "restored")
     main.kho("collection", "rename", "restored", "notes", "--take-over", "--yes")
     refused(main.kho("mirror", "sync", "notes", *to(spare), "--take-over", "--json", expect=6),
-            "ECOLLECTIONEXISTS", "was promoted")
+            "ECOLLECTIONEXISTS", "is not fenced")
     assert spare.kho("get", "notes", "late").out == b"only in the spare site"
 
     say("after a failback, the same command makes the spare site a mirror again")
+    main.kho("cluster", "fence", "notes", "--yes")
     spare.kho("mirror", "sync", "notes", *to(main), "--take-over")
+    spare.kho("cluster", "fence", "notes", "--yes")
     main.kho("mirror", "promote", "notes", *PROMOTE)
     main.kho("mirror", "sync", "notes", *to(spare), "--take-over")
     assert collections(spare)["notes"]["state"] == "mirrored"
@@ -221,10 +224,9 @@ def test_a_drill_cannot_take_over_the_site_that_is_in_service(clusters):
     spare.kho("collection", "drop", "records", "--permanent", "--yes")
     main.kho("put", "records", "early", "mirrored")
     main.kho("mirror", "sync", "records", "--to", spare.cluster)
+    spare.kho("mirror", "promote", *PROMOTE)
 
-    # The clock dates the drill two minutes before the next write.
-    run(KHO, "mirror", "promote", *PROMOTE, "--cluster", spare.cluster, environment=clock_ahead(seconds=-120))
-    main.kho("put", "records", "late", "only in the main site")
+    say("the main site has had no write since the drill, so only a fence could tell that from a failover")
     swapped = "mirror", "sync", "records", "--to", main.cluster, "--take-over"
     refused(spare.kho(*swapped, "--json", expect=6), "ECOLLECTIONEXISTS", "may be in service")
     main.kho("put", "records", "later", "still writable")
@@ -238,7 +240,7 @@ def test_a_drill_cannot_take_over_the_site_that_is_in_service(clusters):
     main.kho("collection", "undrop", "records", "--take-over", "--yes")
     main.kho("mirror", "promote", "records", *PROMOTE)
     assert collections(main)["records"]["state"] == "live"
-    assert set(records(main, "records")) == {"early", "late", "later"}
+    assert set(records(main, "records")) == {"early", "later"}
 
 
 @pytest.mark.slow

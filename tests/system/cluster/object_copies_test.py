@@ -247,6 +247,7 @@ def test_a_promoted_mirror_is_whole_and_fails_back(main, clusters):
     say("the former source follows the promoted copy")
     spare.admit("scans")
     store(Gateway(spare).s3, "scans", "1/multipart", "promoted", MULTIPART)
+    main.kho("cluster", "fence", "scans", "--yes")
     spare.kho("mirror", "sync", "scans", *to(main), "--take-over")
     assert found(main, "scans") == ({**objects, "1/multipart": "promoted"}, set())
 

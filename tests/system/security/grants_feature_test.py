@@ -159,6 +159,7 @@ def test_failover_without_the_feature_names_the_rights_and_a_failback_widens_non
     warning = upgraded.kho("mirror", "promote", "--accept-grants", "--yes").text
     assert "tax gets only 'write'" in warning and "grant 'group,write' again" in warning
     upgraded.grant("tax", "people", "list,write")
+    new.kho("cluster", "fence", "people", "--yes")
     upgraded.kho(*sync, new.cluster, "--take-over")
     new.kho("mirror", "promote", "--yes")
     assert rights_of_tax(new) == [["group", "write"]]

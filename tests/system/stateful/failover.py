@@ -11,16 +11,14 @@ class Failover:
 
     def outdated(self):
         """Returns the spare site's own collections that an admin must drop before it becomes a mirror.
-        The main site lacks them, has undropped the collection that their promotion replaced, or has had no failback."""
+        The main site lacks them, or has undropped the collection that their promotion replaced."""
         sources = {dataset: (self.main.identity, origin.identity) for dataset, origin in self.main.collections.items()}
         return [dataset for dataset, collection in self.spare.collections.items() if not self._follows(collection) and
-                (dataset not in sources or sources[dataset] == self.spare.followed.get(dataset) or self._lacks_failback(collection))]
+                (dataset not in sources or sources[dataset] == self.spare.followed.get(dataset))]
 
-    def _lacks_failback(self, collection):
-        """Tells whether the spare site has promoted the data set, and the main site has not promoted a copy of that since."""
-        origin = self.main.shared
-        return (not collection.mirrored and collection.dataset in self.spare.followed and
-                not (origin and origin.identity == self.spare.identity and collection.dataset in origin.collections))
+    def needs_fence(self):
+        """Returns the names of the spare site's collections that a take-over replaces only if they are fenced."""
+        return [one.name for dataset, one in self.spare.collections.items() if not one.mirrored and dataset not in self.outdated()]
 
     def _follows(self, collection):
         return collection.mirrored and collection.source[0] == self.main.identity
@@ -29,12 +27,9 @@ class Failover:
         return not all(self._follows(collection) for collection in self.spare.collections.values())
 
     def direction_is_evident(self):
-        """Tells whether the spare site has only copies, or only the very collections whose copies were promoted.
-        Otherwise a mirror in the opposite direction could be meant, because no site is fenced."""
-        main, spare = self.main, self.spare
-        return not self.mirror_takes_over() or all(
-            dataset in main.collections and main.followed.get(dataset) == (spare.identity, one.identity)
-            for dataset, one in spare.collections.items())
+        """Tells whether the spare site has only copies, or keeps a collection. Otherwise a mirror in the opposite
+        direction could be meant."""
+        return not self.mirror_takes_over() or any(dataset not in self.outdated() for dataset in self.spare.collections)
 
     def can_mirror(self, dataset):
         """A superseded source is refused. The model does not cover a recovery that only the trash shows."""

@@ -404,6 +404,8 @@ class World:
         self.spare = self.spare or Cluster(self.clusters, self.authority, "second-", self.size)
         for dataset in self.model.outdated():
             self.command("collection drop", [Name(self.model.spare.collections[dataset].name)], "--yes", site=self.spare)
+        for name in self.model.needs_fence():
+            self.command("cluster fence", [Name(name)], "--yes", site=self.spare)
 
         command = Command("mirror sync", [], [("--to-certs", self.authority.certs[ADMIN]),
                                               *["--take-over"] * self.model.mirror_takes_over()])
