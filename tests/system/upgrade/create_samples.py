@@ -278,6 +278,31 @@ def create_guarded(clusters, target):
     pack(target / "guarded.tar.xz", time=time.time(), theft=theft)
 
 
+def create_related(clusters, target):
+    """A backup with a CSV header, and with the name marker of a copy that has had its original's name between two points."""
+    create_pki()
+    node = start_node(clusters, "a")
+    kho("cluster", "init", node.address, "--names", "a", "--partitions", "8", "--out", "map")
+    os.environ["KHO_CLUSTER"] = node.address
+    os.mkdir(path("kept"))
+    kho("key", "add", "kept/backup.keys")
+    backup = "kept/backup", "--key-file", "kept/backup.keys"
+
+    write_rows()
+    kho("import", "people", "rows.csv", "--key", "id", "--create")
+    moment()
+    kho("backup", "create", *backup)
+    kho("collection", "rename", "people", "people-old")
+    kho("restore", *backup, "people", "--yes")
+    kho("erase", "people", "1/name", "--receipt", "receipts")
+    kho("collection", "rename", "people", "attempt")
+    kho("backup", "create", *backup)
+
+    node.stop()
+    run("cp", "-a", "pki", "kept")
+    pack(target / "related.tar.xz", time=time.time())
+
+
 def create_wire(clusters, target):
     """An empty node, and all that it then exchanges with clients as one of three."""
     create_pki()
@@ -337,7 +362,8 @@ def create_names(clusters, target):
 def test_create_samples(clusters):
     version, target = kho("version", "--json").json()["version"], Path(path("samples"))
     assert not (SAMPLES / version).exists(), "the samples of a release never change"
-    for create in create_archives, create_plain, create_secured, create_large, create_guarded, create_wire, create_names:
+    for create in (create_archives, create_plain, create_secured, create_large, create_guarded, create_related, create_wire,
+                   create_names):
         with Sandbox():
             create(clusters, target)
     shutil.copytree(target, SAMPLES / version)

@@ -21,7 +21,7 @@ from passing_time import Job
 from preloading import clock_ahead
 from released import is_at_least
 from tour import Tour
-from two_versions import Load, Site, Version, certs, refuses, start_jobs
+from two_versions import Crowd, Load, Site, Version, certs, refuses, start_jobs
 
 PRESENT = Version(BIN, ROOT)
 RELEASES = os.environ["KHO_RELEASES"].split()
@@ -114,6 +114,27 @@ def test_upgrade_rollback_and_features_fail_no_call(clusters, release):
     # The old binding also connects afresh, with its own library and with the new one.
     for version in release, PRESENT:
         assert load.get("registry", "people", "library/0", KHO_LIBRARY=version.library).code == 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", RELEASES[-1:], indirect=True)
+def test_an_upgrade_and_a_rollback_during_an_overload_fail_no_call_of_other_services(clusters, release):
+    site = Site(clusters, release, PRESENT)
+    load, jobs = Load(site), start_jobs(site, site.form([site.member("m")], "other"))
+    crowd = Crowd(site)
+    crowd.offer(3)
+    wait_for("the overload", crowd.is_overloading, 120)
+
+    for version in PRESENT, release, PRESENT:
+        roll(site, load, version, jobs["repair"])
+        wait_for("the continuing overload", crowd.is_overloading, 120)
+
+    crowd.offer(0.5)
+    wait_for("the recovery", crowd.is_served, 120)
+    crowd.program.wait()
+    load.stop()
+    site.repair(site.next)
+    site.next("verify", "--deep")
 
 
 @pytest.mark.parametrize("release", [one for one in RELEASES if is_at_least(one, "0.3.0")], indirect=True)

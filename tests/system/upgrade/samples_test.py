@@ -195,6 +195,20 @@ def test_cluster_remembers_its_alarms_its_restore_and_its_audit_archive(sample, 
     run(KHO, "audit", "verify", "audit")
 
 
+def test_a_restore_gets_the_csv_header_and_the_erasures_of_a_renamed_copy(sample, clusters):
+    if not is_at_least(sample, "0.4.0"):
+        return  # That release saved neither.
+
+    set_date(unpack("related")["time"] + 3653 * DAY)
+    os.environ["KHO_CERTS"] = path("pki/admin/lan")
+    kho = clusters.of([clusters.member("a", certs=path("pki/node/a"), options=MODEST)], "other", partitions=8).kho
+    kho("restore", "backup", "--key-file", "backup.keys", "people", "--point", "1", "--as", "earlier", "--yes")
+
+    header, *rows = kho("export", "earlier", "-", "--format", "csv").out.splitlines()
+    assert header == b"id,name"
+    assert {row.split(b",")[0] for row in rows} == {b"%d/name" % number for number in range(100) if number != 1}
+
+
 @pytest.mark.lengthy
 def test_recorded_requests_get_the_recorded_responses(clusters):
     facts = unpack("wire")

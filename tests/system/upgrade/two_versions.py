@@ -9,13 +9,13 @@ import threading
 
 from certs import CA, ExternalCA, trust
 from gateway import Gateway
-from harness import PROBE, STATUS, Program, add_cleanup, path, run, say, wait_for
+from harness import BIN, PROBE, STATUS, Program, add_cleanup, path, run, say, wait_for
 from members import free_ports
 from passing_time import Job
 from released import MODEST
 
 PRINCIPALS = {"admin": ["lan"], "auditor": ["main"], "monitor": ["watcher"], "node": "abcdm",
-              "service": ["registry", "gateway"]}
+              "service": ["registry", "gateway", "portal"]}
 
 
 def certs(role, name):
@@ -153,6 +153,44 @@ class Load:
         self.stopping.set()
         self.gateway.result()
         self.library.stop()
+
+
+class Crowd:
+    """Twenty clients of the old library. Their puts arrive on a schedule, and a rate limit admits CAPACITY per second."""
+
+    CAPACITY = 60
+
+    def __init__(self, site):
+        site.old("collection", "create", "claims", "--separator", "/")
+        site.cluster.grant("portal", "claims", "list,write")
+        self.program = Program(BIN + "/system_open_load", site.cluster.seeds(), "claims", "put", "20", "1000", "100", environment={
+            "KHO_CERTS": certs("service", "portal")[1], "LD_LIBRARY_PATH": os.path.dirname(site.older.library)})
+        self.next_second()
+        assert os.path.realpath(site.older.library) in pathlib.Path(f"/proc/{self.program.process.pid}/maps").read_text()
+
+        # A put is two operations on each node.
+        site.old("limit", "set", "portal", "--ops", str(2 * self.CAPACITY))
+
+    def offer(self, share):
+        self.program.process.stdin.write(b"%f\n" % (share * self.CAPACITY))
+        self.program.process.stdin.flush()
+
+    def next_second(self):
+        """Waits for a new report, and returns how many calls have succeeded and failed in its second."""
+        reports = self.program.process.stdout
+        os.set_blocking(reports.fileno(), False)
+        reports.read()
+        os.set_blocking(reports.fileno(), True)
+
+        good, failed, _ = reports.readline().split()
+        return int(good), int(failed)
+
+    def is_overloading(self):
+        return self.next_second()[1] >= self.CAPACITY
+
+    def is_served(self):
+        good, failed = self.next_second()
+        return good > 0 and failed == 0
 
 
 def start_jobs(site, spare):
