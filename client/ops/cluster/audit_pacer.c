@@ -2,7 +2,8 @@
  * the smallest log. The next query is due after half of that step, so that the job need not pause
  * for it.
  *
- * Failure: a query that fails allows another step, because the job's own calls report an outage. */
+ * Failure: a query that fails allows another step, because the job's own calls report an outage.
+ * Near the limit, it does so only after SILENCE_MAX_MS, since a busy cluster misses queries. */
 #include "client/ops/cluster/audit_pacer.h"
 
 #include <internal/base/base.h>
@@ -20,6 +21,7 @@ enum {
     QUERY_DEADLINE_MS = 2000,
     WAITING_QUERY_MS = 250,   /* the interval between queries while the job waits */
     WRITING_QUERY_MS = 10000, /* the longest one while it writes, because others fill the log too */
+    SILENCE_MAX_MS = 30000,
     WARNING_INTERVAL_MS = 300000
 };
 
@@ -163,7 +165,8 @@ bool audit_pacer_poll(struct audit_pacer *pacer, struct connection *connection,
         return audit_pacer_allows(pacer);
 
     /* An auditor may be added during a long job, so the pacer keeps looking for one. */
-    if (has_auditor(connection)) {
+    const bool is_audited = has_auditor(connection);
+    if (is_audited) {
         int rc = kho_audit_status(connection->client, QUERY_DEADLINE_MS, status_cb, &backlog);
         (void)connection_await(connection, rc, &backlog.waited);
     } else {
@@ -171,6 +174,15 @@ bool audit_pacer_poll(struct audit_pacer *pacer, struct connection *connection,
     }
     pacer->queried_records = pacer->written;
     pacer->queried_ms = clock_ms();
+
+    /* Silence does not mean that the logs have been freed. */
+    if (backlog.limit_bytes != UINT64_MAX) {
+        pacer->answered_ms = pacer->queried_ms;
+    } else if (is_audited && pacer->near_limit &&
+               pacer->queried_ms - pacer->answered_ms < SILENCE_MAX_MS) {
+        pacer->allowed = 0;
+        return false;
+    }
 
     /* The usual minimum would carry a tiny log from the urgent pace to the first refusals. */
     uint64_t step_min = backlog.percent < AUDIT_PACE_BULK ? STEP_MIN : 2;

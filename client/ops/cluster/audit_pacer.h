@@ -11,7 +11,8 @@
  * The connection remembers that, so a job does not wait again for each of its collections.
  *
  * A job does not wait if no auditor is listed, or for a node that does not respond or has no
- * partitions. With a service's certificate, it cannot see the backlog of a node of release 0.3.0.
+ * partitions. If all nodes fall silent while a log is filling up, it waits for up to 30 s.
+ * With a service's certificate, it cannot see the backlog of a node of release 0.3.0.
  * Such a node refuses that service before the others, because it has used the most of the log. */
 #ifndef KHO_CLIENT_OPS_CLUSTER_AUDIT_PACER_H
 #define KHO_CLIENT_OPS_CLUSTER_AUDIT_PACER_H
@@ -35,7 +36,8 @@ struct audit_pacer {
     _Atomic uint64_t written, allowed; /* in records since the start */
     uint64_t step;                     /* the records that the latest query has allowed */
     uint64_t queried_records, queried_ms;
-    bool near_limit; /* the latest query has found more than AUDIT_PACE_BULK */
+    uint64_t answered_ms; /* when a node has last responded to a query */
+    bool near_limit;      /* the latest result was at least AUDIT_PACE_BULK */
     uint64_t warning_due_ms;
 };
 

@@ -5,12 +5,13 @@ import os
 import select
 import signal
 import subprocess
+import time
 from pathlib import Path
 
 import pytest
 
 from clusters import issue
-from harness import BIN, KHO, Program, moment, path, run, wait_for
+from harness import BIN, KHO, Program, moment, path, pause, run, wait_for
 
 RECORDS = 40000  # Their entries exceed the whole log.
 WAITING = b"waiting for the audit collector"
@@ -135,6 +136,22 @@ def new_cluster(clusters, name, audit_max):
     return cluster
 
 
+def check_waits_through_silence(cluster):
+    """The only node misses a query of the waiting job, which must not take that for an empty log."""
+    def settled_records():
+        earlier, latest = None, stats(cluster)["records"]
+        while latest != earlier:
+            time.sleep(0.5)
+            earlier, latest = latest, stats(cluster)["records"]
+        return latest
+
+    before = settled_records()
+    pause(cluster.members[0].process.pid)
+    time.sleep(3)
+    cluster.members[0].signal(signal.SIGCONT)
+    assert settled_records() == before
+
+
 def test_jobs_without_a_working_collector_go_on_as_far_as_is_safe(site, clusters):
     """The jobs run side by side, because each first waits for 15 s."""
     roomy, tight, doubted = (new_cluster(clusters, *node) for node in (("b", "4M"), ("c", "2M"), ("d", "2M")))
@@ -162,6 +179,7 @@ def test_jobs_without_a_working_collector_go_on_as_far_as_is_safe(site, clusters
 
     assert of_two.wait().err.count(CONTINUING) == 1, "the second collection does not wait again"
     await_waiting(blocked, REMEDY)
+    check_waits_through_silence(enlarged)
     configuration.write_text("audit-max = 32M\n")
     enlarged.members[0].signal(signal.SIGHUP)
     blocked.wait()
