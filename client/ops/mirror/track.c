@@ -108,28 +108,55 @@ int track_check_replaced(struct mirror *mirror, uint64_t dataset,
                     replaced->name);
 }
 
+/* Returns a restored copy of the data set that the target may have in service, or NULL. */
+static const struct kho_collection_info *find_restored_copy(const struct track *track)
+{
+    const struct kho_policy *target = &track->mirror->target.policy;
+    for (size_t i = 0; i < target->collection_count; i++) {
+        const struct kho_collection_info *one = &target->collections[i];
+        if (one->kind == KHO_COLLECTION_ORDINARY && one->state == KHO_COLLECTION_LIVE &&
+            !one->fenced && lineage_is_copy(one->dataset, track->claim.dataset))
+            return one;
+    }
+    return NULL;
+}
+
+/* Returns 1 if the source has an erasure that the target lacks, else 0 or an error. If two clusters
+ * mirror to each other, the source's entries may all have come from the target. */
+static int brings_erasures(const struct track *track)
+{
+    struct mirror *mirror = track->mirror;
+    const uint64_t dataset = track->claim.dataset;
+    const bool dropped = policy_current(&mirror->source.policy, dataset) == NULL;
+    struct ledger entries = {0};
+
+    int rc = ledger_load(&entries, mirror->source.remote.connection, dataset, mirror->error);
+    if (rc == 0)
+        rc = ledger_adds_to(&entries, session_target(mirror), dataset, mirror->error);
+    else if (rc == KHO_EDENIED && dropped)
+        rc = 0; /* The mirror cannot copy these entries either. */
+
+    ledger_fini(&entries);
+    return rc;
+}
+
 /* Fails if the first erasures from this source would reach a restored copy that may be in service.
  * That copy can have replaced its original, in which case no other check sees swapped clusters. */
 static int check_restored_copies(const struct track *track)
 {
-    const struct mirror *mirror = track->mirror;
     const bool has_followed = follows_source(track) && track->claim.state.copy_id == 0;
-    if (track->holding || has_followed ||
-        ledger_find(mirror->source.remote.connection, track->claim.dataset, 0) == NULL)
+    const struct kho_collection_info *copy = find_restored_copy(track);
+    if (track->holding || has_followed || copy == NULL)
         return 0;
 
-    for (size_t i = 0; i < mirror->target.policy.collection_count; i++) {
-        const struct kho_collection_info *one = &mirror->target.policy.collections[i];
-        if (one->kind == KHO_COLLECTION_ORDINARY && one->state == KHO_COLLECTION_LIVE &&
-            !one->fenced && lineage_is_copy(one->dataset, track->claim.dataset))
-            return ops_fail(
-                mirror->error, KHO_ECOLLECTIONEXISTS,
-                "the source's erasures would reach the target's restored copy %s, which "
-                "may be in service; check --cluster and --to, and if they are right, "
-                "first drop or fence that copy",
-                one->name);
-    }
-    return 0;
+    int rc = brings_erasures(track);
+    if (rc <= 0)
+        return rc;
+    return ops_fail(track->mirror->error, KHO_ECOLLECTIONEXISTS,
+                    "the source's erasures would reach the target's restored copy %s, which may be "
+                    "in service; check --cluster and --to, and if they are right, first drop or "
+                    "fence that copy",
+                    copy->name);
 }
 
 /* Fails unless the mirror may write to or replace the target's collections in `view`. If the

@@ -218,6 +218,22 @@ def test_the_erasures_of_a_drill_do_not_reach_a_restored_copy_that_is_in_service
     assert values(main, "cases") == ["real", "real"]
 
 
+def test_a_mirror_in_both_directions_does_not_refuse_the_targets_own_erasures(new):
+    east, west = new(), new()
+    fill(east, "cases", "good")
+    fill(west, "cars", "car")
+    back_up(east)
+    east.kho("erase", "cases", "p1", "--receipt", "receipts")
+    mirror(east, west, "cases")
+    mirror(west, east, "cars")
+
+    east.restore("cases", "--as", "cases-2")
+    east.kho("collection", "drop", "cases", "--yes")
+    mirror(east, west)
+    mirror(west, east)
+    assert values(east, "cases-2") == values(west, "cases-2") == ["", "good"]
+
+
 @pytest.mark.parametrize("way", ("mirror", "restore"))
 def test_another_cluster_learns_the_former_name_of_a_copy_with_erasures(new, way):
     source, target = new(), new()
@@ -299,6 +315,10 @@ def test_a_take_over_replaces_only_a_fenced_collection_or_an_empty_namesake(new)
     main.kho("repair")
     assert values(main, "cases") == ["real", "real"]
     assert not [name for name in collections(main) if name.startswith("kho.erased.")]
+
+    say("the old site is not advised to fence the one that has succeeded it")
+    main.kho("cluster", "fence", "cases", "--yes")
+    assert "this source is outdated" in " ".join(mirror(main, spare, "--take-over", expect=6).text.split())
 
     say("a new cluster replaces the promoted collection only after a fence")
     rebuilt = new()
