@@ -217,10 +217,11 @@ static int finish_switch(struct ledger *ledger, struct connection *connection,
                     rename->to, failure.message);
 }
 
-static bool is_at_collection_limit(const struct connection *connection)
+static bool lacks_room_for(const struct connection *connection, unsigned collections)
 {
     struct kho_cluster_info info;
-    return kho_cluster(connection->client, &info) == 0 && info.collection_count == COLLECTIONS_MAX;
+    return kho_cluster(connection->client, &info) == 0 &&
+           info.collection_count + collections > COLLECTIONS_MAX;
 }
 
 /* Returns true if the collection would bring erasures to a data set that has no ledger. */
@@ -241,12 +242,15 @@ int rename_run(struct connection *connection, const struct rename *rename, struc
     if (from->state != KHO_COLLECTION_TRASHED && datasets[TO] == 0)
         return switch_name(connection, rename, error);
 
-    /* Check the room for a new ledger now, because no failure takes the switch back. */
-    if (is_at_collection_limit(connection) && from->state == KHO_COLLECTION_TRASHED &&
+    /* Check the room for a new ledger now, because no failure takes the switch back. A copy may
+     * get a name marker first. */
+    const unsigned added = lineage_is_root(datasets[FROM]) ? 1 : 2;
+    if (lacks_room_for(connection, added) && from->state == KHO_COLLECTION_TRASHED &&
         needs_new_ledger(connection, datasets))
-        return ops_fail(error, KHO_ETOOLARGE,
-                        "the copy needs its own ledger of erasures, but the cluster already has "
-                        "1,024 collections; first delete one with 'kho trash empty ENTRY'");
+        return ops_fail(
+            error, KHO_ETOOLARGE,
+            "the copy needs its own ledger of erasures, but the cluster cannot have "
+            "more than 1,024 collections; first delete one with 'kho trash empty ENTRY'");
 
     /* The calls below may replace the map, and with it `from`. */
     const uint32_t id = from->id, replaced_id = connection_collection_id(connection, rename->to);
