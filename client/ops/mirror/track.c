@@ -205,7 +205,8 @@ static int check_rights(struct track *track, const struct view *view)
     else if (view->source->state != KHO_COLLECTION_LIVE)
         cause = "the source is itself a mirror's copy; check --cluster and --to, or promote it";
     else if (view->source->fenced)
-        cause = "the source is fenced, so it may be outdated; check --cluster and --to";
+        cause = "the source is fenced, so it may be outdated; check --cluster and --to, and if it "
+                "does have the latest writes, run 'kho cluster unfence' on it";
     else
         return track_check_replaced(track->mirror, track->claim.dataset,
                                     view->current != NULL ? view->current : view->named);

@@ -228,6 +228,7 @@ def test_a_mirror_in_both_directions_does_not_refuse_the_targets_own_erasures(ne
     mirror(west, east, "cars")
 
     east.restore("cases", "--as", "cases-2")
+    mirror(east, west, "cases-2")
     east.kho("collection", "drop", "cases", "--yes")
     mirror(east, west)
     mirror(west, east)
