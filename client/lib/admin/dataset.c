@@ -265,8 +265,8 @@ static int name_marker_add(struct map_update_parts *parts, const struct map_coll
         strcmp(name, new_name) == 0 || dataset_has_other_current(parts, copy))
         return 0;
 
-    /* A restore or a mirror fills a collection under a reserved name, which no service has used. */
-    if (strncmp(name, "kho.", strlen("kho.")) == 0)
+    /* A restore or a mirror fills a collection under a name that no service has used. */
+    if (copy->state == KHO_COLLECTION_FILLING || strncmp(name, "kho.", strlen("kho.")) == 0)
         return 0;
 
     /* If the copy joins the root of its family, its erasures reach all relatives anyway. */

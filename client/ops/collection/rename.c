@@ -10,8 +10,10 @@
 
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"
+#include "client/ops/cluster/topology.h"
 #include "client/ops/cluster/trash.h"
 #include "client/ops/erasure/ledger.h"
+#include "client/ops/identity/identity.h"
 #include "client/ops/transfer/csv_layout.h"
 
 enum { COLLECTIONS_MAX = 1024 };
@@ -101,6 +103,20 @@ static int describe_missing(struct connection *connection, const struct rename *
     return status;
 }
 
+/* A copy's erasures never reach a relative that stays in use, because they may have been a drill.
+ * Only the admin knows whether they should hold under the name that the relative now gets. */
+static void warn_of_former_holder(const struct connection *connection, uint64_t dataset,
+                                  const struct rename *rename)
+{
+    struct kho_map map;
+    if (topology_map(connection->client, &map) &&
+        identity_leaves_erasures_behind(&map, dataset, rename->to))
+        ops_warn(rename->observer,
+                 "warning: a restored copy has had the name '%s', and the records that were erased "
+                 "in it may still be in '%s'; repeat the erasures of its receipts",
+                 rename->to, rename->from);
+}
+
 int rename_check(struct connection *connection, const struct rename *rename,
                  struct ops_error *error)
 {
@@ -122,6 +138,8 @@ int rename_check(struct connection *connection, const struct rename *rename,
         return ops_fail(error, -EMEDIUMTYPE, "%s: %s", rename->to, ops_strerror(-EMEDIUMTYPE));
     if (holder != NULL && (rc = check_movable(holder, error)) != 0)
         return rc;
+
+    warn_of_former_holder(connection, from->dataset, rename);
 
     /* Under its new name, a copy must stay within reach of the erasures of its data set. */
     if (from->state != KHO_COLLECTION_TRASHED && lineage_is_root(from->dataset))

@@ -126,6 +126,37 @@ uint64_t identity_dataset_of(const struct kho_map *map, const char *name)
     return 0;
 }
 
+/* Returns true if the map shows that the ledger's data set has had the name. */
+static bool had_name(const struct kho_map *map, const struct kho_map_collection *ledger,
+                     const char *name)
+{
+    for (uint32_t i = 0; i < map->collection_count; i++) {
+        struct kho_map_collection one;
+        kho_map_collection(map, i, &one);
+        if (one.dataset == ledger->dataset && strcmp(one.former_name, name) == 0)
+            return true;
+    }
+    return ledger_is_orphan_of(ledger->name, name) ||
+           name_marker_records(ledger->name, name, ledger->dataset);
+}
+
+bool identity_leaves_erasures_behind(const struct kho_map *map, uint64_t dataset, const char *name)
+{
+    const uint64_t joined = identity_dataset_of(map, name);
+    for (uint32_t i = 0; i < map->collection_count; i++) {
+        struct kho_map_collection one;
+        kho_map_collection(map, i, &one);
+        if (one.kind != KHO_COLLECTION_LEDGER || !lineage_same_family(one.dataset, dataset))
+            continue;
+
+        const bool applies = lineage_reaches(one.dataset, dataset) ||
+                             (joined != 0 && lineage_reaches(one.dataset, joined));
+        if (!applies && had_name(map, &one, name))
+            return true;
+    }
+    return false;
+}
+
 /* --- Collecting sightings --------------------------------------------------------------------- */
 
 void timeline_add(struct timeline *timeline, const struct sighting *sighting)

@@ -35,6 +35,9 @@ bool identity_last_dropped(const struct kho_map *map, uint64_t dataset,
                            struct kho_map_collection *ret_entry);
 /* Returns the data set that has the name, or that a collection would continue under it, or 0. */
 uint64_t identity_dataset_of(const struct kho_map *map, const char *name);
+/* Returns true if a copy in the family of `dataset` has given up the name, and has a ledger that
+ * would not apply to a collection of `dataset` under that name. */
+bool identity_leaves_erasures_behind(const struct kho_map *map, uint64_t dataset, const char *name);
 
 /* --- Several maps and points ------------------------------------------------------------------ */
 

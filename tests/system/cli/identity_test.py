@@ -22,6 +22,11 @@ def values(cluster, name, keys=("p1", "p2")):
     return [cluster.kho("get", name, key, expect=None).out.decode() for key in keys]
 
 
+def ledgers(cluster):
+    listed = cluster.kho("collection", "ls", "--all", "--json").json()["collections"]
+    return [row["name"] for row in listed if row["name"].startswith("kho.erased.")]
+
+
 def back_up(cluster, *words):
     cluster.kho("backup", "create", DIR, *words, *KEY)
 
@@ -202,6 +207,30 @@ def test_a_copy_that_has_the_name_again_counts_for_the_points_in_between(new):
     assert values(cluster, "look") == ["", ""]
 
 
+@pytest.mark.parametrize("fate", ("rename cases attempt", "drop cases --yes", "drop cases --yes --permanent", "take-over"))
+def test_an_original_gets_its_name_back_only_with_the_erasures_of_its_copy_or_a_warning(new, fate):
+    cluster = new()
+    erase_in_stand_in(cluster)
+    assert "warning" not in cluster.kho("collection", "rename", "cases-old", "aside").text
+    if fate == "take-over":
+        result = cluster.kho("collection", "rename", "aside", "cases", "--take-over", "--yes")
+    else:
+        cluster.kho("collection", *fate.split())
+        result = cluster.kho("collection", "rename", "aside", "cases")
+
+    warned = "repeat the erasures" in " ".join(result.text.split())
+    assert (warned, values(cluster, "cases")) == ((False, ["", "good"]) if fate == "take-over" else (True, ["good", "good"]))
+
+
+def test_a_trial_restore_leaves_no_name_marker(new):
+    source, target = new(), new()
+    fill(source, "cases", "good")
+    source.kho("erase", "cases", "p1", "--receipt", "receipts")
+    back_up(source)
+    target.restore("cases", "--as", "trial")
+    assert [name.startswith("kho.erased.was.") for name in ledgers(target)] == [False]
+
+
 def test_the_erasures_of_a_drill_do_not_reach_a_restored_copy_that_is_in_service(new):
     main, spare = new(), new()
     fill(main, "cases", "real")
@@ -315,7 +344,7 @@ def test_a_take_over_replaces_only_a_fenced_collection_or_an_empty_namesake(new)
     check_refused(spare, main)
     main.kho("repair")
     assert values(main, "cases") == ["real", "real"]
-    assert not [name for name in collections(main) if name.startswith("kho.erased.")]
+    assert ledgers(main) == []
 
     say("the old site is not advised to fence the one that has succeeded it")
     main.kho("cluster", "fence", "cases", "--yes")
