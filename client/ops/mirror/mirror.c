@@ -156,14 +156,12 @@ static int check_direction(struct mirror *mirror)
         return ops_fail(mirror->error, KHO_ENOCOLLECTION,
                         "the source has no live collection; check --cluster");
 
-    /* Each track checks this too, but by then others may have copied the wrong site's erasures.
-     * A fenced source replaces nothing, and its track says why. */
+    /* Each track checks this too, but by then others may have copied the wrong site's erasures. */
     int rc = 0;
     for (size_t i = 0; rc == 0 && mirror->options->take_over && i < mirror->track_count; i++) {
         const uint64_t dataset = mirror->tracks[i]->claim.dataset;
         const struct kho_collection_info *current = policy_current(&mirror->target.policy, dataset);
-        const struct kho_collection_info *source = policy_current(&mirror->source.policy, dataset);
-        if (current != NULL && (source == NULL || !source->fenced))
+        if (current != NULL)
             rc = track_check_replaced(mirror, dataset, current);
     }
     return rc;

@@ -101,6 +101,12 @@ int track_check_replaced(struct mirror *mirror, uint64_t dataset,
             return session_fail(mirror, &mirror->target, rc);
     }
 
+    const struct kho_collection_info *source = policy_current(&mirror->source.policy, dataset);
+    if (source != NULL && source->fenced)
+        return ops_fail(mirror->error, KHO_ECOLLECTIONEXISTS,
+                        "the source is fenced and the target's %s is not, so this source is "
+                        "outdated; check --cluster and --to",
+                        replaced->name);
     return ops_fail(mirror->error, KHO_ECOLLECTIONEXISTS,
                     "the target's collection is not fenced, so it may be in service; check "
                     "--cluster and --to, and if the source does have the latest writes, first run "
