@@ -34,8 +34,8 @@ bool interrupt_overdue(void)
         return false;
 
     uint64_t unset = 0;
-    bool first =
-        atomic_compare_exchange_strong(&deadline_ms, &unset, clock_ms() + INTERRUPT_GRACE_S * 1000);
+    bool first = atomic_compare_exchange_strong(&deadline_ms, &unset,
+                                                clock_ms() + INTERRUPT_GRACE_S * 1000ull);
     if (first && getpid() == main_pid)
         warnx("stopping; the calls in flight and the checks get up to %d s", INTERRUPT_GRACE_S);
     return clock_ms() >= deadline_ms;
