@@ -113,8 +113,9 @@ static void warn_of_former_holder(const struct connection *connection, uint64_t 
         identity_leaves_erasures_behind(&map, dataset, rename->to))
         ops_warn(rename->observer,
                  "warning: a restored copy has had the name '%s', and the records that were erased "
-                 "in it may still be in '%s'; repeat the erasures of its receipts",
-                 rename->to, rename->from);
+                 "in it may still be in this collection; unless you have already done so, "
+                 "repeat the erasures of its receipts",
+                 rename->to);
 }
 
 int rename_check(struct connection *connection, const struct rename *rename,

@@ -387,6 +387,23 @@ static struct ledger *with_heartbeat(struct ledger *ledger, struct mirror *mirro
     return ledger;
 }
 
+int protection_source_adds_erasures(const struct track *track)
+{
+    struct mirror *mirror = track->mirror;
+    const uint64_t dataset = track->claim.dataset;
+    struct ledger entries = {0};
+
+    int rc = ledger_load(with_heartbeat(&entries, mirror), mirror->source.remote.connection,
+                         dataset, mirror->error);
+    if (rc == 0)
+        rc = ledger_adds_to(&entries, session_target(mirror), dataset, mirror->error);
+    else if (rc == KHO_EDENIED)
+        rc = 0; /* The mirror cannot copy these entries either. */
+
+    ledger_fini(&entries);
+    return rc;
+}
+
 int protection_load_ledgers(struct track *track, uint64_t dataset)
 {
     struct mirror *mirror = track->mirror;

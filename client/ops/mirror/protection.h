@@ -17,6 +17,9 @@ int protection_copy_hold(struct track *track);
 int protection_match_dataset(struct track *track);
 /* Gives the target the source's quarantine. Call it once the copy has caught up. */
 int protection_match_quarantine(struct track *track);
+/* For a data set that the source has dropped. Returns 1 if the mirror would copy an entry of its
+ * ledgers that the target lacks, else 0 or an error. */
+int protection_source_adds_erasures(const struct track *track);
 /* Adds the target's ledgers of a data set to track->ledger. */
 int protection_load_ledgers(struct track *track, uint64_t dataset);
 /* Does the same with only the entries that an earlier process has left unapplied. */

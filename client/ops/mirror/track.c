@@ -127,35 +127,19 @@ static const struct kho_collection_info *find_restored_copy(const struct track *
     return NULL;
 }
 
-/* Returns 1 if the source has an erasure that the target lacks, else 0 or an error. If two clusters
- * mirror to each other, the source's entries may all have come from the target. */
-static int brings_erasures(const struct track *track)
-{
-    struct mirror *mirror = track->mirror;
-    const uint64_t dataset = track->claim.dataset;
-    const bool dropped = policy_current(&mirror->source.policy, dataset) == NULL;
-    struct ledger entries = {0};
-
-    int rc = ledger_load(&entries, mirror->source.remote.connection, dataset, mirror->error);
-    if (rc == 0)
-        rc = ledger_adds_to(&entries, session_target(mirror), dataset, mirror->error);
-    else if (rc == KHO_EDENIED && dropped)
-        rc = 0; /* The mirror cannot copy these entries either. */
-
-    ledger_fini(&entries);
-    return rc;
-}
-
 /* Fails if the first erasures from this source would reach a restored copy that may be in service.
  * That copy can have replaced its original, in which case no other check sees swapped clusters. */
-static int check_restored_copies(const struct track *track)
+static int check_restored_copies(const struct track *track, const struct view *view)
 {
     const bool has_followed = follows_source(track) && track->claim.state.copy_id == 0;
     const struct kho_collection_info *copy = find_restored_copy(track);
-    if (track->holding || has_followed || copy == NULL)
+    if (track->holding || has_followed || copy == NULL ||
+        ledger_find(track->mirror->source.remote.connection, track->claim.dataset, 0) == NULL)
         return 0;
 
-    int rc = brings_erasures(track);
+    /* If two clusters mirror to each other, a dropped collection's entries may all be the target's
+     * own. One that is in use can get further entries at any time. */
+    int rc = view->source == NULL ? protection_source_adds_erasures(track) : 1;
     if (rc <= 0)
         return rc;
     return ops_fail(track->mirror->error, KHO_ECOLLECTIONEXISTS,
@@ -187,7 +171,7 @@ static int check_rights(struct track *track, const struct view *view)
     if (view->owned)
         return 0;
     if (view->current == NULL && view->named == NULL)
-        return check_restored_copies(track);
+        return check_restored_copies(track, view);
 
     /* Not even a take-over may merge two data sets that the source keeps apart. */
     const struct kho_collection_info *renamed =

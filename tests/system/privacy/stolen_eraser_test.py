@@ -158,6 +158,7 @@ def test_a_running_mirror_follows_a_recovery_and_a_superseded_source_is_refused(
     spare.kho("mirror", "promote", "--no-rules", "--yes")
     spare.kho(*DISTRUST, "--no-rules")
     cluster.kho(*RESTORE, "--take-over", "--yes")
+    spare.kho("cluster", "fence", "--yes")
     assert "the target has distrusted" in cluster.kho("mirror", "sync", *to, "--take-over", expect=None).text
 
 
