@@ -377,8 +377,8 @@ static int collect_once(struct job *job, struct connection **ret_connection,
         connection_has_collection(*ret_connection, HEALTH_COLLECTION))
         return ops_fail(error, OPS_EUNHEALTHY,
                         "%s cannot be compared with the auditor's record in %s, so the nodes keep "
-                        "their blocks; check the directory's file 'tally', or ask an admin to run "
-                        "'kho status', and then collect again",
+                        "their blocks while they have room; check the directory's file 'tally', or "
+                        "ask an admin to run 'kho status', and then collect again",
                         collector->dir, HEALTH_COLLECTION);
 
     if (collector->breaks > 0)

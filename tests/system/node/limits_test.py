@@ -215,7 +215,10 @@ def test_backlog_does_not_take_the_reserve_and_the_admin_and_the_auditor_can_wor
     assert "audit_backlog" in seen and stats(cluster)["audit_dropped_blocks"] == 0 and free(directory) > 4 * MIB
     assert cluster.kho("get", "records", "lan", "--certs", os.environ["KHO_CERTS"]).out == b"v"
     cluster.kho("collection", "drop", "junk", "--permanent", "--yes")
-    cluster.kho("audit", "collect", "archive", "--certs", auditor)
+
+    # The collector cannot record its new directory while the node refuses writes, but it frees the log anyway.
+    result = cluster.kho("audit", "collect", "archive", "--certs", auditor, expect=None)
+    assert result.code == 0 or (result.code == 8 and "may now free its blocks" in result.text), str(result)
     wait_for("the service to read again", lambda: succeeds(cluster, "get", "records", "lan"))
 
 

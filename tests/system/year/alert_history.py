@@ -15,6 +15,8 @@ RULES = Path(ROOT, "client/dist/prometheus-alerts.yml")
 METRICS = {"up", *re.findall(r"\bkho_\w+", RULES.read_text("utf-8"))}
 DAY_S, SCRAPE_S, EVALUATION_S = 7200, 120, 600
 SAMPLES = DAY_S // SCRAPE_S
+# Only damage or an overload creates these metrics.
+OF_TROUBLE = {"kho_backup_finding_info", "kho_overload_duration_seconds"}
 # These warnings describe the machine that runs the test.
 OF_THE_MACHINE = 'ALERTS{alertname=~"KhoDiskFilling|KhoCommitsSlow", severity="warning"}'
 
@@ -78,7 +80,7 @@ class AlertHistory:
 
     def check(self):
         missing = METRICS - {name for name, _ in self.series}
-        assert missing <= {"kho_backup_finding_info"}, "every rule has its input, unless only damage creates that"
+        assert missing <= OF_TROUBLE, "every rule has its input, but these are missing: %s" % (missing - OF_TROUBLE)
 
         inputs = [{"series": "%s{%s}" % (name, labels),
                    "values": " ".join(self.samples(name, values, day) for day in range(len(self.times)))}
