@@ -15,6 +15,9 @@
       "a service fails after the faults, in a partition that is reported as unavailable")          \
     X(unaided_denied, 150,                                                                         \
       "a service fails after the faults, because an admin has withdrawn its grant")                \
+    X(unaided_throttled, 20,                                                                       \
+      "a service's call times out after the faults, because an admin has not lifted its rate "     \
+      "limit")                                                                                     \
     X(readonly_restarted, 180,                                                                     \
       "a node is restarted before the judgement, because a failed write is final (R4)")            \
     X(file_restored, 60,                                                                           \

@@ -7,6 +7,7 @@
 
 #include "tests/sim/check/medium_check.h"
 #include "tests/sim/workload/actions/calls.h"
+#include "tests/sim/workload/actions/grants.h"
 
 enum { NEW_KEYS = 3, RECOVERY_S = 60, PAUSE_S = 5, HEALTH_DEADLINE_MS = 20000 };
 
@@ -38,7 +39,11 @@ static bool serves(struct workload *w, const struct tracked_key *key, bool put, 
             workload_exempts(w, EXEMPT_unaided_denied, status == KHO_EDENIED))
             return true;
         if (w->sim->now_ns + PAUSE_S * SIM_S >= until_ns) {
-            check_unhealthy(w, key, put, status);
+            /* A write-back needs several signatures, and each takes seconds of such a limit. */
+            bool throttled = status == KHO_EDEADLINE &&
+                             grants_are_throttled(w, service->index < w->plan.writers);
+            if (!workload_exempts(w, EXEMPT_unaided_throttled, throttled))
+                check_unhealthy(w, key, put, status);
             break;
         }
         cluster_run(w->cluster, PAUSE_S * SIM_S);

@@ -290,6 +290,12 @@ bool grants_restore(struct workload *w, struct sim_client *admin)
     return changes;
 }
 
+bool grants_are_throttled(const struct workload *w, bool writers)
+{
+    enum step step = writers ? STEP_UNTHROTTLE_WRITERS : STEP_UNTHROTTLE_READERS;
+    return w->grants != NULL && (w->grants->pending >> step & 1) != 0;
+}
+
 struct sim_client *grants_pick_reader(struct workload *w, struct sim_client *admin)
 {
     if (w->grants == NULL || rng_below(&w->grants->rng, 3) == 0)
