@@ -72,8 +72,10 @@ static int refuse_other_cluster(const struct args *args)
 /* Reads the local cluster's settings and locks its directory. Returns 0 or an exit code. */
 static int load_cluster(const struct args *args, struct local *local)
 {
-    if (names_other_cluster(args))
-        return refuse_other_cluster(args);
+    if (names_other_cluster(args)) {
+        refuse_other_cluster(args);
+        return EXIT_USAGE;
+    }
 
     struct ops_error error;
     int rc = local_load(local_dir_option(args), local, &error);

@@ -246,9 +246,8 @@ static int import_into_cluster(const struct args *args, struct import_options *o
                             "%s holds objects, which cannot be imported; use 'kho put', or an S3 "
                             "tool such as 'aws s3 sync'",
                             name);
-    } else if (check_writable(args, connection, name, &error) != 0) {
-        code = report_failure(&error);
-    } else if (options->guard != NULL && load_ledger(&guard, &error) != 0) {
+    } else if (check_writable(args, connection, name, &error) != 0 ||
+               (options->guard != NULL && load_ledger(&guard, &error) != 0)) {
         code = report_failure(&error);
     } else {
         /* `erasable` makes each write pass the guard. An insecure cluster cannot erase records, so

@@ -88,7 +88,7 @@ void congestion_window_note_success(struct congestion_window *window, uint64_t l
 static void pace_increase(struct congestion_window *window)
 {
     if (!KHO_MUTATION(window_never_paced))
-        window->pace = (uint32_t)kho_min(kho_max(2 * window->pace, PACE_FIRST), PACE_MAX);
+        window->pace = (uint32_t)kho_min(kho_max(UINT64_C(2) * window->pace, PACE_FIRST), PACE_MAX);
 }
 
 void congestion_window_note_crowding(struct congestion_window *window)

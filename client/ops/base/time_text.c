@@ -152,7 +152,7 @@ static bool occurs_at(const struct written *time, time_t seconds)
 /* Returns true if the time also occurs near this moment. Clocks go back by up to two hours. */
 static bool occurs_again(const struct written *time, time_t seconds)
 {
-    for (time_t shift_s = HOUR_S / 2; shift_s <= 2 * HOUR_S; shift_s *= 2)
+    for (time_t shift_s = HOUR_S / 2; shift_s <= (time_t)2 * HOUR_S; shift_s *= 2)
         if (occurs_at(time, seconds - shift_s) || occurs_at(time, seconds + shift_s))
             return true;
     return false;

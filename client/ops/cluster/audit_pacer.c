@@ -14,6 +14,7 @@
 
 enum {
     STEP_MIN = 4096,
+    STEP_FIRST = 2 * STEP_MIN,
     STEP_WITHOUT_AUDITOR = 1 << 20,
     /* A step has one record per this many bytes of a node's log. A write adds about 40 bytes, so a
      * step takes 2 % of the log, even if that node stores all records. */
@@ -42,8 +43,8 @@ enum audit_pace audit_pace_of(const struct kho_collection_info *collection)
 void audit_pacer_init(struct audit_pacer *pacer, enum audit_pace pace)
 {
     *pacer = (struct audit_pacer){.pace = pace,
-                                  .allowed = pace == AUDIT_PACE_NONE ? UINT64_MAX : 2 * STEP_MIN,
-                                  .step = 2 * STEP_MIN};
+                                  .allowed = pace == AUDIT_PACE_NONE ? UINT64_MAX : STEP_FIRST,
+                                  .step = STEP_FIRST};
 }
 
 void audit_pacer_set_pace(struct audit_pacer *pacer, enum audit_pace pace)

@@ -69,7 +69,9 @@ static int keep_if_needed(struct stop_check *check, char **list)
 static int query_again(struct stop_check *check)
 {
     stop_check_fini(check);
-    return query(check, &check->snapshot);
+    int rc = query(check, &check->snapshot);
+    KHO_ASSERT(rc != 0 || check->snapshot != NULL);
+    return rc;
 }
 
 /* Returns true if a named node responds. Otherwise no client depends on them anyway. */

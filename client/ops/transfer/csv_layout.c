@@ -175,7 +175,8 @@ static int store(struct connection *connection, uint32_t collection_id,
 static bool replaces_header(const struct csv_layout *old, const struct csv_layout *merged)
 {
     return old->header != NULL &&
-           !kho_bytes_equal(old->header, old->header_len, merged->header, merged->header_len);
+           (merged->header == NULL ||
+            !kho_bytes_equal(old->header, old->header_len, merged->header, merged->header_len));
 }
 
 /* Returns the layout of a collection after another import. It borrows the header of an argument. */

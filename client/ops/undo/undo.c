@@ -161,7 +161,7 @@ int undo_run(const struct target *target, const struct undo_options *options,
     struct inventory inventory;
     const char **names;
     size_t count = names_deduplicate(options->names, &names);
-    struct history *histories = abort_if_null(calloc(count, sizeof *histories));
+    struct history *histories = abort_if_null(calloc(kho_max(count, 1), sizeof *histories));
 
     int rc = inventory_init(&inventory, options->dir, &options->keyring, false, options->observer,
                             error);
