@@ -8,8 +8,8 @@
 #include <stdlib.h>
 
 #include <internal/base/lineage.h>
+#include <internal/base/name_marker.h>
 #include <internal/proto/erasure.h>
-#include <internal/proto/name_marker.h>
 
 #include "client/lib/map/map_draft.h"
 #include "client/lib/rpc/clock_skew.h"
@@ -274,7 +274,7 @@ static int name_marker_add(struct map_update_parts *parts, const struct map_coll
         lineage_same_family(previous->dataset, copy->dataset))
         return 0;
 
-    char marker[KHO_NAME_MAX + 1];
+    char marker[NAME_MARKER_SIZE];
     return name_marker_append(parts, name_marker_format(name, copy->dataset, marker),
                               copy->dataset);
 }

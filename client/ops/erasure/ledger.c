@@ -15,7 +15,7 @@
 #include <internal/api/feed_cursor.h>
 #include <internal/base/clock.h>
 #include <internal/base/lineage.h>
-#include <internal/proto/name_marker.h>
+#include <internal/base/name_marker.h>
 
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"

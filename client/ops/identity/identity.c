@@ -10,8 +10,8 @@
 #include <string.h>
 
 #include <internal/base/lineage.h>
+#include <internal/base/name_marker.h>
 #include <internal/proto/erasure.h>
-#include <internal/proto/name_marker.h>
 
 #include "client/ops/base/memory.h"
 
