@@ -372,17 +372,10 @@ int protection_match_quarantine(struct track *track)
     return differs ? set_like(mirror, own, model, KHO_SET_QUARANTINED) : 0;
 }
 
-static bool heartbeat_cb(void *arg)
-{
-    struct mirror *mirror = arg;
-    (void)session_heartbeat(mirror); /* the next step notices a failure too */
-    return mirror->stopped == 0;
-}
-
 /* Keeps the heartbeat going during long work on a ledger. Returns `ledger`. */
 static struct ledger *with_heartbeat(struct ledger *ledger, struct mirror *mirror)
 {
-    ledger->proceed = heartbeat_cb;
+    ledger->proceed = session_proceeds;
     ledger->arg = mirror;
     return ledger;
 }
@@ -516,7 +509,7 @@ int protection_copy_ledgers(struct track *track)
     struct mirror_state *state = &track->claim.state;
     struct ledger entries = {0};
     const struct walk walk = {
-        .visit = entry_visit, .arg = &entries, .proceed = heartbeat_cb, .proceed_arg = mirror};
+        .visit = entry_visit, .arg = &entries, .proceed = session_proceeds, .proceed_arg = mirror};
 
     /* The mark is void if the target's ledgers are no longer those that got the entries
      * (R14.16). */

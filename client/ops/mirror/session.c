@@ -40,7 +40,7 @@ static void warn_suppressed(const struct ops_observer *observer, const char *nam
         ops_warn(observer,
                  "warning: the ledger keeps %llu record%s of %s out of the copy, although no "
                  "deletion has arrived; run 'kho verify' in the source, and if the erasure was "
-                 "made only in the target, follow 'After a promotion' in the mirror's guide",
+                 "made only in the target, follow 'After a drill' in the mirror's guide",
                  (unsigned long long)count, plural(count), name);
 }
 
@@ -239,7 +239,8 @@ void session_report(const struct track *track, bool wait)
         .dataset = track->claim.dataset,
         .updated_at_ms = wall_clock_ms(),
         .copied_until_ms = state->copy_id != 0 ? state->copied_until_ms : track->filling_since_ms};
-    if (track->records.to_id == 0 && track->hold_since_ms == 0 && !track->promoted)
+    if (track->records.to_id == 0 && track->hold_since_ms == 0 && !track->promoted &&
+        !track->incomplete)
         return; /* no copy has begun, or the collection was dropped and its name may be reused */
 
     /* A failover would also lose a hold that is incomplete. */
@@ -280,6 +281,13 @@ int session_heartbeat(struct mirror *mirror)
     if (rc == 0)
         mirror->saved_s = copy_now_s();
     return rc;
+}
+
+bool session_proceeds(void *arg)
+{
+    struct mirror *mirror = arg;
+    (void)session_heartbeat(mirror); /* the next step notices a failure too */
+    return mirror->stopped == 0;
 }
 
 /* --- Streams ---------------------------------------------------------------------------------- */

@@ -47,6 +47,15 @@ struct failure {
     double since_s, retry_s;
 };
 
+/* The latest result of unshared_check(). A zeroed struct has none. */
+struct unshared {
+    uint32_t source_id; /* the collection that was checked */
+    uint64_t dataset;
+    bool objects;   /* that collection holds objects */
+    uint64_t count; /* of its records or objects that only the target has erased */
+    double until_s; /* how long the result is used */
+};
+
 /* The work on one data set. */
 struct track {
     struct mirror *mirror;
@@ -76,6 +85,8 @@ struct track {
     bool trash_unerased; /* a replaced collection may hold records that the ledger suppresses */
     double ledger_read_s, erased_s;
     uint64_t denied_serial; /* mirror->maps_serial when the source last refused its ledger */
+    struct unshared unshared;
+    bool incomplete; /* a new copy is due, but would lack the records in `unshared` */
 
     double layout_due_s;        /* when to read the source's CSV layout again (layout.h) */
     uint64_t layout_interval_s; /* between the last read and the next one, or 0 */
@@ -138,6 +149,8 @@ void session_report(const struct track *track, bool wait);
 /* Stores the states and reports the lags, if that is due. It fails if the mirror must stop. It runs
  * before and during every write, so that this process soon notices if another has taken over. */
 int session_heartbeat(struct mirror *mirror);
+/* The `proceed` callback of long work. It keeps the heartbeat going; `arg` is the mirror. */
+bool session_proceeds(void *arg);
 
 /* Opens the stream at `cursor`, unless it is open for the same collections. `to` may be NULL. */
 void stream_open(struct track *track, struct stream *stream, const struct kho_collection_info *from,

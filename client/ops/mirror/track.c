@@ -25,6 +25,7 @@
 #include "client/ops/mirror/first_copy.h"
 #include "client/ops/mirror/layout.h"
 #include "client/ops/mirror/protection.h"
+#include "client/ops/mirror/unshared.h"
 
 /* The intervals at which the ledgers are read and applied. Applying them may list all keys. */
 enum { LEDGER_READ_S = 1, ERASE_S = 60 };
@@ -403,7 +404,8 @@ static int publish(struct track *track, const struct view *view)
     return rc;
 }
 
-/* Begins a new copy. The first round of a feed omits old deletions, so it needs an empty one. */
+/* Begins a new copy, unless that would be incomplete. The first round of a feed omits old
+ * deletions, so it needs an empty one. */
 static int restart(struct track *track, const struct view *view)
 {
     KHO_ASSERT(view->source != NULL);
@@ -413,10 +415,24 @@ static int restart(struct track *track, const struct view *view)
     first_copy_stop(track);
     if (view->staging != NULL)
         return session_delete(mirror, view->staging_name);
-    int rc = session_create_collection(mirror, view->staging_name, *view->source);
+
+    /* A take-over keeps the erasures of the collection that it replaces, because that was in
+     * service. Otherwise an erasure that only the target has may come from a drill. */
+    const bool takes_over = view->named != NULL && !view->owned;
+    int rc = takes_over ? 0 : unshared_check(track, view->source);
+    if (rc != 0)
+        return rc;
+    track->incomplete = !takes_over && track->unshared.count > 0;
+    if (track->incomplete) {
+        stream_close(&track->records);
+        return 0;
+    }
+
+    rc = session_create_collection(mirror, view->staging_name, *view->source);
     if (rc != SESSION_AGAIN)
         return rc;
 
+    track->unshared = (struct unshared){0};
     if (view->owned && track->failure.status == 0)
         session_announce(track, MIRROR_RESTARTED);
     /* During a failure, announce nothing, so that the failure remains the latest event. */
@@ -450,7 +466,7 @@ static bool can_continue(const struct track *track, const struct kho_collection_
     return track->staging_new || memcmp(&state->cursor, &start, sizeof start) != 0;
 }
 
-/* Opens track->records for the complete copy, or for a new one. */
+/* Opens track->records for the complete copy or for a new one, or sets track->incomplete. */
 static int match_copy(struct track *track, const struct view *view)
 {
     struct mirror_state *state = &track->claim.state;
@@ -493,6 +509,7 @@ static int match_once(struct track *track)
     if (mirror->source.epoch < state->source_epoch)
         return session_fail(mirror, &mirror->source, KHO_EAUTHORITYUNREACHABLE);
     state->source_epoch = mirror->source.epoch;
+    track->incomplete = false;
 
     struct view view = view_take(track);
     int rc = check_rights(track, &view);
@@ -626,14 +643,16 @@ static int follow(struct track *track)
     return rc;
 }
 
-/* Copies the ledgers of a collection that the source has dropped, and repeats the erasures in the
- * target's trash. Returns like track_step(). */
-static int follow_trash(struct track *track)
+/* For a collection that the source has dropped, or whose new copy is refused. Copies its ledgers,
+ * and repeats the erasures in the target's old copies. Returns like track_step(). */
+static int follow_erasures(struct track *track)
 {
     struct mirror *mirror = track->mirror;
     char name[COLLECTION_NAME_SIZE];
-    const struct kho_collection_info *old =
-        policy_trashed(&mirror->target.policy, track->claim.dataset);
+    const struct kho_policy *target = &mirror->target.policy;
+    const struct kho_collection_info *old = policy_current(target, track->claim.dataset);
+    if (old == NULL)
+        old = policy_trashed(target, track->claim.dataset);
 
     /* The grants are in the map, so a denied request is repeated only after a map has changed. */
     if (track->denied_serial == mirror->maps_serial)
@@ -655,10 +674,10 @@ int track_step(struct track *track)
 {
     int rc = match(track);
     if (rc == 0)
-        rc = track->records.from_id != 0 ? follow(track) : follow_trash(track);
+        rc = track->records.from_id != 0 ? follow(track) : follow_erasures(track);
 
     /* The quarantine follows the source only once the copy has caught up. */
-    int matched = rc > 0 ? protection_match_quarantine(track) : 0;
+    int matched = rc > 0 && !track->incomplete ? protection_match_quarantine(track) : 0;
     if (matched != 0)
         rc = matched == SESSION_AGAIN ? 0 : matched;
 
@@ -666,6 +685,13 @@ int track_step(struct track *track)
      * follow. */
     if (rc >= 0 && track->hold.from_id != 0 && (rc = protection_copy_hold(track)) > 0)
         rc = 0;
+
+    /* The refusal of a new copy comes last, so that it delays no erasure and no hold. The report
+     * replaces any earlier one, which may still say that a drill has promoted the copy. */
+    if (rc > 0 && track->incomplete) {
+        session_report(track, true);
+        rc = unshared_refuse(track);
+    }
 
     /* After an error, streams may be closed, and the next comparison of the maps reopens them. */
     if (rc < 0)

@@ -264,21 +264,6 @@ def test_a_mirror_in_both_directions_does_not_refuse_the_targets_own_erasures(ne
     assert values(east, "cases-2") == values(west, "cases-2") == ["", "good"]
 
 
-def test_a_record_that_a_drill_has_erased_is_mirrored_once_it_is_written_again(new):
-    main, spare = new(), new()
-    fill(main, "cases", "real")
-    mirror(main, spare)
-    spare.kho("mirror", "promote", "--accept-grants", "--yes")
-    spare.kho("erase", "cases", "p1", "--receipt", "receipts")
-    spare.kho("collection", "drop", "cases", "--yes")
-    assert "After a promotion" in " ".join(mirror(main, spare).text.split())
-    assert values(spare, "cases") == ["", "real"]
-
-    fill(main, "cases", "real", ["p1"])
-    mirror(main, spare)
-    assert values(spare, "cases") == ["real", "real"]
-
-
 @pytest.mark.parametrize("way", ("mirror", "restore"))
 def test_another_cluster_learns_the_former_name_of_a_copy_with_erasures(new, way):
     source, target = new(), new()

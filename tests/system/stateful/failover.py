@@ -31,8 +31,22 @@ class Failover:
         direction could be meant."""
         return not self.mirror_takes_over() or any(dataset not in self.outdated() for dataset in self.spare.collections)
 
+    def _copy_would_be_incomplete(self, dataset):
+        """Tells whether a new copy would lack records that only the spare site has erased. A take-over may lack them."""
+        origin, own = self.main.collections.get(dataset), self.spare.collections.get(dataset)
+        if origin is None:
+            return False
+        if own is not None and dataset not in self.outdated():
+            if not self._follows(own) or own.source == (self.main.identity, origin.identity):
+                return False
+        unshared = dataclasses.replace(self.spare, ledger=self.spare.ledger - self.main.ledger)
+        return unshared.without_erased(dataset, origin.records) != origin.records
+
     def can_mirror(self, dataset):
-        """A superseded source is refused. The model does not cover a recovery that only the trash shows."""
+        """A superseded source is refused, and so is an incomplete copy. The model does not cover a recovery that only
+        the trash shows."""
+        if self._copy_would_be_incomplete(dataset):
+            return False
         ours, theirs = self.main.generation(dataset), self.spare.generation(dataset)
         if None in (ours, theirs):
             return True

@@ -19,6 +19,7 @@
 #include "client/ops/backup/restore/distrust.h"
 #include "client/ops/backup/restore/erasures.h"
 #include "client/ops/backup/restore/repetition.h"
+#include "client/ops/backup/restore/restore_mirror.h"
 #include "client/ops/backup/restore/restore_room.h"
 #include "client/ops/backup/restore/selection.h"
 #include "client/ops/base/escape.h"
@@ -846,6 +847,8 @@ int restore_plan_init(struct restore_plan *plan, const struct target *target,
     if (rc == 0)
         rc = policy_plan_init(&plan->policy, plan->remote.connection, &plan->wanted,
                               is_recovery(plan) ? POLICY_RECOVER : 0, error);
+    if (rc == 0)
+        rc = restore_mirror_check(plan, error);
 
     /* The subjects after POLICY_SETTING are the grants, auditors, limits and revocations. */
     for (size_t i = 0; i < plan->policy.change_count; i++)

@@ -1,0 +1,15 @@
+/* restore_mirror.h: keeps a restore from stopping a mirror that writes to the same cluster.
+ *
+ * A mirror's admin key is revoked in its source, so the source's backups contain that revocation.
+ * A restore adopts all revocations, and none can be undone. */
+#ifndef KHO_CLIENT_OPS_BACKUP_RESTORE_RESTORE_MIRROR_H
+#define KHO_CLIENT_OPS_BACKUP_RESTORE_RESTORE_MIRROR_H
+
+#include "client/ops/backup/restore/restore_plan.h"
+
+/* Fails with OPS_EUSAGE if plan->policy adds a revocation, and the cluster has a mirror's copy of a
+ * collection that is live in another cluster of the backup. The copy may be incomplete. It only
+ * warns if a mirror has written to the cluster, but has no such copy there now. */
+int restore_mirror_check(const struct restore_plan *plan, struct ops_error *error);
+
+#endif

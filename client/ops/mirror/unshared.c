@@ -1,0 +1,133 @@
+/* unshared.c: see unshared.h.
+ *
+ * The check first finds the target's entries that the source lacks. Normally there are none.
+ * Otherwise it lists the source's keys, because an entry has only the hash of its key. */
+#include "client/ops/mirror/unshared.h"
+
+#include <inttypes.h>
+
+#include <internal/proto/key.h>
+
+#include "client/ops/base/escape.h"
+#include "client/ops/base/text.h"
+#include "client/ops/copy/copy.h"
+
+/* A result lasts this many seconds, plus this multiple of the time that the check has taken. A
+ * waiting mirror thus adds little load to the source, however large the collection is. */
+enum { RESULT_S = 10, RESULT_FACTOR = 20 };
+enum { NAMED_MAX = 10 };
+
+struct search {
+    struct ledger known;   /* the source's entries, and those of the target that were visited */
+    struct ledger entries; /* those that only the target has */
+    bool objects;          /* the collection holds objects */
+    uint64_t count;        /* of the records or objects that `entries` suppresses */
+    struct key_text named[NAMED_MAX]; /* the keys of the first ones */
+};
+
+static void entry_visit(void *arg, const struct kho_result *record)
+{
+    struct search *search = arg;
+    struct ledger_entry entry;
+    if (ledger_entry_decode(record->key, record->key_len, &entry) &&
+        ledger_add_entry(&search->known, entry))
+        (void)ledger_add_entry(&search->entries, entry);
+}
+
+/* Fills search->entries. */
+static int find_entries(const struct track *track, struct search *search)
+{
+    struct mirror *mirror = track->mirror;
+    const uint64_t dataset = track->claim.dataset;
+    const struct walk walk = {
+        .visit = entry_visit, .arg = search, .proceed = session_proceeds, .proceed_arg = mirror};
+
+    search->known = (struct ledger){.proceed = session_proceeds, .arg = mirror};
+    int rc =
+        session_fail(mirror, &mirror->source,
+                     ledger_load(&search->known, mirror->source.remote.connection, dataset, NULL));
+    if (rc == 0)
+        rc = ledger_walk_since(walk, session_target(mirror), dataset, &(struct ledger_mark){0},
+                               mirror->error);
+
+    ledger_fini(&search->known);
+    return rc;
+}
+
+static bool is_suppressed(const void *arg, const struct kho_result *record)
+{
+    const struct search *search = arg;
+
+    /* Only an object's head counts, because its old chunks remain after it was written again. */
+    if (search->objects && object_key_name_len(record->key, record->key_len) != record->key_len)
+        return false;
+    return ledger_suppresses(&search->entries, record->key, record->key_len, record->version);
+}
+
+static void record_visit(void *arg, const struct kho_result *record)
+{
+    struct search *search = arg;
+    if (search->count < NAMED_MAX)
+        key_escape(record->key, record->key_len, &search->named[search->count]);
+    search->count++;
+}
+
+/* Counts the source's records that search->entries suppresses. */
+static int find_records(const struct track *track, struct search *search)
+{
+    struct mirror *mirror = track->mirror;
+    struct connection *connection = mirror->source.remote.connection;
+    const struct walk walk = {.visit = record_visit,
+                              .arg = search,
+                              .selects = is_suppressed,
+                              .selects_arg = search,
+                              .proceed = session_proceeds,
+                              .proceed_arg = mirror};
+
+    /* libuv caches the time while its loop is idle, and new timers would count from that. */
+    uv_update_time(&connection->loop);
+    return session_fail(mirror, &mirror->source, walk_list_in_lanes(walk, connection, track->name));
+}
+
+int unshared_check(struct track *track, const struct kho_collection_info *source)
+{
+    struct mirror *mirror = track->mirror;
+    struct unshared *result = &track->unshared;
+    const double began_s = copy_now_s();
+    if (result->source_id == source->id && result->dataset == source->dataset &&
+        began_s < result->until_s)
+        return 0;
+
+    struct search search = {.objects = source->objects};
+    const bool has_ledger = ledger_find(session_target(mirror), track->claim.dataset, 0) != NULL;
+    int rc = has_ledger ? find_entries(track, &search) : 0;
+    if (rc == 0 && search.entries.count > 0)
+        rc = find_records(track, &search);
+    ledger_fini(&search.entries);
+    if (rc != 0)
+        return rc;
+
+    /* Keys are personal data, so they stay out of a daemon's log. */
+    for (size_t i = 0; mirror->options->once && i < kho_min(search.count, NAMED_MAX); i++)
+        ops_warn(mirror->options->observer, "only the target has erased this key of %s: %s",
+                 track->name, search.named[i].text);
+
+    const double ended_s = copy_now_s();
+    *result =
+        (struct unshared){.source_id = source->id,
+                          .dataset = source->dataset,
+                          .objects = source->objects,
+                          .count = search.count,
+                          .until_s = ended_s + RESULT_S + RESULT_FACTOR * (ended_s - began_s)};
+    return 0;
+}
+
+int unshared_refuse(const struct track *track)
+{
+    const struct unshared *result = &track->unshared;
+    return ops_fail(track->mirror->error, OPS_EFAILED,
+                    "a new copy would lack %" PRIu64 " %s%s that only the target has erased, as "
+                    "in a drill; in the source, repeat each erasure that was meant, and write the "
+                    "other values again ('After a drill' in the mirror's guide)",
+                    result->count, result->objects ? "object" : "record", plural(result->count));
+}

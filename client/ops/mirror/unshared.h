@@ -1,0 +1,17 @@
+/* unshared.h: finds the source's records that only the target has erased.
+ *
+ * The ledger of a promoted copy outlasts it. After an erasure in a drill, that ledger would keep a
+ * record out of every later copy, although the source still serves it. */
+#ifndef KHO_CLIENT_OPS_MIRROR_UNSHARED_H
+#define KHO_CLIENT_OPS_MIRROR_UNSHARED_H
+
+#include "client/ops/mirror/session.h"
+
+/* Counts those records of the track's collection `source` in track->unshared. It may have to list
+ * all keys, so it keeps a recent result. In a mirror with `once`, warnings name the first keys.
+ * Returns 0 or an error. */
+int unshared_check(struct track *track, const struct kho_collection_info *source);
+/* Describes the refusal of a copy that would lack those records, and returns OPS_EFAILED. */
+int unshared_refuse(const struct track *track);
+
+#endif

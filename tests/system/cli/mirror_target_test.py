@@ -1,0 +1,163 @@
+"""What an admin tries in a mirror's target neither leaves the copy incomplete nor locks the mirror out."""
+
+import glob
+
+import pytest
+
+from copies import collections
+from harness import AGENT, Program, path, say, wait_for
+from identity_test import back_up, fill, mirror, refusal, values
+from restore_test import DIR, KEY, ca, new  # noqa: F401 (fixtures)
+
+KEYS = "p1", "p2", "p3"
+
+
+def erase_in_a_drill(main, spare, *keys):
+    mirror(main, spare)
+    spare.kho("mirror", "promote", "--accept-grants", "--yes")
+    fill(spare, "cases", "test", ["made-up"])
+    spare.kho("erase", "cases", "made-up", *keys, "--receipt", "receipts")
+    spare.kho("collection", "drop", "cases", "--yes")
+
+
+def refused_mirror(main, spare, *words):
+    text = " ".join(mirror(main, spare, *words, expect=6).text.split())
+    assert "cases" not in collections(spare)
+    return text
+
+
+def test_a_drill_that_erases_only_its_own_records_does_not_stop_the_mirror(new):
+    main, spare = new(), new()
+    fill(main, "cases", "real")
+    erase_in_a_drill(main, spare)
+    mirror(main, spare)
+    assert values(spare, "cases") == ["real", "real"]
+
+
+def test_the_mirror_refuses_a_copy_that_would_lack_what_a_drill_has_erased(new):
+    main, spare = new(), new()
+    fill(main, "cases", "real", KEYS)
+    erase_in_a_drill(main, spare, "p1", "p2")
+    for words in (), (), ("--take-over",):
+        assert "would lack 2 records" in refused_mirror(main, spare, *words)
+    assert "this key of cases: p2" in refused_mirror(main, spare)
+
+    say("one erasure was real")
+    main.kho("erase", "cases", "p1", "--receipt", "receipts-main")
+    assert "would lack 1 record " in refused_mirror(main, spare)
+
+    say("the other was not")
+    fill(main, "cases", "real", ["p2"])
+    mirror(main, spare)
+    assert values(spare, "cases", KEYS) == ["", "real", "real"]
+
+
+def test_the_source_reports_a_lapsed_mirror_instead_of_the_promotion_of_a_drill(new):
+    main, spare = new(), new()
+    fill(main, "cases", "real")
+    mirror(main, spare)
+    spare.kho("mirror", "promote", "--accept-grants", "--yes")
+    spare.kho("erase", "cases", "p1", "--receipt", "receipts")
+    mirror(main, spare, expect=6)
+    assert "site_outdated" in main.kho("status", "--json", expect=8).text
+
+    spare.kho("collection", "drop", "cases", "--yes")
+    refused_mirror(main, spare)
+    status = main.kho("status", "--json", expect=8).text
+    assert "site_outdated" not in status and "mirror_lapsed" in status
+
+
+def test_erasures_and_holds_reach_the_target_while_the_copy_is_refused(new):
+    main, spare = new(), new()
+    fill(main, "cases", "real", KEYS)
+    erase_in_a_drill(main, spare, "p1")
+    main.kho("erase", "cases", "p2", "--receipt", "receipts-main")
+    main.kho("hold", "add", "appeal", "cases", "p3")
+    refused_mirror(main, spare)
+
+    assert "appeal" in spare.kho("hold", "ls").text
+    spare.kho("collection", "undrop", "cases")
+    assert values(spare, "cases", KEYS) == ["", "", "real"]
+
+
+def test_a_restore_in_the_source_does_not_let_the_erasure_of_a_drill_return(new):
+    main, spare = new(), new()
+    fill(main, "cases", "real", KEYS)
+    back_up(main)
+    erase_in_a_drill(main, spare, "p1")
+    fill(main, "cases", "real", ["p1"])
+    mirror(main, spare)
+
+    say("the restored record has its old version, and the old copy stays")
+    main.restore("cases", "--point", "1", "--take-over")
+    main.kho("erase", "cases", "p2", "--receipt", "receipts-main")
+    assert "this key of cases: p1" in mirror(main, spare, expect=6).text
+    assert values(spare, "cases", KEYS) == ["real", "", "real"]
+
+    fill(main, "cases", "again", ["p1"])
+    mirror(main, spare)
+    assert values(spare, "cases", KEYS) == ["again", "", "real"]
+
+
+def test_a_refused_job_mirrors_the_other_collections_and_resumes_by_itself(new):
+    main, spare = new(), new()
+    fill(main, "cases", "real")
+    erase_in_a_drill(main, spare, "p1")
+    fill(main, "cars", "car")
+    job = Program(AGENT, "mirror", "--cluster", main.node.address, *main.certs("admin/lan"),
+                  "--to", spare.node.address, "--to-certs", spare.certs("admin/lan")[1])
+    wait_for("the other copy", lambda: values(spare, "cars") == ["car", "car"])
+    assert "cases" not in collections(spare)
+
+    fill(main, "cases", "real", ["p1"])
+    wait_for("the refused copy", lambda: values(spare, "cases") == ["real", "real"])
+    job.stop()
+
+
+def test_an_object_that_a_drill_has_erased_is_mirrored_once_it_is_written_again(new):
+    main, spare = new(), new()
+    with open(path("scan"), "wb") as file:
+        file.write(bytes(range(256)) * 12000)
+    main.kho("collection", "create", "cases", "--objects")
+    main.kho("put", "cases", "p1", "@scan")
+    mirror(main, spare)
+    spare.kho("mirror", "promote", "--accept-grants", "--yes")
+    spare.kho("erase", "cases", "p1", "--receipt", "receipts")
+    spare.kho("collection", "drop", "cases", "--yes")
+    assert "would lack 1 object " in refused_mirror(main, spare)
+
+    main.kho("put", "cases", "p1", "@scan")
+    mirror(main, spare)
+    assert spare.kho("get", "cases", "p1").out == bytes(range(256)) * 12000
+
+
+@pytest.mark.parametrize("words", (("cases", "--as", "trial"), ("cars",), ()))
+def test_a_restore_in_the_target_does_not_revoke_the_key_of_the_mirror(new, words):
+    main, spare = new(), new()
+    fill(main, "cases", "real")
+    fill(main, "cars", "car")
+    main.kho("cert", "revoke", *glob.glob(path("pki/issued/admin.minh.*.pem")))
+    to = "cases", "--to", spare.node.address, "--to-certs", spare.certs("admin/minh")[1]
+    main.kho("mirror", "sync", *to)
+    back_up(main)
+
+    assert "lock the mirror out" in refusal(spare, *words)
+    spare.kho("restore", DIR, *words, *KEY, "--plan", expect=2)
+    main.kho("mirror", "sync", *to)
+
+    say("the source can still try its backup, and so can the target after a failover")
+    main.restore("cases", "--as", "trial")
+    spare.kho("mirror", "promote", "--accept-grants", "--yes")
+    spare.restore(*words)
+    assert values(spare, "trial" if "trial" in words else "cars") != ["", ""]
+
+
+def test_a_restore_in_a_former_target_warns_of_the_revocations(new):
+    main, spare = new(), new()
+    fill(main, "cases", "real")
+    main.kho("cert", "revoke", *glob.glob(path("pki/issued/admin.minh.*.pem")))
+    mirror(main, spare)
+    back_up(main)
+    spare.kho("collection", "drop", "cases", "--yes")
+    assert "a mirror has written to this cluster" in spare.kho("restore", DIR, "cases", *KEY, "--yes").text
+    assert values(spare, "cases") == ["real", "real"]
