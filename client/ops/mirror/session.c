@@ -243,6 +243,12 @@ void session_report(const struct track *track, bool wait)
         !track->incomplete)
         return; /* no copy has begun, or the collection was dropped and its name may be reused */
 
+    /* A refused copy makes no progress, so nothing excuses its lag. */
+    if (track->incomplete) {
+        record.filling = false;
+        record.copied_until_ms = state->copied_until_ms;
+    }
+
     /* A failover would also lose a hold that is incomplete. */
     if (track->hold_since_ms != 0)
         record.copied_until_ms = kho_min(record.copied_until_ms, track->hold_since_ms);

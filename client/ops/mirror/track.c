@@ -424,6 +424,9 @@ static int restart(struct track *track, const struct view *view)
         return rc;
     track->incomplete = !takes_over && track->unshared.count > 0;
     if (track->incomplete) {
+        /* The source counts the lag from the last complete copy, or else from the first refusal. */
+        if (state->copy_id == 0 && state->copied_until_ms == 0)
+            state->copied_until_ms = wall_clock_ms();
         stream_close(&track->records);
         return 0;
     }

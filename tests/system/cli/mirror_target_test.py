@@ -7,6 +7,7 @@ import pytest
 from copies import collections
 from harness import AGENT, Program, path, say, wait_for
 from identity_test import back_up, fill, mirror, refusal, values
+from preloading import clock_ahead
 from restore_test import DIR, KEY, ca, new  # noqa: F401 (fixtures)
 
 KEYS = "p1", "p2", "p3"
@@ -63,7 +64,7 @@ def test_the_source_reports_a_lapsed_mirror_instead_of_the_promotion_of_a_drill(
 
     spare.kho("collection", "drop", "cases", "--yes")
     refused_mirror(main, spare)
-    status = main.kho("status", "--json", expect=8).text
+    status = main.kho("status", "--json", expect=8, environment=clock_ahead(seconds=600)).text
     assert "site_outdated" not in status and "mirror_lapsed" in status
 
 
