@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <internal/base/base.h>
 #include <internal/program/args.h>
 #include <internal/program/lines.h>
 
@@ -12,7 +13,14 @@
 #include "client/ops/format/format.h"
 
 #define BYTE_ORDER_MARK "\xEF\xBB\xBF"
-#define NO_BREAK_SPACE  "\xC2\xA0"
+
+/* Text that is pasted from a document or a web page can bring any of these along. They are the
+ * spaces of Unicode's category Zs, and then common invisible characters that utf8_is_text()
+ * accepts. */
+static const char *const spaces[] = {
+    " ",        u8"\u00A0", u8"\u1680", u8"\u2000", u8"\u2001", u8"\u2002", u8"\u2003", u8"\u2004",
+    u8"\u2005", u8"\u2006", u8"\u2007", u8"\u2008", u8"\u2009", u8"\u200A", u8"\u202F", u8"\u205F",
+    u8"\u3000", u8"\u200B", u8"\u200C", u8"\u200D", u8"\u2060", u8"\uFEFF", u8"\u200E", u8"\u200F"};
 
 static bool begins_with(const char *text, const char *part)
 {
@@ -68,11 +76,16 @@ static const char *line_problem(const char *line, bool escaped, bool is_table)
     if (escaped)
         return NULL;
 
-    if (begins_with(line, " ") || ends_with(line, " ") || begins_with(line, NO_BREAK_SPACE) ||
-        ends_with(line, NO_BREAK_SPACE))
-        return "begins or ends with a space";
-    if (begins_with(line, "\"") && ends_with(line, "\""))
+    for (size_t i = 0; i < KHO_COUNT_OF(spaces); i++)
+        if (begins_with(line, spaces[i]) || ends_with(line, spaces[i]))
+            return "begins or ends with a space, which may be invisible";
+    if ((begins_with(line, "\"") && ends_with(line, "\"")) ||
+        (begins_with(line, u8"\u201C") && ends_with(line, u8"\u201D")))
         return "is enclosed in quotes";
+
+    /* In a spreadsheet, an apostrophe keeps a number's leading zeros. */
+    if (begins_with(line, "'"))
+        return "begins with an apostrophe";
     if (ends_with(line, ",") || ends_with(line, ";") || (is_table && strpbrk(line, ",;|") != NULL))
         return "seems to have several columns";
     return NULL;

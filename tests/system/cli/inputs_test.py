@@ -4,11 +4,13 @@ import gzip
 import json
 import os
 import re
+import shlex
 import time
 from pathlib import Path
 
 import pytest
 
+from guide import blocks
 from harness import AGENT, BIN, KHO, NODE, Node, path, run, wait_for
 
 S3 = BIN + "/kho-s3"
@@ -182,9 +184,24 @@ def test_an_erasure_covers_every_key_of_a_list_from_a_spreadsheet(cluster):
     assert keys(cluster, "listed") == ["006", "007"]
 
 
+def test_the_changelog_finds_the_wrong_keys_in_the_receipts_of_an_earlier_release(cluster):
+    wrong = ["%EF%BB%BF001", '"002"', "003 ", " 004", "005\u200b", "006,Lan", "007%09Lan", "m%FCller"]
+    cluster.kho("collection", "create", "checked")
+    cluster.kho("erase", "checked", "--receipt", "checked", "--keys-from", "-", "--escaped",
+                stdin="\n".join(["008", "009/name", *wrong]).encode())
+
+    command = blocks("../../CHANGELOG.md", "An erasure has skipped a person")[0]
+    command = command.replace("kho receipt verify receipts --ca pki", shlex.join(
+        [KHO, "receipt", "verify", "checked", "--ca", os.path.join(cluster.dir, "pki")]))
+    found = run("bash", "-c", command).out.decode().splitlines()
+    assert sorted(line.removeprefix("  key:      ") for line in found) == sorted(wrong)
+
+
 @pytest.mark.parametrize("line, phrase", [
     (b'"002"', "is enclosed in quotes"), (b"002 ", "begins or ends with a space"),
     (b"002\xc2\xa0", "begins or ends with a space"), (b"002;Lan", "seems to have several columns"),
+    ("002\u200b".encode(), "may be invisible"), ("\u202f002".encode(), "begins or ends with a space"),
+    ("\u201c002\u201d".encode(), "is enclosed in quotes"), (b"'002", "begins with an apostrophe"),
     (b"12\r34", "has a carriage return inside it"),
     (b"002\tLan", "has a tab"), (b"L\xea", "not UTF-8"), ("002".encode("utf-16-le"), "save the file as UTF-8")])
 def test_a_list_with_more_than_keys_is_refused(line, phrase):
