@@ -404,6 +404,23 @@ static int publish(struct track *track, const struct view *view)
     return rc;
 }
 
+/* Returns true if the new copy is part of a take-over. That includes a restored copy that the
+ * source has made of a collection that the target still has. */
+static bool is_taking_over(const struct track *track, const struct view *view)
+{
+    const struct kho_policy *target = &track->mirror->target.policy;
+    if (view->named != NULL)
+        return !view->owned;
+
+    for (size_t i = 0; track->mirror->options->take_over && i < target->collection_count; i++) {
+        const struct kho_collection_info *one = &target->collections[i];
+        if (lineage_is_copy(track->claim.dataset, one->dataset) &&
+            policy_current(target, one->dataset) != NULL)
+            return true;
+    }
+    return false;
+}
+
 /* Begins a new copy, unless that would be incomplete. The first round of a feed omits old
  * deletions, so it needs an empty one. */
 static int restart(struct track *track, const struct view *view)
@@ -418,7 +435,7 @@ static int restart(struct track *track, const struct view *view)
 
     /* A take-over keeps the erasures of the collection that it replaces, because that was in
      * service. Otherwise an erasure that only the target has may come from a drill. */
-    const bool takes_over = view->named != NULL && !view->owned;
+    const bool takes_over = is_taking_over(track, view);
     int rc = takes_over ? 0 : unshared_check(track, view->source);
     if (rc != 0)
         return rc;

@@ -192,7 +192,7 @@ def test_the_changelog_finds_the_wrong_keys_in_the_receipts_of_an_earlier_releas
 
     command = blocks("../../CHANGELOG.md", "An erasure has skipped a person")[0]
     command = command.replace("kho receipt verify receipts --ca pki", shlex.join(
-        [KHO, "receipt", "verify", "checked", "--ca", os.path.join(cluster.dir, "pki")]))
+        [KHO, "receipt", "verify", "checked", "--ca", cluster.ca]))
     found = run("bash", "-c", command).out.decode().splitlines()
     assert sorted(line.removeprefix("  key:      ") for line in found) == sorted(wrong)
 

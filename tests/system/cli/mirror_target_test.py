@@ -100,6 +100,21 @@ def test_a_restore_in_the_source_does_not_let_the_erasure_of_a_drill_return(new)
     assert values(spare, "cases", KEYS) == ["again", "", "real"]
 
 
+def test_a_failback_keeps_an_erasure_that_the_mirror_has_missed_even_in_a_restored_copy(new):
+    main, spare = new(), new()
+    fill(main, "cases", "real")
+    mirror(main, spare)
+    main.kho("erase", "cases", "p1", "--receipt", "receipts")
+    main.kho("cluster", "fence", "--yes")
+    spare.kho("mirror", "promote", "--accept-grants", "--yes")
+    back_up(spare)
+    spare.restore("cases", "--as", "monday")
+
+    mirror(spare, main, "--take-over")
+    mirror(spare, main)
+    assert values(main, "cases") == values(main, "monday") == ["", "real"]
+
+
 def test_a_refused_job_mirrors_the_other_collections_and_resumes_by_itself(new):
     main, spare = new(), new()
     fill(main, "cases", "real")
@@ -135,19 +150,21 @@ def test_an_object_that_a_drill_has_erased_is_mirrored_once_it_is_written_again(
 @pytest.mark.parametrize("words", (("cases", "--as", "trial"), ("cars",), ()))
 def test_a_restore_in_the_target_does_not_revoke_the_key_of_the_mirror(new, words):
     main, spare = new(), new()
-    fill(main, "cases", "real")
     fill(main, "cars", "car")
     main.kho("cert", "revoke", *glob.glob(path("pki/issued/admin.minh.*.pem")))
+    back_up(main)
+    fill(main, "cases", "real")
     to = "cases", "--to", spare.node.address, "--to-certs", spare.certs("admin/minh")[1]
     main.kho("mirror", "sync", *to)
-    back_up(main)
+    if words != ("cars",):  # Otherwise the backup is older than the mirrored collection.
+        back_up(main)
 
     assert "lock the mirror out" in refusal(spare, *words)
     spare.kho("restore", DIR, *words, *KEY, "--plan", expect=2)
     main.kho("mirror", "sync", *to)
 
     say("the source can still try its backup, and so can the target after a failover")
-    main.restore("cases", "--as", "trial")
+    main.restore("cars", "--as", "trial")
     spare.kho("mirror", "promote", "--accept-grants", "--yes")
     spare.restore(*words)
     assert values(spare, "trial" if "trial" in words else "cars") != ["", ""]

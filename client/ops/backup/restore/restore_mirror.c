@@ -13,52 +13,60 @@ static bool adds_revocation(const struct policy_plan *policy)
     return false;
 }
 
-static bool is_mirrored_to(const struct kho_policy *target, const struct kho_collection_info *one)
+/* Returns true if a mirror maintains the collection, or is filling it. */
+static bool is_copy(const struct kho_collection_info *one)
 {
     char staging[COLLECTION_NAME_SIZE];
-    const struct kho_collection_info *copy = policy_current(target, one->dataset);
-    if (copy != NULL)
-        return copy->state == KHO_COLLECTION_MIRRORED;
-    return policy_collection(target, mirror_staging_name(one->dataset, staging)) != NULL;
+    return one->state == KHO_COLLECTION_MIRRORED ||
+           strcmp(one->name, mirror_staging_name(one->dataset, staging)) == 0;
 }
 
-/* Returns a collection of the backup's other clusters that is mirrored to this one, or NULL. */
-static const struct kho_collection_info *find_mirrored(const struct restore_plan *plan)
+/* Returns true if the backup has a policy of this cluster. The first head is not from the backup.
+ */
+static bool is_saved(const struct inventory *inventory, const uint8_t cluster[16])
 {
-    /* The first head is the cluster into which the backup is restored. */
-    for (size_t head = 1; head < plan->inventory.head_count; head++) {
-        const struct kho_policy *saved = &plan->inventory.heads[head].policy;
-        for (size_t i = 0; i < saved->collection_count; i++) {
-            const struct kho_collection_info *one = &saved->collections[i];
-            if (one->kind == KHO_COLLECTION_ORDINARY && one->state == KHO_COLLECTION_LIVE &&
-                is_mirrored_to(&plan->policy.current, one))
-                return one;
-        }
-    }
-    return NULL;
+    for (size_t i = 1; i < inventory->head_count; i++)
+        if (memcmp(inventory->heads[i].cluster, cluster, 16) == 0)
+            return true;
+    return false;
 }
 
-int restore_mirror_check(const struct restore_plan *plan, struct ops_error *error)
+static int refuse(const char *name, struct ops_error *error)
 {
-    if (!adds_revocation(&plan->policy) ||
-        policy_collection(&plan->policy.current, MIRROR_COLLECTION) == NULL)
+    return ops_fail(
+        error, OPS_EUSAGE,
+        "nothing was restored, because %s is mirrored to this cluster, and the "
+        "backup's revocations could lock the mirror out; try backups in the source or "
+        "in another cluster; if the source is lost, first run 'kho mirror promote', and "
+        "drop any kho.mirror.* that 'kho collection ls --all' then shows",
+        name);
+}
+
+int restore_mirror_check(struct restore_plan *plan, struct ops_error *error)
+{
+    const struct kho_policy *target = &plan->policy.current;
+    if (!adds_revocation(&plan->policy) || policy_collection(target, MIRROR_COLLECTION) == NULL)
         return 0;
+
+    /* The backup may be older than a copy's collection, so only the state names the source. */
+    struct mirror_holder holder;
+    mirror_holder_init(&holder, &plan->remote);
+    for (size_t i = 0; i < target->collection_count; i++) {
+        const struct kho_collection_info *one = &target->collections[i];
+        if (!is_copy(one))
+            continue;
+
+        struct mirror_claim claim = {.holder = &holder, .dataset = one->dataset};
+        int rc = mirror_claim_load(&claim);
+        if (rc != 0)
+            return mirror_claim_fail(&claim, rc, error);
+        if (is_saved(&plan->inventory, claim.state.source))
+            return refuse(claim.state.name, error);
+    }
 
     /* Without a copy, the mirror may have been retired, and the restore may be a recovery. */
-    const struct kho_collection_info *mirrored = find_mirrored(plan);
-    if (mirrored == NULL) {
-        ops_warn(plan->options->observer,
-                 "warning: a mirror has written to this cluster, and needs a new key for it if "
-                 "the restore revokes its present one");
-        return 0;
-    }
-
-    ops_fail(error, OPS_EUSAGE,
-             "nothing was restored, because %s is mirrored to this cluster, and the backup's "
-             "revocations could lock the mirror out",
-             mirrored->name);
-    ops_detail(error, "try the restore in the source, or in another cluster");
-    ops_detail(error, "if the mirror has ended, first promote or drop each copy that "
-                      "'kho collection ls --all' shows as mirrored or filling");
-    return OPS_EUSAGE;
+    ops_warn(plan->options->observer,
+             "warning: a mirror has written to this cluster, and needs a new key for it if the "
+             "restore revokes its present one");
+    return 0;
 }

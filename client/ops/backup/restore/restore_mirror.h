@@ -7,9 +7,10 @@
 
 #include "client/ops/backup/restore/restore_plan.h"
 
-/* Fails with OPS_EUSAGE if plan->policy adds a revocation, and the cluster has a mirror's copy of a
- * collection that is live in another cluster of the backup. The copy may be incomplete. It only
- * warns if a mirror has written to the cluster, but has no such copy there now. */
-int restore_mirror_check(const struct restore_plan *plan, struct ops_error *error);
+/* Fails with OPS_EUSAGE if plan->policy adds a revocation, and the cluster has a complete or
+ * incomplete copy from a mirror whose source is in the backup. It only warns if a mirror has
+ * written to the cluster, but has no such copy there. It can also return an error of
+ * mirror_claim_load(). */
+int restore_mirror_check(struct restore_plan *plan, struct ops_error *error);
 
 #endif
