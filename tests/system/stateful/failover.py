@@ -34,8 +34,8 @@ class Failover:
     def _copy_would_be_incomplete(self, dataset):
         """Tells whether a new copy would lack records that only the spare site has erased. A take-over may lack them."""
         origin, own = self.main.collections.get(dataset), self.spare.collections.get(dataset)
-        if origin is None:
-            return False
+        if origin is None or self.spare.generation(dataset) not in (None, self.main.generation(dataset)):
+            return False  # After a distrust, the mirror first supersedes the spare site's ledger.
         if own is not None and dataset not in self.outdated():
             if not self._follows(own) or own.source == (self.main.identity, origin.identity):
                 return False
