@@ -121,3 +121,12 @@ def test_it_updates_empty_lists_and_installs_what_the_distribution_has(machine):
     machine.add_program("apt-cache", r"[ -e lists ] && printf 'cmake:\n  Candidate: 3\nscdoc:\n  Candidate: (none)\n'")
     machine.add_program("dpkg-query", "[ -e installed ] && printf 'cmake=installed '")
     assert "optional program scdoc" in machine.install_deps(expect=0)
+
+
+def test_an_optional_package_with_a_conflict_keeps_no_other_out(machine):
+    machine.remove("cmake")
+    machine.add_program("sudo", 'case $1 in tee) awk 1 ;; chmod | rm) ;; *) "$@" ;; esac')
+    machine.add_program("apt-cache", 'shift; for name; do printf "%s:\\n  Candidate: 1\\n" $name; done')
+    machine.add_program("apt-get", 'case "$*" in *ccache*) exit 100 ;; *" install "*) echo "$*" >>installed ;; esac')
+    machine.install_deps(expect=1)  # The imitation creates no program.
+    assert [line.split()[-1] for line in (machine.directory / "installed").read_text().splitlines()] == ["cmake", "scdoc"]
