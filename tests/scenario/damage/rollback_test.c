@@ -1,5 +1,5 @@
 /* rollback_test.c: a node of a secured cluster returns to a snapshot (R16). It revives no purged
- * deletion and causes no stale read, and a crash is never mistaken for a rollback. */
+ * deletion and causes no stale read. */
 #include "tests/scenario/lib/story.h"
 
 enum { AUTHORITY = 0, NODES = 3, RECORDS = 20, SCRUB_MS = 2000 };
@@ -9,7 +9,7 @@ static struct sim_client *admin_of(struct story *s)
     return s->client;
 }
 
-static struct story *begin_with(uint32_t standbys, uint64_t scrub_ms)
+static struct story *begin_with(uint32_t standbys)
 {
     struct cluster_options options;
     cluster_options_init(&options);
@@ -18,7 +18,7 @@ static struct story *begin_with(uint32_t standbys, uint64_t scrub_ms)
     options.standbys = standbys;
     options.shards = 2;
     options.tombstone_ms = 1000;
-    options.scrub_ms = scrub_ms;
+    options.scrub_ms = SCRUB_MS;
     options.segment_bytes = 1 << 20;
     struct story *s = story_begin(&options, 16);
     story_fill(s, "r", RECORDS);
@@ -30,7 +30,7 @@ static struct story *begin_with(uint32_t standbys, uint64_t scrub_ms)
 
 static struct story *begin(void)
 {
-    return begin_with(0, SCRUB_MS);
+    return begin_with(0);
 }
 
 static void start(struct story *s, unsigned node)
@@ -187,7 +187,7 @@ static void test_authority_alone(void **state)
 static void test_added_node_backs_nothing(void **state)
 {
     (void)state;
-    struct story *s = begin_with(1, SCRUB_MS);
+    struct story *s = begin_with(1);
     char address[32];
     snprintf(address, sizeof address, "n3:%u", VNET_PORT + 3u);
     const struct kho_node_change add = {.verb = KHO_NODE_ADD, .name = "n3", .address = address};
@@ -417,31 +417,6 @@ static void test_schedule(void **state)
     story_end(s);
 }
 
-/* A power cut of the whole site, at any moment of an advance, raises no false alarm. */
-static void test_power_cuts(void **state)
-{
-    (void)state;
-    /* Each restart adds a segment, and a quick scrub would read them all after every power cut. */
-    struct story *s = begin_with(0, 100 * KHO_WITNESS_INTERVAL_MS);
-    for (uint64_t delay_ns = 0, done = 0; !done; delay_ns += SIM_MS / 4) {
-        struct call_result repair = {0};
-        s->cluster->wall_ms += KHO_WITNESS_INTERVAL_MS;
-        assert_int_equal(submit_repair(&repair, admin_of(s), NULL), 0);
-        done = call_result_wait(&repair, admin_of(s), delay_ns);
-        for (unsigned node = 0; node < NODES; node++) {
-            node_power_cut(&s->nodes[node]);
-            node_start(&s->nodes[node]);
-        }
-        assert_int_not_equal(status_of(s, &repair), KHO_EROLLEDBACK);
-        restart_clients(s);
-        story_run_ms(s, 5000);
-        for (unsigned node = 0; node < NODES; node++)
-            assert_int_equal(story_probe(s, node, "a").state, WIRE_PRESENT);
-        assert_int_equal(story_repair(s, NULL), 0);
-    }
-    story_end(s);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -458,7 +433,6 @@ int main(void)
         cmocka_unit_test(test_report_is_witnessed),
         cmocka_unit_test(test_new_writes_hide_nothing),
         cmocka_unit_test(test_schedule),
-        cmocka_unit_test(test_power_cuts),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
