@@ -20,7 +20,14 @@
 static const char *const spaces[] = {
     " ",        u8"\u00A0", u8"\u1680", u8"\u2000", u8"\u2001", u8"\u2002", u8"\u2003", u8"\u2004",
     u8"\u2005", u8"\u2006", u8"\u2007", u8"\u2008", u8"\u2009", u8"\u200A", u8"\u202F", u8"\u205F",
-    u8"\u3000", u8"\u200B", u8"\u200C", u8"\u200D", u8"\u2060", u8"\uFEFF", u8"\u200E", u8"\u200F"};
+    u8"\u3000", u8"\u200B", u8"\u200C", u8"\u200D", u8"\u2060", u8"\uFEFF", u8"\u200E", u8"\u200F",
+    u8"\u00AD", u8"\u061C", u8"\u180E", u8"\u3164", u8"\uFE0F"};
+
+/* In a spreadsheet, an apostrophe or a formula such as ="007" keeps a number's leading zeros. A
+ * word processor replaces quotes and apostrophes with the typographic ones of its language. */
+static const char *const quotes[] = {"\"",       "'",        "=\"",      u8"\u2018",
+                                     u8"\u2019", u8"\u201A", u8"\u201C", u8"\u201D",
+                                     u8"\u201E", u8"\u00AB", u8"\u00BB"};
 
 static bool begins_with(const char *text, const char *part)
 {
@@ -79,13 +86,10 @@ static const char *line_problem(const char *line, bool escaped, bool is_table)
     for (size_t i = 0; i < KHO_COUNT_OF(spaces); i++)
         if (begins_with(line, spaces[i]) || ends_with(line, spaces[i]))
             return "begins or ends with a space, which may be invisible";
-    if ((begins_with(line, "\"") && ends_with(line, "\"")) ||
-        (begins_with(line, u8"\u201C") && ends_with(line, u8"\u201D")))
-        return "is enclosed in quotes";
+    for (size_t i = 0; i < KHO_COUNT_OF(quotes); i++)
+        if (begins_with(line, quotes[i]))
+            return "begins with a quote or an apostrophe";
 
-    /* In a spreadsheet, an apostrophe keeps a number's leading zeros. */
-    if (begins_with(line, "'"))
-        return "begins with an apostrophe";
     if (ends_with(line, ",") || ends_with(line, ";") || (is_table && strpbrk(line, ",;|") != NULL))
         return "seems to have several columns";
     return NULL;

@@ -185,7 +185,8 @@ def test_an_erasure_covers_every_key_of_a_list_from_a_spreadsheet(cluster):
 
 
 def test_the_changelog_finds_the_wrong_keys_in_the_receipts_of_an_earlier_release(cluster):
-    wrong = ["%EF%BB%BF001", '"002"', "003 ", " 004", "005\u200b", "006,Lan", "007%09Lan", "m%FCller"]
+    wrong = ["%EF%BB%BF001", '"002"', "003 ", " 004", "005\u200b", "006,Lan", "007%09Lan", "m%FCller",
+             "010 (old)"]
     cluster.kho("collection", "create", "checked")
     cluster.kho("erase", "checked", "--receipt", "checked", "--keys-from", "-", "--escaped",
                 stdin="\n".join(["008", "009/name", *wrong]).encode())
@@ -198,10 +199,12 @@ def test_the_changelog_finds_the_wrong_keys_in_the_receipts_of_an_earlier_releas
 
 
 @pytest.mark.parametrize("line, phrase", [
-    (b'"002"', "is enclosed in quotes"), (b"002 ", "begins or ends with a space"),
+    (b'"002"', "begins with a quote"), (b"002 ", "begins or ends with a space"),
     (b"002\xc2\xa0", "begins or ends with a space"), (b"002;Lan", "seems to have several columns"),
     ("002\u200b".encode(), "may be invisible"), ("\u202f002".encode(), "begins or ends with a space"),
-    ("\u201c002\u201d".encode(), "is enclosed in quotes"), (b"'002", "begins with an apostrophe"),
+    ("\u201c002\u201d".encode(), "begins with a quote"), (b"'002", "an apostrophe"),
+    ("\u2018002".encode(), "an apostrophe"), ("\u00ab002\u00bb".encode(), "begins with a quote"),
+    (b'="002"', "begins with a quote"), ("002\u00ad".encode(), "may be invisible"),
     (b"12\r34", "has a carriage return inside it"),
     (b"002\tLan", "has a tab"), (b"L\xea", "not UTF-8"), ("002".encode("utf-16-le"), "save the file as UTF-8")])
 def test_a_list_with_more_than_keys_is_refused(line, phrase):
