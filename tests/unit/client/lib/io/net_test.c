@@ -14,6 +14,7 @@
 #include <netinet/in.h>
 #include <pthread.h>
 #include <stdatomic.h>
+#include <stdlib.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -152,6 +153,7 @@ struct peer {
     unsigned delay_ms; /* delay before each echo */
 };
 
+/* Takes over `arg`, which is a copy of the peer. */
 static void *peer_run(void *arg)
 {
     struct peer *peer = arg;
@@ -172,6 +174,7 @@ static void *peer_run(void *arg)
     }
 out:
     close(fd);
+    free(peer);
     return NULL;
 }
 
@@ -186,7 +189,13 @@ static void peer_start(struct peer *peer, uint64_t close_after)
     assert_int_equal(listen(peer->listener, 4), 0);
     assert_int_equal(getsockname(peer->listener, (struct sockaddr *)&address, &len), 0);
     peer->port = ntohs(address.sin_port);
-    assert_int_equal(pthread_create(&peer->thread, NULL, peer_run, peer), 0);
+
+    /* A failed test leaves its thread behind, and the next test reuses its stack. Without a copy,
+     * that thread could accept the next test's connection. */
+    struct peer *copy = malloc(sizeof *copy);
+    assert_non_null(copy);
+    *copy = *peer;
+    assert_int_equal(pthread_create(&peer->thread, NULL, peer_run, copy), 0);
 }
 
 static void peer_stop(struct peer *peer)
