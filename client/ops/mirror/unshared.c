@@ -6,8 +6,7 @@
 
 #include <inttypes.h>
 
-#include <internal/proto/key.h>
-
+#include "client/object/key.h"
 #include "client/ops/base/escape.h"
 #include "client/ops/base/text.h"
 #include "client/ops/copy/copy.h"
@@ -59,7 +58,7 @@ static bool is_suppressed(const void *arg, const struct kho_result *record)
     const struct search *search = arg;
 
     /* Only an object's head counts, because its old chunks remain after it was written again. */
-    if (search->objects && object_key_name_len(record->key, record->key_len) != record->key_len)
+    if (search->objects && !object_key_is_head(record->key, record->key_len))
         return false;
     return ledger_suppresses(&search->entries, record->key, record->key_len, record->version);
 }
