@@ -455,7 +455,9 @@ def play(clusters, authority, steps=None, seed=None, length=None, taken=None):
                 break
 
             try:
-                if dice or any("t%d" % count in other or other[0] == "audit" for other in steps):
+                # A noted time also makes the next point cover the earlier steps. The model of an undo assumes that,
+                # because the undo cannot prove that a point has a restore's writes from after the point's cursor.
+                if dice or any("t%d" % count in other or other[0] in ("audit", "undo") for other in steps):
                     world.note_time()
                 taken.append((step, world.take(step)))
             except Exception as error:
