@@ -111,7 +111,10 @@ def test_a_services_import_a_hold_and_an_undo_wait_too(site):
     site.cluster.kho("backup", "create", path("before"), "loaded", *site.key)
     since = moment()
 
-    check_pacing(site, lambda: site.start("import", "loaded", site.file, "--key", "id", "--certs", site.cluster.service))
+    # A backlog lacks the entries of the last 100 ms. At a fast machine's full rate, those fill a third of this tiny log.
+    # The first step of the repeated import, which never waits, would then exceed a service's share.
+    check_pacing(site, lambda: site.start("import", "loaded", site.file, "--key", "id", "--rate", "20000",
+                                          "--certs", site.cluster.service))
     assert site.count("loaded") == RECORDS
 
     hold = check_pacing(site, lambda: site.start("hold", "add", "inquiry", "loaded", "--json"), -signal.SIGINT).json()

@@ -168,6 +168,9 @@ def test_runbook_recovers_from_expired_and_stolen_certificates(site):
     with site.reloading():
         issue("node", *"abc")
         install("node", *"abc")
+
+    # Until it has tried node a again, the thief's client would name that node's revoked certificate as the cause.
+    wait_for("the thief uses all nodes", lambda: intruder.get(*RECORD) == "An" and len(intruder.connections()) == 3)
     revoke, review = blocks("runbook.md", "An admin certificate is lost or stolen")
     text = site.follow(revoke, certs=None).text
     assert "because it has expired" in text, "the expired certificates of the old root are skipped: " + text
