@@ -199,7 +199,10 @@ def test_a_rename_to_a_used_name_hides_no_loss_and_links_keep_all_pieces(site):
     site.grant("decoy", "list")
     for _ in range(2):
         site.back_up("--full", "--lanes", "3")
-    assert len(glob.glob(path("backup", "people.*.piece.3"))) == 2
+
+    # The incremental point that ends the first chain has pieces too, if it repeats the last 200 ms of the load.
+    full_points = glob.glob(path("backup", "people.*.full"))
+    assert [os.path.exists(name.removesuffix("full") + "piece.3") for name in full_points] == [True, True]
     with site.after_a_round():
         assert alarms() == set()
     expected = records(site, "people")
