@@ -1,6 +1,6 @@
 /* audit_pacer.c: see audit_pacer.h. A query allows a step of records that is small compared with
  * the smallest log. The next query is due after half of that step, so that the job need not pause
- * for it.
+ * for it. Queries are at least AUDIT_WINDOW_MS apart, so each one sees the steps before the last.
  *
  * Failure: a query that fails allows another step, because the job's own calls report an outage.
  * Near the limit, it does so only after SILENCE_MAX_MS, since a busy cluster misses queries. */
@@ -8,6 +8,7 @@
 
 #include <internal/base/base.h>
 #include <internal/base/clock.h>
+#include <internal/proto/audit.h>
 
 #include "client/ops/cluster/node_conditions.h"
 #include "client/ops/cluster/topology.h"
@@ -16,8 +17,8 @@ enum {
     STEP_MIN = 4096,
     STEP_FIRST = 2 * STEP_MIN,
     STEP_WITHOUT_AUDITOR = 1 << 20,
-    /* A step has one record per this many bytes of a node's log. A write adds about 40 bytes, so a
-     * step takes 2 % of the log, even if that node stores all records. */
+    /* A step has one record per this many bytes of a node's log. A write adds about 52 bytes, so a
+     * step takes 2.5 % of the log, even if that node stores all records. */
     LOG_BYTES_PER_STEP_RECORD = 2048,
     QUERY_DEADLINE_MS = 2000,
     WAITING_QUERY_MS = 250,   /* the interval between queries while the job waits */
@@ -105,15 +106,16 @@ static bool has_auditor(const struct connection *connection)
 static bool query_is_due(const struct audit_pacer *pacer)
 {
     uint64_t records = pacer->written - pacer->queried_records;
-    if (pacer->allowed == UINT64_MAX)
+    uint64_t elapsed_ms = clock_ms() - pacer->queried_ms;
+
+    /* A backlog lacks the entries that are not durable yet. If several steps fitted into that time,
+     * a fast job could fill a small log before any query showed it. */
+    if (pacer->allowed == UINT64_MAX || elapsed_ms < AUDIT_WINDOW_MS)
         return false;
 
-    /* A backlog lacks the entries of the last 100 ms. Near the limit, several steps must not fit
-     * into that time. */
     if (pacer->allowed == 0 || pacer->near_limit)
-        return clock_ms() - pacer->queried_ms >= WAITING_QUERY_MS;
-    return records >= pacer->step / 2 ||
-           (records >= STEP_MIN && clock_ms() - pacer->queried_ms >= WRITING_QUERY_MS);
+        return elapsed_ms >= WAITING_QUERY_MS;
+    return records >= pacer->step / 2 || (records >= STEP_MIN && elapsed_ms >= WRITING_QUERY_MS);
 }
 
 /* Notes whether a collector frees the fullest log, and warns when that turns out not to be so. */

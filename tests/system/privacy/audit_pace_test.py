@@ -35,6 +35,9 @@ class Site:
         run(KHO, "import", "people", self.file, "--key", "id", "--cluster", self.source)
         run(KHO, "import", "second", "-", "--format", "jsonl", "--key", "id", "--create", "--cluster", self.source,
             stdin="".join('{"id":"%d"}\n' % number for number in range(12000)).encode())
+
+        # The tests count on one write per record. An immediate backup would have the latest records twice.
+        moment()
         run(KHO, "backup", "create", self.backup, "people", "second", *self.key, "--cluster", self.source)
 
     def start(self, *args):
@@ -111,10 +114,7 @@ def test_a_services_import_a_hold_and_an_undo_wait_too(site):
     site.cluster.kho("backup", "create", path("before"), "loaded", *site.key)
     since = moment()
 
-    # A backlog lacks the entries of the last 100 ms. At a fast machine's full rate, those fill a third of this tiny log.
-    # The first step of the repeated import, which never waits, would then exceed a service's share.
-    check_pacing(site, lambda: site.start("import", "loaded", site.file, "--key", "id", "--rate", "20000",
-                                          "--certs", site.cluster.service))
+    check_pacing(site, lambda: site.start("import", "loaded", site.file, "--key", "id", "--certs", site.cluster.service))
     assert site.count("loaded") == RECORDS
 
     hold = check_pacing(site, lambda: site.start("hold", "add", "inquiry", "loaded", "--json"), -signal.SIGINT).json()
@@ -227,6 +227,7 @@ def fill_a_fifth(site):
         lines = "".join('{"id":"%s"}\n' % os.urandom(8).hex() for _ in range(4000)).encode()
         run(KHO, "import", "records", "-", "--format", "jsonl", "--key", "id", "--cluster", site.cluster.cluster,
             stdin=lines)
+        time.sleep(0.2)  # The percentage lacks the entries of the last 100 ms.
 
 
 def test_an_import_does_not_wait_after_its_last_record(site):
