@@ -1,6 +1,6 @@
 /* audit_pacer.c: see audit_pacer.h. A query allows a step of records that is small compared with
  * the smallest log. The next query is due after half of that step, so that the job need not pause
- * for it. Queries are at least AUDIT_WINDOW_MS apart, so each one sees the steps before the last.
+ * for it. Queries are at least AUDIT_WINDOW_MS apart, because the nodes report entries that late.
  *
  * Failure: a query that fails allows another step, because the job's own calls report an outage.
  * Near the limit, it does so only after SILENCE_MAX_MS, since a busy cluster misses queries. */
@@ -18,7 +18,8 @@ enum {
     STEP_FIRST = 2 * STEP_MIN,
     STEP_WITHOUT_AUDITOR = 1 << 20,
     /* A step has one record per this many bytes of a node's log. A write adds about 52 bytes, so a
-     * step takes 2.5 % of the log, even if that node stores all records. */
+     * step takes 2.5 % of the log, even if that node stores all records. For a log below 8 MiB,
+     * STEP_MIN makes that share larger. */
     LOG_BYTES_PER_STEP_RECORD = 2048,
     QUERY_DEADLINE_MS = 2000,
     WAITING_QUERY_MS = 250,   /* the interval between queries while the job waits */
@@ -108,8 +109,8 @@ static bool query_is_due(const struct audit_pacer *pacer)
     uint64_t records = pacer->written - pacer->queried_records;
     uint64_t elapsed_ms = clock_ms() - pacer->queried_ms;
 
-    /* A backlog lacks the entries that are not durable yet. If several steps fitted into that time,
-     * a fast job could fill a small log before any query showed it. */
+    /* A backlog lacks the entries of the last AUDIT_WINDOW_MS. If several steps fitted into that
+     * time, a fast job could fill a small log before any query showed it. */
     if (pacer->allowed == UINT64_MAX || elapsed_ms < AUDIT_WINDOW_MS)
         return false;
 
