@@ -4,6 +4,7 @@
 #include <errno.h>
 
 #include <internal/api/admin.h>
+#include <internal/proto/audit.h>
 
 #include "client/lib/api/async.h"
 
@@ -37,6 +38,8 @@ int kho_status(struct kho *client, uint32_t deadline_ms, kho_status_cb cb, void 
         s.error = client_status(client->core, deadline_ms, s.callback, os_now(), &s.call);
     return submission_end(client, &s, NULL);
 }
+
+_Static_assert(KHO_AUDIT_LAG_MS >= AUDIT_WINDOW_MS, "the lag must cover the entries in memory");
 
 int kho_audit_status(struct kho *client, uint32_t deadline_ms, kho_status_cb cb, void *arg)
 {

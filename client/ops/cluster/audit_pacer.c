@@ -1,6 +1,6 @@
 /* audit_pacer.c: see audit_pacer.h. A query allows a step of records that is small compared with
  * the smallest log. The next query is due after half of that step, so that the job need not pause
- * for it. Queries are at least AUDIT_WINDOW_MS apart, because the nodes report entries that late.
+ * for it. Queries are at least KHO_AUDIT_LAG_MS apart, because the nodes report entries that late.
  *
  * Failure: a query that fails allows another step, because the job's own calls report an outage.
  * Near the limit, it does so only after SILENCE_MAX_MS, since a busy cluster misses queries. */
@@ -8,7 +8,6 @@
 
 #include <internal/base/base.h>
 #include <internal/base/clock.h>
-#include <internal/proto/audit.h>
 
 #include "client/ops/cluster/node_conditions.h"
 #include "client/ops/cluster/topology.h"
@@ -109,9 +108,9 @@ static bool query_is_due(const struct audit_pacer *pacer)
     uint64_t records = pacer->written - pacer->queried_records;
     uint64_t elapsed_ms = clock_ms() - pacer->queried_ms;
 
-    /* A backlog lacks the entries of the last AUDIT_WINDOW_MS. If several steps fitted into that
+    /* A backlog lacks the entries of the last KHO_AUDIT_LAG_MS. If several steps fitted into that
      * time, a fast job could fill a small log before any query showed it. */
-    if (pacer->allowed == UINT64_MAX || elapsed_ms < AUDIT_WINDOW_MS)
+    if (pacer->allowed == UINT64_MAX || elapsed_ms < KHO_AUDIT_LAG_MS)
         return false;
 
     if (pacer->allowed == 0 || pacer->near_limit)

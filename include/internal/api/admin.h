@@ -206,6 +206,9 @@ typedef void (*kho_status_cb)(struct kho *client, int status, const struct kho_n
 /* Queries every node of the map. The callback receives one entry per node, and an unreachable node
  * is reported in the status of its entry. */
 KHO_API int kho_status(struct kho *client, uint32_t deadline_ms, kho_status_cb cb, void *arg);
+/* A node's audit_percent and audit_backlog_bytes count only durable entries, so they may lack those
+ * of this many milliseconds (R13). */
+#define KHO_AUDIT_LAG_MS 100u
 /* Like kho_status, but needs no right. A service gets only the statistics audit_limit_bytes,
  * audit_percent and audit_backlog_bytes. All others are 0, and so are these on an old node. */
 KHO_API int kho_audit_status(struct kho *client, uint32_t deadline_ms, kho_status_cb cb, void *arg);
