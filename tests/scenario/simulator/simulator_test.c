@@ -357,10 +357,32 @@ static void many_writes_in_doubt(void **state)
     assert_int_equal(check_linearizable(ops, COUNT), CHECK_OK);
 }
 
+/* After an outage, many puts overlap a read that has seen the tombstone of a delete in doubt. The
+ * search decides that without trying every order of the puts. */
+static void a_delete_in_doubt_precedes_many_puts(void **state)
+{
+    (void)state;
+    enum { FIRST_PUT = 4, COUNT = 40 };
+    struct history_op ops[COUNT] = {W(1, 1, 2), D(0, 3), R(0, 4, 10), R(FIRST_PUT, 20, 30)};
+    ops[0].version.counter = 1;
+    ops[2].version.counter = 2;
+    ops[3].version.counter = FIRST_PUT;
+    for (uint64_t i = FIRST_PUT; i < COUNT; i++) {
+        ops[i] = (struct history_op)W(i, 5, 100);
+        ops[i].version.counter = i;
+    }
+    assert_int_equal(check_linearizable(ops, COUNT), CHECK_OK);
+
+    /* The delete cannot explain a read that has ended before it began. */
+    ops[1].begun_ns = 11;
+    assert_int_equal(check_linearizable(ops, FIRST_PUT + 3), CHECK_VIOLATED);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(many_writes_in_doubt),
+        cmocka_unit_test(a_delete_in_doubt_precedes_many_puts),
         cmocka_unit_test(test_checker),
         cmocka_unit_test(test_checker_at_random),
         cmocka_unit_test(test_versions),

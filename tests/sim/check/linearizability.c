@@ -242,6 +242,44 @@ static bool may_be_observed(const struct history_op *ops, size_t count,
     return false;
 }
 
+static bool is_delete(const struct history_op *op)
+{
+    return op->kind == HISTORY_WRITE && op->value == 0;
+}
+
+/* Returns the lowest version of a tombstone that was read and that no delete has, or zero. */
+static struct version lowest_unexplained_tombstone(const struct search *s)
+{
+    struct version lowest = {0};
+    for (const struct history_op *read = s->ops; read < s->ops + s->count; read++) {
+        if (read->kind != HISTORY_READ || read->value != 0 || version_is_zero(read->version) ||
+            (!version_is_zero(lowest) && version_compare(read->version, lowest) >= 0))
+            continue;
+
+        bool explained = false;
+        for (const struct history_op *op = s->ops; op < s->ops + s->count && !explained; op++)
+            explained = is_delete(op) && version_compare(op->version, read->version) == 0;
+        if (!explained)
+            lowest = read->version;
+    }
+    return lowest;
+}
+
+/* Gives the deletes in doubt the versions of the tombstones that were read. They would otherwise be
+ * tried last, and the search would first try every order of the writes that overlap such a read.
+ * No value tells which delete wrote which tombstone, but those in doubt differ only in their start,
+ * so the earliest one can take the lowest version. */
+static void guess_delete_versions(struct search *s)
+{
+    for (struct history_op *op = s->ops; op < s->ops + s->count; op++) {
+        if (!is_delete(op) || op->result == HISTORY_OK || !version_is_zero(op->version))
+            continue;
+        op->version = lowest_unexplained_tombstone(s);
+        if (version_is_zero(op->version))
+            return;
+    }
+}
+
 /* Makes the search try writes in version order. This does not affect the result, but it lets a
  * correct history pass without backtracking. A write in doubt gets the version with which its value
  * was read. */
@@ -292,6 +330,10 @@ static enum check_result search_ops(const struct history_op *ops, size_t count, 
         s.tries_max /= 16; /* more writes in doubt take part, so each try takes longer */
     if (s.count <= OPS_MAX) {
         qsort(s.ops, s.count, sizeof *s.ops, compare_start_times);
+
+        /* With conditions, the versions also restrict the order, so they must not be guessed. */
+        if (!s.has_conditions)
+            guess_delete_versions(&s);
         order_by_version(&s);
         result = search(&s, NULL, (struct version){0});
     }
