@@ -119,13 +119,15 @@ def test_writes_are_refused_in_stages_and_resume_when_space_is_freed(clusters, d
 
 
 def test_accepted_writes_survive_if_a_disk_without_a_reserve_fills(clusters, directory):
+    """The blobs are not audited. A node's failing attempt to create a segment can take all space for a moment, so the
+    audit log can fail as well, and audited requests are then refused for a second."""
     cluster = start_cluster(clusters, directory, "--reserve", "0")
     fill(40 * MIB)  # a segment is 32 MiB, so only one node can create another
     with open(path("blob"), "wb") as blob:
         blob.write(os.urandom(4 * MIB))
     stored = 0
     while True:
-        result = cluster.kho("put", "records", "blob-%d" % stored, "@" + path("blob"), expect=None,
+        result = cluster.kho("put", "public", "blob-%d" % stored, "@" + path("blob"), expect=None,
                              within=30)
         if result.code != 0:
             break
@@ -133,14 +135,14 @@ def test_accepted_writes_survive_if_a_disk_without_a_reserve_fills(clusters, dir
         assert stored < 100, "the disk fills within 100 writes"
     assert result.code in (4, 6), "the write is refused or in doubt: %s" % result
     assert stored > 0, "some writes succeeded before the disk filled"
-    cluster.kho("get", "records", "key-3")
+    wait_accepted(cluster, "an audited read is served", "get", "records", "key-3")
     with open(path("blob"), "rb") as blob:
         want = blob.read()
     for number in range(stored):
-        assert cluster.kho("get", "records", "blob-%d" % number).out == want, "blob %d" % number
+        assert cluster.kho("get", "public", "blob-%d" % number).out == want, "blob %d" % number
     free_space()
     wait_accepted(cluster, "writes are accepted again", "put", "records", "last", "v")
     wait_accepted(cluster, "replicas are repaired", "repair")
     cluster.kho("verify")
     for number in range(stored):
-        assert cluster.kho("get", "records", "blob-%d" % number).out == want, "blob %d" % number
+        assert cluster.kho("get", "public", "blob-%d" % number).out == want, "blob %d" % number
