@@ -135,7 +135,14 @@ def test_accepted_writes_survive_if_a_disk_without_a_reserve_fills(clusters, dir
         assert stored < 100, "the disk fills within 100 writes"
     assert result.code in (4, 6), "the write is refused or in doubt: %s" % result
     assert stored > 0, "some writes succeeded before the disk filled"
-    wait_accepted(cluster, "an audited read is served", "get", "records", "key-3")
+    assert cluster.kho("get", "public", "key").out == b"value", "reads succeed at once"
+
+    def audited_read_succeeds():
+        code = cluster.kho("get", "records", "key-3", "--json", expect=None).json()["code"]
+        assert code in ("OK", "EAUDIT"), "only a failing audit log delays a read"
+        return code == "OK"
+    wait_for("an audited read is served", audited_read_succeeds)
+
     with open(path("blob"), "rb") as blob:
         want = blob.read()
     for number in range(stored):
