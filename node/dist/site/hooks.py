@@ -25,6 +25,10 @@ GUIDES = ("*.md", "bench/*.md", "client/doc/*.md", "client/bindings/**/README.md
           "client/README.md", "include/README.md", "node/README.md")
 # Other files get the suffix .txt, so that browsers show them.
 DISPLAYED = (".md", ".html", ".json", ".png", ".svg")
+# The README says what kho is before its first section, and within the words that fit on a screen.
+OPENING_TERMS = ("storage node", "high-throughput", "io_uring", "append-only segments", "XXH3", "LZ4", "libuv", "replicates",
+                 "CASPaxos", "bench/quickstart", "tests/run")
+OPENING_WORDS = 300
 PARSER = MarkdownIt("commonmark").enable("table")
 GENERATED = tempfile.TemporaryDirectory(prefix="kho-site-")
 log = logging.getLogger("mkdocs.kho")
@@ -94,8 +98,19 @@ def add_index_to_menu(menu):
     return pages
 
 
+def check_opening():
+    """Warns of each term that the README's first screen has lost."""
+    text = source("README.md").read_text(encoding="utf-8").partition("\n## ")[0]
+    opening = " ".join(text.split()[:OPENING_WORDS])
+    for term in OPENING_TERMS:
+        if term not in opening:
+            log.warning(f"README.md does not mention '{term}' in its first {OPENING_WORDS} words, before its first section; "
+                        "the opening must say what the node and the library are")
+
+
 def on_files(files, config):
     """Adds the pages, and the files that they link to."""
+    check_opening()
     pages = add_index_to_menu(config["nav"])
     generated = [f"reference/{name}" for name in reference.write(pathlib.Path(os.environ["KHO_BUILD"]), source("reference/"))]
     config["nav"][-1]["Reference"].insert(0, {"Libraries and commands": generated})
