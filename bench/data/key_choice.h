@@ -10,7 +10,8 @@
 enum key_choice_kind {
     KEY_CHOICE_SEQUENTIAL, /* each record in order */
     KEY_CHOICE_UNIFORM,    /* all records with equal probability */
-    KEY_CHOICE_ZIPFIAN,    /* a few popular records, scattered over the key space */
+    KEY_CHOICE_ZIPFIAN,    /* YCSB's: ten billion Zipfian ranks, hashed onto the records */
+    KEY_CHOICE_SKEWED,     /* one Zipfian rank per record, so the popular ones get more draws */
     KEY_CHOICE_LATEST,     /* a Zipfian distribution that favours the newest records */
     KEY_CHOICE_KINDS
 };

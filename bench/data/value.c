@@ -101,6 +101,22 @@ int values_init(struct values *values, size_t min, size_t max, bool compressible
     return error;
 }
 
+int values_init_packs(struct values *values, size_t events, size_t bytes, bool compressible,
+                      uint64_t seed)
+{
+    if (events == 0 || bytes % events != 0 || bytes / events < VALUE_KEY)
+        return -EINVAL;
+
+    size_t value_bytes = bytes / events - VALUE_KEY;
+    int error = values_init(values, value_bytes, value_bytes, compressible, seed);
+    if (error != 0)
+        return error;
+
+    values->pack = events;
+    values->min = values->max = bytes;
+    return 0;
+}
+
 void values_fini(struct values *values)
 {
     free(values->text);
@@ -136,32 +152,79 @@ static const char *value_slice(const struct values *values, uint64_t number, uin
     return values->text + values->starts[slice % values->start_count];
 }
 
-size_t value_generate(const struct values *values, uint64_t number, uint32_t revision, char *to)
+/* Writes a plain value of `len` bytes. */
+static void plain_generate(const struct values *values, uint64_t number, uint32_t revision,
+                           size_t len, char *to)
 {
-    size_t len = value_length(values, number, revision);
     memcpy(to, prefix, VALUE_PREFIX);
     digits_write(to + NUMBER_OFFSET, NUMBER_DIGITS, number);
     digits_write(to + REVISION_OFFSET, REVISION_DIGITS, revision);
     memcpy(to + VALUE_PREFIX, value_slice(values, number, revision), len - VALUE_PREFIX);
+}
+
+static bool plain_matches(const struct values *values, uint64_t number, uint32_t revision,
+                          const char *bytes, size_t len)
+{
+    char expected[VALUE_PREFIX];
+    plain_generate(values, number, revision, VALUE_PREFIX, expected);
+    return memcmp(bytes, expected, VALUE_PREFIX) == 0 &&
+           memcmp(bytes + VALUE_PREFIX, value_slice(values, number, revision),
+                  len - VALUE_PREFIX) == 0;
+}
+
+static void pack_generate(const struct values *values, uint64_t number, uint32_t revision, char *to)
+{
+    const size_t event_bytes = values->max / values->pack;
+    for (size_t i = 0; i < values->pack; i++, to += event_bytes) {
+        uint64_t event = number * values->pack + i;
+        value_key(event, to);
+        plain_generate(values, event, revision, event_bytes - VALUE_KEY, to + VALUE_KEY);
+    }
+}
+
+static bool pack_matches(const struct values *values, uint64_t number, uint32_t revision,
+                         const char *bytes)
+{
+    const size_t event_bytes = values->max / values->pack;
+    for (size_t i = 0; i < values->pack; i++, bytes += event_bytes) {
+        uint64_t event = number * values->pack + i;
+        char key[VALUE_KEY];
+        value_key(event, key);
+        if (memcmp(bytes, key, VALUE_KEY) != 0 ||
+            !plain_matches(values, event, revision, bytes + VALUE_KEY, event_bytes - VALUE_KEY))
+            return false;
+    }
+    return true;
+}
+
+size_t value_generate(const struct values *values, uint64_t number, uint32_t revision, char *to)
+{
+    size_t len = value_length(values, number, revision);
+    if (values->pack > 0)
+        pack_generate(values, number, revision, to);
+    else
+        plain_generate(values, number, revision, len, to);
     return len;
 }
 
 bool value_check(const struct values *values, uint64_t number, const void *value, size_t len,
                  uint32_t *ret_revision)
 {
+    /* The first prefix names the revision, which determines everything else. */
     const char *bytes = value;
-    char expected[VALUE_PREFIX];
-    uint64_t revision;
-    if (len < VALUE_MIN || !digits_read(bytes + REVISION_OFFSET, REVISION_DIGITS, &revision))
+    const size_t prefix_at = values->pack > 0 ? VALUE_KEY : 0;
+    uint64_t digits;
+    if (len < prefix_at + VALUE_MIN ||
+        !digits_read(bytes + prefix_at + REVISION_OFFSET, REVISION_DIGITS, &digits))
         return false;
-    memcpy(expected, prefix, VALUE_PREFIX);
-    digits_write(expected + NUMBER_OFFSET, NUMBER_DIGITS, number);
-    digits_write(expected + REVISION_OFFSET, REVISION_DIGITS, revision);
-    if (memcmp(bytes, expected, VALUE_PREFIX) != 0 ||
-        len != value_length(values, number, (uint32_t)revision) ||
-        memcmp(bytes + VALUE_PREFIX, value_slice(values, number, (uint32_t)revision),
-               len - VALUE_PREFIX) != 0)
+
+    const uint32_t revision = (uint32_t)digits;
+    if (len != value_length(values, number, revision))
         return false;
-    *ret_revision = (uint32_t)revision;
+    if (values->pack > 0 ? !pack_matches(values, number, revision, bytes)
+                         : !plain_matches(values, number, revision, bytes, len))
+        return false;
+
+    *ret_revision = revision;
     return true;
 }

@@ -637,7 +637,9 @@ int load_main(const struct args *args)
     b.timeline.points = json_array();
     json_object_set(driver->report.root, "series", b.timeline.points);
 
-    int error = values_init(&b.values, o.value_min, o.value_max, !o.incompressible, o.seed);
+    int error = o.pack > 0
+                    ? values_init_packs(&b.values, o.pack, o.value_max, !o.incompressible, o.seed)
+                    : values_init(&b.values, o.value_min, o.value_max, !o.incompressible, o.seed);
     if (driver_check(driver, error, "cannot generate the test values"))
         run(&b);
 

@@ -69,6 +69,9 @@ static const struct option_spec common_options[] = {
     {"value", "SIZE",
      "Value size from 40 B to 16 MiB, or a uniformly distributed range such as 100..4K. Default: "
      "300."},
+    {"pack", "N",
+     "Make each value a pack of N events, of which each has a key of 16 bytes and --value bytes. "
+     "The rates still count a pack as one record."},
     {"incompressible", NULL, "Use random bytes as values instead of compressible JSON records."},
     {"seed", "N", "Seed of the generated records and operations. Default: 1."},
     {"rows", NULL, "Print every row of the report before the summary."},
@@ -94,8 +97,11 @@ static const char shared_help[] =
     "this option, an acknowledged write counts as lost if another run's value replaces it. With "
     "it, the check misses an import or a restore of an earlier run's updates.";
 static const char distribution_help[] =
-    "Key distribution: sequential (the default of put), uniform (the default of get), zipfian or "
-    "latest. For mixed, the workload sets the default.";
+    "Key distribution: sequential (the default of put), uniform (the default of get), zipfian, "
+    "skewed or latest. For mixed, the workload sets the default. zipfian is YCSB's, which spreads "
+    "ten "
+    "billion ranks over the records. skewed has the same exponent of 0.99, but one rank per "
+    "record.";
 
 static const struct option_spec put_options[] = {
     {"records", "N", "Keys to overwrite repeatedly. By default, every put has a new key."},
@@ -301,6 +307,21 @@ static bool texts_read(const struct args *args, struct load_options *o)
     return true;
 }
 
+/* Reads --pack. `o` must have the size of an event's value, and gets that of a whole pack. */
+static bool pack_read(const struct args *args, struct load_options *o)
+{
+    if (!args_flag(args, "pack"))
+        return true;
+    if (o->value_min < o->value_max)
+        return args_fail(args, "--pack needs events of one size; give --value without a range");
+
+    const uint64_t event_bytes = VALUE_KEY + o->value_max;
+    if (!args_number(args, "pack", 1, KHO_VALUE_MAX / event_bytes, &o->pack))
+        return false;
+    o->value_min = o->value_max = o->pack * event_bytes;
+    return true;
+}
+
 bool load_options_read(const struct args *args, struct load_options *ret_options)
 {
     /* options_fill_defaults() later sets the options that are still 0 or KEY_CHOICE_KINDS. */
@@ -321,7 +342,7 @@ bool load_options_read(const struct args *args, struct load_options *ret_options
     o.records = load_reads_records(&o) ? 100000 : 0;
 
     if (!driver_options_read(args, &o.driver) || !numbers_read(args, &o) || !texts_read(args, &o) ||
-        !options_check(args, &o))
+        !pack_read(args, &o) || !options_check(args, &o))
         return false;
 
     options_fill_defaults(&o);

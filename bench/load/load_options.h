@@ -47,6 +47,7 @@ struct load_options {
     enum key_choice_kind distribution;
     const struct ycsb_mix *mix;    /* the YCSB workload; only mixed uses it */
     uint64_t value_min, value_max; /* range of value sizes, in bytes */
+    uint64_t pack;                 /* events per value (value.h), or 0 for plain values */
     bool incompressible;
     uint64_t seed;
     uint64_t run_id;       /* a random number that tells this run from others; the caller sets it */

@@ -114,6 +114,8 @@ static void heading_records(struct report *report, const struct load_options *o)
     report_line(report, "Values", "%s%s%s, %s", units_format_size(o->value_min, min),
                 range ? " to " : "", range ? units_format_size(o->value_max, max) : "",
                 o->incompressible ? "random bytes" : "compressible JSON");
+    if (o->pack > 0)
+        report_line(report, "Packs", "%s per value", several(o->pack, "event").s);
     if (o->records > 0)
         report_line(report, "Keys", "%s, with a %s distribution", count((double)o->records).s,
                     key_choice_names[o->distribution]);

@@ -119,3 +119,25 @@ class BookKeeper(Cluster):
             "minorCompactionThreshold": 0,
             "majorCompactionThreshold": 0,
         }
+
+
+class SecuredBookKeeper(BookKeeper):
+    """The bookies accept only clients that use TLS, through Netty's native library. Unlike kho, they neither
+    authenticate their clients, nor audit, nor encrypt their files."""
+
+    def _start_servers(self):
+        run("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-noenc", "-subj", "/CN=bench",
+            "-keyout", self.data / "bookie.key", "-out", self.data / "bookie.crt")
+        super()._start_servers()
+        self.at += f" --trust {self.data / 'bookie.crt'}"
+
+    def _settings(self, number, port, uri):
+        return {
+            **super()._settings(number, port, uri),
+            "tlsProviderFactoryClass": "org.apache.bookkeeper.tls.TLSContextFactory",
+            "tlsProvider": "OpenSSL",
+            "onlySecureClientsAllowed": "true",
+            "tlsKeyStoreType": "PEM",
+            "tlsKeyStore": self.data / "bookie.key",
+            "tlsCertificatePath": self.data / "bookie.crt",
+        }

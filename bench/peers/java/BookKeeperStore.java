@@ -8,6 +8,7 @@ import org.apache.bookkeeper.client.BookKeeper;
 import org.apache.bookkeeper.client.LedgerEntry;
 import org.apache.bookkeeper.client.LedgerHandle;
 import org.apache.bookkeeper.conf.ClientConfiguration;
+import org.apache.bookkeeper.tls.TLSContextFactory;
 
 /**
  * A ledger in BookKeeper that is written to three bookies, of which two must confirm an entry. If an
@@ -31,21 +32,29 @@ final class BookKeeperStore implements Store {
     private final byte[] plain;
     private final byte[] compressed;
 
-    private static BookKeeper connect(String metadataUri, int sessionTimeoutMs) throws Exception {
+    private static BookKeeper connect(Options options) throws Exception {
         ClientConfiguration settings = new ClientConfiguration();
-        settings.setMetadataServiceUri(metadataUri);
-        settings.setZkTimeout(sessionTimeoutMs);
+        settings.setMetadataServiceUri(options.text("at"));
+        settings.setZkTimeout(options.number("session-timeout-ms", 0));
         settings.setUseV2WireProtocol(true);
         settings.setNumIOThreads(1);
         settings.setNumWorkerThreads(1);
         settings.setThrottleValue(0);
         settings.setAddEntryTimeout(60);
+
+        // With --trust, the client uses TLS, and accepts only the certificate in that file.
+        if (options.text("trust") != null) {
+            settings.setTLSProviderFactoryClass(TLSContextFactory.class.getName());
+            settings.setTLSProvider("OpenSSL");
+            settings.setTLSTrustStoreType("PEM");
+            settings.setTLSTrustStore(options.text("trust"));
+        }
         return new BookKeeper(settings);
     }
 
     BookKeeperStore(Records records, Options options) throws Exception {
         if (client == null) {
-            client = connect(options.text("at"), options.number("session-timeout-ms", 0));
+            client = connect(options);
         }
         this.records = records;
         batch = options.batch();

@@ -4,6 +4,8 @@
  * It exchanges the same lines with cluster.py as java/Load.java, and knows that program's options
  * at, seconds, warmup, inflight, batch, records, keys, conditional and retry. It adds these:
  *
+ *   --clients N        N threads each have a pool, and keep --inflight calls in flight on it.
+ *   --distribution D   The gets' distribution, as in kho-bench. The default is uniform.
  *   --connections N    The size of the pool. By default, each call in flight has a connection.
  *   --chain yes        Pipelined calls end with COMMIT AND CHAIN; see pool.h.
  *   --arrays yes       A batch is sent as arrays; see statement.h.
@@ -20,8 +22,8 @@
 #include <internal/base/base.h>
 #include <internal/base/clock.h>
 
-#include "bench/peers/postgresql/pool.h"
 #include "bench/peers/postgresql/table.h"
+#include "bench/peers/postgresql/workers.h"
 
 enum { LINE_SIZE = 1024, OPTIONS_MAX = 32, URI_SIZE = 4 * LINE_SIZE };
 
@@ -65,6 +67,19 @@ static bool option_is_on(const struct options *options, const char *name)
     return strcmp(option(options, name), "yes") == 0;
 }
 
+static enum key_choice_kind option_distribution(const struct options *options)
+{
+    const char *name = option(options, "distribution");
+    if (name[0] == '\0')
+        return KEY_CHOICE_UNIFORM;
+
+    for (enum key_choice_kind kind = 0; kind < KEY_CHOICE_KINDS; kind++) {
+        if (strcmp(name, key_choice_names[kind]) == 0)
+            return kind;
+    }
+    errx(1, "unknown --distribution '%s'; see kho-bench help get", name);
+}
+
 /* Writes the URI of whichever server is the primary. A line's options always fit into URI_SIZE. */
 static void write_uri(const struct options *options, char *uri)
 {
@@ -79,7 +94,8 @@ static void write_uri(const struct options *options, char *uri)
 }
 
 static struct pool_options describe_pool(const struct options *options, const char *uri,
-                                         const struct values *values)
+                                         const struct values *values,
+                                         _Atomic uint64_t *started_records)
 {
     uint64_t inflight = option_number(options, "inflight", 1);
     struct pool_options pool = {
@@ -91,6 +107,8 @@ static struct pool_options describe_pool(const struct options *options, const ch
         .connections = option_number(options, "connections", inflight),
         .inflight = inflight,
         .records = option_number(options, "records", 0),
+        .distribution = option_distribution(options),
+        .started_records = started_records,
         .chain = option_is_on(options, "chain"),
         .retry = option_is_on(options, "retry"),
     };
@@ -111,30 +129,33 @@ static struct pool_options describe_pool(const struct options *options, const ch
 static void measure(const struct options *options, const struct pool_options *load)
 {
     static struct histogram window, outside;
-    struct pool *pool = pool_create(load);
-    pool_run(pool, strtod(option(options, "warmup"), NULL), &outside);
+    uint64_t clients = option_number(options, "clients", 1);
+    if (clients == 0)
+        errx(1, "--clients must be above 0");
+    struct pool_workers *workers = pool_workers_create(load, clients);
+    pool_workers_run(workers, strtod(option(options, "warmup"), NULL), &outside);
 
     /* A disk that stalls must not leave the window empty. */
     histogram_clear(&window);
     double began = seconds_now();
     puts("begin");
     do
-        pool_run(pool, strtod(option(options, "seconds"), NULL), &window);
+        pool_workers_run(workers, strtod(option(options, "seconds"), NULL), &window);
     while (window.count == 0);
     double seconds = seconds_now() - began;
     puts("end");
 
     /* The longest latency includes the calls that were still in flight at the end. */
     histogram_clear(&outside);
-    pool_drain(pool, &outside);
+    pool_workers_drain(workers, &outside);
     uint64_t longest_us = kho_max(window.max, outside.max);
 
     /* Each get was checked at once. */
     bool gets = load->statement.kind == STATEMENT_GET;
-    uint64_t stored = gets ? load->records : pool_started_records(pool);
+    uint64_t stored = gets ? load->records : *load->started_records;
     size_t read_back =
         gets ? 0 : table_check(load->uri, load->statement.values, kho_min(stored, load->records));
-    pool_destroy(pool);
+    pool_workers_destroy(workers);
 
     uint64_t records = window.count * load->statement.batch;
     printf("{\"rate\": %f, \"records\": %" PRIu64 ", \"p50\": %" PRIu64 ", \"p99\": %" PRIu64
@@ -157,7 +178,8 @@ int main(void)
         struct options options;
         options_split(line, &options);
         write_uri(&options, uri);
-        struct pool_options load = describe_pool(&options, uri, &values);
+        _Atomic uint64_t started_records = 0;
+        struct pool_options load = describe_pool(&options, uri, &values, &started_records);
 
         uint64_t read_records = option_number(&options, "records", 0);
         if (read_records == 0 || read_records != kept_records)

@@ -41,7 +41,7 @@ struct pool {
     struct connection *connections;
     int epoll;
     struct rng rng;
-    uint64_t started_records;
+    struct key_choice keys;
     bool draining;
     bool has_unsent; /* A connection may have calls to send, although epoll will not report it. */
     struct histogram *latencies; /* borrowed during pool_run() and pool_drain() */
@@ -108,10 +108,11 @@ static void start_calls(struct pool *pool, struct connection *connection)
     while (!pool->draining && connection->started - connection->completed < pool->depth) {
         struct call *call = call_at(pool, connection, connection->started++);
         call->began = seconds_now();
-        for (size_t i = 0; i < options->statement.batch; i++, pool->started_records++) {
+        uint64_t first = atomic_fetch_add(options->started_records, options->statement.batch);
+        for (size_t i = 0; i < options->statement.batch; i++) {
             call->numbers[i] = options->statement.kind == STATEMENT_GET
-                                   ? rng_below(&pool->rng, options->records)
-                                   : pool->started_records % options->records;
+                                   ? key_choice_draw(&pool->keys, &pool->rng)
+                                   : (first + i) % options->records;
         }
     }
 }
@@ -272,6 +273,7 @@ struct pool *pool_create(const struct pool_options *options)
 
     /* A table can serve several runs, which must not ask for the same records in the same order. */
     pool->rng = rng_from_seed((uint64_t)(seconds_now() * 1e6));
+    key_choice_init(&pool->keys, options->distribution, options->records);
 
     pool->epoll = epoll_create1(EPOLL_CLOEXEC);
     if (pool->epoll < 0)
@@ -313,9 +315,4 @@ void pool_drain(struct pool *pool, struct histogram *latencies)
         while (pool->connections[i].completed < pool->connections[i].started)
             serve_connections(pool);
     }
-}
-
-uint64_t pool_started_records(const struct pool *pool)
-{
-    return pool->started_records;
 }

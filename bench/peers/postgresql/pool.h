@@ -6,6 +6,9 @@
 #ifndef KHO_BENCH_PEERS_POSTGRESQL_POOL_H
 #define KHO_BENCH_PEERS_POSTGRESQL_POOL_H
 
+#include <stdatomic.h>
+
+#include "bench/data/key_choice.h"
 #include "bench/peers/postgresql/statement.h"
 #include "bench/util/histogram.h"
 
@@ -15,6 +18,10 @@ struct pool_options {
     size_t connections;
     size_t inflight;  /* a multiple of `connections` */
     uint64_t records; /* Gets choose at random among this many. Puts write them in a cycle. */
+    enum key_choice_kind distribution; /* of the gets */
+    /* The number of records in all calls that have started. Pools that write to the same table
+     * share it, so that their keys form one sequence. It is borrowed. */
+    _Atomic uint64_t *started_records;
     /* Calls that are sent together end with COMMIT AND CHAIN instead of a Sync message each. The
      * server then sends their responses together too. */
     bool chain;
@@ -32,7 +39,5 @@ void pool_destroy(struct pool *pool);
 void pool_run(struct pool *pool, double seconds, struct histogram *latencies);
 /* Does the same without starting further calls, until all have completed. */
 void pool_drain(struct pool *pool, struct histogram *latencies);
-/* Returns the number of records in all calls that have started. */
-uint64_t pool_started_records(const struct pool *pool);
 
 #endif

@@ -102,8 +102,9 @@ static void parameters_add(struct parameters *parameters, const char *bytes, siz
 bool statement_send(const struct statement *statement, PGconn *connection, const char *name,
                     const uint64_t *numbers)
 {
-    static struct array keys, values; /* libpq copies them, so all calls can share them. */
-    static struct parameters parameters;
+    /* libpq copies these, so all calls of a thread can share them. */
+    static _Thread_local struct array keys, values;
+    static _Thread_local struct parameters parameters;
     bool puts = statement->kind != STATEMENT_GET;
     array_start(&keys, statement->batch);
     array_start(&values, statement->batch);

@@ -114,6 +114,8 @@ def test_scans_have_rows_of_their_own():
     "put --batch 1 --inflight 64 --records 500 --value 100..2000",
     "put --conditional --batch 16 --records 500",
     "append --batch 16 --incompressible",
+    "append --batch 1 --pack 64",
+    "get --records 1000 --distribution skewed",
     "get --records 1000 --batch 1 --inflight 64",
     "get --records 1000 --distribution latest --clients 2",
     *("mixed --workload %s --records 2000" % letter for letter in "abcdf"),

@@ -40,7 +40,7 @@ def generator(options):
 
 @pytest.mark.parametrize("batch, connections, setup", [
     (1, 8, ""), (1, 2, "--connections 2"), (1, 2, "--connections 2 --chain yes"), (64, 8, "--commit_delay 200"),
-    (1024, 1, "--connections 1 --arrays yes")])
+    (1024, 1, "--connections 1 --arrays yes"), (1, 6, "--clients 3 --connections 2")])
 def test_each_call_is_one_transaction_on_the_chosen_pool(sql, batch, connections, setup):
     load = f"--inflight 8 --batch {batch} {setup}"
     with generator(f"{load} --warmup 0 --seconds 0.2") as process:
@@ -54,7 +54,7 @@ def test_each_call_is_one_transaction_on_the_chosen_pool(sql, batch, connections
         assert sql(f"SELECT count(*) FROM pg_stat_activity WHERE application_name = '{name}'") == str(connections)
 
 
-@pytest.mark.parametrize("setup", ["--batch 1", "--batch 4 --arrays yes --chain yes"])
+@pytest.mark.parametrize("setup", ["--batch 1", "--batch 4 --arrays yes --chain yes", "--clients 2 --distribution skewed"])
 @pytest.mark.parametrize("damage, message", [
     ("DELETE FROM records", "a record is missing"),
     ("UPDATE records SET value = set_byte(value, 299, 0)", "a record differs")])

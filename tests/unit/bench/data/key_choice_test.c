@@ -120,6 +120,29 @@ static void scrambled(void **state)
     assert_true(at != 0 && least > 0);
 }
 
+/* The skewed distribution gives each record a rank of its own, and the two most popular records
+ * are not neighbours. */
+static void skewed(void **state)
+{
+    struct key_choice pick;
+    size_t first = 0, second = 1;
+    (void)state;
+    key_choice_init(&pick, KEY_CHOICE_SKEWED, RECORDS);
+    count_picks(&pick, 6);
+
+    for (size_t i = 0; i < RECORDS; i++) {
+        assert_true(counts[i] > 0);
+        first = counts[i] > counts[first] ? i : first;
+    }
+    for (size_t i = 0; i < RECORDS; i++)
+        second = i != first && counts[i] > counts[second] ? i : second;
+
+    assert_int_equal(pick.zipf.count, RECORDS);
+    assert_frequency(counts[first], 1 / pick.zipf.sum);
+    assert_frequency(counts[second], pow(0.5, 0.99) / pick.zipf.sum);
+    assert_true(first > second + 100 || second > first + 100);
+}
+
 /* The uniform distribution passes a chi-square test. With 1,000 bins, the statistic must be within
  * five standard deviations (45 each) of 999. */
 static void uniform(void **state)
@@ -216,11 +239,17 @@ static void arrivals_poisson(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(zipfian_ranks),  cmocka_unit_test(zipfian_large),
-        cmocka_unit_test(zipfian_grown),  cmocka_unit_test(scrambled),
-        cmocka_unit_test(uniform),        cmocka_unit_test(latest),
-        cmocka_unit_test(sequential),     cmocka_unit_test(mixes),
-        cmocka_unit_test(arrivals_fixed), cmocka_unit_test(arrivals_poisson),
+        cmocka_unit_test(zipfian_ranks),
+        cmocka_unit_test(zipfian_large),
+        cmocka_unit_test(zipfian_grown),
+        cmocka_unit_test(scrambled),
+        cmocka_unit_test(skewed),
+        cmocka_unit_test(uniform),
+        cmocka_unit_test(latest),
+        cmocka_unit_test(sequential),
+        cmocka_unit_test(mixes),
+        cmocka_unit_test(arrivals_fixed),
+        cmocka_unit_test(arrivals_poisson),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -109,6 +109,37 @@ static void compressible_or_not(void **state)
     }
 }
 
+/* A pack has the keys and values of consecutive plain records, and its check covers every byte. */
+static void packs_of_plain_records(void **state)
+{
+    enum { EVENTS = 3, EVENT_BYTES = VALUE_KEY + 300, BYTES = EVENTS * EVENT_BYTES };
+    struct values packs, plain;
+    uint32_t revision;
+    (void)state;
+    assert_int_equal(values_init_packs(&packs, EVENTS, BYTES + 1, true, 1), -EINVAL);
+    assert_int_equal(values_init_packs(&packs, EVENTS, BYTES, true, 1), 0);
+    assert_int_equal(values_init(&plain, 300, 300, true, 1), 0);
+
+    for (size_t i = 0; i < EVENTS; i++) {
+        value_key(15 + i, other + i * EVENT_BYTES);
+        value_generate(&plain, 15 + i, 7, other + i * EVENT_BYTES + VALUE_KEY);
+    }
+    assert_int_equal(value_generate(&packs, 5, 7, value), BYTES);
+    assert_memory_equal(value, other, BYTES);
+
+    for (size_t i = 0; i < BYTES; i++) {
+        value[i] ^= 1;
+        assert_false(value_check(&packs, 5, value, BYTES, &revision));
+        value[i] ^= 1;
+    }
+    assert_false(value_check(&packs, 5, value, BYTES - EVENT_BYTES, &revision));
+    assert_true(value_check(&packs, 5, value, BYTES, &revision));
+    assert_int_equal(revision, 7);
+
+    values_fini(&packs);
+    values_fini(&plain);
+}
+
 /* Keys are padded with zeros, so that they sort by record number. */
 static void keys_in_order(void **state)
 {
@@ -125,7 +156,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(known_by_number), cmocka_unit_test(others_refused),
         cmocka_unit_test(lengths_drawn),   cmocka_unit_test(compressible_or_not),
-        cmocka_unit_test(keys_in_order),
+        cmocka_unit_test(keys_in_order),   cmocka_unit_test(packs_of_plain_records),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
