@@ -25,4 +25,8 @@ set_target_properties(kho-bench PROPERTIES INTERPROCEDURAL_OPTIMIZATION ${KHO_WI
 install(TARGETS kho-bench RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
 kho_man_page(kho-bench.1.scd kho-bench)
 
+# The load of `bench/jobs shared-client`.
+add_executable(thread_load threads/main.c)
+target_link_libraries(thread_load PRIVATE kho_flags kho_bench_lib kho_static Threads::Threads)
+
 add_subdirectory(peers)

@@ -1,12 +1,13 @@
-"""The costs of bulk work and of small calls in a cluster with many shards."""
+"""The costs of bulk work and of small calls in a cluster with many shards, and the gain from sharing a client."""
 
+import os
 import random
 import shutil
 import time
 from pathlib import Path
 
 from measures import Row, admin_certs, process_cost
-from script import run_load
+from script import run, run_load
 
 IDLE_BYTES_PER_S = 4 << 20  # Idle nodes together write less than this.
 
@@ -18,6 +19,9 @@ SMALL_CALLS = {
     "append.8x256": "append --inflight 8 --batch 256",
 }
 SMALL_CALL_UNITS = {"rate": "records/s", "cpu.client": "us/record", "cpu.nodes": "us/record"}
+
+CALLERS = 32  # threads, tasks or processes, each with one call in flight
+HANDSHAKE_S = 0.003  # of CPU time, in a client and a node together
 
 
 def sharded_cluster(bench, count, shards):
@@ -117,5 +121,45 @@ def measure_many_shards(bench):
     yield from measure_small_calls(bench)
 
 
+def thread_rate(bench, nodes, operation, clients):
+    """Returns the calls per second of the threads, which run as a service, and share this many clients."""
+    environment = dict(os.environ, KHO_CLUSTER=nodes.cluster, KHO_CERTS=f"{nodes.scratch}/nodes/pki/service/threads")
+    return float(run(f"{nodes.programs}/thread_load", operation, "threads", CALLERS, clients, bench.size, 3 * bench.size,
+                     env=environment))
+
+
+def task_rate(bench, nodes, operation, clients, shards):
+    """Returns the calls per second of the tasks. Each client is a process with an event loop."""
+    shape = "--clients", clients, "--inflight", CALLERS // clients, "--batch", 1, "--records", 1024 * CALLERS
+
+    # Gets have loaded their records, and so have made their handshakes. Puts make them in the warm-up.
+    warmup = 1 + (operation == "put") * shards * clients * HANDSHAKE_S
+    return audited_load(nodes, operation, *shape, seconds=3 * bench.size, warmup=warmup * bench.size)["rate"]
+
+
+def sharing_rows(bench, count, shards):
+    with sharded_cluster(bench, count, shards) as nodes:
+        nodes.kho("collection", "create", "threads")
+        nodes.kho("cert", "issue", "service", "threads", "--ca", f"{nodes.scratch}/nodes/pki")
+        nodes.kho("grant", "add", "threads", "threads", "write", "--purpose", "benchmark", "--until", "1d")
+        await_segments(nodes)
+
+        for operation in "get", "put":
+            name = f"shared-client.{count}x{shards}.{operation}"
+            shared, own = (thread_rate(bench, nodes, operation, clients) for clients in (1, CALLERS))
+            yield Row(f"{name}.threads", shared, "calls/s", own, "a client each")
+            shared, own = (task_rate(bench, nodes, operation, clients, count * shards) for clients in (1, CALLERS))
+            yield Row(f"{name}.tasks", shared, "calls/s", own, "a process each")
+
+
+def measure_shared_client(bench):
+    """The rate of single gets and puts from 32 callers that share one client, over that with a client per caller. The
+    callers are threads that use the blocking API, or tasks on an event loop. The clusters have 3 nodes of one shard,
+    and 12 nodes of 8 shards. It needs a quiet machine and 5 GB of disk, so it runs only if you name it."""
+    yield from sharing_rows(bench, 3, 1)
+    yield from sharing_rows(bench, 12, 8)
+
+
+measure_shared_client.only_by_name = True
 measure_small_calls.only_by_name = True
 measure_many_shards.only_by_name = True

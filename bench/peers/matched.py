@@ -12,7 +12,9 @@ from dataclasses import dataclass, replace
 
 import chart
 import markdown
+import saturation
 import setups
+from logs import SecuredBookKeeper
 from measure import Bench, new_parser, new_report, progress, raise_failures, save, settle_options, to_json
 from results import number
 from script import ignore_configuration, run_main, scratch_directory, selection
@@ -22,8 +24,8 @@ from systems import PRODUCTION, READ_RECORDS, SYSTEMS, System, shape
 KHO = SYSTEMS[PRODUCTION]
 POSTGRESQL = replace(SYSTEMS["postgresql"], label="PostgreSQL with TLS", cluster=SecuredPostgreSQL)
 UNCACHED = replace(POSTGRESQL, name="uncached", cluster=UncachedPostgreSQL)
-BOOKKEEPER = replace(SYSTEMS["bookkeeper"], label="BookKeeper without TLS")
-PACK, RECORD_BYTES = 1024, 316
+BOOKKEEPER = replace(SYSTEMS["bookkeeper"], label="BookKeeper with TLS", cluster=SecuredBookKeeper)
+PACK, WORKERS, UNCACHED_RECORDS = 1024, 32, 1 << 20
 PROBE_FRACTION = 0.4  # of a round
 
 
@@ -35,42 +37,58 @@ class Case:
     theirs: str  # the options of the peer's load generator, to which a set-up adds its own
     stages: list  # of the search for that set-up
     records_per_value: int = 1  # in kho
+    warmup_factor: int = 1  # for the rounds of both systems
 
 
-def _puts(title, inflight, batch, keys=None):
-    calls = shape(inflight, batch)
+def _calls(inflight, batch, workers):
+    return shape(inflight, batch) + f" --clients {workers}" * (workers > 1)
+
+
+def _puts(title, inflight, batch, keys=None, workers=1):
+    calls = _calls(inflight, batch, workers)
     ours, theirs = (f"{calls} --records {keys}", f"{calls} --keys {keys}") if keys else (calls, calls)
-    return Case(title, POSTGRESQL, f"put {ours}", theirs, setups.postgresql_stages(inflight, batch, reads=False))
+    return Case(title, POSTGRESQL, f"put {ours}", theirs, setups.postgresql_stages(inflight, batch, False, workers))
 
 
-def _gets(title, inflight, batch, records=READ_RECORDS, peer=POSTGRESQL, ours=""):
-    calls = f"{shape(inflight, batch)} --records {records}"
-    return Case(title, peer, f"get {calls} {ours}", f"{calls} --keep yes",
-                setups.postgresql_stages(inflight, batch, reads=True))
+def _gets(title, inflight, batch, records=READ_RECORDS, workers=1):
+    calls = f"{_calls(inflight, batch, workers)} --records {records}"
+    return Case(title, POSTGRESQL, f"get {calls}", f"{calls} --keep yes", setups.postgresql_stages(inflight, batch, True, workers))
 
 
-def _appends(title, ours, records_per_value=1):
+def _uncached_gets(title, distribution):
+    """Both sides get a long warm-up, so that their caches hold what the distribution prefers."""
+    case, keys = _gets(title, 16, 4, UNCACHED_RECORDS), f"--distribution {distribution}"
+    return replace(case, peer=UNCACHED, ours=f"{case.ours} {keys} --memory {UncachedPostgreSQL.MEMORY_MIB}M",
+                   theirs=f"{case.theirs} {keys}", warmup_factor=8)
+
+
+def _appends(title, ours, theirs, words, records_per_value=1):
     """An event has no natural key, so both systems choose its name."""
-    packing = setups.Setup("--feeder yes", f"{PACK:,} events per entry")
-    return Case(title, BOOKKEEPER, f"append {ours}", shape(16, PACK), [[packing]], records_per_value)
+    starters = [setups.Setup("--feeder yes", words), setups.Setup("--feeder no", words)]
+    return Case(title, BOOKKEEPER, f"append {ours}", theirs, [starters], records_per_value)
 
 
 CASES = {
-    "put.single": _puts("Puts, 64 calls of 1", 64, 1),
+    "put.workers": _puts(f"Puts, {WORKERS} processes with 1 call each", 1, 1, workers=WORKERS),
+    "get.workers": _gets(f"Cached gets, {WORKERS} processes with 1 call each", 1, 1, workers=WORKERS),
+    "put.single": _puts("Puts, 64 calls of 1 in one client", 64, 1),
     "put": _puts("Puts, 1 call of 64", 1, 64),
     "overwrite": _puts("Overwrites, 1 call of 64", 1, 64, READ_RECORDS),
-    "get.single": _gets("Cached gets, 64 calls of 1", 64, 1),
+    "get.single": _gets("Cached gets, 64 calls of 1 in one client", 64, 1),
     "get": _gets("Cached gets, 2 calls of 32", 2, 32),
-    "get.uncached": _gets("Gets beyond the cache, 16 calls of 4", 16, 4, 1 << 20, UNCACHED,
-                          f"--memory {UncachedPostgreSQL.MEMORY_MIB}M"),
-    "append": _appends("Appends, an event per record", shape(16, PACK)),
-    "append.packed": _appends("Appends, 1,024 events per record", f"{shape(16)} --value {PACK * RECORD_BYTES}", PACK),
+    "get.uncached": _uncached_gets("Uniform gets beyond the cache, 16 calls of 4", "uniform"),
+    "get.skewed": _uncached_gets("Skewed gets beyond the cache, 16 calls of 4", "skewed"),
+    "append.single": _appends("Appends, 1,024 calls of 1 event", shape(PACK), shape(PACK), "an event per entry"),
+    "append.packed": _appends("Appends, 16 packs of 1,024 events", f"{shape(16)} --pack {PACK}", shape(16, PACK),
+                              "a pack per entry", PACK),
+    "append": _appends("Appends, 16 calls of 1,024 records", shape(16, PACK), shape(16, PACK), "1,024 events packed per entry"),
 }
+SATURATED = "saturated"  # This case has no peer.
 
 
-def run_peer(bench, name, setup, seconds=None):
+def run_peer(bench, name, setup, seconds=None, warmup=None):
     case = CASES[name]
-    rows = bench.run(case.peer, name, f"{case.theirs} {setup.options}", seconds)
+    rows = bench.run(case.peer, name, f"{case.theirs} {setup.options}", seconds, warmup)
     progress(f"{name}: {number(rows['rate']):>9} records/s from {case.peer.label}, {setup.options}")
     return rows
 
@@ -94,16 +112,17 @@ def measure(bench, report, name):
     with bench.isolated(case.peer, f"the search in {name}", report["failures"]):
         probes = setups.search(case.stages, lambda setup: run_peer(bench, name, setup, report["probe_seconds"])["rate"])
 
+    warmup = bench.options.warmup * case.warmup_factor
     ours, theirs = [], {setup: [] for setup in list(probes)[:setups.FINALISTS]}
     for round_number in range(1, bench.options.rounds + 1):
         if not bench.can_run(case.peer):
             return
         step, rate, runs = f"{name} in round {round_number}", None, None
         with bench.isolated(KHO, step, report["failures"]):
-            rate = bench.run(KHO, name, case.ours)["rate"] * case.records_per_value
+            rate = bench.run(KHO, name, case.ours, warmup=warmup)["rate"] * case.records_per_value
             progress(f"{name}: {number(rate):>9} records/s from kho in round {round_number}")
         with bench.isolated(case.peer, step, report["failures"]):
-            runs = {setup: run_peer(bench, name, setup) for setup in theirs}
+            runs = {setup: run_peer(bench, name, setup, warmup=warmup) for setup in theirs}
         if rate is None or runs is None:
             continue
 
@@ -116,12 +135,13 @@ def measure(bench, report, name):
 
 def measure_peer(options, work, report, peer):
     """Starts a peer, measures its selected cases, and stops it."""
-    names = [name for name in options.cases if CASES[name].peer is peer]
+    names = [name for name in options.cases if name in CASES and CASES[name].peer is peer]
     if not names:
         return
 
     # The probes warm up a peer too, but a JVM needs far longer.
-    loads = {name: [f"{CASES[name].theirs} {CASES[name].stages[0][0].options}"] for name in names if peer.cluster.store}
+    loads = {name: [f"{CASES[name].theirs} {setup.options}" for setup in CASES[name].stages[0]]
+             for name in names if peer.cluster.store}
     with contextlib.ExitStack() as cleanup:
         bench = Bench(options, work, cleanup)
         with bench.isolated(peer, "start and warm-up", report["failures"]):
@@ -131,10 +151,20 @@ def measure_peer(options, work, report, peer):
                 measure(bench, report, name)
 
 
+def measure_saturated(options, work, report):
+    bench, rounds = Bench(options, work, None), []
+    for round_number in range(1, options.rounds + 1):
+        with bench.isolated(KHO, f"{SATURATED} in round {round_number}", report["failures"]):
+            rounds.append(saturation.measure_round(bench, KHO))
+            report[SATURATED] = saturation.summarise(rounds)
+
+
 def measure_all(options):
     with scratch_directory() as work:
         report = {**new_report(options, work), "probe_seconds": round(options.seconds * PROBE_FRACTION, 6),
                   "versions": {}, "cases": {}}
+        if SATURATED in options.cases:
+            measure_saturated(options, work, report)
         for peer in POSTGRESQL, UNCACHED, BOOKKEEPER:
             measure_peer(options, work, report, peer)
     return {**report, "unfinished": False}
@@ -151,13 +181,13 @@ def publish(options, report):
 
 def main():
     parser = new_parser("bench/compare --matched")
-    parser.add_argument("--cases", type=selection(CASES), default=list(CASES))
+    parser.add_argument("--cases", type=selection([*CASES, SATURATED]), default=[*CASES, SATURATED])
     options = parser.parse_args()
     settle_options(parser, options)
     ignore_configuration()
 
     report = json.loads(options.saved.read_bytes()) if options.saved else measure_all(options)
-    if report["cases"]:
+    if report["cases"] or SATURATED in report:
         publish(options, report)
     if not options.saved:
         raise_failures(report)

@@ -161,16 +161,17 @@ class Bench:
         self._warm_up(system, loads, window, end)
         return version
 
-    def run(self, system, case, settings, seconds=None):
-        """Measures one candidate of a case, by default for the length of a round. Returns its rows by name."""
+    def run(self, system, case, settings, seconds=None, warmup=None):
+        """Measures one candidate of a case, by default with the length and the warm-up of a round. Returns its rows by name."""
         options = self.options
         seconds = seconds or (options.saturated_seconds if case == SATURATED else options.seconds)
         kill = case.partition(".")[2] if case in KILLS else None
         stays_cold = kill or options.jvm_warmup == 0
+
+        # The longer warm-up is for a node that was started again after the previous round.
+        warmup = warmup or options.warmup * (2 if kill else 1)
         for _ in range(ATTEMPTS_MAX):
-            # The longer warm-up is for a node that was started again after the previous round.
-            rows = self._measure(system, settings, seconds, options.warmup * (2 if kill else 1), kill,
-                                 1 if stays_cold else COMPILE_SECONDS)
+            rows = self._measure(system, settings, seconds, warmup, kill, 1 if stays_cold else COMPILE_SECONDS)
             if not case.startswith("get") and rows["read_back"] == 0:  # Each get is checked at once.
                 raise RuntimeError("no record was read back")
             if stays_cold or rows.get("compiler.cores", 0) <= BUSY_COMPILER_CORES:

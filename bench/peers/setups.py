@@ -30,9 +30,10 @@ def _pools(inflight):
             yield pool.plus(Setup("--chain yes", "pipelined, chained"))
 
 
-def postgresql_stages(inflight, batch, reads):
-    """Returns the stages for PostgreSQL. postgresql/main.c describes the options."""
-    stages = [list(_pools(inflight))]
+def postgresql_stages(inflight, batch, reads, workers=1):
+    """Returns the stages for PostgreSQL, if each of the workers has `inflight` calls in flight. postgresql/main.c
+    describes the options."""
+    stages = [list(_pools(inflight)) if workers == 1 else [Setup(f"--connections {inflight}", f"{workers} threads")]]
     if batch > 1:
         stages.append([Setup("--arrays yes", "arrays")])
 
@@ -41,7 +42,7 @@ def postgresql_stages(inflight, batch, reads):
         stages.append([Setup("--enable_bitmapscan off", "index scans"), Setup("--enable_indexscan off", "bitmap scans")])
 
     # A connection waits for each commit, even in a pipeline. Only the commits of several connections share a sync.
-    if not reads and inflight > 1:
+    if not reads and workers * inflight > 1:
         stages.append([Setup(f"--commit_delay {delay_us}", "`commit_delay`") for delay_us in (200, 1000, 3000)])
     return stages
 

@@ -26,6 +26,11 @@ def test_later_stages_build_on_the_fastest_setup():
     assert [setup.options.split()[1] for setup in tried if "commit_delay" in setup.options] == ["16"] * 3
 
 
+def test_workers_keep_their_connections_and_try_to_share_syncs():
+    tried = search(setups.postgresql_stages(1, 1, reads=False, workers=32), {"--connections 1 --commit_delay 200": 2})
+    assert tried[0] == ("--connections 1 --commit_delay 200", "32 threads, `commit_delay`") and len(tried) == 4
+
+
 def test_choice_that_is_slower_is_left_out():
     tried = search(setups.postgresql_stages(2, 32, reads=True), {
         "--connections 2": 5, "--connections 2 --arrays yes": 4, "--connections 2 --enable_bitmapscan off": 6})

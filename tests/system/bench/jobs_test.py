@@ -41,6 +41,16 @@ def test_small_calls_run_on_a_secured_cluster(shards):
         assert call == "get" or costs[call]["read_back"] > 0, call
 
 
+@pytest.mark.slow
+def test_threads_and_tasks_run_with_a_shared_client_and_without(shards, monkeypatch):
+    monkeypatch.setattr(shards, "CALLERS", 4)
+    bench = importlib.import_module("measures").Bench(BIN, BIN, size=0.25)
+    rows = {row.name: row for row in shards.sharing_rows(bench, 3, 1)}
+
+    assert list(rows) == [f"shared-client.3x1.{call}.{callers}" for call in ("get", "put") for callers in ("threads", "tasks")]
+    assert rows["shared-client.3x1.get.threads"].value > 0 and rows["shared-client.3x1.get.threads"].baseline > 0
+
+
 @pytest.fixture
 def overload(shards):
     return importlib.import_module("measures.overload")

@@ -1,0 +1,74 @@
+"""Measures kho in production by itself, with so much in flight that the machine is saturated. Large values are
+limited by the disk, so each round also measures what the disk can write."""
+
+import mmap
+import os
+import random
+import statistics
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from cluster import COPIES
+from measure import progress
+from results import number
+from systems import shape
+
+MIB = 1 << 20
+LENGTH_FACTOR, WARMUP_FACTOR = 2.5, 4  # over those of the other cases; the nodes' first segments must be used up
+
+# The command of kho-bench, and the row that counts, for each figure.
+LOADS = {
+    "puts": (f"put {shape(16, 1024)}", "rate"),
+    "gets": (f"get {shape(16, 1024)}", "rate"),
+    "large_mb": (f"put {shape(32)} --value 1M --incompressible", "bandwidth"),
+}
+
+DISK_FILE_BYTES, DISK_WRITE_BYTES = 1536 * MIB, 4 * MIB
+DISK_WRITERS = (1, 3, 12)  # The fastest number counts.
+
+
+def _write_stripe(descriptor, first, step, seconds):
+    """Writes every `step`-th piece of the file, at least once and for at least `seconds`. Returns the bytes written."""
+    offsets = range(first * DISK_WRITE_BYTES, DISK_FILE_BYTES, step * DISK_WRITE_BYTES)
+    written, end = 0, time.monotonic() + seconds
+    with mmap.mmap(-1, DISK_WRITE_BYTES) as piece:  # Direct I/O needs aligned memory.
+        piece.write(random.randbytes(DISK_WRITE_BYTES))
+        while written == 0 or time.monotonic() < end:
+            written += sum(os.pwrite(descriptor, piece, offset) for offset in offsets)
+    return written
+
+
+def _write_rate(descriptor, writers, seconds):
+    began = time.monotonic()
+    with ThreadPoolExecutor(writers) as pool:
+        written = sum(pool.map(lambda first: _write_stripe(descriptor, first, writers, seconds), range(writers)))
+    return written / (time.monotonic() - began)
+
+
+def disk_mb_per_s(directory, seconds):
+    """Returns the highest rate of large, direct and synced writes. The file has been written before, which is the
+    best case for a file system."""
+    path = os.path.join(directory, "disk")
+    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_DIRECT | os.O_DSYNC, 0o600)
+    try:
+        _write_rate(descriptor, 1, 0)
+        return max(_write_rate(descriptor, writers, seconds / len(DISK_WRITERS)) for writers in DISK_WRITERS) / 1e6
+    finally:
+        os.close(descriptor)
+        os.unlink(path)
+
+
+def measure_round(bench, kho):
+    """Returns each figure of LOADS, and the disk's MB per second as "disk_mb"."""
+    seconds, warmup = bench.options.seconds * LENGTH_FACTOR, bench.options.warmup * WARMUP_FACTOR
+    figures = {name: bench.run(kho, name, command, seconds, warmup)[row] for name, (command, row) in LOADS.items()}
+    figures["disk_mb"] = disk_mb_per_s(bench.work, bench.options.seconds)
+    progress("saturated: " + ", ".join(f"{number(value)} {name}/s" for name, value in figures.items()))
+    return figures
+
+
+def summarise(rounds):
+    """Returns the member "saturated" of matched.json. The nodes share one disk, which therefore takes every copy."""
+    shares = [COPIES * figures["large_mb"] / figures["disk_mb"] for figures in rounds]
+    series = {**{name: [figures[name] for figures in rounds] for name in rounds[0]}, "disk_share": shares}
+    return {**{name: statistics.median(values) for name, values in series.items()}, "rounds": series}
