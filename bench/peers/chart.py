@@ -55,7 +55,7 @@ def summary(results):
 
 
 def matched(report):
-    """Returns the chart of matched.json, which stands in README.md."""
+    """Returns the chart of matched.json, which stands in bench/README.md."""
     colours = {system.label: system.colour for system in SYSTEMS.values()}
     return render([(row["title"], "records per second",
                     [("kho", SYSTEMS[PRODUCTION].colour, row["kho"], ""),

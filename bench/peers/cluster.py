@@ -221,5 +221,6 @@ class Cluster:
         return sizes
 
     def _growth(self, old_sizes):
-        """Returns the bytes that were added to the data files, per replica."""
-        return sum(size - old_sizes.get(path, 0) for path, size in self._file_sizes().items()) / COPIES
+        """Returns the bytes that were added to the data files, per replica. A file that has shrunk belongs to the
+        store that an earlier run had kept."""
+        return sum(max(0, size - old_sizes.get(path, 0)) for path, size in self._file_sizes().items()) / COPIES

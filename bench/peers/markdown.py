@@ -11,10 +11,15 @@ from systems import CASES, KILLS, PROMOTION_NOTE
 BEGIN = "<!-- bench/compare --update-docs writes the text from here to the next comment. -->\n"
 END = "<!-- End of the results of bench/compare. -->\n"
 
+# README.md shows these cases, and any other that kho loses, except the one in which only the peer packs its events.
+SHOWN = ("put.workers", "get.workers", "put.single", "put", "get", "get.uncached", "get.skewed", "append.single", "append.packed")
+UNEQUAL = "append"
+
 # README.md gives these reasons if kho loses the case.
 LOSS_REASONS = {
+    "put.workers": "two rounds to three nodes",
+    "get.workers": "kho asks two nodes, and audits",
     "get": "kho asks two nodes, and audits",
-    "append": "kho indexes each event",
     "append.packed": "kho also hashes and encrypts",
 }
 
@@ -47,9 +52,13 @@ def _rates(row):
     return number(row["kho"]), number(row["peer"]) + COLD_MARK * is_cold(row)
 
 
+def _is_lost(row):
+    return row["kho"] / row["peer"] <= 1 / NOISE_FACTOR
+
+
 def _verdict(name, row):
     ratio = row["kho"] / row["peer"]
-    if ratio <= 1 / NOISE_FACTOR:
+    if _is_lost(row):
         reason = f": {LOSS_REASONS[name]}" if name in LOSS_REASONS else ""
         return f"**{1 / ratio:.1f}× slower**{reason}"
     if is_cold(row):
@@ -57,21 +66,43 @@ def _verdict(name, row):
     return f"{ratio:.1f}× faster" if ratio >= NOISE_FACTOR else "about as fast"
 
 
+def _processor(matched):
+    return matched["machine"].split(",")[0]
+
+
+def headline(matched):
+    """Returns the saturated rates, for the first screen of README.md."""
+    if "saturated" not in matched:
+        return ""
+    rates = matched["saturated"]
+    return _wrap(f"In large batches, three secured nodes take **{number(rates['puts'])} puts or {number(rates['gets'])} cached gets "
+                 f"per second** of 300 bytes, while they and the client share {_processor(matched)}. With values of 1 MiB, their "
+                 f"three copies fill **{100 * rates['disk_share']:.0f} % of the disk's write bandwidth**. Single calls are "
+                 "[much slower](#performance).")
+
+
 def brief(results, matched):
-    """Returns the text for README.md. All its figures are from `matched`, the content of matched.json."""
+    """Returns the section Performance of README.md. All its figures are from `matched`, the content of matched.json."""
     lines = [["Records per second", "kho", "Peer", "The peer's set-up", "Result for kho"],
              ["---", "---:", "---:", "---", "---"]]
     lines += [[row["title"], *_rates(row), f"{peer_name(row)}: {row['setup']}", _verdict(name, row)]
-              for name, row in matched["cases"].items()]
-    processor = matched["machine"].split(",")[0]
+              for name, row in matched["cases"].items() if name in SHOWN or (_is_lost(row) and name != UNEQUAL)]
     return "\n".join([
-        _wrap("`bench/compare --matched` gives kho and a peer the same calls in flight, with 300-byte records. Both keep three "
-              "copies, and sync before they acknowledge. kho has TLS, audit and encryption, and BookKeeper has none. PostgreSQL "
-              "has TLS, a transaction per call, and [the fastest set-up that we found](bench/README.md#on-equal-terms)."),
+        _wrap("`bench/compare --matched` gives kho and a peer the same calls in flight, with the same 300-byte records. Both keep "
+              "three copies, sync before they acknowledge, and use TLS. Only kho also audits, and encrypts its files. Each peer has "
+              "[the fastest set-up that we found](bench/README.md#on-equal-terms), and PostgreSQL a transaction per call."),
         _grid(lines),
-        "![Bar charts of the rates in the table](bench/report/matched.svg)\n",
-        _wrap(f"These are {rounds_of(matched)}, at commit {matched['commit']}, with all processes on {processor}.{gaps(matched)} "
-              f"[A separate run](bench/README.md#other-systems) has more peers. {results.faster_peers()}")])
+        _wrap(f"These are {rounds_of(matched)} on new nodes, at commit {matched['commit']}, with all processes on "
+              f"{_processor(matched)}.{gaps(matched)} [A separate run](bench/README.md#other-systems) has more peers. "
+              f"{results.faster_peers()}")])
+
+
+def _saturated_details(matched):
+    rates = matched["saturated"]
+    shares = ", ".join(f"{share:.2f}" for share in rates["rounds"]["disk_share"])
+    return _wrap(f"Saturated, kho reached {number(rates['puts'])} puts and {number(rates['gets'])} cached gets per second, with 16 "
+                 f"calls of 1,024. It stored {number(rates['large_mb'])} MB/s of random values of 1 MiB, with 32 in flight. The disk "
+                 f"alone wrote {number(rates['disk_mb'])} MB/s. The three copies took these shares of that in each round: {shares}.")
 
 
 def matched_table(matched):
@@ -81,7 +112,10 @@ def matched_table(matched):
     lines += [[row["title"], *_rates(row), f"{peer_name(row)}: {row['setup']}", str(len(row["probes"])),
                ", ".join(map(factor, row["ratios"]))] for row in matched["cases"].values()]
     peers = enumeration([f"{label} (version {version})" for label, version in matched["versions"].items()])
-    return "\n".join([_grid(lines), _wrap(f"Rates are in records per second. kho is compared with {peers}. {origin(matched)}")])
+    parts = [_grid(lines), _wrap(f"Rates are in records per second. kho is compared with {peers}.")] if matched["cases"] else []
+    if "saturated" in matched:
+        parts.append(_saturated_details(matched))
+    return "\n".join([*parts, _wrap(origin(matched))])
 
 
 def table(results):
@@ -119,5 +153,5 @@ def update_guides():
     """Writes the published figures into README.md and bench/README.md."""
     report, matched = (json.loads((PUBLISHED / name).read_bytes()) for name in ("report.json", "matched.json"))
     results = Results(report)
-    _replace_blocks(ROOT / "README.md", brief(results, matched))
+    _replace_blocks(ROOT / "README.md", headline(matched), brief(results, matched))
     _replace_blocks(ROOT / "bench" / "README.md", matched_table(matched), table(results))

@@ -93,16 +93,21 @@ def test_guides_get_the_matched_figures_and_claim_no_win_over_a_cold_peer(tree):
     cases = {name: {"title": name, "peer_label": "PostgreSQL with TLS", "setup": "2 connections", "probes": {"a": 1, "b": 2},
                     "kho": 200, "peer": rate, "compiler_cores": cores, "ratios": [200 / rate]}
              for name, rate, cores in [("put", 25, 0), ("get.single", 400, 0), ("get", 210, 0), ("append", 600, 0),
-                                       ("append.packed", 100, 0.5)]}
+                                       ("overwrite", 100, 0), ("append.packed", 100, 0.5), ("get.workers", 600, 0)]}
+    saturated = {"puts": 1234, "gets": 5678, "large_mb": 30, "disk_mb": 100, "disk_share": 0.9, "rounds": {"disk_share": [0.9]}}
     (tree / "bench/report/matched.json").write_text(json.dumps({
         "date": "2026-01-01", "commit": "c0ffee", "machine": "an abacus, wood", "rounds": 5, "seconds": 7,
-        "versions": {"PostgreSQL with TLS": "1"}, "cases": cases}))
+        "versions": {"PostgreSQL with TLS": "1"}, "cases": cases, "saturated": saturated}))
     readme, guide = update_docs(tree)
 
+    # The README leaves out a minor case that kho wins, and the unequal one. It shows a minor case that kho loses.
     assert re.findall(r"\| (.*) \| PostgreSQL: 2 connections \| (.*) \|", readme) == [
         ("put | 200 | 25.0", "8.0× faster"), ("get.single | 200 | 400", "**2.0× slower**"), ("get | 200 | 210", "about as fast"),
-        ("append | 200 | 600", "**3.0× slower**: kho indexes each event"), ("append.packed | 200 | 100 (still compiling)", "–")]
-    assert "5 rounds of 7 s, at commit c0ffee, with all processes on an abacus." in " ".join(readme.split())
+        ("append.packed | 200 | 100 (still compiling)", "–"),
+        ("get.workers | 200 | 600", "**3.0× slower**: kho asks two nodes, and audits")]
+    opening = " ".join(readme.partition("\n## ")[0].split())
+    assert "1,230 puts or 5,680 cached gets" in opening and "90 % of the disk" in opening
+    assert "5 rounds of 7 s on new nodes, at commit c0ffee, with all processes on an abacus." in " ".join(readme.split())
     assert guide.index("| append | 200 | 600 | PostgreSQL: 2 connections | 2 | 0.33× |") < guide.index("### Other systems")
 
     texts, widths = read_chart(tree / "bench/report/matched.svg")

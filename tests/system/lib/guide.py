@@ -26,18 +26,17 @@ def blocks(page, heading):
 
 
 def readme_script(directory, programs, libraries, container=False):
-    """Makes `directory` look like a source tree after its build, saves the README's programs there, and returns
+    """Makes `directory` look like a source tree after its build, saves the README's program there, and returns
     the commands of its section "Try it" as one script, without the lines that build kho. The S3 guide's
     trial comes before the last command, which removes the cluster."""
     tree = pathlib.Path(directory)
     (tree / "build").mkdir(parents=True)
     (tree / "build/bin").symlink_to(programs)
     (tree / "build/lib").symlink_to(libraries)
-    for name in "client", "include":
-        (tree / name).symlink_to(os.path.join(ROOT, name))
+    (tree / "client").symlink_to(os.path.join(ROOT, "client"))
     readme = pathlib.Path(ROOT, "README.md")
-    for language, source in re.findall(r"^```(c|python)\n(.*?)^```$", readme.read_text(encoding="utf-8"), re.M | re.S):
-        (tree / {"c": "hello.c", "python": "hello.py"}[language]).write_text(source, encoding="utf-8")
+    source = re.search(r"^```python\n(.*?)^```$", readme.read_text(encoding="utf-8"), re.M | re.S)[1]
+    (tree / "hello.py").write_text(source, encoding="utf-8")
 
     build, *use = (block.splitlines() for block in blocks(readme, "Try it"))
     variables = [line for line in build if not line.startswith(("tests/lib/install-deps ", "cmake "))]
@@ -51,7 +50,7 @@ def readme_script(directory, programs, libraries, container=False):
 
 
 def check_readme_output(text):
-    check(text.count("xin chào") == 3, "the command line, Python and C each print the record: " + text)
+    check(text.count("xin chào") == 2, "the command line and Python each print the record: " + text)
     shown = re.findall(r"^```text\n(.*?)^```$", pathlib.Path(ROOT, "README.md").read_text(encoding="utf-8"), re.M | re.S)
     check(shown[-1] in text, "the commands print what the README shows: " + text)
     check(" 3893 numbers.txt\n" in text, "the bucket lists the file: " + text)
