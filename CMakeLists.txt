@@ -3,7 +3,9 @@
 #   cmake -S . -B build && cmake --build build -j2
 #
 # Programs are written to build/bin, and libraries to build/lib. Options:
-#   KHO_NODE      OFF builds only libkho and the command line, which do not need liburing
+#   KHO_NODE      OFF leaves out kho-node and kho-bench
+#   KHO_TOOLS     OFF leaves out kho, kho-agent, kho-s3 and kho-bench. If both are OFF, only libkho is
+#                 built. The tests' environment variable of this name has no effect on the build
 #   KHO_SANITIZE  the sanitizers to use: address,undefined or thread
 #   KHO_FUZZ      ON builds the libFuzzer targets of tests/fuzz (clang only)
 #   KHO_COVERAGE  ON measures line and branch coverage (gcc only); tests/coverage uses it
@@ -16,12 +18,17 @@ cmake_minimum_required(VERSION 3.20)
 project(kho VERSION 0.5.0 LANGUAGES C DESCRIPTION "Replicated record storage of a data centre")
 
 option(KHO_NODE "Build kho-node and kho-bench" ON)
+option(KHO_TOOLS "Build kho, kho-agent, kho-s3 and kho-bench" ON)
 set(KHO_SANITIZE "" CACHE STRING "Sanitizers to build with, comma-separated")
 option(KHO_FUZZ "Build the fuzzers (clang)" OFF)
 option(KHO_COVERAGE "Measure code coverage (gcc)" OFF)
 option(KHO_TESTS "Build the tests" OFF)
 option(KHO_WERROR "Treat warnings as errors" ${KHO_TESTS})
 option(KHO_LTO "Build the node and libkho with link-time optimisation (Release)" OFF)
+
+if(KHO_TESTS AND NOT (KHO_NODE AND KHO_TOOLS))
+  message(FATAL_ERROR "The tests need all programs; set KHO_NODE=ON and KHO_TOOLS=ON, or KHO_TESTS=OFF")
+endif()
 
 if(NOT CMAKE_BUILD_TYPE AND NOT CMAKE_CONFIGURATION_TYPES)
   set(CMAKE_BUILD_TYPE Release CACHE STRING "" FORCE)
@@ -47,27 +54,30 @@ find_package(Threads REQUIRED)
 
 # RHEL 9 and Ubuntu 22.04 must meet every minimum (node/doc/install.md). tests/lib/symbols checks that
 # the programs call no later function, and `tests/distribution oldest` runs them with old versions.
-if(KHO_NODE)
-  pkg_check_modules(URING REQUIRED IMPORTED_TARGET liburing>=2.1)
-elseif(KHO_TESTS)
-  message(FATAL_ERROR "The tests need the node; set KHO_NODE=ON or KHO_TESTS=OFF")
-endif()
+# Each part requires only the libraries that it uses, which tests/lib/parts checks.
 pkg_check_modules(UV REQUIRED IMPORTED_TARGET libuv>=1.40)
 pkg_check_modules(CURL REQUIRED libcurl>=7.76) # only its headers: see client/lib/io/libcurl.h
 pkg_check_modules(LZ4 REQUIRED IMPORTED_TARGET liblz4>=1.9.3)
 pkg_check_modules(XXHASH REQUIRED IMPORTED_TARGET libxxhash>=0.8.0)
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson>=2.13)
-pkg_check_modules(MICROHTTPD REQUIRED IMPORTED_TARGET libmicrohttpd>=0.9.72)
-pkg_check_modules(GNUTLS REQUIRED IMPORTED_TARGET gnutls>=3.7.0) # the TLS of libmicrohttpd
-pkg_check_modules(EXPAT REQUIRED IMPORTED_TARGET expat>=2.2.10)
-pkg_check_modules(ZSTD REQUIRED IMPORTED_TARGET libzstd>=1.4.8)
-pkg_check_modules(SQLITE REQUIRED IMPORTED_TARGET sqlite3>=3.34)
-pkg_check_modules(ISAL REQUIRED IMPORTED_TARGET libisal>=2.30)
 pkg_check_modules(OPENSSL REQUIRED IMPORTED_TARGET libssl>=3.0 libcrypto>=3.0)
-pkg_check_modules(ZLIB REQUIRED IMPORTED_TARGET zlib>=1.2.11)
-pkg_check_modules(INIH REQUIRED IMPORTED_TARGET inih)
-if(INIH_VERSION MATCHES "^[0-9]" AND INIH_VERSION VERSION_LESS 49) # inih 53 calls its version "undefined"
-  message(FATAL_ERROR "kho needs inih 49 or later, but found ${INIH_VERSION}")
+if(KHO_NODE OR KHO_TOOLS)
+  pkg_check_modules(ZSTD REQUIRED IMPORTED_TARGET libzstd>=1.4.8)
+  pkg_check_modules(INIH REQUIRED IMPORTED_TARGET inih)
+  if(INIH_VERSION MATCHES "^[0-9]" AND INIH_VERSION VERSION_LESS 49) # inih 53 calls its version "undefined"
+    message(FATAL_ERROR "kho needs inih 49 or later, but found ${INIH_VERSION}")
+  endif()
+endif()
+if(KHO_NODE)
+  pkg_check_modules(URING REQUIRED IMPORTED_TARGET liburing>=2.1)
+endif()
+if(KHO_TOOLS)
+  pkg_check_modules(MICROHTTPD REQUIRED IMPORTED_TARGET libmicrohttpd>=0.9.72)
+  pkg_check_modules(GNUTLS REQUIRED IMPORTED_TARGET gnutls>=3.7.0) # the TLS of libmicrohttpd
+  pkg_check_modules(EXPAT REQUIRED IMPORTED_TARGET expat>=2.2.10)
+  pkg_check_modules(SQLITE REQUIRED IMPORTED_TARGET sqlite3>=3.34)
+  pkg_check_modules(ISAL REQUIRED IMPORTED_TARGET libisal>=2.30)
+  pkg_check_modules(ZLIB REQUIRED IMPORTED_TARGET zlib>=1.2.11)
 endif()
 
 # libxxhash may include a dispatcher that uses the CPU's widest vectors (base/hash.h).
@@ -92,6 +102,8 @@ target_compile_definitions(kho_flags_plain INTERFACE _GNU_SOURCE KHO_VERSION="${
 target_include_directories(kho_flags_plain INTERFACE ${PROJECT_SOURCE_DIR}
   ${PROJECT_SOURCE_DIR}/include)
 target_link_libraries(kho_flags_plain INTERFACE PkgConfig::OPENSSL) # for base/sha256.h
+# The programs share static libraries, but each must load only what it calls. Few compilers ask for that by default.
+target_link_options(kho_flags_plain INTERFACE LINKER:--as-needed)
 if(KHO_XXH_DISPATCH)
   target_compile_definitions(kho_flags_plain INTERFACE KHO_XXH_DISPATCH)
 endif()
@@ -169,6 +181,8 @@ add_subdirectory(include)
 add_subdirectory(client)
 if(KHO_NODE)
   add_subdirectory(node)
+endif()
+if(KHO_NODE AND KHO_TOOLS)
   add_subdirectory(bench)
 endif()
 if(KHO_TESTS)

@@ -19,7 +19,7 @@ jobs:
         # that takes over half of its timeout. tests/lib/workflows checks that each stage is here once.
         include:
           - name: changes
-            stages: build core library system format docs abi newcomer features upgrade models asan tsan
+            stages: build core library system format docs abi parts newcomer features upgrade models asan tsan
           - name: slow-tests
             stages: system-long posix
           - name: year

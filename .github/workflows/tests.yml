@@ -19,7 +19,7 @@ jobs:
         # Each stage builds what it needs. tests/lib/workflows checks that each stage is here once.
         include:
           - name: static
-            stages: format docs abi models
+            stages: format docs abi parts models
           - name: newcomer
             stages: newcomer
           - name: features

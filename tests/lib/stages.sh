@@ -10,6 +10,7 @@ system            quick  real processes, and the clients in all languages
 format            ci     clang-format, and the static checks of shell, Python, Go and Java
 docs              ci     the guides and the reference build into a site without a broken link
 abi               ci     the binary interface of libkho is unchanged, and no program needs too new a library
+parts             ci     libkho, the node and the tools build alone, and each program loads only its own libraries
 newcomer          ci     the quick tier and its lengthy tests, without privileges, in an awkward environment
 features          ci     the system tests of every feature
 upgrade           ci     an upgrade from the last release and back, under load
@@ -28,7 +29,7 @@ seeds             full   150 seeds that cover every fault, and 150 new ones
 coverage          full   the tests take 95 % of the branches of the critical modules
 fuzz              full   each fuzzer for three seconds
 tidy              full   clang-tidy
-portable          full   builds with Make, without the node and for arm64; libkho with musl and glibc 2.28
+portable          full   builds with Make and for arm64; libkho with musl and glibc 2.28
 oldest            full   both commands of the README, with libraries and tools as old as those of RHEL 9
 newest            full   the same with those of Debian testing, and with the Rust coreutils
 kernels           full   the kernels of Debian under QEMU, with XFS, ext4, failing disks and a power cut
@@ -167,6 +168,12 @@ stage_abi() {
     build_release
     tests/lib/abi "$release"
     tests/lib/symbols "$release"
+}
+
+stage_parts() {
+    build_release # It also fills the compiler cache for the partial builds.
+    tests/lib/libraries "$release"
+    tests/lib/parts
 }
 
 stage_newcomer() {

@@ -13,7 +13,6 @@
 #include <unistd.h>
 
 #include <lz4.h>
-#include <microhttpd.h>
 #include <xxhash.h>
 #include <zlib.h>
 
@@ -29,12 +28,13 @@
 
 enum { BUNDLE_FORMAT = 1 };
 
-/* Returns the version of the libcurl that libkho would load for etcd, or NULL if there is none. */
-static const char *libcurl_version(void)
+/* Returns the version of a library to which kho is not linked, or NULL if it is not installed.
+ * `function` names the library's call that returns its version. The library stays loaded. */
+static const char *unlinked_version(const char *soname, const char *function)
 {
-    void *library = dlopen("libcurl.so.4", RTLD_NOW | RTLD_LOCAL);
-    char *(*version)(void) =
-        library != NULL ? (char *(*)(void))dlsym(library, "curl_version") : NULL;
+    void *library = dlopen(soname, RTLD_NOW | RTLD_LOCAL);
+    const char *(*version)(void) =
+        library != NULL ? (const char *(*)(void))dlsym(library, function) : NULL;
     return version != NULL ? version() : NULL;
 }
 
@@ -43,11 +43,17 @@ static json_t *libraries_json(void)
     char libc[64] = "";
     unsigned xxhash = XXH_versionNumber();
     confstr(_CS_GNU_LIBC_VERSION, libc, sizeof libc);
-    return json_pack("{s:s, s:s, s:s?, s:s, s:s, s:o, s:s, s:s}", "libc", libc, "libuv",
-                     uv_version_string(), "libcurl", libcurl_version(), "jansson",
-                     jansson_version_str(), "lz4", LZ4_versionString(), "xxhash",
+
+    /* libkho loads libcurl only for etcd, and only the daemons use libmicrohttpd. Linking either
+     * would slow down the start of every command. */
+    const char *libcurl = unlinked_version("libcurl.so.4", "curl_version");
+    const char *libmicrohttpd = unlinked_version("libmicrohttpd.so.12", "MHD_get_version");
+
+    return json_pack("{s:s, s:s, s:s?, s:s, s:s, s:o, s:s, s:s?}", "libc", libc, "libuv",
+                     uv_version_string(), "libcurl", libcurl, "jansson", jansson_version_str(),
+                     "lz4", LZ4_versionString(), "xxhash",
                      json_sprintf("%u.%u.%u", xxhash / 10000, xxhash / 100 % 100, xxhash % 100),
-                     "zlib", zlibVersion(), "libmicrohttpd", MHD_get_version());
+                     "zlib", zlibVersion(), "libmicrohttpd", libmicrohttpd);
 }
 
 static json_t *versions_json(const struct snapshot *snapshot)

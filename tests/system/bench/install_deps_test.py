@@ -10,8 +10,8 @@ import pytest
 pytestmark = [pytest.mark.quick, pytest.mark.unsanitized]
 
 SCRIPT = pathlib.Path(__file__).resolve().parents[2] / "lib" / "install-deps"
-LIBRARIES = "libuv liblz4 libxxhash jansson inih libcurl zlib libmicrohttpd libssl liburing libzstd " \
-            "gnutls expat sqlite3 libisal"
+TOOLS_ONLY = "zlib libmicrohttpd gnutls expat sqlite3 libisal"
+LIBRARIES = "libuv liblz4 libxxhash jansson inih libcurl libssl liburing libzstd " + TOOLS_ONLY
 
 
 class Machine:
@@ -98,10 +98,13 @@ def test_cmake_requires_the_same_minimum_of_every_library(machine):
     assert [name for name, minimum in required if not minimum] == ["inih"], "CMake compares that version by itself"
 
 
-def test_the_client_does_not_need_liburing(machine):
-    machine.remove("liburing.pc")
-    machine.install_deps("--client", expect=0)
-    assert "liburing-dev" in machine.install_deps(expect=1)
+@pytest.mark.parametrize("option, unused", [
+    ("--client", "liburing"), ("--node", TOOLS_ONLY), ("--library", TOOLS_ONLY + " liburing libzstd inih")])
+def test_a_partial_build_needs_exactly_its_own_libraries(machine, option, unused):
+    for name in LIBRARIES.split():
+        machine.remove(name + ".pc")
+    missing = re.findall(r"required library (\w+)", machine.install_deps(option, expect=1))
+    assert set(missing) == set(LIBRARIES.split()) - set(unused.split())
 
 
 @pytest.mark.parametrize("sudo", ["missing", "refuses"])

@@ -46,6 +46,7 @@ def test_bundle_has_the_state_but_no_secrets_and_changes_nothing(cluster, seeds)
     versions, options = bundle["versions"], bundle["configuration"]
     assert (versions["nodes"] == dict.fromkeys("abc", versions["kho"]) and
             os.uname().release in versions["kernel"] and versions["libraries"]["libuv"] and
+            versions["libraries"]["libmicrohttpd"][0].isdigit() and
             versions["libraries"]["libcurl"].startswith("libcurl/")), str(versions)
     assert bundle["status"]["health"] == "healthy", str(bundle["status"])
     assert dict(bundle["map"], code="OK") == before, "the bundle has the map"
