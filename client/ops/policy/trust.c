@@ -6,6 +6,7 @@
 #include "client/ops/policy/trust.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include <internal/base/clock.h>
 #include <internal/proto/map_signature.h>
@@ -96,6 +97,20 @@ bool policy_is_newer(const struct policy_source *a, const struct policy_source *
            (a->signed_ms != b->signed_ms ? a->signed_ms > b->signed_ms : a->epoch > b->epoch);
 }
 
+/* Says why all candidates were refused. Another CA is the usual cause, and needs no attacker. */
+static const char *cause_of_refusal(const struct candidate *candidates, size_t count)
+{
+    const char *unknown_ca = map_signature_refusal(KHO_ECERTISSUER);
+    size_t foreign = 0;
+    for (size_t i = 0; i < count; i++)
+        foreign += strcmp(candidates[i].source->refusal, unknown_ca) == 0;
+
+    return count > 0 && foreign == count
+               ? "no policy can be verified, because all are signed under another CA than this "
+                 "cluster's"
+               : "there is no policy that a valid admin has signed";
+}
+
 static int choose_newest(const struct candidate *candidates, size_t count, size_t *ret_chosen,
                          struct ops_error *error)
 {
@@ -124,7 +139,7 @@ static int choose_newest(const struct candidate *candidates, size_t count, size_
         disputed
             ? "the signers of the policies revoke each other, so one policy is forged; revoke the "
               "stolen certificate in this cluster with 'kho cert revoke --force', and try again"
-            : "there is no policy that a valid admin has signed");
+            : cause_of_refusal(candidates, count));
 
     /* In a dispute, only the maps that take part in it are listed. */
     for (size_t i = count; i-- > 0;)

@@ -869,10 +869,10 @@ def test_rules_are_not_dropped_silently(old, new):
     old.back_up()
     other = CA("other-pki")
     other.issue("admin", "lan")
-    for target in new(other), new(None):
+    for target, cause in (new(other), "signed under another CA"), (new(None), "this cluster is insecure"):
         for words in (), ("people",), ("people", "--as", "copy"):
             refused(target.kho("restore", DIR, *words, *KEY, "--yes", "--json", expect=None), "EUNSIGNED",
-                    "--no-rules")
+                    cause, "--no-rules")
         assert not collections(target)
         assert target.restore("--no-rules") == {"people": "copy"}
         policy = target.policy()
