@@ -99,8 +99,7 @@ static const char shared_help[] =
 static const char distribution_help[] =
     "Key distribution: sequential (the default of put), uniform (the default of get), zipfian, "
     "skewed or latest. For mixed, the workload sets the default. zipfian is YCSB's, which spreads "
-    "ten "
-    "billion ranks over the records. skewed has the same exponent of 0.99, but one rank per "
+    "ten billion ranks over the records. skewed has the same exponent of 0.99, but one rank per "
     "record.";
 
 static const struct option_spec put_options[] = {

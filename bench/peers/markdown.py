@@ -3,8 +3,10 @@
 import json
 import textwrap
 
+from cluster import COPIES
 from results import (COLD_MARK, NOISE_FACTOR, PUBLISHED, Results, capitalise, enumeration, factor, gaps, is_cold, number,
                      origin, peer_name, rounds_of)
+from saturation import LENGTH_FACTOR
 from script import ROOT
 from systems import CASES, KILLS, PROMOTION_NOTE
 
@@ -15,9 +17,9 @@ END = "<!-- End of the results of bench/compare. -->\n"
 SHOWN = ("put.workers", "get.workers", "put.single", "put", "get", "get.uncached", "get.skewed", "append.single", "append.packed")
 UNEQUAL = "append"
 
-# README.md gives these reasons if kho loses the case.
+# README.md gives these likely reasons if kho loses the case.
 LOSS_REASONS = {
-    "put.workers": "two rounds to three nodes",
+    "put.workers": "kho needs two round trips",
     "get.workers": "kho asks two nodes, and audits",
     "get": "kho asks two nodes, and audits",
     "append.packed": "kho also hashes and encrypts",
@@ -63,7 +65,7 @@ def _verdict(name, row):
         return f"**{1 / ratio:.1f}× slower**{reason}"
     if is_cold(row):
         return "–"
-    return f"{ratio:.1f}× faster" if ratio >= NOISE_FACTOR else "about as fast"
+    return f"{ratio:.1f}× faster" if min(row["ratios"]) >= NOISE_FACTOR else "about as fast"
 
 
 def _processor(matched):
@@ -75,10 +77,11 @@ def headline(matched):
     if "saturated" not in matched:
         return ""
     rates = matched["saturated"]
-    return _wrap(f"In large batches, three secured nodes take **{number(rates['puts'])} puts or {number(rates['gets'])} cached gets "
-                 f"per second** of 300 bytes, while they and the client share {_processor(matched)}. With values of 1 MiB, their "
-                 f"three copies fill **{100 * rates['disk_share']:.0f} % of the disk's write bandwidth**. Single calls are "
-                 "[much slower](#performance).")
+    share = COPIES * rates["large_mb"] / rates["disk_mb"]
+    return _wrap(f"Three nodes with TLS, audit and encryption take **{number(rates['puts'])} puts or {number(rates['gets'])} cached "
+                 f"gets per second**, in batches of 1,024 values of 300 bytes. They and the client share {_processor(matched)}, "
+                 f"and one disk. Values of 1 MiB reach {number(rates['large_mb'])} MB/s, so their three copies take "
+                 f"**{share:.1f} of what that disk can write**. Single calls are [far slower](#performance).")
 
 
 def brief(results, matched):
@@ -90,19 +93,21 @@ def brief(results, matched):
     return "\n".join([
         _wrap("`bench/compare --matched` gives kho and a peer the same calls in flight, with the same 300-byte records. Both keep "
               "three copies, sync before they acknowledge, and use TLS. Only kho also audits, and encrypts its files. Each peer has "
-              "[the fastest set-up that we found](bench/README.md#on-equal-terms), and PostgreSQL a transaction per call."),
+              "[the fastest set-up that we found](bench/README.md#on-equal-terms), where the terms are explained. "
+              "In PostgreSQL, each call is a transaction."),
         _grid(lines),
-        _wrap(f"These are {rounds_of(matched)} on new nodes, at commit {matched['commit']}, with all processes on "
-              f"{_processor(matched)}.{gaps(matched)} [A separate run](bench/README.md#other-systems) has more peers. "
+        _wrap(f"These are {rounds_of(matched)}, at commit {matched['commit']}, with all processes on {_processor(matched)}. "
+              f"kho gets new nodes in each round.{gaps(matched)} [A separate run](bench/README.md#other-systems) has more peers, without TLS. "
               f"{results.faster_peers()}")])
 
 
 def _saturated_details(matched):
     rates = matched["saturated"]
     shares = ", ".join(f"{share:.2f}" for share in rates["rounds"]["disk_share"])
-    return _wrap(f"Saturated, kho reached {number(rates['puts'])} puts and {number(rates['gets'])} cached gets per second, with 16 "
-                 f"calls of 1,024. It stored {number(rates['large_mb'])} MB/s of random values of 1 MiB, with 32 in flight. The disk "
-                 f"alone wrote {number(rates['disk_mb'])} MB/s. The three copies took these shares of that in each round: {shares}.")
+    return _wrap(f"The saturated rounds are {LENGTH_FACTOR} times as long as the others. With 16 calls of 1,024, kho reached "
+                 f"{number(rates['puts'])} puts and {number(rates['gets'])} cached gets per second. With 32 random values of 1 MiB "
+                 f"in flight, it stored {number(rates['large_mb'])} MB/s. The disk alone wrote {number(rates['disk_mb'])} MB/s. "
+                 f"The rounds gave these ratios of the three copies to the disk: {shares}.")
 
 
 def matched_table(matched):

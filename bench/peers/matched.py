@@ -71,10 +71,10 @@ def _appends(title, ours, theirs, words, records_per_value=1):
 CASES = {
     "put.workers": _puts(f"Puts, {WORKERS} processes with 1 call each", 1, 1, workers=WORKERS),
     "get.workers": _gets(f"Cached gets, {WORKERS} processes with 1 call each", 1, 1, workers=WORKERS),
-    "put.single": _puts("Puts, 64 calls of 1 in one client", 64, 1),
+    "put.single": _puts("Puts, 64 asynchronous calls of 1, one client", 64, 1),
     "put": _puts("Puts, 1 call of 64", 1, 64),
     "overwrite": _puts("Overwrites, 1 call of 64", 1, 64, READ_RECORDS),
-    "get.single": _gets("Cached gets, 64 calls of 1 in one client", 64, 1),
+    "get.single": _gets("Cached gets, 64 asynchronous calls of 1, one client", 64, 1),
     "get": _gets("Cached gets, 2 calls of 32", 2, 32),
     "get.uncached": _uncached_gets("Uniform gets beyond the cache, 16 calls of 4", "uniform"),
     "get.skewed": _uncached_gets("Skewed gets beyond the cache, 16 calls of 4", "skewed"),
@@ -157,6 +157,7 @@ def measure_saturated(options, work, report):
         with bench.isolated(KHO, f"{SATURATED} in round {round_number}", report["failures"]):
             rounds.append(saturation.measure_round(bench, KHO))
             report[SATURATED] = saturation.summarise(rounds)
+            save(report, options.out / "matched.json")
 
 
 def measure_all(options):
@@ -184,6 +185,8 @@ def main():
     parser.add_argument("--cases", type=selection([*CASES, SATURATED]), default=[*CASES, SATURATED])
     options = parser.parse_args()
     settle_options(parser, options)
+    if options.update_docs and options.cases != parser.get_default("cases"):
+        parser.error("the guides show all cases, so --update-docs cannot be used with --cases")
     ignore_configuration()
 
     report = json.loads(options.saved.read_bytes()) if options.saved else measure_all(options)

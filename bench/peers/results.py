@@ -166,4 +166,4 @@ class Results:
                       if system.is_peer and self._lead(PRODUCTION, system.name, case, "rate") >= NOISE_FACTOR]
             if faster:
                 losses.append(f"{LOAD_NAMES[case]} ({', '.join(faster)})")
-        return f"Without TLS, peers beat secured kho at {enumeration(losses)}." if losses else ""
+        return f"Some peers beat secured kho at {enumeration(losses)}." if losses else ""

@@ -61,7 +61,12 @@ def disk_mb_per_s(directory, seconds):
 def measure_round(bench, kho):
     """Returns each figure of LOADS, and the disk's MB per second as "disk_mb"."""
     seconds, warmup = bench.options.seconds * LENGTH_FACTOR, bench.options.warmup * WARMUP_FACTOR
-    figures = {name: bench.run(kho, name, command, seconds, warmup)[row] for name, (command, row) in LOADS.items()}
+    runs = {name: bench.run(kho, name, command, seconds, warmup) for name, (command, _) in LOADS.items()}
+    figures = {name: runs[name][row] for name, (_, row) in LOADS.items()}
+
+    # A put succeeds with two copies. Those that a lagging node has missed must not count as written.
+    figures["large_mb"] *= min(1, runs["large_mb"]["stored"] / runs["large_mb"]["acknowledged"])
+
     figures["disk_mb"] = disk_mb_per_s(bench.work, bench.options.seconds)
     progress("saturated: " + ", ".join(f"{number(value)} {name}/s" for name, value in figures.items()))
     return figures

@@ -106,8 +106,8 @@ def test_guides_get_the_matched_figures_and_claim_no_win_over_a_cold_peer(tree):
         ("append.packed | 200 | 100 (still compiling)", "–"),
         ("get.workers | 200 | 600", "**3.0× slower**: kho asks two nodes, and audits")]
     opening = " ".join(readme.partition("\n## ")[0].split())
-    assert "1,230 puts or 5,680 cached gets" in opening and "90 % of the disk" in opening
-    assert "5 rounds of 7 s on new nodes, at commit c0ffee, with all processes on an abacus." in " ".join(readme.split())
+    assert "1,230 puts or 5,680 cached gets" in opening and "0.9 of what that disk" in opening
+    assert "5 rounds of 7 s, at commit c0ffee, with all processes on an abacus." in " ".join(readme.split())
     assert guide.index("| append | 200 | 600 | PostgreSQL: 2 connections | 2 | 0.33× |") < guide.index("### Other systems")
 
     texts, widths = read_chart(tree / "bench/report/matched.svg")
