@@ -30,3 +30,4 @@ add_executable(thread_load threads/main.c)
 target_link_libraries(thread_load PRIVATE kho_flags kho_bench_lib kho_static Threads::Threads)
 
 add_subdirectory(peers)
+add_subdirectory(sustained)

@@ -13,7 +13,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from script import local_nodes
+from script import local_nodes, run
 
 SAMPLE_S = 0.02  # the interval at which a command's threads and memory are sampled
 RECORDS_PER_CITIZEN = 100
@@ -124,6 +124,10 @@ def cost(nodes, *command, programs=None):
     return result
 
 
+def version_of(programs):
+    return run(f"{programs}/kho", "--version").decode().strip()
+
+
 def admin_certs(nodes):
     return f"{nodes.scratch}/nodes/pki/admin/local"
 
@@ -152,6 +156,7 @@ class Bench:
     before: str  # that of an earlier build, or the same
     size: float
     chart: str = None  # the file for a measure's chart
+    tools: str = None  # the directory of the load of the measure sustained, unless that is `programs`
 
     def scaled(self, count):
         return max(1, round(count * self.size))

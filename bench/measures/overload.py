@@ -14,7 +14,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 
-from measures import Row, overload_chart
+from measures import Row, overload_chart, version_of
 from measures.overload_trial import NORMAL_PERCENT, Case, Trial, start_trial
 from script import run
 
@@ -180,10 +180,6 @@ def check_builds(bench):
     # Without this library, the load would silently use that of the other build.
     if not os.path.exists(f"{bench.before}/../lib/libkho.so.1"):
         raise RuntimeError(f"there is no {bench.before}/../lib/libkho.so.1; build all of that directory")
-
-
-def version_of(programs):
-    return run(f"{programs}/kho", "--version").decode().strip()
 
 
 def measure_overload(bench):
