@@ -97,8 +97,8 @@ def brief(results, matched):
               "In PostgreSQL, each call is a transaction."),
         _grid(lines),
         _wrap(f"These are {rounds_of(matched)}, at commit {matched['commit']}, with all processes on {_processor(matched)}. "
-              f"kho gets new nodes in each round.{gaps(matched)} [A separate run](bench/README.md#other-systems) has more peers, without TLS. "
-              f"{results.faster_peers()}")])
+              f"kho gets new nodes in each round.{gaps(matched)} [A separate run](bench/README.md#other-systems) has more peers, "
+              f"without TLS. {results.faster_peers()}")])
 
 
 def _saturated_details(matched):
