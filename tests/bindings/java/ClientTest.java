@@ -4,6 +4,8 @@
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.io.File;
+import java.lang.management.BufferPoolMXBean;
+import java.lang.management.ManagementFactory;
 import java.lang.ref.WeakReference;
 import java.lang.reflect.Field;
 import java.time.Duration;
@@ -86,6 +88,7 @@ final class ClientTest {
         run("a feed scans only in disk order", ClientTest::feedInDiskOrder);
         run("objects are streamed, and only a commit exposes one", ClientTest::objects);
         run("a full client makes its callers wait", ClientTest::backpressure);
+        run("a thread keeps no buffer after its calls", ClientTest::manyThreads);
         run("a callback may block and close", ClientTest::callbacks);
         run("closing races with calls", ClientTest::closeWhileCalling);
         run("an unreachable client finishes its calls and closes", ClientTest::garbageCollection);
@@ -122,6 +125,39 @@ final class ClientTest {
         check(source.indexOf("kho_item, expires_s") > 0, "the offsets were found");
         String include = System.getProperty("kho.include");
         shell("cc -fsyntax-only -I'" + include + "' -xc - <<END\n" + source + "END");
+    }
+
+    private static long directBytes() {
+        return ManagementFactory.getPlatformMXBeans(BufferPoolMXBean.class).stream()
+                .mapToLong(BufferPoolMXBean::getMemoryUsed)
+                .sum();
+    }
+
+    private static void manyThreads() throws Exception {
+        int threads = 50;
+        CountDownLatch called = new CountDownLatch(threads), measured = new CountDownLatch(1);
+        long before = directBytes();
+
+        // The threads stay alive, so that the garbage collector cannot hide what they keep.
+        List<CompletableFuture<Object>> ends = new ArrayList<>();
+        for (int i = 0; i < threads; i++) {
+            ends.add(inThread(() -> {
+                try {
+                    client.get(COLLECTION, KEY);
+                    client.getAsync(COLLECTION, KEY).join();
+                } finally {
+                    called.countDown();
+                }
+                measured.await();
+                return null;
+            }));
+        }
+
+        called.await();
+        long grown = directBytes() - before;
+        measured.countDown();
+        ends.forEach(CompletableFuture::join);
+        check(grown <= 0, "the direct buffers do not grow, but they grew by " + grown + " bytes");
     }
 
     private static ObjectWriter begin(Client writing, byte[] data, ObjectOptions options) throws Exception {

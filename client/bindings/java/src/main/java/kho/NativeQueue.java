@@ -3,8 +3,6 @@ package kho;
 import static java.util.concurrent.TimeUnit.NANOSECONDS;
 
 import com.sun.jna.Native;
-import com.sun.jna.Pointer;
-import java.nio.ByteBuffer;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicInteger;
@@ -20,6 +18,9 @@ import kho.Libkho.CRequest;
  * thread, and therefore also works in a callback. The queue is reference-counted: the completion
  * thread holds one reference until libkho has closed, and every C call holds one while it runs.
  * Whoever drops the last reference destroys the queue.
+ *
+ * <p>Each call frees its native memory when it returns. Nothing is kept per thread, because a server
+ * may start a virtual thread for each request.
  */
 final class NativeQueue {
     /** As a deadline in milliseconds, this selects the client's default. */
@@ -30,18 +31,6 @@ final class NativeQueue {
     private static final int TAKE_MAX = 256;
     /** An interrupt does not wake a thread that waits in C, so the thread checks this often. */
     private static final int INTERRUPT_CHECK_MS = 50;
-
-    /** A thread's reusable memory: room for one completion, and then for a small request. */
-    private record Scratch(ByteBuffer owner, long completion) {
-        static final int REQUEST_SIZE_MAX = 4096;
-
-        static Scratch create() {
-            ByteBuffer owner = ByteBuffer.allocateDirect(CCompletion.SIZE + REQUEST_SIZE_MAX);
-            return new Scratch(owner, Pointer.nativeValue(Native.getDirectBufferPointer(owner)));
-        }
-    }
-
-    private static final ThreadLocal<Scratch> SCRATCH = ThreadLocal.withInitial(Scratch::create);
 
     private record Pending<T>(Request request, Function<Completion, T> decoder, Call<T> call) {
         void complete(long struct) {
@@ -138,10 +127,11 @@ final class NativeQueue {
             throw request.error(Libkho.ECLOSED, null);
         }
 
+        long completion = 0;
         try {
             long tag = nextId();
             long startNs = System.nanoTime();
-            long completion = SCRATCH.get().completion;
+            completion = CMemory.allocate(CCompletion.SIZE);
             for (int remainingMs = deadlineMs; ; remainingMs = remaining(deadlineMs, startNs)) {
                 int status = Thread.currentThread().isInterrupted()
                         ? Libkho.ECANCELED
@@ -164,6 +154,7 @@ final class NativeQueue {
                 }
             }
         } finally {
+            Native.free(completion);
             release();
         }
     }
@@ -181,16 +172,12 @@ final class NativeQueue {
         if (deadlineMs == DEADLINE_PASSED) {
             return Libkho.EDEADLINE;
         }
-        long size = request.size();
-        boolean small = size <= Scratch.REQUEST_SIZE_MAX;
-        long struct = small ? SCRATCH.get().completion + CCompletion.SIZE : CMemory.allocate(size);
+        long struct = CMemory.allocate(request.size());
         try {
             request.encode(struct, tag, flags, deadlineMs);
             return Libkho.kho_queue_submit(queue, struct);
         } finally {
-            if (!small) {
-                Native.free(struct);
-            }
+            Native.free(struct);
         }
     }
 
