@@ -74,6 +74,11 @@ def test_system_lacks_what_the_jar_needs(bindings):
         assert_names_first(result, cause)
 
 
+def test_static_go_program(bindings):
+    result = run(bindings.build("go"), "static", "127.0.0.1:1", expect=1, within=600)
+    assert_names_first(result, "this program is linked statically")
+
+
 def test_python_on_another_system(python):
     program = "import kho, sys; sys.platform = 'darwin'; kho.connect('a')"
     assert_names_first(run(*python, "-c", program, expect=1), "it needs 64-bit Linux")

@@ -15,6 +15,7 @@
 
 package kho
 
+// #cgo CFLAGS: -D_GNU_SOURCE
 // #cgo LDFLAGS: -ldl
 // #include "shim.h"
 import "C"
@@ -49,6 +50,12 @@ func loadLibrary() error {
 	defer library.Unlock()
 	if library.loaded {
 		return nil
+	}
+
+	if C.shim_program_is_static() {
+		return &Error{Code: ErrLibrary, Name: "ELIBACC",
+			Message: "cannot load libkho: this program is linked statically; " +
+				"build it without the linker's option -static, or use kho's S3 gateway"}
 	}
 
 	path := os.Getenv("KHO_LIBRARY")

@@ -8,6 +8,7 @@
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <link.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -62,6 +63,26 @@
 SHIM_FUNCTIONS(SHIM_FUNCTION)
 SHIM_PROCEDURES(SHIM_PROCEDURE)
 /* clang-format on */
+
+/* Sets *ret_static if an object's headers name no dynamic linker, and ends the iteration. */
+static inline int shim_check_headers(struct dl_phdr_info *object, size_t size, void *ret_static)
+{
+    (void)size;
+    bool has_linker = false;
+    for (size_t i = 0; i < object->dlpi_phnum; i++)
+        has_linker |= object->dlpi_phdr[i].p_type == PT_INTERP;
+    *(bool *)ret_static = !has_linker;
+    return 1;
+}
+
+/* Returns true if the program is linked statically. dlopen() may succeed there, but it loads a
+ * second C library, which crashes when libkho starts a thread. */
+static inline bool shim_program_is_static(void)
+{
+    bool is_static = false;
+    dl_iterate_phdr(shim_check_headers, &is_static); /* The first object is the program. */
+    return is_static;
+}
 
 /* Loads the library at `path` for the life of the process. Returns false after writing the cause to
  * `ret_error`, which has `error_size` bytes. */
