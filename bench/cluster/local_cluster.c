@@ -63,7 +63,7 @@ int local_cluster_up(struct local_cluster *local, const char *parent)
 
     if (local_create(local->dir, local->node_count, layout, &error) != 0)
         return fail_with(&error);
-    local_fini(layout); /* Release the lock, which would block 'kho local' during the run. */
+    local_unlock(layout); /* The lock would block 'kho local' during the run. */
 
     layout->shards = (unsigned)local->shards;
     layout->audit_max = AUDIT_MAX;
@@ -120,4 +120,5 @@ void local_cluster_down(struct local_cluster *local, bool keep)
         warnx("kept the nodes' data; restart the nodes with 'kho local up --dir %s'", local->dir);
     else
         scratch_remove(local->dir);
+    local_fini(&local->layout);
 }

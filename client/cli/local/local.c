@@ -528,7 +528,8 @@ const struct command command_local_up = {
     .arguments = "",
     .summary = "Create or restart a cluster on this machine.",
     .details = "Starts the nodes a, b and c on free ports of 127.0.0.1. The ports start at 7701, "
-               "or elsewhere if the directory has a non-default name. Data, logs and process ids "
+               "or elsewhere if those are in use or the directory has a non-default name. Data, "
+               "logs and process ids "
                "are kept in ./kho-local, or in --dir. All other commands use this cluster if no "
                "other is given. Nodes that are already running are left alone.\n\n"
                "Commands on a secured local cluster use its admin's certificate, unless --certs or "

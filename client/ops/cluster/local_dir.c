@@ -1,19 +1,24 @@
 /* local_dir.c: the directory of a local cluster: its description file, its lock and its ports.
  *
  * The description is written to a temporary file and then renamed. local_create() accepts only a
- * missing or empty directory, so it never touches other files. */
+ * missing or empty directory, so it never touches other files.
+ *
+ * A port looks free from the time at which a command picks it until its process listens. The
+ * command therefore *claims* the port for that time, so that no other command picks it too. */
 #include "client/ops/cluster/local_dir.h"
 
 #include <arpa/inet.h>
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
+#include <sys/un.h>
 #include <unistd.h>
 
 #include <internal/api/admin.h>
@@ -297,6 +302,37 @@ static bool port_is_free(uint16_t port)
     return free_port;
 }
 
+/* Claims a port. Returns false if another command has claimed it, or a program listens on it.
+ *
+ * The claim is a socket with an abstract address. Like a port, that address belongs to the network
+ * namespace, is shared by all users, and becomes free when its process ends. */
+static bool port_claim(struct local *local, uint16_t port)
+{
+    struct sockaddr_un address = {.sun_family = AF_UNIX};
+    int len = snprintf(address.sun_path + 1, sizeof address.sun_path - 1, "kho-local-%u", port);
+    socklen_t size = (socklen_t)offsetof(struct sockaddr_un, sun_path) + 1 + (socklen_t)len;
+    int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    if (fd < 0)
+        return false;
+
+    /* Claim first, because the probe occupies the port, and could make another cluster's node fail.
+     */
+    if (bind(fd, (struct sockaddr *)(void *)&address, size) != 0 || !port_is_free(port)) {
+        close(fd);
+        return false;
+    }
+
+    KHO_ASSERT(local->claim_count < KHO_COUNT_OF(local->claims));
+    local->claims[local->claim_count++] = fd;
+    return true;
+}
+
+static void ports_release(struct local *local)
+{
+    while (local->claim_count > 0)
+        close(local->claims[--local->claim_count]);
+}
+
 static bool directory_is_empty(const char *dir)
 {
     DIR *listing = opendir(dir);
@@ -313,15 +349,11 @@ static bool directory_is_empty(const char *dir)
 }
 
 /* Returns the port at which the search for free ports starts. The port of a stopped node looks
- * free, so a second local cluster could take it. A directory with a non-default name therefore gets
- * one of 2,000 other ranges, derived from its path. All ranges are below the kernel's default
- * ephemeral ports. */
+ * free, so a second local cluster could take it. Each directory therefore gets one of 2,000 ranges,
+ * derived from its path. All ranges are below the kernel's default ephemeral ports. */
 static unsigned first_port(const char *dir)
 {
-    const char *slash = strrchr(dir, '/');
     uint32_t hash = 2166136261u; /* FNV-1a */
-    if (slash != NULL && strcmp(slash + 1, LOCAL_DIR) == 0)
-        return LOCAL_PORT_FIRST;
     for (const char *at = dir; *at != '\0'; at++)
         hash = (hash ^ (uint8_t)*at) * 16777619u;
     return LOCAL_PORT_FIRST + 10 * (1 + hash % 2000);
@@ -335,6 +367,25 @@ static void name_node(size_t index, char *name)
         *name++ = (char)('a' + index / LETTERS - 1);
     name[0] = (char)('a' + index % LETTERS);
     name[1] = '\0';
+}
+
+/* Gives a new cluster its `count` nodes on the ports that the guides show. It adds none unless the
+ * directory has the default name, and all those ports are free. */
+static void add_default_nodes(struct local *local, size_t count)
+{
+    if (strcmp(strrchr(local->dir, '/') + 1, LOCAL_DIR) != 0)
+        return;
+
+    for (size_t i = 0; i < count; i++) {
+        struct local_node *node = &local->nodes[i];
+        name_node(i, node->name);
+        node->port = (uint16_t)(LOCAL_PORT_FIRST + i);
+        if (!port_claim(local, node->port)) {
+            ports_release(local);
+            return;
+        }
+    }
+    local->count = count;
 }
 
 int local_create(const char *dir, size_t count, struct local *ret_local, struct ops_error *error)
@@ -351,19 +402,21 @@ int local_create(const char *dir, size_t count, struct local *ret_local, struct 
         return rc;
     }
 
+    KHO_ASSERT(count <= LOCAL_NODES_MAX);
+    add_default_nodes(ret_local, count);
     while (ret_local->count < count)
         local_add_node(ret_local);
     return 0;
 }
 
-/* Returns a free port above all ports of the cluster, which stopped processes may need again. */
-static uint16_t next_port(const struct local *local)
+/* Claims a free port above all ports of the cluster, which stopped processes may need again. */
+static uint16_t next_port(struct local *local)
 {
     const struct local_node *all[LOCAL_PROCESSES_MAX];
     uint64_t port = local->count == 0 ? first_port(local->dir) : local->etcd_peer + 1u;
     for (size_t i = local_processes(local, all); i-- > 0;)
         port = kho_max(port, all[i]->port + 1u);
-    while (port < 65535 && !port_is_free((uint16_t)port))
+    while (port < 65535 && !port_claim(local, (uint16_t)port))
         port++;
     return (uint16_t)port;
 }
@@ -419,9 +472,15 @@ int local_save(const struct local *local, struct ops_error *error)
     return rc == 0 ? 0 : ops_fail(error, rc, "cannot write %s: %s", path, kho_strerror(rc));
 }
 
-void local_fini(struct local *local)
+void local_unlock(struct local *local)
 {
     if (local->lock >= 0)
         close(local->lock);
     local->lock = -1;
+}
+
+void local_fini(struct local *local)
+{
+    ports_release(local);
+    local_unlock(local);
 }

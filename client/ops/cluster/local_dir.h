@@ -64,6 +64,11 @@ struct local {
     char segment_size[24];
     const char *audit_max; /* borrowed and not saved; NULL for the default of kho-node */
     int lock;              /* file descriptor that locks the directory, or -1 */
+
+    /* The sockets that keep other commands from picking the ports which this one has picked, until
+     * local_fini(). etcd has two ports. */
+    int claims[LOCAL_PROCESSES_MAX + 1];
+    size_t claim_count;
 };
 
 enum { LOCAL_CLUSTER_ID = 16 };
@@ -98,6 +103,9 @@ void local_add_etcd(struct local *local);
 void local_add_client(struct local *local, struct local_node *client, const char *name);
 /* Writes DIR/cluster. */
 int local_save(const struct local *local, struct ops_error *error);
+/* Lets other commands use the directory. */
+void local_unlock(struct local *local);
+/* Unlocks the directory, and gives up the picked ports, so start their processes first. */
 void local_fini(struct local *local);
 
 /* Writes "DIR/NODE/FILE", or "DIR/FILE" if `node` is NULL, to `path` (PATH_MAX bytes) and returns

@@ -208,6 +208,20 @@ def test_concurrent_commands_wait_for_each_other(cluster):
     assert nodes_running(cluster) == 3
 
 
+def test_clusters_that_start_together_get_different_ports(own_network):
+    """Parallel jobs each use the default directory, so they all prefer the same ports."""
+    commands = [(KHO, "--dir", path(job, "kho-local"), "local") for job in ("one", "two", "three")]
+    for command in commands:
+        os.mkdir(os.path.dirname(command[2]))
+        add_cleanup(lambda command=command: run(*command, "down", "--destroy", expect=None))
+
+    starting = [Program(*command, "up", "--nodes", "2", "--memory", "128M", "--json") for command in commands]
+    ports = sorted([node["port"] for node in program.wait().json()["nodes"]] for program in starting)
+    assert len(set(sum(ports, []))) == 6
+    assert ports[0] == [7701, 7702], "one cluster has the ports of the guides"
+    assert ports[1][0] > 7710, "the others leave room for its gateway and monitor"
+
+
 @pytest.mark.quick
 def test_interrupted_start_still_records_the_process(cluster):
     cluster.stop("c")
