@@ -29,7 +29,7 @@ endif()
 add_library(kho_test_driver STATIC $<TARGET_OBJECTS:kho_driver>)
 target_link_libraries(kho_test_driver PUBLIC kho_client_core kho_security PkgConfig::UV
   PkgConfig::JANSSON Threads::Threads)
-foreach(name net etcd_json named_options map_view preview_memory)
+foreach(name net resolver etcd_json named_options map_view preview_memory)
   target_link_libraries(unit_${name}_test PRIVATE kho_test_driver)
 endforeach()
 foreach(name io_engine disk capacity tls_handshake)
@@ -82,6 +82,7 @@ target_compile_definitions(unit_wire_vectors_test PRIVATE
   KHO_WIRE_VECTORS="${CMAKE_CURRENT_SOURCE_DIR}/include/internal/proto/wire_vectors.txt")
 
 # This test has a clock of its own.
+target_link_options(unit_resolver_test PRIVATE LINKER:--wrap=uv_thread_create LINKER:--wrap=uv_thread_join)
 target_link_options(unit_peers_test PRIVATE LINKER:--wrap=clock_gettime)
 
 # This test chooses the number of CPUs.

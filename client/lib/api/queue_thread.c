@@ -10,7 +10,6 @@
  * error. */
 #include <errno.h>
 #include <fcntl.h>
-#include <signal.h>
 #include <unistd.h>
 
 #include <internal/api/event.h>
@@ -705,25 +704,6 @@ static void thread_run(void *arg)
     uv_run(&q->thread.loop, UV_RUN_DEFAULT);
 }
 
-/* Starts the thread with all signals blocked, so that the program's signal handlers run in the
- * program's own threads. The signals that a crash of this thread raises stay unblocked. */
-static int thread_create(struct kho_queue *q)
-{
-    sigset_t all, before;
-    sigfillset(&all);
-    sigdelset(&all, SIGSEGV);
-    sigdelset(&all, SIGBUS);
-    sigdelset(&all, SIGILL);
-    sigdelset(&all, SIGFPE);
-    sigdelset(&all, SIGABRT);
-
-    /* libuv gives the thread a stack of the usual size. musl's default is only 128 KiB. */
-    pthread_sigmask(SIG_SETMASK, &all, &before);
-    int error = uv_thread_create(&q->thread.id, thread_run, q);
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
-    return error;
-}
-
 /* Works like uv_loop_init(), but avoids the two cases in which libuv aborts the process: if no
  * descriptors are free for its global pipe, and if it closes one of the descriptors 0 to 2. A loop
  * can get those if a daemon has closed them. Duplicates of `any_fd` occupy 0 to 2 while the loop is
@@ -782,7 +762,7 @@ int queue_thread_start(struct kho_queue *q, const struct client_options *options
     if (error == 0) {
         thread->client->delivered = (struct callback){.done = on_delivered, .arg = q};
         kho_on_event(thread->client, on_event, q);
-        error = thread_create(q);
+        error = os_thread_create(&thread->id, thread_run, q);
     }
 
     /* libuv closes handles asynchronously, so the loop must run before it can be closed. */

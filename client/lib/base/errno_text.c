@@ -48,6 +48,11 @@ const char *errno_description(int status)
     if (errno_name(status) == NULL)
         return NULL;
 
+    /* The C library's text does not name the usual cause. */
+    if (status == -EAGAIN)
+        return "Resource temporarily unavailable; check the process's limit on threads (ulimit -u, "
+               "or pids.max in a container)";
+
 #if defined __GLIBC__ && __GLIBC_MINOR__ >= 32
     return strerrordesc_np(-status);
 #else

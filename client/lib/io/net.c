@@ -1,9 +1,9 @@
 /* net.c: runs a core's connections and steps on a libuv loop. It owns the sockets, the name lookups
  * and the loop hooks.
  *
- * A CONNECT op resolves its host, immediately if it is numeric and otherwise in libuv's thread
- * pool. It completes when one address accepts the connection. Up to SEND_VECTORS SEND ops of a
- * connection are combined into one sendmsg, and what the socket does not accept waits until the
+ * A CONNECT op resolves its host, immediately if it is numeric and otherwise with
+ * resolver.h. It completes when one address accepts the connection. Up to SEND_VECTORS SEND ops of
+ * a connection are combined into one sendmsg, and what the socket does not accept waits until the
  * socket is writable. Received bytes are passed to the core from one shared buffer. A CLOSE op
  * cancels the connection's ops in flight, and then completes.
  *
@@ -43,7 +43,7 @@ enum {
      * because it has then hardly moved. */
     STALE_AFTER_NS = 1000000000,
     STALE_IN_USE_AFTER_NS = 50000000,
-    LOOP_HANDLES = 4,        /* the timer and the prepare, check and idle hooks */
+    LOOP_HANDLES = 5,        /* the timer, the prepare, check and idle hooks, and the resolver's */
     SLOW_POLL_NS = 50000000, /* handling a poll for longer than this postpones the tick */
     TICKS_DEFERRED_MAX = 3,
     /* The most calls of net_round() in one step. Further work waits for the next step, which
@@ -69,7 +69,7 @@ struct sock {
  * lookup or uses its result. A result older than LOOKUP_TTL_NS is kept, and is used if the next
  * lookup is slow, or if no name server responds to it. */
 struct lookup {
-    uv_getaddrinfo_t request;
+    struct resolver_request request;
     struct net *net;
     struct queue link;    /* in net->lookups */
     struct queue waiting; /* connections, linked by lookup_link */
@@ -518,29 +518,6 @@ static void conn_resolved(struct conn *conn, int error)
     conn_begin(conn);
 }
 
-/* Converts libuv's status of a lookup that found no address into the CONNECT op's error. */
-static int lookup_error(int status)
-{
-    switch (status) {
-    case UV_EAI_MEMORY:
-    case UV_ENOMEM:
-        return -ENOMEM;
-    case UV_EMFILE:
-    case UV_ENFILE:
-        return status;
-
-    /* These mean that the name has no usable address. Any other status may be temporary. */
-    case 0:
-    case UV_EAI_NONAME:
-    case UV_EAI_NODATA:
-    case UV_EAI_ADDRFAMILY:
-    case UV_EINVAL:
-        return KHO_ERESOLVE;
-    default:
-        return KHO_ERESOLVER;
-    }
-}
-
 /* Lets the waiting connections go on with the lookup's addresses, or fail with `error`. */
 static void lookup_release(struct lookup *lookup, int error)
 {
@@ -580,20 +557,19 @@ static uint64_t lookup_stale_at(const struct lookup *lookup)
     return os_now().mono_ns + (in_use ? STALE_IN_USE_AFTER_NS : STALE_AFTER_NS);
 }
 
-static void on_lookup(uv_getaddrinfo_t *request, int status, struct addrinfo *info)
+static void on_lookup(struct resolver_request *request, int status, const struct addrinfo *info)
 {
-    struct lookup *lookup = request->data;
-    int error = lookup_error(status);
+    struct lookup *lookup = KHO_CONTAINER_OF(request, struct lookup, request);
     lookup->net->unreleased_count--;
     lookup->ended_ns = os_now().mono_ns;
 
     /* Replace the cached addresses only if the resolver returned new ones, or said that the name
      * has none. After a temporary failure, the previous addresses stay in use. */
-    if (status == 0 || error == KHO_ERESOLVE)
-        lookup_store_addresses(lookup, status == 0 ? info : NULL);
-    uv_freeaddrinfo(info);
+    if (status == 0 || status == KHO_ERESOLVE)
+        lookup_store_addresses(lookup, info);
 
-    lookup_release(lookup, error);
+    /* Even after a success, none of the addresses may be usable. */
+    lookup_release(lookup, status == 0 ? KHO_ERESOLVE : status);
     if (lookup->net->closing)
         lookup_free(lookup);
 }
@@ -613,7 +589,6 @@ static struct lookup *lookup_get(struct net *net, const char *host)
     if (lookup == NULL)
         return NULL;
     memcpy(lookup->host, host, len);
-    lookup->request.data = lookup;
     lookup->net = net;
     /* Any nonzero `ended_ns` means that the lookup is not running. */
     lookup->ended_ns = 1;
@@ -632,18 +607,14 @@ static void conn_look_up(struct conn *conn, const char *host)
     }
     conn->lookup = lookup;
 
-    /* Start a lookup, unless one is running or its result is recent. If none can start, the old
-     * addresses are used. */
+    /* Start a lookup, unless one is running or its result is recent. */
     if (lookup->ended_ns != 0) {
-        const struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
-        bool fresh =
-            lookup->address_count > 0 && os_now().mono_ns - lookup->ended_ns < LOOKUP_TTL_NS;
-        int status =
-            fresh ? 0 : uv_getaddrinfo(net->loop, &lookup->request, on_lookup, host, NULL, &hints);
-        if (fresh || status != 0) {
-            conn_resolved(conn, lookup_error(status));
+        if (lookup->address_count > 0 && os_now().mono_ns - lookup->ended_ns < LOOKUP_TTL_NS) {
+            conn_resolved(conn, KHO_ERESOLVE);
             return;
         }
+
+        resolver_submit(&net->resolver, &lookup->request, lookup->host, on_lookup);
         lookup->ended_ns = 0;
         lookup->stale_ns = lookup_stale_at(lookup);
         net->unreleased_count++;
@@ -877,6 +848,7 @@ static void net_hooks_close(struct net *net)
     uv_close((uv_handle_t *)&net->prepare, on_hook_closed);
     uv_close((uv_handle_t *)&net->check, on_hook_closed);
     uv_close((uv_handle_t *)&net->idle, on_hook_closed);
+    uv_close((uv_handle_t *)&net->resolver.wake, on_hook_closed);
 }
 
 /* Runs before and after each poll. The idle hook prevents the poll from blocking. It is started if
@@ -942,7 +914,9 @@ void net_start(struct net *net)
     uv_prepare_init(net->loop, &net->prepare);
     uv_check_init(net->loop, &net->check);
     uv_idle_init(net->loop, &net->idle);
+    resolver_init(&net->resolver, net->loop);
     net->timer.data = net->prepare.data = net->check.data = net->idle.data = net;
+    net->resolver.wake.data = net;
     uv_prepare_start(&net->prepare, on_prepare);
     uv_check_start(&net->check, on_check);
     uv_unref((uv_handle_t *)&net->timer);
@@ -960,13 +934,15 @@ void net_close(struct net *net, void (*closed)(void *owner))
     for (uint32_t i = 0; i < net->conn_capacity; i++)
         if (net->conns[i] != NULL)
             conn_free(net->conns[i]);
+
+    /* on_lookup() frees the lookups that have not ended. */
+    resolver_cancel(&net->resolver);
     QUEUE_FOREACH_SAFE (link, &net->lookups) {
         struct lookup *lookup = KHO_CONTAINER_OF(link, struct lookup, link);
         if (lookup->ended_ns != 0)
             lookup_free(lookup);
-        else /* a lookup that has started cannot be cancelled; on_lookup() frees it */
-            uv_cancel((uv_req_t *)&lookup->request);
     }
+
     queue_init(&net->ended);
     uv_idle_stop(&net->idle);
     uv_timer_stop(&net->timer);

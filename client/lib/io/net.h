@@ -13,6 +13,7 @@
 
 #include "client/lib/base/op.h"
 #include "client/lib/io/os.h"
+#include "client/lib/io/resolver.h"
 
 struct net;
 struct conn;
@@ -46,9 +47,10 @@ struct net {
     struct queue lookups; /* the DNS lookups, one per host name */
     struct queue racing;  /* connections that have more addresses to try, by attempt_ns */
     uint64_t stale_ns;    /* when a connection next stops waiting for its lookup, or UINT64_MAX */
-    size_t unreleased_count; /* sockets and lookups that libuv has not released yet */
+    size_t unreleased_count; /* sockets that libuv still holds, and running lookups */
     uint8_t *buffer;         /* the receive buffer that all connections share */
 
+    struct resolver resolver;
     uv_timer_t timer;
     uv_prepare_t prepare; /* keeps the loop alive until net_close */
     uv_check_t check;
@@ -56,9 +58,8 @@ struct net {
     uint64_t timer_ms;       /* the loop time at which `timer` fires, or 0 if it is stopped */
     uint64_t polled_ns;      /* when the prepare or check hook last finished */
     unsigned ticks_deferred; /* consecutive ticks postponed after a slow poll (net_may_tick()) */
-    unsigned
-        open_handles; /* how many of `timer`, `prepare`, `check` and `idle` are not closed yet */
-    bool step_due;    /* there is work, so a step runs before or after the poll */
+    unsigned open_handles;   /* how many of the handles above are not closed yet */
+    bool step_due;           /* there is work, so a step runs before or after the poll */
     bool in_step, closing;
 };
 

@@ -1,8 +1,10 @@
-/* os.c: the system services that the driver uses: memory, clocks, fork detection and seeds. */
+/* os.c: the system services that the driver uses: memory, clocks, threads, fork detection and
+ * seeds. */
 #include "client/lib/io/os.h"
 
 #include <errno.h>
 #include <pthread.h>
+#include <signal.h>
 #include <stdatomic.h>
 #include <string.h>
 #include <sys/random.h>
@@ -35,6 +37,23 @@ struct kho_now os_now(void)
      * enough. It costs a fifth as much. */
     return (struct kho_now){.mono_ns = clock_ns(),
                             .wall_ms = clock_read_ns(CLOCK_REALTIME_COARSE) / 1000000u};
+}
+
+int os_thread_create(uv_thread_t *ret_thread, uv_thread_cb run, void *arg)
+{
+    sigset_t all, before;
+    sigfillset(&all);
+    sigdelset(&all, SIGSEGV);
+    sigdelset(&all, SIGBUS);
+    sigdelset(&all, SIGILL);
+    sigdelset(&all, SIGFPE);
+    sigdelset(&all, SIGABRT);
+
+    /* libuv gives the thread a stack of the usual size. musl's default is only 128 KiB. */
+    pthread_sigmask(SIG_SETMASK, &all, &before);
+    int error = uv_thread_create(ret_thread, run, arg);
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    return error;
 }
 
 static atomic_uint forks;

@@ -7,7 +7,8 @@
 
 #include "tests/lib/unit.h"
 
-/* Every number up to the last one of Linux 5.10 has glibc's texts. Two of them are unassigned. */
+/* Every number up to the last one of Linux 5.10 has glibc's texts. Two of them are unassigned, and
+ * one has a remedy added. */
 static void test_known_numbers(void **state)
 {
     (void)state;
@@ -15,6 +16,11 @@ static void test_known_numbers(void **state)
         if (strerrorname_np(error) == NULL) {
             assert_null(errno_name(-error));
             assert_null(errno_description(-error));
+        } else if (error == EAGAIN) {
+            assert_string_equal(errno_name(-error), "EAGAIN");
+            assert_memory_equal(errno_description(-error), strerror(error),
+                                strlen(strerror(error)));
+            assert_non_null(strstr(errno_description(-error), "limit on threads"));
         } else {
             assert_string_equal(errno_name(-error), strerrorname_np(error));
             assert_string_equal(errno_description(-error), strerror(error));
