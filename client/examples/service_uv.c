@@ -5,7 +5,9 @@
  * A timer simulates the service's traffic: a batch of requests arrives at each tick. The service
  * stores the batch, reads it back and compares it. It then appends an event, and reads that back by
  * its generated key. If kho returns KHO_EBUSY, the service accepts no requests until the client has
- * capacity again. The exit code is 0 if everything succeeded. */
+ * capacity again. If a write is in doubt, the service retries it with its token, so that it is
+ * never applied twice (client/doc/outcomes.md). The exit code is 0 if everything succeeded. */
+#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,6 +16,7 @@
 #include <kho/kho.h>
 
 enum { BATCHES = 20, BATCH_SIZE = 32, TICK_MS = 5 };
+enum { RETRIES_MAX = 8, FIRST_PAUSE_MS = 20 }; /* The pause doubles with each retry. */
 
 struct service {
     uv_loop_t *loop;
@@ -23,6 +26,18 @@ struct service {
     int failures;
 };
 
+struct batch;
+
+/* A put or an append, with its retries. */
+struct write {
+    bool is_append;
+    void (*applied)(struct batch *batch); /* runs once all records are applied */
+    struct kho_item items[BATCH_SIZE];    /* the records that are not yet applied */
+    struct kho_token tokens[BATCH_SIZE];  /* their tokens, if they are in doubt */
+    size_t count;
+    unsigned retries;
+};
+
 /* One batch of requests. Its records are kept until they have been compared. */
 struct batch {
     struct service *service;
@@ -30,7 +45,10 @@ struct batch {
     char keys[BATCH_SIZE][32];
     char values[BATCH_SIZE][128];
     char event[64];
+    char event_key[16];
     struct kho_item items[BATCH_SIZE];
+    struct write write;
+    uv_timer_t pause; /* before the next retry */
 };
 
 static void record_failure(struct service *service, const char *what, int status)
@@ -61,15 +79,123 @@ static void service_stop(struct service *service)
     }
 }
 
+static void on_batch_closed(uv_handle_t *pause)
+{
+    free(pause->data);
+}
+
+static void batch_destroy(struct batch *batch)
+{
+    uv_close((uv_handle_t *)&batch->pause, on_batch_closed);
+}
+
 static void batch_end(struct batch *batch)
 {
     struct service *service = batch->service;
-    free(batch);
+    batch_destroy(batch);
     if (++service->batches_ended == BATCHES)
         service_stop(service);
 }
 
-/* --- A batch --------------------------------------------------------------------------------- */
+static void batch_fail(struct batch *batch, const char *what, int status)
+{
+    record_failure(batch->service, what, status);
+    batch_end(batch);
+}
+
+/* --- Writing ---------------------------------------------------------------------------------- */
+
+static void on_written(struct kho *client, const struct kho_result *results, size_t count,
+                       void *arg);
+static void on_pause_ended(uv_timer_t *pause);
+
+static int write_submit(struct batch *batch)
+{
+    struct kho *client = batch->service->client;
+    const struct write *write = &batch->write;
+    if (write->is_append)
+        return kho_append(client, "events", write->items, write->count, 0, on_written, batch, NULL);
+    return kho_put(client, "requests", write->items, write->count, 0, on_written, batch, NULL);
+}
+
+static bool can_retry(int status)
+{
+    return kho_error_is_retryable(status) || status == KHO_ENOTAPPLIED;
+}
+
+/* Submits the remaining records again after a pause, unless `status` rules that out. A real service
+ * that gives up would save the tokens, and tell its caller that the outcome is unknown. */
+static void write_retry(struct batch *batch, int status)
+{
+    struct write *write = &batch->write;
+    const char *what = write->is_append ? "append" : "put";
+    if (!can_retry(status) || write->retries == RETRIES_MAX) {
+        batch_fail(batch, what, status);
+        return;
+    }
+
+    fprintf(stderr, "%s: retrying after %s\n", what, kho_strerror_name(status));
+    uv_timer_start(&batch->pause, on_pause_ended, (uint64_t)FIRST_PAUSE_MS << write->retries++, 0);
+}
+
+static void on_pause_ended(uv_timer_t *pause)
+{
+    int error = write_submit(pause->data);
+    if (error != 0)
+        write_retry(pause->data, error);
+}
+
+/* Keeps a record that is not known to be applied for the next attempt. */
+static void write_keep(struct batch *batch, struct kho_item item, const struct kho_result *result)
+{
+    struct write *write = &batch->write;
+    struct kho_token *token = &write->tokens[write->count];
+
+    /* A token stays until kho has given its verdict, even if a retry fails for another reason. */
+    if (result->status == KHO_ENOTAPPLIED) {
+        item.token = NULL;
+    } else if (item.token != NULL || result->outcome == KHO_IN_DOUBT) {
+        *token = item.token != NULL ? *item.token : result->token;
+        item.token = token;
+    }
+
+    /* An append in doubt needs its generated key. A new append must get a new one. */
+    if (write->is_append) {
+        item.key = item.token != NULL ? batch->event_key : NULL;
+        item.key_len = item.token != NULL ? sizeof batch->event_key : 0;
+    }
+
+    write->items[write->count++] = item;
+}
+
+static void on_written(struct kho *client, const struct kho_result *results, size_t count,
+                       void *arg)
+{
+    struct batch *batch = arg;
+    struct write *write = &batch->write;
+    (void)client;
+
+    if (write->is_append && write->items[0].token == NULL && results[0].outcome != KHO_NOT_APPLIED)
+        memcpy(batch->event_key, results[0].key, sizeof batch->event_key);
+
+    /* Each record has its own outcome. An error that rules out a retry takes precedence. */
+    int status = 0;
+    write->count = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (results[i].outcome == KHO_APPLIED)
+            continue;
+        write_keep(batch, write->items[i], &results[i]);
+        if (status == 0 || can_retry(status))
+            status = results[i].status;
+    }
+
+    if (write->count == 0)
+        write->applied(batch);
+    else
+        write_retry(batch, status);
+}
+
+/* --- A batch ---------------------------------------------------------------------------------- */
 
 static void on_event_read(struct kho *client, const struct kho_result *results, size_t count,
                           void *arg)
@@ -85,25 +211,18 @@ static void on_event_read(struct kho *client, const struct kho_result *results, 
     batch_end(batch);
 }
 
-static void on_event_appended(struct kho *client, const struct kho_result *results, size_t count,
-                              void *arg)
+static void on_event_appended(struct batch *batch)
 {
-    struct batch *batch = arg;
-    (void)count;
-    int error = results[0].status;
-    if (error == 0) {
-        struct kho_item item = {.key = results[0].key, .key_len = results[0].key_len};
-        error = kho_get(client, "events", &item, 1, 0, on_event_read, batch, NULL);
-    }
-    if (error != 0) {
-        record_failure(batch->service, "append of an event", error);
-        batch_end(batch);
-    }
+    struct kho_item item = {.key = batch->event_key, .key_len = sizeof batch->event_key};
+    int error = kho_get(batch->service->client, "events", &item, 1, 0, on_event_read, batch, NULL);
+    if (error != 0)
+        batch_fail(batch, "get of an event", error);
 }
 
 static void on_read(struct kho *client, const struct kho_result *results, size_t count, void *arg)
 {
     struct batch *batch = arg;
+    (void)client;
     for (size_t i = 0; i < count; i++) {
         const struct kho_item *item = &batch->items[i];
         if (results[i].status != 0)
@@ -112,27 +231,24 @@ static void on_read(struct kho *client, const struct kho_result *results, size_t
                  memcmp(results[i].value, item->value, item->value_len) != 0)
             record_failure(batch->service, "a request was read back with a different value", 0);
     }
+
     int len = snprintf(batch->event, sizeof batch->event, "batch %d of %zu requests", batch->number,
                        count);
-    struct kho_item event = {.value = batch->event, .value_len = (size_t)len};
-    int error = kho_append(client, "events", &event, 1, 0, on_event_appended, batch, NULL);
-    if (error != 0) {
-        record_failure(batch->service, "append of an event", error);
-        batch_end(batch);
-    }
+    batch->write = (struct write){.is_append = true,
+                                  .applied = on_event_appended,
+                                  .items = {{.value = batch->event, .value_len = (size_t)len}},
+                                  .count = 1};
+    int error = write_submit(batch);
+    if (error != 0)
+        write_retry(batch, error);
 }
 
-static void on_stored(struct kho *client, const struct kho_result *results, size_t count, void *arg)
+static void on_stored(struct batch *batch)
 {
-    struct batch *batch = arg;
-    for (size_t i = 0; i < count; i++)
-        if (results[i].outcome != KHO_APPLIED)
-            record_failure(batch->service, batch->keys[i], results[i].status);
-    int error = kho_get(client, "requests", batch->items, count, 0, on_read, batch, NULL);
-    if (error != 0) {
-        record_failure(batch->service, "get", error);
-        batch_end(batch);
-    }
+    int error = kho_get(batch->service->client, "requests", batch->items, BATCH_SIZE, 0, on_read,
+                        batch, NULL);
+    if (error != 0)
+        batch_fail(batch, "get", error);
 }
 
 static struct batch *batch_make(struct service *service)
@@ -142,6 +258,9 @@ static struct batch *batch_make(struct service *service)
         abort();
     batch->service = service;
     batch->number = service->batches_begun;
+    uv_timer_init(service->loop, &batch->pause);
+    batch->pause.data = batch;
+
     for (int i = 0; i < BATCH_SIZE; i++) {
         int key_len = snprintf(batch->keys[i], sizeof batch->keys[i], "uv-%05d",
                                batch->number * BATCH_SIZE + i);
@@ -153,6 +272,9 @@ static struct batch *batch_make(struct service *service)
                                             .value = batch->values[i],
                                             .value_len = (size_t)value_len};
     }
+
+    batch->write = (struct write){.applied = on_stored, .count = BATCH_SIZE};
+    memcpy(batch->write.items, batch->items, sizeof batch->items);
     return batch;
 }
 
@@ -172,20 +294,17 @@ static void on_traffic(uv_timer_t *timer)
 {
     struct service *service = timer->data;
     struct batch *batch = batch_make(service);
-    int error =
-        kho_put(service->client, "requests", batch->items, BATCH_SIZE, 0, on_stored, batch, NULL);
+    int error = write_submit(batch);
     if (error == KHO_EBUSY) {
-        free(batch);
+        batch_destroy(batch);
         uv_timer_stop(timer);
         kho_on_capacity(service->client, on_capacity, service);
         return;
     }
     if (++service->batches_begun == BATCHES)
         uv_timer_stop(timer);
-    if (error != 0) {
-        record_failure(service, "put", error);
-        batch_end(batch);
-    }
+    if (error != 0)
+        batch_fail(batch, "put", error);
 }
 
 /* --- Startup ---------------------------------------------------------------------------------- */

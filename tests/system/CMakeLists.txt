@@ -48,12 +48,13 @@ add_executable(kho-mutated ${PROJECT_SOURCE_DIR}/client/cli/main.c
   ${PROJECT_SOURCE_DIR}/client/ops/membership/stop_check.c ../mutation/command_bugs.c)
 target_compile_options(kho-mutated PRIVATE "SHELL:-include tests/mutation/command_bugs.h")
 target_link_libraries(kho-mutated PRIVATE kho_flags kho_commands)
-# Tests load these into a node with LD_PRELOAD. They are built without sanitizers, whose runtime
+# Tests load these into a program with LD_PRELOAD. They are built without sanitizers, whose runtime
 # must be loaded first.
-foreach(name bottleneck clock_shift old_uring poor_disk shard_hang volatile_disk)
+foreach(name bottleneck clock_shift lost_responses old_uring poor_disk shard_hang volatile_disk)
   add_library(${name} SHARED lib/preload/${name}.c)
   target_link_libraries(${name} PRIVATE kho_flags_plain)
 endforeach()
+target_link_libraries(lost_responses PRIVATE ${CMAKE_DL_LIBS})
 foreach(name bottleneck old_uring)
   target_include_directories(${name} SYSTEM PRIVATE ${URING_INCLUDE_DIRS})
 endforeach()

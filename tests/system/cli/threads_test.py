@@ -6,6 +6,7 @@ import os
 import pytest
 
 from harness import BIN, KHO, run
+from preloading import preloaded
 
 
 @pytest.mark.threads
@@ -20,6 +21,15 @@ def test_service_works_with_one_dead_node_and_reports_two(clusters, example):
     result = run(*service, within=120, expect=1)
     assert "replicas is unreachable" in result.text or "deadline" in result.text, \
         "the error names the cause: %s" % result
+
+
+@pytest.mark.unsanitized
+def test_service_resolves_writes_in_doubt_without_doubling_them(clusters):
+    cluster = clusters.local(secure=False)  # The example takes no certificates.
+    result = run(os.path.join(BIN, "example_service_uv"), "--cluster", cluster.seeds(),
+                 environment=preloaded("liblost_responses.so"), within=120)
+    assert "put: retrying after EINDOUBT" in result.text and "append: retrying after EINDOUBT" in result.text, str(result)
+    assert len(cluster.kho("ls", "events").out.splitlines()) == 20, "each batch has one event"
 
 
 @pytest.mark.unsanitized
