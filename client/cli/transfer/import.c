@@ -313,7 +313,8 @@ static const struct option_spec import_options_table[] = {
     {"format", "FORMAT", "One of the formats above (default: guessed from the name of FILE)."},
     {"key", "FIELD",
      "The field that holds the key. In JSON it may be a path such as doc.code. A template such as "
-     "'{citizen}/tax/{year}' composes the key from several fields."},
+     "'{citizen}/tax/{year}' composes the key from several fields. It also replaces the keys of a "
+     "JSON export."},
     {"plan", NULL,
      "Check the file, show its first keys, and compare it with the collection if a cluster is "
      "given. Nothing is written."},

@@ -2,7 +2,7 @@
  * another) or as the elements of a top-level array. An import accepts both forms, whether the
  * format is "json" or "jsonl". The value is the record's text, unaltered. The key is the string or
  * number that --key names, by default the member "id": a string is decoded, and a number is taken
- * as it is written. An envelope (format.h) gives both the key and the value.
+ * as it is written. An envelope (format.h) gives the value, and also the key unless --key is given.
  *
  * A valid object that is wholly in the buffer is parsed once, which finds its end and its key. For
  * any other record, the scanner follows strings and brackets to find the end, and the syntax is
@@ -233,11 +233,17 @@ static bool envelope_open(struct splitter *s, struct format_record *record)
 }
 
 /* Adds a member to the key. Returns 1, -ENOMEM without a message, or another error with one. */
-static int add_key_member(struct splitter *s, struct format_record *record, size_t index)
+static int add_key_member(struct splitter *s, struct format_record *record, size_t index,
+                          bool enveloped)
 {
     struct json_text text = {record->value, record->value + record->value_len};
     struct json_text key = s->json_members[MEMBER_KEY_FIELDS + index].value;
     const char *path = s->key_template.fields[index];
+    if (key.begin == NULL && enveloped)
+        return splitter_fail(s, record->line, KHO_EMALFORMED,
+                             "the exported value has no member \"%.60s\"; omit --key to keep the "
+                             "exported keys",
+                             path);
     if (key.begin == NULL)
         return splitter_fail(s, record->line, KHO_EMALFORMED,
                              "the record has no member \"%.60s\"; name the key with --key%s", path,
@@ -286,10 +292,17 @@ static int json_key(struct splitter *s, struct format_record *record)
                              offset + 1, error);
 
     int rc = s->json.parsed ? 1 : find_members(s, &text);
-    if (rc == 1 && envelope_open(s, record))
+    const bool enveloped = rc == 1 && envelope_open(s, record);
+    if (enveloped && s->options.key_field == s->options.format->default_key)
         return 1;
+
+    /* --key names members of the value, and not of its envelope. */
+    if (enveloped) {
+        record->key_len = 0;
+        rc = find_members(s, &(struct json_text){record->value, record->value + record->value_len});
+    }
     for (size_t i = 0; rc == 1 && i < s->key_template.count; i++)
-        rc = add_key_member(s, record, i);
+        rc = add_key_member(s, record, i, enveloped);
     if (rc == -ENOMEM)
         return splitter_fail(s, record->line, rc, "there is not enough memory to read the record");
     return rc;

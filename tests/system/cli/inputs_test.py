@@ -274,6 +274,18 @@ def values(cluster, collection):
     return {change["key"]: change["value"] for change in changes}
 
 
+@pytest.mark.parametrize("format", ["json", "jsonl"])
+def test_an_import_gives_the_records_of_an_export_the_keys_that_it_names(cluster, format):
+    rows = {"t1": '{"code":"t1","citizen":"c1"}', "t2": '{"id":"t2","code":"t2","citizen":"c2"}'}
+    old, new, file = format + "-old", format + "-new", "export." + format
+    cluster.kho("import", old, "-", "--format", "jsonl", "--key", "code", "--create", stdin="\n".join(rows.values()).encode())
+    assert "1 value was written as" in cluster.kho("export", old, file).text
+
+    cluster.kho("import", new, file, "--key", "{citizen}/{code}", "--create")
+    assert values(cluster, new) == {"c1/t1": rows["t1"], "c2/t2": rows["t2"]}
+    assert "omit --key to keep the exported keys" in run(KHO, "import", new, file, "--key", "id", "--plan", expect=6).text
+
+
 def test_an_import_reports_the_rows_that_stray_quotes_have_joined():
     names = {100: '"Sao Mai', 900: 'pipe 5"'}
     rows = "".join("k%d,%s%s\n" % (n, names.get(n, "name"), "" if n == 500 else ",x") for n in range(1, 1001))
