@@ -97,6 +97,7 @@ static int write_page(struct copy_lane *own)
 
     own->used = &own->target;
     audit_pacer_count(&own->job->pacer, copy.count);
+    allowance_spend(&job->track->mirror->allowance, &own->page);
     copy_start(&copy);
     while (!copy_poll(&copy, POLL_MS))
         if (!lane_proceeds(own->lane))
@@ -136,6 +137,12 @@ static int copy_page(struct copy_lane *own)
 
     if (rc > 0 && own->page.completion.count > 0 && !audit_pacer_allows(&own->job->pacer)) {
         uv_sleep(AUDIT_PACER_POLL_MS);
+        return 0;
+    }
+
+    /* Only the mirror's thread can check the target's room. */
+    if (rc > 0 && allowance_is_used_up(&own->job->track->mirror->allowance)) {
+        uv_sleep(WAIT_MS);
         return 0;
     }
 
@@ -327,19 +334,23 @@ int first_copy_step(struct track *track)
         divide(track);
         return 0;
     }
-    if (job == NULL)
-        return start(track);
 
     /* Only one track has lanes at a time, which bounds the memory. */
-    if (job->track != track) {
+    if (job != NULL && job->track != track) {
         uv_sleep(WAIT_MS);
         return 0;
     }
 
+    int rc = stream_renew_allowance(mirror, &track->records);
+    if (rc != 0)
+        return rc;
+    if (job == NULL)
+        return start(track);
+
     (void)audit_pacer_poll(&job->pacer, mirror->target.remote.connection,
                            mirror->options->observer);
     bool ended = lanes_poll(&job->lanes, true);
-    int rc = collect(job);
+    rc = collect(job);
     if (!ended)
         return rc;
 

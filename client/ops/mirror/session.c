@@ -328,6 +328,7 @@ void stream_open(struct track *track, struct stream *stream, const struct kho_co
      * the target nor the completion of the copy affects the feed. */
     audit_pacer_set_pace(&stream->pacer, pace);
     snprintf(stream->to, sizeof stream->to, "%s", to != NULL ? to->name : "");
+    stream->filling = to != NULL && to->state == KHO_COLLECTION_FILLING;
     if (stream->from_id == from->id && stream->to_id == to_id &&
         strcmp(stream->from, from->name) == 0)
         return;
@@ -338,6 +339,8 @@ void stream_open(struct track *track, struct stream *stream, const struct kho_co
     stream->to_id = to_id;
     stream->pages_read = 0;
     audit_pacer_init(&stream->pacer, pace);
+    if (stream->filling)
+        allowance_reset(&mirror->allowance);
 
     /* `from->name` points into a policy that the next refresh frees. */
     struct kho_collection_info source = *from;
@@ -364,6 +367,12 @@ static int stream_check(struct mirror *mirror, const struct stream *stream)
     return ops_fail(mirror->error, KHO_ECOLLECTIONGONE, "%s was renamed or replaced", stream->from);
 }
 
+int stream_renew_allowance(struct mirror *mirror, const struct stream *stream)
+{
+    return allowance_renew(&mirror->allowance, mirror->source.remote.connection, stream->from,
+                           mirror->target.remote.connection, stream->to, mirror->error);
+}
+
 int stream_read(struct track *track, struct stream *stream,
                 int (*handle)(struct track *track, const struct page *page))
 {
@@ -372,6 +381,8 @@ int stream_read(struct track *track, struct stream *stream,
     for (double until_s = copy_now_s() + SLICE_S; rc == 0 && copy_now_s() < until_s;) {
         struct page *page = &stream->unwritten;
         rc = session_heartbeat(mirror);
+        if (rc == 0 && stream->filling)
+            rc = stream_renew_allowance(mirror, stream);
         if (rc != 0)
             return rc;
 
@@ -428,6 +439,8 @@ int stream_write(struct mirror *mirror, const struct stream *stream, const struc
     struct kho_result *records =
         session_filter(page, ledger, mirror->options->observer, stream->from, &copy.count);
     copy.records = records;
+    if (stream->filling)
+        allowance_spend(&mirror->allowance, page);
 
     /* The heartbeat continues during a long write. Its failure cancels the write only if the mirror
      * must end. */

@@ -8,6 +8,7 @@
 #include "client/ops/cluster/audit_pacer.h"
 #include "client/ops/copy/pages.h"
 #include "client/ops/erasure/ledger_view.h"
+#include "client/ops/mirror/allowance.h"
 #include "client/ops/mirror/mirror.h"
 #include "client/ops/mirror/mirror_state.h"
 #include "client/ops/policy/document.h"
@@ -30,6 +31,7 @@ struct stream {
     struct pages pages;
     char from[COLLECTION_NAME_SIZE], to[COLLECTION_NAME_SIZE];
     uint32_t from_id, to_id; /* `from_id` is 0 if the stream is closed */
+    bool filling;            /* `to` is a new copy, which needs the mirror's allowance */
     /* A page whose write has failed temporarily, or zero. It is kept, because a feed that resumes
      * from its cursor may repeat a whole pass of a scan. */
     struct page unwritten;
@@ -108,6 +110,7 @@ struct mirror {
     bool direction_checked;        /* the source and the target do not seem to be swapped */
     bool layout_denial_told;       /* the user knows that the CSV headers are not copied */
     int stopped;                   /* 0, or the error with which the mirror must end */
+    struct allowance allowance;
     struct ops_progress progress;
 };
 
@@ -157,6 +160,8 @@ void stream_open(struct track *track, struct stream *stream, const struct kho_co
                  const struct kho_collection_info *to, const struct kho_feed_cursor *cursor);
 /* A closed stream is allowed. */
 void stream_close(struct stream *stream);
+/* Calls allowance_renew() for the stream's collections. */
+int stream_renew_allowance(struct mirror *mirror, const struct stream *stream);
 /* Passes the next pages to `handle`, for about a second. Returns 1 at the end of a round, 0 before
  * it or while the target's audit collector is behind, or an error. It closes the stream unless that
  * can continue without missing a page. */

@@ -1,5 +1,6 @@
 """HEALTHY means that the next routine step is safe. If a step is not, kho says so, and names the real cause."""
 
+import json
 import os
 import re
 from pathlib import Path
@@ -9,7 +10,7 @@ import pytest
 from advice import PATIENT
 from clusters import issue
 from etcd_cluster import EtcdCluster, b64, missing
-from harness import AGENT, KHO, Program, path, run, wait_for
+from harness import AGENT, KHO, Program, path, run, say, wait_for
 from preloading import preloaded
 
 needs_etcd = pytest.mark.skipif(missing(), reason="etcd is not installed (Debian package etcd-server)")
@@ -185,6 +186,48 @@ def test_no_restore_begins_that_would_fill_a_cluster_in_use(clusters):
     for name in "records", "scans":
         cluster.kho("collection", "drop", name, "--yes")
     assert "will probably fail" in cluster.kho("restore", "backup", "records", "--plan").text
+
+
+def mirror_sync(source, target, **options):
+    """Returns the last event."""
+    result = source.kho("mirror", "sync", "people", "--to", target.cluster, "--json", within=120, **options)
+    return json.loads(result.out.splitlines()[-1])
+
+
+def test_a_mirror_copies_no_collection_and_no_hold_that_would_fill_the_disk(clusters):
+    node = clusters.member("b", options=("--reserve", "500M"), environment=poor_disk(KHO_DISK_FREE_MB="900"))
+    source, target = clusters.of([clusters.member("a")], "people"), clusters.of([node])
+    source.kho("put", "people", "large", "-", stdin=os.urandom(2 << 20))
+
+    for copied in "the collection", "the hold":
+        restart_with_free_space(target, node, 501)
+        answer = mirror_sync(source, target, expect=6)
+        assert answer["code"] == "ENOSPACE" and "node b would receive about 2.0 MiB" in answer["message"], copied
+        restart_with_free_space(target, node, 503)
+        mirror_sync(source, target)
+        source.kho("hold", "add", "case", "people")
+
+
+@pytest.mark.slow
+def test_a_first_copy_leaves_the_target_room_for_its_own_keys(clusters):
+    node = clusters.member("b", options=("--memory", "110M"))
+    source, target = (clusters.of([one], name, partitions=16) for one, name in [(clusters.member("a"), "people"), (node, "own")])
+    count = target.status()["b"]["stats"]["key_room"] * 5 // 4
+    rows = "".join('{"id":"%d"}\n' % key for key in range(count))
+    source.kho("import", "people", "-", "--format", "jsonl", "--no-compare", stdin=rows.encode(), within=300)
+
+    for _ in range(2):
+        answer = mirror_sync(source, target, expect=6)
+        assert answer["code"] == "EFULL" and "has stopped before it fills the target" in answer["message"]
+        assert target.status()["b"]["stats"]["key_room"] > count // 20
+    target.kho("put", "own", "key", "value")
+
+    say("the copy continues once there is room")
+    node.stop()
+    node.options = "--memory", "256M"
+    node.start()
+    mirror_sync(source, target)
+    assert target.kho("ls", "people", within=120).out.count(b"\n") >= count
 
 
 def test_no_hold_begins_that_would_fill_a_node(clusters):
