@@ -1,7 +1,5 @@
 /* auditor.c: the commands `auditor add`, `rm` and `ls`, which edit and show the map's list of
  * auditors. They fail like every change of the map's security section (ops/policy/policy.h). */
-#include <unistd.h>
-
 #include "client/cli/common/input.h"
 #include "client/cli/output/print.h"
 #include "client/cli/security/policy_print.h"
@@ -25,13 +23,12 @@ static void print_changed(const struct connection *connection, const char *name,
                        "'kho auditor add'");
 }
 
-/* Returns false if `name` is the last auditor, and the user does not confirm its removal. A
- * script is only warned afterwards, because those of 0.1.0 have no --yes and must keep working. */
+/* Returns false if `name` is the last auditor, and the user does not confirm its removal. */
 static bool confirm_removal(const struct args *args, const struct connection *connection,
                             const char *name)
 {
     struct kho_map map = policy_map(connection);
-    if (!isatty(STDIN_FILENO) || kho_map_auditor_count(&map) > 1 || !rules_has_auditor(&map, name))
+    if (kho_map_auditor_count(&map) > 1 || !rules_has_auditor(&map, name))
         return true;
     return confirm(args,
                    "%s is the last auditor, so a full audit log would stop your services for up "
@@ -125,11 +122,10 @@ const struct command command_auditor_rm = {
         "The nodes keep the blocks that the auditor has not collected for another 30 days, so "
         "that an admin cannot hide an access by removing it. Without another auditor, they also "
         "keep all new blocks for that time, and a full log stops your services, so add the "
-        "successor first. At a terminal, removing the last auditor needs confirmation. The removed "
+        "successor first. Removing the last auditor needs confirmation. The removed "
         "auditor's certificate can still read the logs until it expires or is revoked.",
     .examples = "kho auditor rm inspectorate",
-    .options = (const struct option_spec[]){{"yes", NULL, "Do not ask for confirmation."},
-                                            {NULL, NULL, NULL}},
+    .options = (const struct option_spec[]){YES_OPTION, {NULL, NULL, NULL}},
     .run = auditor_rm_run,
 };
 

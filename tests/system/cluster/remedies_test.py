@@ -289,7 +289,7 @@ def test_status_names_a_removed_auditor_and_frees_its_entries(clusters):
     wait_for("room in the log", lambda: not snapshot(members)["problems"])
     members.kho("put", "records", "k", "v")
 
-    assert "a full log stops your services" in members.kho("auditor", "rm", "main").text
+    assert "a full log stops your services" in members.kho("auditor", "rm", "main", "--yes").text
     assert "drop" not in missing_auditor()
     wait_for("a full log", lambda: "audit" in members.kho("stat", "records", *keys, expect=None).err.decode(), 120)
     assert "main" in [problem["subject"]["name"] for problem in snapshot(members)["problems"]

@@ -30,7 +30,7 @@ def lines(rows):
 
 
 def test_each_call_is_one_line(site):
-    site.kho("auditor", "rm", "main")
+    site.kho("auditor", "rm", "main", "--yes")
     site.kho("collection", "set", "people", "--retention", "5y", "--yes")
     site.kho("grant", "add", "civil", "people", "erase", "--purpose", "erasure", "--until", "1d")
     site.kho("import", "people", "-", "--format", "csv", "--key", "id",

@@ -144,7 +144,7 @@ def test_every_run_fails_until_a_node_has_the_revocation(site, clusters):
 def test_a_withdrawal_outlasts_a_rename_and_a_restore(site):
     site.apply("people")
     site.main.kho("grant", "rm", "dpo", "people")
-    site.main.kho("auditor", "rm", "ops")
+    site.main.kho("auditor", "rm", "ops", "--yes")
     site.main.kho("collection", "rename", "people", "citizens")
     refusal = "since the last run: auditor ops; citizens grant dpo purpose=work."
     assert refusal in site.apply("citizens", start_over=True, expect=1)

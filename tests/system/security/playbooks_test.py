@@ -248,7 +248,7 @@ def test_no_run_gives_back_a_grant_an_auditor_or_an_access_key(site):
     site.play("policy.yml")
     site.kho("grant", "rm", "dpo", "people")
     site.kho("grant", "add", "registry", "people", "list", "--purpose", "registration", "--until", "2040-12-31")
-    site.kho("auditor", "rm", "ops")
+    site.kho("auditor", "rm", "ops", "--yes")
     withdrawn = site.kho("grant", "ls").out
     assert ("since the last run: auditor ops; people grant dpo purpose=erasure-requests; "
             "people grant registry purpose=registration.") in site.play("policy.yml", expect=2)

@@ -137,6 +137,7 @@ def test_removing_the_last_auditor_needs_confirmation(cluster):
     without = export(cluster)
     cluster.kho("auditor", "add", "main")
     assert "nobody would collect the audit log" in apply(cluster, without, expect=2).text
+    assert "main is the last auditor" in cluster.kho("auditor", "rm", "main", expect=2).text
     keyboard, terminal = os.openpty()
     os.write(keyboard, b"n\n")
     declined = subprocess.run([KHO, "--cluster", cluster.cluster, "auditor", "rm", "main"],

@@ -405,12 +405,12 @@ class Tour:
         self.watch("kho_rebalance_partitions")
         monitor.stop()
         self.nodes["d"].start()
-        self.steps("""
+        self.steps(f"""
             kho cluster rebalance
             kho node drain d
             kho node undrain d
             kho node drain d
-            kho auditor rm main
+            kho auditor rm main {"--yes" * self.tools_are_at_least("0.2.0")}
             kho node rm d""")
         self.nodes["c"].stop()
         self.steps(f"""
