@@ -377,6 +377,7 @@ const struct command command_node_rm = {
         "that. "
         "A node that is unreachable is removed too, but its data directory then keeps every new "
         "receipt open; see 'kho help node destroyed'.\n\n"
+        "If one of the nodes still holds partitions, none is removed. "
         "The command can be repeated, but it refuses a name that no removed node is known to have "
         "had.",
     .examples = "kho node rm d",

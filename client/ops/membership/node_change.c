@@ -195,6 +195,57 @@ static int check_removed_names(struct connection *connection, const struct kho_n
     return rc;
 }
 
+/* Returns true if a partition of the client's map has a replica on the node. */
+static bool holds_partitions(struct kho *client, const char *name)
+{
+    struct kho_map map;
+    struct kho_map_node node;
+    struct kho_map_partition partition;
+    if (!topology_map(client, &map))
+        return false;
+
+    for (uint32_t p = 0; p < map.partitions; p++) {
+        kho_map_partition(&map, p, &partition);
+        for (unsigned i = 0; i < partition.count; i++) {
+            kho_map_node(&map, partition.nodes[i], &node);
+            if (strcmp(node.name, name) == 0)
+                return true;
+        }
+    }
+    return false;
+}
+
+static bool is_joining(struct kho *client, const char *name)
+{
+    struct kho_map_node node;
+    return topology_find(client, name, &node) && node.state == KHO_STATE_JOINING;
+}
+
+/* Fails if one of several nodes would be refused, because an earlier node's removal cannot be taken
+ * back. */
+static int check_removable(struct rebalance *rebalance, const struct kho_node_change *wanted,
+                           struct ops_error *error)
+{
+    struct connection *connection = rebalance->connection;
+    bool cancels_join = false;
+    for (const struct kho_node_change *one = wanted; one != NULL; one = one->next) {
+        if (is_joining(connection->client, one->name))
+            cancels_join = true;
+        else if (holds_partitions(connection->client, one->name))
+            return change_error_describe(rebalance, one,
+                                         connection_final_status(connection, -EBUSY), error);
+    }
+
+    /* The cancellation of a join waits for no auditor. Lost nodes would only delay the check, and a
+     * plan makes it later. */
+    if (cancels_join || wanted->force || wanted->plan)
+        return 0;
+    for (const struct kho_node_change *one = wanted; one != NULL; one = one->next)
+        if (node_check_collected(connection, one->name) != 0)
+            return change_error_describe(rebalance, one, KHO_EAUDIT, error);
+    return 0;
+}
+
 /* Removes the nodes one by one, because each is erased first. No data moves in between. */
 static int remove_each(struct rebalance *rebalance, const struct kho_node_change *wanted,
                        struct ops_error *error)
@@ -202,7 +253,9 @@ static int remove_each(struct rebalance *rebalance, const struct kho_node_change
     KHO_ASSERT(wanted->verb == KHO_NODE_REMOVE);
     struct ops_error failure, last_failure = {.status = 0};
     bool unchanged = true;
-    int rc = 0;
+    int rc = check_removable(rebalance, wanted, error);
+    if (rc != 0)
+        return rc;
 
     /* The remaining nodes log the map of each removal. Their logs are checked before the first one,
      * so that an auditor who collects only now and then can satisfy the whole command. */

@@ -168,6 +168,8 @@ def test_node_is_not_removed_before_its_audit_log_is_collected(clusters, cluster
     say("one collection is enough, although the removal itself is logged")
     archive = "audit", "--certs", "pki/auditor/main"
     cluster.kho("audit", "collect", *archive)
+    assert "node c still holds partitions" in cluster.kho("node", "rm", "d", "c", expect=None).text
+    assert set(cluster.status()) == set("abcde") and on_disk(cluster, "d"), "a refusal removes no node"
     cluster.kho("node", "rm", "d")
     assert set(cluster.status()) == set("abce") and not on_disk(cluster, "d")
 
