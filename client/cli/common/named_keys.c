@@ -10,7 +10,9 @@
 #include <internal/program/lines.h>
 
 #include "client/cli/output/print.h"
-#include "client/ops/format/format.h"
+#include "client/ops/base/escape.h"
+#include "client/ops/base/memory.h"
+#include "client/ops/erasure/walk.h"
 
 #define BYTE_ORDER_MARK "\xEF\xBB\xBF"
 
@@ -37,6 +39,18 @@ static bool begins_with(const char *text, const char *part)
 static bool ends_with(const char *text, const char *part)
 {
     return strlen(text) >= strlen(part) && strcmp(text + strlen(text) - strlen(part), part) == 0;
+}
+
+/* Returns the length of the text before the first character that may separate two columns. */
+static size_t first_column_len(const char *text)
+{
+    size_t len = strcspn(text, ",;|\t\n");
+    for (size_t i = 0; i < KHO_COUNT_OF(spaces); i++) {
+        const char *space = strstr(text, spaces[i]);
+        if (space != NULL)
+            len = kho_min(len, (size_t)(space - text));
+    }
+    return len;
 }
 
 int named_keys_add(struct named_keys *list, const struct args *args, const char *text)
@@ -74,7 +88,7 @@ int named_keys_add(struct named_keys *list, const struct args *args, const char 
 }
 
 /* Returns what is wrong with a line of a file of keys, or NULL. */
-static const char *line_problem(const char *line, bool escaped, bool is_table)
+static const char *line_problem(const char *line, bool escaped)
 {
     if (!utf8_is_text((const uint8_t *)line, (const uint8_t *)line + strlen(line)))
         return "has a tab, a control character or bytes that are not UTF-8";
@@ -90,20 +104,18 @@ static const char *line_problem(const char *line, bool escaped, bool is_table)
         if (begins_with(line, quotes[i]))
             return "begins with a quote or an apostrophe";
 
-    if (ends_with(line, ",") || ends_with(line, ";") || (is_table && strpbrk(line, ",;|") != NULL))
-        return "seems to have several columns";
-    return NULL;
+    return first_column_len(line) < strlen(line) ? "seems to have several columns" : NULL;
 }
 
 static int add_lines(struct named_keys *list, const struct args *args, struct line_reader *lines,
                      const char *path)
 {
-    bool escaped = args_flag(args, "escaped"), is_table = format_is_csv(format_guess(path));
+    bool escaped = args_flag(args, "escaped");
     while (line_reader_next(lines)) {
         if (lines->problem != NULL)
             return report_error(OPS_EUSAGE, "%s, line %d: %s", path, lines->number, lines->problem);
 
-        const char *problem = line_problem(lines->text, escaped, is_table);
+        const char *problem = line_problem(lines->text, escaped);
         if (problem != NULL)
             return report_error(OPS_EUSAGE,
                                 "%s, line %d %s; leave only the key on each line, or write such a "
@@ -138,6 +150,49 @@ int named_keys_read(struct named_keys *list, const struct args *args, size_t fir
     for (size_t i = first; i < args->word_count && code == EXIT_OK; i++)
         code = named_keys_add(list, args, args->words[i]);
     return code;
+}
+
+static void count_visit(void *count, const struct kho_result *record)
+{
+    (void)record;
+    ++*(uint64_t *)count;
+}
+
+/* Returns true if the key is known to have a record. */
+static bool has_record(struct connection *connection, const char *collection, const char *key,
+                       size_t key_len)
+{
+    uint64_t count = 0;
+    const struct walk walk = {.visit = count_visit, .arg = &count};
+    const struct kho_item item = {.key = key, .key_len = key_len};
+
+    /* The command itself reports a failure, with the advice that suits it. */
+    (void)walk_keys(walk, connection, collection, &item, 1);
+    return count > 0;
+}
+
+int named_keys_check_columns(const struct args *args, size_t first, struct connection *connection,
+                             const char *collection)
+{
+    if (args_flag(args, "literal") || args_flag(args, "escaped"))
+        return EXIT_OK;
+
+    for (size_t i = first; i < args->word_count; i++) {
+        const char *text = args->words[i];
+        const size_t len = strlen(text), column_len = first_column_len(text);
+        if (column_len == len)
+            continue;
+
+        /* The right to erase allows looking up a key, but not a group. */
+        if (args_flag(args, "group") ||
+            (column_len > 0 && has_record(connection, collection, text, column_len) &&
+             !has_record(connection, collection, text, len)))
+            return report_error(OPS_EUSAGE,
+                                "'%s' seems to have several columns; give only the key, or add "
+                                "--literal if all of that is the key",
+                                bytes_escape(text, len, &(struct key_text){0}));
+    }
+    return EXIT_OK;
 }
 
 void named_keys_fini(struct named_keys *list)

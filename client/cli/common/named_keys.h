@@ -13,6 +13,7 @@
 #include <kho/kho.h>
 
 struct args;
+struct connection;
 
 /* A list starts zeroed. Call named_keys_fini() even if a function has failed. */
 struct named_keys {
@@ -27,6 +28,11 @@ int named_keys_add(struct named_keys *list, const struct args *args, const char 
  * index `first` on. It refuses a line that seems to hold more than its key, such as quotes or a
  * second column, because an erasure would miss that key silently. Returns like named_keys_add(). */
 int named_keys_read(struct named_keys *list, const struct args *args, size_t first);
+/* Refuses an argument from the index `first` on that seems to be a whole row, such as "001,An",
+ * unless --literal or --escaped is given. A single key is refused only if it has no record in the
+ * collection, while its first column has one. Returns like named_keys_add(). */
+int named_keys_check_columns(const struct args *args, size_t first, struct connection *connection,
+                             const char *collection);
 void named_keys_fini(struct named_keys *list);
 
 #endif

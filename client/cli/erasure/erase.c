@@ -63,6 +63,8 @@ static int erase_run(const struct args *args)
     if (code == EXIT_OK)
         erase.connection = connection_open(args, &code);
     if (erase.connection != NULL)
+        code = named_keys_check_columns(args, 1, erase.connection, erase.collection);
+    if (erase.connection != NULL && code == EXIT_OK)
         code = erase_connected(args, &erase, keys.uuids);
 
     connection_close(erase.connection);

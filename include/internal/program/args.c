@@ -214,6 +214,32 @@ static bool check_rule(const struct args *args, const struct option_rule *rule)
                      rule->other);
 }
 
+/* Takes the rest of a usage line. The commands themselves decide on an empty key or value, and the
+ * empty zone means none. */
+static bool may_be_empty(const char *name)
+{
+    return strncmp(name, "KEY", 3) == 0 || strncmp(name, "VALUE", 5) == 0 ||
+           strncmp(name, "ZONE", 4) == 0;
+}
+
+/* Refuses an empty argument, which usually comes from an unset shell variable. It could select
+ * something that has no name. */
+static bool check_empty_words(const struct args *args, const char *usage)
+{
+    for (size_t i = 0; i < args->word_count; i++) {
+        const char *name = usage + strspn(usage, "[");
+        const int name_len = (int)strcspn(name, " .]");
+        if (args->words[i][0] == '\0' && !may_be_empty(name))
+            return args_fail(args, "the argument %.*s is empty; give a value", name_len, name);
+
+        /* The last word of the usage line stands for all further arguments. */
+        const char *space = strchr(usage, ' ');
+        if (space != NULL)
+            usage = space + 1;
+    }
+    return true;
+}
+
 bool args_check_usage(const struct args *args, const struct command *command)
 {
     const char *usage = command->arguments, *other_form = strstr(usage, " | ");
@@ -229,6 +255,8 @@ bool args_check_usage(const struct args *args, const struct command *command)
     if (too_few || too_many)
         return args_fail(args, "too %s arguments: %s %s %s", too_few ? "few" : "many",
                          args->program->name, args->command->words, args->command->arguments);
+    if (!check_empty_words(args, usage))
+        return false;
 
     const struct option_rule *rules = args->command->rules;
     for (size_t i = 0; rules != NULL && rules[i].option != NULL; i++)

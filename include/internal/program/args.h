@@ -97,8 +97,9 @@ bool args_parse_option(struct args *args, int argc, char **argv, int *at);
 bool args_parse_argv(struct args *args, int argc, char **argv, int at);
 /* Appends a positional argument. `word` is not copied, so it must outlive `args`. */
 bool args_add_word(struct args *args, const char *word);
-/* Fails if the number of positional arguments does not match the usage line of `command`, or if the
- * options break a rule of args->command. The options of a file must have been read. */
+/* Fails if the number of positional arguments does not match the usage line of `command`, if one
+ * other than a KEY, a VALUE or a ZONE is empty, or if the options break a rule of args->command.
+ * The options of a file must have been read. */
 bool args_check_usage(const struct args *args, const struct command *command);
 void args_fini(struct args *args);
 /* Returns true if argv contains `flag`, such as "--json". It works even if argv cannot be parsed,

@@ -205,13 +205,22 @@ def test_the_upgrade_notes_find_the_wrong_keys_in_the_receipts_of_an_earlier_rel
     ("\u201c002\u201d".encode(), "begins with a quote"), (b"'002", "an apostrophe"),
     ("\u2018002".encode(), "an apostrophe"), ("\u00ab002\u00bb".encode(), "begins with a quote"),
     (b'="002"', "begins with a quote"), ("002\u00ad".encode(), "may be invisible"),
-    (b"12\r34", "has a carriage return inside it"),
+    (b"12\r34", "has a carriage return inside it"), (b"002,Lan", "several columns"), (b"002|Lan", "several columns"),
+    (b"002 Lan", "several columns"), ("002\u00a0Lan".encode(), "several columns"),
     (b"002\tLan", "has a tab"), (b"L\xea", "not UTF-8"), ("002".encode("utf-16-le"), "save the file as UTF-8")])
 def test_a_list_with_more_than_keys_is_refused(line, phrase):
-    write("keys.csv", b"001\n" + line + b"\n")
+    write("keys.txt", b"001\n" + line + b"\n")
     for command in ("erase", "people", "--receipt", "receipts"), ("restore", "backup", "people"):
-        result = run(KHO, *NOWHERE, *command, "--keys-from", "keys.csv", expect=USAGE)
-        assert "keys.csv, line 2" in result.text and phrase in result.text, result
+        result = run(KHO, *NOWHERE, *command, "--keys-from", "keys.txt", expect=USAGE)
+        assert "keys.txt, line 2" in result.text and phrase in result.text, result
+
+
+@pytest.mark.parametrize("words, name", [
+    (("hold", "release", "case", "", "--yes"), "COLLECTION"), (("hold", "ls", ""), "CASE"),
+    (("cluster", "fence", "people", ""), "COLLECTION"), (("restore", "backup", ""), "COLLECTION"),
+    (("backup", "create", ""), "DIR"), (("node", "rm", "d", "e", ""), "NAME")])
+def test_an_empty_argument_is_refused(words, name):
+    refused("the argument %s is empty" % name, KHO, *NOWHERE, *words)
 
 
 def test_an_argument_with_the_invisible_characters_of_a_file_is_refused():

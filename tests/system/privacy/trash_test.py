@@ -144,7 +144,7 @@ def test_the_trash_can_be_bypassed_and_emptied(cluster):
     drop(cluster)
     refusal = cluster.kho("trash", "empty", expect=USAGE)
     assert "2 collections with 1 record" in refusal.text and "permanently" in refusal.text
-    cluster.kho("trash", "empty", "", "--yes", expect=NO_TARGET)
+    cluster.kho("trash", "empty", "", "--yes", expect=USAGE)
     cluster.kho("trash", "empty", "two", "--yes")
     assert [entry["collection"] for entry in trash(cluster)] == ["records"]
     cluster.kho("trash", "empty", "--yes")

@@ -146,7 +146,7 @@ class Admin:
 
         # A command may refuse these lists, but it must not miss a key of theirs.
         slips = [("typos", listing(self._text([form % key for key in keys])), DOES_THE_SAME)
-                 for form in ('"%s"', "%s ", "%s\tAn") if not command.has("--escaped")]
+                 for form in ('"%s"', "%s ", "%s\tAn", "%s,An", "%s An") if not command.has("--escaped")]
         slips.append(("typos", listing("\n".join(keys).encode("utf-16")), DOES_THE_SAME))
         if len(keys) > 1:
             slips += [("repetitions", listing(*((key + "\n").encode() for key in keys)), DOES_THE_SAME)] * 8
