@@ -77,6 +77,7 @@ static int rename_collection(const struct args *args, struct connection *connect
                                   .to = to,
                                   .take_over = args_flag(args, "take-over"),
                                   .accept_erasures = args_flag(args, "accept-erasures"),
+                                  .accept_other_values = args_flag(args, "yes"),
                                   .observer = &terminal_observer};
     struct ops_error error;
 
@@ -395,7 +396,8 @@ const struct command command_collection_rename = {
         "--take-over, the collection keeps its grants.\n\n"
         "The replica count and the separator of a collection cannot be changed. Instead, create "
         "another collection, stop the writers, copy the records with 'kho export --format records' "
-        "and 'kho import', and rename the copy with --take-over.",
+        "and 'kho import', and rename the copy with --take-over. If records were erased meanwhile, "
+        "that needs --accept-erasures, which erases their copies too.",
     .examples = "kho collection rename drafts notes\n"
                 "kho collection rename notes-v2 notes --take-over",
     .options = undrop_options + 1, /* all but --as */

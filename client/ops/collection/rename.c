@@ -12,6 +12,7 @@
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/cluster/topology.h"
 #include "client/ops/cluster/trash.h"
+#include "client/ops/collection/revival.h"
 #include "client/ops/erasure/ledger.h"
 #include "client/ops/identity/identity.h"
 #include "client/ops/transfer/csv_layout.h"
@@ -275,6 +276,8 @@ int rename_run(struct connection *connection, const struct rename *rename, struc
     const uint32_t id = from->id, replaced_id = connection_collection_id(connection, rename->to);
     struct ledger ledger = {.count = 0};
     int rc = check_erasures(&ledger, connection, datasets, rename, error);
+    if (rc == 0)
+        rc = revival_check(connection, rename, &ledger, error);
 
     /* Apply the ledgers before and after the switch. Either a concurrent erasure then sees the
      * switch, or the second pass sees its entries (R14.12). */

@@ -91,7 +91,8 @@ def test_take_over_erases_older_values_and_keeps_a_new_registration(main):
         main.kho("put", "old", key, "marker-old" + key[0])
     main.kho("erase", "citizens", "001099012345", "--group", "--receipt", "receipts", *OFFICER)
     main.kho("erase", "citizens", "2/name", "--receipt", "receipts", *OFFICER)
-    main.kho("put", "old", "001099012345/name", "marker-new")
+    for name in "citizens", "old":
+        main.kho("put", name, "001099012345/name", "marker-new")
 
     say("the ledger outlives a rename")
     main.kho("collection", "rename", "citizens", "people")
@@ -102,6 +103,67 @@ def test_take_over_erases_older_values_and_keeps_a_new_registration(main):
     wait_for("the take-over's own erasure has ended",
              lambda: not any(node["stats"]["erasure_pending_bytes"] for node in main.status().values()))
     assert on_disk(main) == {b"marker-d", b"marker-old3", b"marker-new"}, "the nodes have recompacted their files"
+
+
+def copy_with_erasures(main):
+    """Copies `citizens` to `next`. One person and one record are erased between the export and the import."""
+    main.kho("export", "citizens", "citizens.kho")
+    main.kho("collection", "create", "next", "--separator", "/")
+    main.kho("erase", "citizens", "001099012345", "--group", "--receipt", "receipts", *OFFICER)
+    main.kho("erase", "citizens", "2/name", "--receipt", "receipts", *OFFICER)
+    main.kho("import", "next", "citizens.kho")
+
+
+@pytest.mark.parametrize("drops", [0, 1, 2], ids=["in use", "in the trash", "deleted"])
+def test_a_copy_brings_back_nobody_who_was_erased_after_its_export(main, drops):
+    copy_with_erasures(main)
+    for words in [("collection", "drop", "citizens"), ("trash", "empty")][:drops]:
+        main.kho(*words, "--yes")
+
+    rename = "collection", "rename", "next", "citizens", "--yes", *["--take-over"] * (drops == 0)
+    text = " ".join(main.kho(*rename, expect=2).text.split())
+    assert "would bring back 3 records" in text and "erased key: 2/name" in text, text
+    assert len(records(main, "next")) == 4, "the refusal has changed nothing"
+
+    assert "removed 3 records" in main.kho(*rename, "--accept-erasures").text
+    assert set(records(main, "citizens")) == {"3/name"}
+    complete(main, "receipts")
+    wait_for("the recompaction", lambda: on_disk(main) == {b"marker-d"})
+
+
+def test_a_copy_does_not_replace_a_new_registration_with_the_erased_value(main):
+    copy_with_erasures(main)
+    main.kho("put", "citizens", "2/name", "marker-new")
+    take_over = "collection", "rename", "next", "citizens", "--take-over", "--accept-erasures"
+    assert "other values for 1 key" in main.kho(*take_over, expect=2).text
+
+    main.kho("put", "next", "2/name", "marker-new")
+    assert "removed 2 records" in main.kho(*take_over).text
+    assert set(records(main, "citizens")) == {"2/name", "3/name"}
+    assert main.kho("get", "citizens", "2/name").out == b"marker-new"
+
+
+def test_the_upgrade_notes_find_the_records_that_a_copy_has_brought_back(main):
+    copy_with_erasures(main)
+    main.kho("import", "citizens", "citizens.kho", "--accept-erased")
+    commands = blocks("upgrade-notes.md", "A replaced collection has brought back an erased person")[0]
+    text = "".join(main.kho(*line.replace("people", "citizens").split()[1:], expect=code).text
+                   for line, code in zip(commands.splitlines(), (0, 8)))
+    assert sorted(re.findall(r"(\S+) was erased", text)) == ["001099012345/name", "001099012345/tax", "2/name"]
+
+
+def test_an_erasure_takes_no_whole_row_for_a_key(main):
+    main.kho("put", "citizens", "3 bis/name", "marker-e")
+    erase = "erase", "citizens", "--receipt", "receipts", *OFFICER
+    for words in ("2,Lan", "--group"), ("2 Lan", "--group"), ("2\n3", "--group"), ("2/name;Lan",):
+        assert "several columns" in main.kho(*erase, *words, expect=2).text
+    assert len(records(main, "citizens")) == 5
+
+    say("a key may have a space")
+    main.kho(*erase, "3 bis/name")
+    main.kho(*erase, "3 bis", "--group", "--literal")
+    main.kho(*erase, "--group", "--keys-from", "-", "--escaped", stdin=b"3 bis\n")
+    assert set(records(main, "citizens")) == {"001099012345/name", "001099012345/tax", "2/name", "3/name"}
 
 
 def test_import_leaves_out_erased_keys_unless_it_is_told_otherwise(main):

@@ -239,6 +239,20 @@ def test_an_erasure_reaches_the_trash_and_a_mirror(main, clusters):
     assert found(main) == ({"1/scan/": "folder", "1/scan2": "sibling"}, set())
 
 
+def test_a_copy_of_objects_brings_back_none_that_was_erased_meanwhile(main):
+    main.kho("collection", "create", "next", "--objects", "--separator", "/")
+    main.admit("next")
+    erase(main, "1/scan", "2/scan")
+    store(main.s3, "next", "1/scan", "copied", CHUNKED)
+    for name in "scans", "next":
+        store(main.s3, name, "2/scan", "again", CHUNKED)
+
+    take_over = "collection", "rename", "next", "scans", "--take-over"
+    assert "would bring back 1 object" in main.kho(*take_over, expect=2).text
+    main.kho(*take_over, "--accept-erasures")
+    assert found(main) == ({"2/scan": "again"}, set())
+
+
 def test_a_hold_preserves_whole_objects_and_refuses_only_their_erasure(main):
     main.kho("hold", "add", "name", "scans", "1/scan")
     main.kho("hold", "add", "group", "scans", "2", "--group")

@@ -1,0 +1,211 @@
+/* revival.c: see revival.h.
+ *
+ * An entry has only the hash of its key, so the check lists the incoming collection. It keeps the
+ * records under erased keys in memory, and looks them up in the name's own collection. A record
+ * that cannot be read fails the check. */
+#include "client/ops/collection/revival.h"
+
+#include <internal/base/lineage.h>
+
+#include "client/object/key.h"
+#include "client/ops/base/escape.h"
+#include "client/ops/base/memory.h"
+#include "client/ops/cluster/trash.h"
+
+enum { NAMED_MAX = 10 };
+
+/* What the name's own collection has under a key. */
+enum own_record { OWN_NONE, OWN_OTHER_VALUE, OWN_SAME_VALUE };
+
+/* An incoming record that is newer than an erasure of its key. */
+struct candidate {
+    const void *key; /* owned */
+    size_t key_len;
+    struct kho_version version;
+    uint8_t hash[16];
+    enum own_record own;
+};
+
+struct search {
+    struct ledger erased; /* the entries of the name's data set */
+    bool objects;         /* the collections hold objects */
+    struct candidate *candidates;
+    size_t count;
+};
+
+static bool is_candidate(const void *arg, const struct kho_result *record)
+{
+    const struct search *search = arg;
+
+    /* Only an object's head counts, because each upload has chunks with other keys. */
+    if (search->objects && !object_key_is_head(record->key, record->key_len))
+        return false;
+
+    /* The version zero matches every erasure of the key. */
+    return ledger_suppresses(&search->erased, record->key, record->key_len,
+                             (struct kho_version){0}) &&
+           !ledger_suppresses(&search->erased, record->key, record->key_len, record->version);
+}
+
+static void candidate_visit(void *arg, const struct kho_result *record)
+{
+    struct search *search = arg;
+    struct candidate *candidate = ARRAY_PUSH(search->candidates, search->count);
+    *candidate = (struct candidate){.key = ops_copy(record->key, record->key_len),
+                                    .key_len = record->key_len,
+                                    .version = record->version,
+                                    .own = OWN_NONE};
+    memcpy(candidate->hash, record->hash, sizeof candidate->hash);
+}
+
+static int candidate_compare(const void *a, const void *b)
+{
+    const struct candidate *x = a, *y = b;
+    if (x->key_len != y->key_len)
+        return x->key_len < y->key_len ? -1 : 1;
+    return memcmp(x->key, y->key, x->key_len);
+}
+
+static void own_record_visit(void *arg, const struct kho_result *record)
+{
+    struct search *search = arg;
+    const struct candidate wanted = {.key = record->key, .key_len = record->key_len};
+    struct candidate *candidate =
+        bsearch(&wanted, search->candidates, search->count, sizeof wanted, candidate_compare);
+    KHO_ASSERT(candidate != NULL);
+
+    /* The heads of two equal objects differ, because they name their chunks. */
+    bool same = search->objects || memcmp(candidate->hash, record->hash, sizeof record->hash) == 0;
+    candidate->own = same ? OWN_SAME_VALUE : OWN_OTHER_VALUE;
+}
+
+/* Sets `own` in all candidates, of which there is at least one. */
+static int look_up_own_records(struct search *search, struct connection *connection,
+                               const char *name)
+{
+    qsort(search->candidates, search->count, sizeof *search->candidates, candidate_compare);
+
+    struct kho_map_collection dropped;
+    if (!connection_has_collection(connection, name)) {
+        if (!trash_find(connection, name, &dropped))
+            return 0;
+        name = dropped.name;
+    }
+
+    struct kho_item *items = abort_if_null(calloc(search->count, sizeof *items));
+    for (size_t i = 0; i < search->count; i++)
+        items[i] = (struct kho_item){.key = search->candidates[i].key,
+                                     .key_len = search->candidates[i].key_len};
+
+    const struct walk walk = {.visit = own_record_visit, .arg = search};
+    int rc = walk_keys(walk, connection, name, items, search->count);
+    free(items);
+    return rc;
+}
+
+static int find_candidates(struct search *search, struct connection *connection,
+                           const struct rename *rename, struct ops_error *error)
+{
+    const struct walk walk = {.visit = candidate_visit,
+                              .arg = search,
+                              .selects = is_candidate,
+                              .selects_arg = search,
+                              .observer = rename->observer};
+    int rc = walk_list_in_lanes(walk, connection, rename->from);
+    if (rc != 0)
+        return ops_fail(error, rc, "cannot list '%s': %s", rename->from, ops_strerror(rc));
+
+    rc = search->count > 0 ? look_up_own_records(search, connection, rename->to) : 0;
+    if (rc != 0)
+        return ops_fail(error, rc, "cannot read '%s': %s", rename->to, ops_strerror(rc));
+    return 0;
+}
+
+static size_t count_candidates(const struct search *search, enum own_record own)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < search->count; i++)
+        count += search->candidates[i].own == own;
+    return count;
+}
+
+/* Adds the first keys to a refusal, and returns its status. */
+static int name_candidates(const struct search *search, enum own_record own,
+                           struct ops_error *error)
+{
+    struct key_text text;
+    for (size_t i = 0, named = 0; i < search->count && named < NAMED_MAX; i++) {
+        const struct candidate *one = &search->candidates[i];
+        if (one->own != own)
+            continue;
+        ops_detail(error, "erased key: %s", key_escape(one->key, one->key_len, &text));
+        named++;
+    }
+    return OPS_EUSAGE;
+}
+
+static int check_consent(const struct search *search, const struct rename *rename,
+                         struct ops_error *error)
+{
+    struct small_text text;
+    size_t count = count_candidates(search, OWN_NONE);
+    if (count > 0 && !rename->accept_erasures) {
+        ops_fail(error, OPS_EUSAGE,
+                 "'%s' would bring back %s %s%s erased in '%s'; check the names, and add "
+                 "--accept-erasures to erase each such copy permanently; to keep one that is a new "
+                 "registration, first store it in '%s' too",
+                 rename->from, human_count(count, &text), search->objects ? "object" : "record",
+                 count == 1 ? " that was" : "s that were", rename->to, rename->to);
+        return name_candidates(search, OWN_NONE, error);
+    }
+
+    /* These cannot be erased, because the entry would also suppress the new registration. */
+    count = count_candidates(search, OWN_OTHER_VALUE);
+    if (count > 0 && !rename->accept_other_values) {
+        ops_fail(error, OPS_EUSAGE,
+                 "'%s' has other values for %s key%s that '%s' has erased and stored again, and "
+                 "those may be the erased values; copy these records again, or add --yes if you "
+                 "have converted the new values",
+                 rename->from, human_count(count, &text), plural(count), rename->to);
+        return name_candidates(search, OWN_OTHER_VALUE, error);
+    }
+    return 0;
+}
+
+static void suppress(struct ledger *ledger, const struct candidate *candidate, bool is_object)
+{
+    const struct version above = {candidate->version.counter + 1, candidate->version.writer};
+    const uint16_t separator = is_object ? LEDGER_OBJECT : KHO_NO_SEPARATOR;
+    (void)ledger_add_entry(ledger,
+                           ledger_entry_of(separator, candidate->key, candidate->key_len, above));
+}
+
+int revival_check(struct connection *connection, const struct rename *rename, struct ledger *ledger,
+                  struct ops_error *error)
+{
+    const struct kho_collection_info *from = connection_collection(connection, rename->from);
+    const uint64_t dataset = ledger_dataset_of(connection, rename->to);
+    if (from == NULL)
+        return ops_no_collection(error, rename->from);
+
+    /* A relative has kept the versions of its records, so the ledgers suffice. */
+    if (dataset == 0 || lineage_same_family(from->dataset, dataset))
+        return 0;
+
+    struct search search = {.objects = from->objects};
+    int rc = ledger_load(&search.erased, connection, dataset, error);
+    if (rc == 0 && search.erased.count > 0)
+        rc = find_candidates(&search, connection, rename, error);
+    if (rc == 0)
+        rc = check_consent(&search, rename, error);
+
+    for (size_t i = 0; i < search.count; i++) {
+        if (rc == 0 && search.candidates[i].own == OWN_NONE)
+            suppress(ledger, &search.candidates[i], search.objects);
+        free((void *)search.candidates[i].key);
+    }
+
+    free(search.candidates);
+    ledger_fini(&search.erased);
+    return rc;
+}

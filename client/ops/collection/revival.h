@@ -1,0 +1,26 @@
+/* revival.h: finds the erased records that an unrelated collection would bring back under a name.
+ *
+ * An import or an S3 tool gives a copied record a new version. If the record was erased after it
+ * had been read, the copy is therefore newer than the erasure, and no ledger suppresses it. Such a
+ * copy differs from a new registration only in that the name's own collection lacks it (R14.12). */
+#ifndef KHO_CLIENT_OPS_COLLECTION_REVIVAL_H
+#define KHO_CLIENT_OPS_COLLECTION_REVIVAL_H
+
+#include "client/ops/collection/rename.h"
+#include "client/ops/erasure/ledger.h"
+
+/* Looks for the records of rename->from that are newer than an erasure of their key under the name
+ * rename->to. It compares them with the collection that has that name, or else with the one that
+ * was last dropped. It changes nothing in the cluster, and returns 0, an error of libkho, or
+ * OPS_EUSAGE:
+ *
+ * - If that collection lacks such a key, the call fails unless `accept_erasures` is set. It then
+ *   adds an entry to `ledger` that suppresses the record.
+ * - If it has another value, the call fails unless `accept_other_values` is set. The values of
+ *   objects are not compared.
+ *
+ * It lists all keys of rename->from, unless that is a relative or the name has no erasures. */
+int revival_check(struct connection *connection, const struct rename *rename, struct ledger *ledger,
+                  struct ops_error *error);
+
+#endif
