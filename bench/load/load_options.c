@@ -315,6 +315,8 @@ static bool pack_read(const struct args *args, struct load_options *o)
         return args_fail(args, "--pack needs events of one size; give --value without a range");
 
     const uint64_t event_bytes = VALUE_KEY + o->value_max;
+    if (event_bytes > KHO_VALUE_MAX)
+        return args_fail(args, "an event and its key exceed the 16 MiB of a pack; lower --value");
     if (!args_number(args, "pack", 1, KHO_VALUE_MAX / event_bytes, &o->pack))
         return false;
     o->value_min = o->value_max = o->pack * event_bytes;

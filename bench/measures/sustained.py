@@ -21,6 +21,7 @@ LIVE_SHARE, OVERWRITES, DATA_OVER_CACHE = 0.7, 2, 10
 FRESH_LIVE_SHARE = 0.1
 WARM_UP_S = 10
 SECONDS = {"fresh": 40, "aged": 80, "followed": 80}
+SECONDS_MIN = 4  # On a busy machine, a shorter phase may complete no call.
 
 # What a node needs even without records: for each shard, the segments that it writes, prepares and compacts.
 FIXED_DISK_BYTES = RESERVE_BYTES + AUDIT_BYTES + SHARDS * 3 * SEGMENT_BYTES
@@ -29,6 +30,8 @@ SHARD_MEMORY_BYTES, KEY_MEMORY_BYTES, SHARD_MEMORY_BYTES_MIN = 104 * MIB, 62, 10
 
 # The goals are ratios to fresh nodes.
 SENT_GOAL, WRITTEN_GOAL = 1.1, 3.0
+# A put succeeds with two copies, so a build that abandons the third would seem to send and write less.
+STORED_GOAL = 0.99
 
 
 @dataclasses.dataclass
@@ -38,6 +41,7 @@ class State:
     seconds: int  # after which the workers started no more calls
     hit_percent: float
     written_bytes: int  # by all nodes
+    stored_records: int  # by the node that has stored the fewest
 
     def timed_totals(self):
         """Returns the totals of each second until the workers were told to stop."""
@@ -55,6 +59,16 @@ class State:
                 "hits": (self.hit_percent, "%"),
                 "sent": (summary["sent_bytes"] / put_bytes, "per byte put"),
                 "written": (self.written_bytes / put_bytes, "per byte put")}
+
+
+def check_counters(label, state):
+    """A counter that has not moved would meet its goal."""
+    causes = {"puts": "no put has succeeded", "gets": "no get has succeeded", "sent": "the load has not seen libkho send",
+              "written": "the kernel has counted no disk writes; set TMPDIR to a directory on a disk"}
+    figures = state.figures()
+    for name, cause in causes.items():
+        if figures[name][0] == 0:
+            raise RuntimeError(f"{label}: {cause}")
 
 
 def check_data(label, summary):
@@ -100,7 +114,7 @@ class Trial:
         def growth(name):
             return sum(new[name] - old[name] for old, new in zip(before, after))
 
-        seconds = self.bench.scaled(SECONDS[state])
+        seconds = max(self.bench.scaled(SECONDS[state]), SECONDS_MIN)
         before, written = self.nodes.stats(), sum(self.nodes.disk_bytes("write"))
         if state == "followed":
             phase = self.run("follow", "measuring with a consumer", seconds)
@@ -112,7 +126,11 @@ class Trial:
         for empty, full in zip(self.empty, after):
             gained = (full["memory_bytes"] - full["index_bytes"]) - (empty["memory_bytes"] - empty["index_bytes"])
             self.cache_bytes = max(self.cache_bytes, gained)
-        return State(phase, seconds, 100 * growth("cache_hits") / (growth("reads") or 1), written)
+
+        stored = min(new["records_written"] - old["records_written"] for old, new in zip(before, after))
+        result = State(phase, seconds, 100 * growth("cache_hits") / (growth("reads") or 1), written, stored)
+        check_counters(f"{self.name}, {state}", result)
+        return result
 
 
 def start_sized_nodes(bench, programs, live_share):
@@ -140,6 +158,10 @@ def state_rows(name, states):
         for figure, (value, unit) in states[state].figures().items():
             yield Row(f"{name}.{state}.{figure}", value, unit, fresh[figure][0], "fresh nodes", at_most=goals.get(figure))
         yield from failure_rows(f"{name}.{state}", states[state].phase.failures(), 0)
+
+    for state, result in states.items():
+        yield Row(f"{name}.{state}.stored", result.stored_records, "records", result.phase.summary["put"]["records"], "those put",
+                  at_least=STORED_GOAL)
 
     yield Row(f"{name}.followed.lag", states["followed"].phase.summary["lag_ms"] / 1000, "s")
 

@@ -101,5 +101,6 @@ def test_sustained_reports_each_state_beside_fresh_nodes():
     for state in "aged", "followed":
         for figure in "puts", "gets", "put.p99", "get.p99", "hits", "sent", "written":
             assert rows[f"{state}.{figure}"]["over"] == "fresh nodes"
+    assert rows["fresh.stored"]["value"] > 0 and rows["fresh.stored"]["goal"] == 0.99
     if chart:
         assert "Aged nodes with a consumer" in "".join(ElementTree.parse(chart[1]).getroot().itertext())

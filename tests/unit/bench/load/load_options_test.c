@@ -151,6 +151,7 @@ static void refused(void **state)
         {LOAD_PUT, "--value 16777217", "--value"},
         {LOAD_APPEND, "--pack 2 --value 100..200", "without a range"},
         {LOAD_APPEND, "--pack 53093", "--pack"},
+        {LOAD_APPEND, "--pack 1 --value 16M", "lower --value"},
         {LOAD_PUT, "--bogus 1", "--bogus"},
         {LOAD_PUT, "--collection population", "start with 'bench.'"},
         {LOAD_MIXED, "--cluster a:1 --loaded --collection bench", "start with 'bench.'"},
