@@ -81,7 +81,7 @@ build_asan() {
 
 build_tsan() {
     local programs='kho_cli kho-node system_load system_queue example_service_uv example_service_blocking'
-    programs+=' example_service_epoll conformance_driver kho-s3 unit_api_test unit_lanes_test'
+    programs+=' example_service_epoll conformance_driver kho-s3 unit_api_test unit_lanes_test unit_resolver_test'
     programs+=' unit_completion_queue_test unit_queue_backpressure_test unit_io_engine_test unit_tls_handshake_test'
     build_locked "$tsan" "$programs kho-agent" --preset tsan
 }

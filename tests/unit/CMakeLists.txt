@@ -57,7 +57,8 @@ foreach(name api completion_queue queue_backpressure)
   target_link_libraries(unit_${name}_test PRIVATE kho_static PkgConfig::UV Threads::Threads)
 endforeach()
 set_property(TEST unit.api_test unit.completion_queue_test unit.queue_backpressure_test
-  unit.io_engine_test unit.lanes_test unit.tls_handshake_test APPEND PROPERTY LABELS threads)
+  unit.io_engine_test unit.lanes_test unit.resolver_test unit.tls_handshake_test
+  APPEND PROPERTY LABELS threads)
 # These tests have deadlines on the real clock, so the quick tier leaves them out.
 set_property(TEST unit.api_test unit.completion_queue_test unit.queue_backpressure_test
   unit.net_test APPEND PROPERTY LABELS realtime)
@@ -81,8 +82,10 @@ target_link_options(unit_preview_memory_test PRIVATE LINKER:--wrap=malloc LINKER
 target_compile_definitions(unit_wire_vectors_test PRIVATE
   KHO_WIRE_VECTORS="${CMAKE_CURRENT_SOURCE_DIR}/include/internal/proto/wire_vectors.txt")
 
-# This test has a clock of its own.
+# This test sets a limit on threads.
 target_link_options(unit_resolver_test PRIVATE LINKER:--wrap=uv_thread_create LINKER:--wrap=uv_thread_join)
+
+# This test has a clock of its own.
 target_link_options(unit_peers_test PRIVATE LINKER:--wrap=clock_gettime)
 
 # This test chooses the number of CPUs.
