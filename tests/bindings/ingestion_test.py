@@ -258,6 +258,7 @@ def test_commands_of_the_guide(python):
 
     script = "".join(blocks(Path(ROOT, "client/doc/ingestion.md"), "Try it"))
     script = script.replace("127.0.0.1:7701", "$(kho local status | awk '$1 == \"a\" {print $4}')")
+    script += "kho collection ls; touch listed\n"  # The guide's later commands must work in the same shell.
     environment = dict(os.environ, LD_LIBRARY_PATH=path("build/lib"),
                        PATH=os.pathsep.join([BIN, os.path.dirname(python[0]), os.environ["PATH"]]))
     shell = start_subprocess(["bash", "-ec", script + "wait -n"], env=environment, start_new_session=True)
@@ -266,6 +267,8 @@ def test_commands_of_the_guide(python):
     wait_for("all events", lambda: shell.poll() is not None or (
         position("gate-1") > 0 and position("gate-1") == os.path.getsize(path("gate-1.jsonl"))), 120)
     assert query("SELECT source, count(*) FROM events GROUP BY source") == [("gate-1", 100000)]
+    wait_for("the admin's command", lambda: shell.poll() is not None or Path(path("listed")).exists())
+    assert shell.poll() is None
 
 
 def kill_group(leader):
