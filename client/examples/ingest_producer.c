@@ -11,7 +11,8 @@
  *
  * The plan "500 800 950" says that all bytes before 500 are stored, and that the next packs have
  * the bytes from 500 to 800, and from 800 to 950. The producer stores those packs, and then
- * replaces the plan by compare-and-swap with one that begins at 950.
+ * replaces the plan by compare-and-swap with one that begins at 950. It appends " #" and a checksum
+ * of the bytes before the last offset, by which it notices if it is given another file.
  *
  * A pack's bounds are thus decided before anybody writes it, so every write of its key has the same
  * value. Such a write may be repeated or arrive late. After any failure, including a write in
@@ -37,7 +38,9 @@ enum {
     PLAN_PACKS_MAX = 16,
     SOURCE_LEN_MAX = 200,
     OFFSET_TEXT_SIZE = 21, /* 19 digits, a separator and a terminator */
-    PLAN_TEXT_SIZE = (PLAN_PACKS_MAX + 1) * OFFSET_TEXT_SIZE,
+    CHECKSUM_LEN = 10,     /* a space, '#' and 8 hexadecimal digits */
+    CHECKED_BYTES_MAX = 4096,
+    PLAN_TEXT_SIZE = (PLAN_PACKS_MAX + 1) * OFFSET_TEXT_SIZE + CHECKSUM_LEN,
     POLL_MS = 100, /* the time for which new lines gather at the end of the file */
     RETRY_MS = 500,
     PACKS_DEADLINE_MS = 60000 /* enough for three copies of a plan's packs at 2 Mbit/s */
@@ -48,6 +51,7 @@ enum {
 struct plan {
     int64_t offsets[PLAN_PACKS_MAX + 1];
     size_t pack_count;
+    char checksum[CHECKSUM_LEN + 1]; /* is empty if an admin has written the plan */
 };
 
 /* The producer has one call in flight, or else waits for its timer. */
@@ -122,12 +126,30 @@ static _Noreturn void file_mismatch(const struct producer *producer)
                   "source name");
 }
 
-/* Exits unless a line of the file ends at `offset`. This notices a file that was truncated, and
- * most that were replaced. */
-static void file_check_boundary(const struct producer *producer, int64_t offset)
+/* Computes the checksum (FNV-1a) of the last bytes before `end`. Exits unless a line ends there. */
+static void file_checksum(const struct producer *producer, int64_t end,
+                          char ret_checksum[CHECKSUM_LEN + 1])
 {
-    char last = '\0';
-    if (offset > 0 && (file_read(producer, offset - 1, 1, &last) != 1 || last != '\n'))
+    char bytes[CHECKED_BYTES_MAX];
+    size_t len = end < CHECKED_BYTES_MAX ? (size_t)end : CHECKED_BYTES_MAX;
+    if (file_read(producer, end - (int64_t)len, len, bytes) != len ||
+        (len > 0 && bytes[len - 1] != '\n'))
+        file_mismatch(producer);
+
+    uint32_t hash = 2166136261u;
+    for (size_t i = 0; i < len; i++)
+        hash = (hash ^ (uint8_t)bytes[i]) * 16777619u;
+    snprintf(ret_checksum, CHECKSUM_LEN + 1, " #%08" PRIx32, hash);
+}
+
+/* Exits if the file was truncated or replaced since the current plan was made. Call this after
+ * reading from the file, so that it also covers what was read. */
+static void file_check(const struct producer *producer)
+{
+    const struct plan *plan = &producer->plan;
+    char checksum[CHECKSUM_LEN + 1];
+    file_checksum(producer, plan->offsets[plan->pack_count], checksum);
+    if (plan->checksum[0] != '\0' && strcmp(plan->checksum, checksum) != 0)
         file_mismatch(producer);
 }
 
@@ -136,7 +158,6 @@ static struct plan file_cut(struct producer *producer, int64_t start)
 {
     struct plan plan = {.offsets = {start}};
     char *bytes = producer->packs[0];
-    file_check_boundary(producer, start);
 
     for (bool more = true; more && plan.pack_count < PLAN_PACKS_MAX;) {
         int64_t offset = plan.offsets[plan.pack_count];
@@ -154,6 +175,9 @@ static struct plan file_cut(struct producer *producer, int64_t start)
         plan.offsets[++plan.pack_count] = offset + (int64_t)len;
     }
 
+    file_checksum(producer, plan.offsets[plan.pack_count], plan.checksum);
+    file_check(producer);
+
     /* Otherwise a power cut could take these lines back, and others could get their offsets. */
     if (plan.pack_count > 0 && fdatasync(producer->fd) != 0)
         producer_exit(producer, producer->path, strerror(errno));
@@ -168,13 +192,18 @@ static size_t plan_format(const struct plan *plan, char ret_text[PLAN_TEXT_SIZE]
     for (size_t i = 0; i <= plan->pack_count; i++)
         len += (size_t)snprintf(ret_text + len, PLAN_TEXT_SIZE - len, "%s%" PRId64,
                                 i > 0 ? " " : "", plan->offsets[i]);
-    return len;
+    return len + (size_t)snprintf(ret_text + len, PLAN_TEXT_SIZE - len, "%s", plan->checksum);
 }
 
 /* Returns false if the value is no plan, or exceeds this program's limits. */
 static bool plan_parse(const char *value, size_t len, struct plan *ret_plan)
 {
     struct plan plan = {.pack_count = 0};
+    if (len > CHECKSUM_LEN && memcmp(value + len - CHECKSUM_LEN, " #", 2) == 0) {
+        len -= CHECKSUM_LEN;
+        memcpy(plan.checksum, value + len, CHECKSUM_LEN);
+    }
+
     bool has_digits = false;
     for (size_t i = 0; i < len; i++) {
         int64_t *offset = &plan.offsets[plan.pack_count];
@@ -242,6 +271,7 @@ static void packs_store(struct producer *producer)
                                      .value = producer->packs[i],
                                      .value_len = len};
     }
+    file_check(producer);
 
     int error = kho_put(producer->client, PACKS, items, plan->pack_count, PACKS_DEADLINE_MS,
                         on_packs_stored, producer, NULL);
@@ -314,7 +344,6 @@ static void on_plan_read(struct kho *client, const struct kho_result *result, si
                       "replace its record in '" SOURCES "' with the offset at which to continue");
     }
 
-    file_check_boundary(producer, producer->plan.offsets[0]);
     packs_store(producer);
 }
 

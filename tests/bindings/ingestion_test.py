@@ -83,7 +83,8 @@ class Pipeline:
             file.write(data)
 
     def plan(self, source):
-        return [int(offset) for offset in self.kho("get", "sources", source, expect=None).out.split()]
+        offsets, _, _ = self.kho("get", "sources", source, expect=None).out.partition(b"#")
+        return [int(offset) for offset in offsets.split()]
 
     def await_stored(self, source):
         wait_for("a plan that covers " + source, lambda: self.plan(source) == [os.path.getsize(path(source))], 120)
@@ -248,6 +249,41 @@ def test_interruptions_at_the_worst_moments(clusters, python):
     assert pipeline.plan("one") == [complete]
     os.truncate(path("one"), complete - 1)
     pipeline.await_failure(pipeline.producer("one"), "producer", "does not match")
+
+
+def numbered(first, count):
+    """Returns lines of equal length, so that the lines of all such files end at the same offsets."""
+    return b"".join(b"%08d\n" % number for number in range(first, first + count))
+
+
+def test_producer_refuses_another_file(clusters):
+    pipeline = Pipeline(clusters, python=None)
+
+    def replace(source):
+        Path(path(source)).write_bytes(numbered(1000, 2000))
+
+    def check_refused(producer, plan, packs):
+        pipeline.await_failure(producer, "producer", "one: " + path("one") + ": the file does not match")
+        assert (pipeline.plan("one"), pipeline.packs("one")) == (plan, packs)
+        os.truncate(path("producer.log"), 0)
+
+    # The file is replaced between a plan and its packs.
+    pipeline.write("one", numbered(0, 1000))
+    pipeline.cluster.grant("producer", "packs", "read")
+    pipeline.await_failure(pipeline.producer("one"), "producer", "lacks the right 'write'")
+    pipeline.cluster.grant("producer", "packs", "write")
+    replace("one")
+    check_refused(pipeline.producer("one"), [0, 9000], [])
+
+    # It is truncated and grows again, so quickly that the producer never finds it too short.
+    Path(path("one")).write_bytes(numbered(0, 1000))
+    producer = pipeline.producer("one")
+    pipeline.await_stored("one")
+    pause(producer.pid)
+    replace("one")
+    producer.send_signal(signal.SIGCONT)
+    check_refused(producer, [9000], [(0, 9000)])
+    check_refused(pipeline.producer("one"), [9000], [(0, 9000)])
 
 
 def test_commands_of_the_guide(python):
