@@ -25,6 +25,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 #include <uv.h>
 
@@ -151,6 +152,15 @@ static void file_check(const struct producer *producer)
     file_checksum(producer, plan->offsets[plan->pack_count], checksum);
     if (plan->checksum[0] != '\0' && strcmp(plan->checksum, checksum) != 0)
         file_mismatch(producer);
+}
+
+/* Returns true if the path now leads to another file, whose lines nobody would store. */
+static bool file_is_rotated(const struct producer *producer)
+{
+    struct stat opened, named;
+    if (fstat(producer->fd, &opened) != 0 || stat(producer->path, &named) != 0)
+        return false;
+    return opened.st_dev != named.st_dev || opened.st_ino != named.st_ino;
 }
 
 /* Returns a plan for the complete lines from `start` on. It has no packs if there are none. */
@@ -302,8 +312,14 @@ static void on_plan_stored(struct kho *client, const struct kho_result *result, 
 /* Publishes the packs of the current plan, which must all be stored, and plans the next ones. */
 static void plan_advance(struct producer *producer)
 {
+    /* Look at the path first, so that the lines from before a rotation are still stored. */
+    bool rotated = file_is_rotated(producer);
     struct plan next = file_cut(producer, producer->plan.offsets[producer->plan.pack_count]);
     if (next.pack_count == 0 && producer->plan.pack_count == 0) {
+        if (rotated)
+            producer_exit(producer, producer->path,
+                          "a new file has this path; give it a new source name, and continue this "
+                          "source with the old file's new path");
         uv_timer_start(&producer->timer, on_poll, POLL_MS, 0);
         return;
     }

@@ -286,6 +286,19 @@ def test_producer_refuses_another_file(clusters):
     check_refused(pipeline.producer("one"), [9000], [(0, 9000)])
 
 
+def test_producer_finishes_a_renamed_file_and_reports_the_new_one(clusters):
+    pipeline = Pipeline(clusters, python=None)
+    pipeline.write("one", numbered(0, 1000))
+    producer = pipeline.producer("one")
+    pipeline.await_stored("one")
+
+    os.rename(path("one"), path("one.old"))
+    pipeline.write("one.old", numbered(1000, 1000))
+    pipeline.write("one", numbered(2000, 1000))
+    pipeline.await_failure(producer, "producer", "a new file has this path")
+    assert pipeline.plan("one") == [18000]
+
+
 def test_commands_of_the_guide(python):
     Path(path("build")).symlink_to(Path(BIN).parent)
     for name in "client", "include":
