@@ -36,7 +36,7 @@ def fetch(client: kho.Client, source: str, position: int) -> bytes:
                     return rest
 
     sys.exit(f"{source}: the events at offset {position} have expired, or were deleted or lost; to send them again, "
-             f"run 'kho put sources {source} {position}', and restart the producer")
+             f"run 'kho put sources {source} {position}' while the producer runs")
 
 
 def catch_up(client: kho.Client, database: sqlite3.Connection, source: str, stored: int) -> None:

@@ -42,7 +42,8 @@ enum {
     CHECKSUM_LEN = 10,     /* a space, '#' and 8 hexadecimal digits */
     CHECKED_BYTES_MAX = 4096,
     PLAN_TEXT_SIZE = (PLAN_PACKS_MAX + 1) * OFFSET_TEXT_SIZE + CHECKSUM_LEN,
-    POLL_MS = 100, /* the time for which new lines gather at the end of the file */
+    POLL_MS = 100,       /* the time for which new lines gather at the end of the file */
+    IDLE_POLLS_MAX = 50, /* the polls that find no new lines, per read of the plan */
     RETRY_MS = 500,
     PACKS_DEADLINE_MS = 60000 /* enough for three copies of a plan's packs at 2 Mbit/s */
 };
@@ -61,6 +62,7 @@ struct producer {
     int fd;
     struct kho *client;
     uv_timer_t timer;
+    unsigned idle_polls;
     struct plan plan;           /* the latest one that was read or submitted */
     struct kho_version version; /* of the stored plan; zero if the source has none yet */
     char packs[PLAN_PACKS_MAX][PACK_BYTES_MAX];
@@ -320,7 +322,11 @@ static void plan_advance(struct producer *producer)
             producer_exit(producer, producer->path,
                           "a new file has this path; give it a new source name, and continue this "
                           "source with the old file's new path");
-        uv_timer_start(&producer->timer, on_poll, POLL_MS, 0);
+
+        /* A restore or a rewind may bring back an older plan. Without new lines, there is no
+         * compare-and-swap that would notice it. */
+        bool must_read = ++producer->idle_polls % IDLE_POLLS_MAX == 0;
+        uv_timer_start(&producer->timer, must_read ? on_retry : on_poll, POLL_MS, 0);
         return;
     }
 

@@ -299,6 +299,22 @@ def test_producer_finishes_a_renamed_file_and_reports_the_new_one(clusters):
     assert pipeline.plan("one") == [18000]
 
 
+def test_idle_producer_notices_a_restore(clusters, python):
+    pipeline = Pipeline(clusters, python)
+    pipeline.write("one", numbered(0, 1000))
+    producer = pipeline.producer("one")
+    pipeline.await_stored("one")
+    pipeline.kho("backup", "create", path("backup"), "--unencrypted")
+
+    # The source ends here, so only the producer's own reads can show it what the restore has taken away.
+    pipeline.write("one", numbered(1000, 1000))
+    pipeline.await_stored("one")
+    for collection in "packs", "sources":
+        pipeline.kho("restore", path("backup"), collection, "--take-over", "--yes")
+    pipeline.check_applied(pipeline.consumer(), "one")
+    kill(producer)
+
+
 def test_commands_of_the_guide(python):
     Path(path("build")).symlink_to(Path(BIN).parent)
     for name in "client", "include":
