@@ -192,9 +192,10 @@ void shard_completed(struct shard *shard, struct op *op, struct kho_now now)
 {
     shard->server.shared.now = now;
 
-    /* Only the store queries the disk space, but the audit log needs it too (R13.6). */
+    /* Only the store queries the disk space, but the audit log needs it too (R13.6). Space that
+     * compaction takes for a moment must not limit that log. */
     if (op->kind == OP_SPACE && op->result >= 0 && shard->audit != NULL)
-        audit_log_set_disk_free(shard->audit, op->offset);
+        audit_log_set_disk_free(shard->audit, op->offset + op->reclaimable_bytes);
 
     if (op->owner == OP_OWNER_STORE) {
         health_op_completed(op);

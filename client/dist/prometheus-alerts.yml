@@ -71,7 +71,9 @@ groups:
       - alert: KhoDiskFilling
         expr: >-
           kho_node_disk_percent >= 90 or kho_node_disk_percent > 60
-          and predict_linear(kho_node_disk_free_bytes[6h], 4 * 86400) < kho_node_disk_reserve_bytes
+          and predict_linear(
+            (kho_node_disk_free_bytes + kho_node_reclaimable_bytes or kho_node_disk_free_bytes)[6h:1m], 4 * 86400
+          ) < kho_node_disk_reserve_bytes
         for: 30m
         labels: {severity: warning}
         annotations:

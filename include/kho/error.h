@@ -238,7 +238,7 @@ enum kho_error_class {
       "admin must run 'kho cluster sign'")                                                         \
     X(EQUOTA, -1091, BLOCKED,                                                                      \
       "the collection's quota is used up; raise it with 'kho collection set NAME --quota SIZE', "  \
-      "or delete existing records to make room for puts")                                          \
+      "or delete records, unless 'kho status' says that tombstones have used it up")               \
     X(EAUDIT, -1092, UNAVAILABLE,                                                                  \
       "the node cannot write to its audit log, so it refuses audited requests; see 'kho status', " \
       "and check that 'kho-agent audit' runs and that the disk has space")                         \

@@ -42,7 +42,8 @@ enum op_kind {
     OP_UNLINK,
     OP_CLOSE_FILE, /* Closes `file`, after all its other ops have completed. */
     /* Queries the file system's free bytes and its size, and returns them in `offset` and
-     * `total_bytes`. The result is 0. */
+     * `total_bytes`. The shard reports its own `reclaimable_bytes`, and the driver adds what the
+     * other shards on that file system have last reported. The result is 0. */
     OP_SPACE,
     OP_SEND, /* Sends all `len` bytes of `data` to `conn`, or fails. */
     /* Starts (len 1) or stops (len 0) reading from `conn`. The op completes immediately and carries
@@ -104,7 +105,7 @@ struct op {
     int32_t result;
     struct file_name name, target;
     uint64_t offset;
-    uint64_t total_bytes;
+    uint64_t total_bytes, reclaimable_bytes;
     /* For file I/O, `data`, `offset` and `len` are multiples of the shard's alignment. */
     uint8_t *data;
     uint32_t len;

@@ -6,7 +6,6 @@
 #include <libgen.h>
 #include <limits.h>
 #include <sys/resource.h>
-#include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
@@ -163,21 +162,6 @@ bool capacity_volume_fits(const char *path, uint64_t available_bytes, uint32_t s
     return false;
 }
 
-static bool same_volume(const struct datadir *datadir, uint32_t a, uint32_t b)
-{
-    struct stat first, second;
-    return fstat(datadir->shards[a].fd, &first) == 0 &&
-           fstat(datadir->shards[b].fd, &second) == 0 && first.st_dev == second.st_dev;
-}
-
-bool capacity_first_on_volume(const struct datadir *datadir, uint32_t shard)
-{
-    for (uint32_t i = 0; i < shard; i++)
-        if (same_volume(datadir, i, shard))
-            return false;
-    return true;
-}
-
 bool capacity_shards_fit(const char *path, const struct datadir *datadir, uint32_t shard,
                          uint64_t reserve_bytes, char *ret_text)
 {
@@ -189,7 +173,7 @@ bool capacity_shards_fit(const char *path, const struct datadir *datadir, uint32
 
     uint64_t available = (uint64_t)volume.f_bavail * volume.f_frsize;
     for (uint32_t i = 0; i < count; i++) {
-        if (!same_volume(datadir, i, shard))
+        if (datadir_first_on_volume(datadir, i) != datadir_first_on_volume(datadir, shard))
             continue;
         shards++;
 

@@ -32,8 +32,6 @@ uint64_t capacity_segment_bytes(uint64_t available_bytes, uint32_t shards, uint6
  * remedy to `ret_text`, which has CAPACITY_TEXT_MAX bytes. */
 bool capacity_volume_fits(const char *path, uint64_t available_bytes, uint32_t shards,
                           uint64_t segment_bytes, uint64_t reserve_bytes, char *ret_text);
-/* Returns true if no shard with a lower index is on the same volume as `shard`. */
-bool capacity_first_on_volume(const struct datadir *datadir, uint32_t shard);
 /* Like capacity_volume_fits(), for the volume of `shard` and all shards on it. The space that their
  * files already occupy counts as available. `path` is that of the open data directory. */
 bool capacity_shards_fit(const char *path, const struct datadir *datadir, uint32_t shard,

@@ -601,7 +601,7 @@ static void volumes_check(struct check *check)
     for (uint32_t i = 0; check->initialised && i < shard_count(check); i++) {
         const struct shard_dir *shard = &check->datadir.shards[i];
         snprintf(path, sizeof path, "%s/%s", data, shard->name);
-        if (capacity_first_on_volume(&check->datadir, i))
+        if (datadir_first_on_volume(&check->datadir, i) == i)
             volume_check(check, i == 0 ? data : path, shard->fd, i);
     }
 }

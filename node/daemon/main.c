@@ -199,7 +199,7 @@ static void capacity_warn(const struct options *options, const struct shard_opti
     if (!capacity_memory_fits(options, datadir->identity.shard_count, shard, text))
         warnings_log(WARNING_MEMORY, "%s", text);
     for (uint32_t i = 0; i < datadir->identity.shard_count; i++)
-        if (capacity_first_on_volume(datadir, i) &&
+        if (datadir_first_on_volume(datadir, i) == i &&
             !capacity_shards_fit(options->data, datadir, i, options->reserve_bytes, text))
             warnings_log(WARNING_VOLUME, "%s", text);
 }

@@ -702,6 +702,17 @@ static unsigned shard_feature_level(const struct shard_dir *shard)
     return map.additions.feature_level;
 }
 
+uint32_t datadir_first_on_volume(const struct datadir *datadir, uint32_t shard)
+{
+    struct stat own, other;
+    if (fstat(datadir->shards[shard].fd, &own) != 0)
+        return shard;
+    for (uint32_t i = 0; i < shard; i++)
+        if (fstat(datadir->shards[i].fd, &other) == 0 && other.st_dev == own.st_dev)
+            return i;
+    return shard;
+}
+
 static int shard_open(const char *path, struct datadir *datadir, uint32_t number, bool inspecting,
                       char *error)
 {
@@ -742,6 +753,8 @@ static int shard_open(const char *path, struct datadir *datadir, uint32_t number
     if (result != 0)
         return result;
     shard->file_system_name = system->name;
+    shard->volume_reclaimable_bytes =
+        &datadir->shards[datadir_first_on_volume(datadir, number)].reclaimable_bytes;
 
     /* Shards usually have the first shard's type of file system, whose warning is then logged only
      * once. */

@@ -35,6 +35,10 @@ struct shard_dir {
     const char *file_system_name; /* for log lines */
     struct file_found *files;
     size_t file_count;
+    /* The reclaimable bytes of all shards on this file system (OP_SPACE), which their threads
+     * update. It points to `reclaimable_bytes` of the first of those shards. */
+    _Atomic uint64_t *volume_reclaimable_bytes;
+    _Atomic uint64_t reclaimable_bytes;
 };
 
 struct datadir {
@@ -59,6 +63,8 @@ int datadir_open(const char *path, struct datadir *ret_datadir, char *error);
  * returns -EBADMSG if a shard's map has a feature that this node lacks. */
 int datadir_inspect(const char *path, struct datadir *ret_datadir, char *error);
 void datadir_close(struct datadir *datadir);
+/* Returns the lowest number of a shard that is on the same file system as this one. */
+uint32_t datadir_first_on_volume(const struct datadir *datadir, uint32_t shard);
 /* Returns the pid of the node that has locked the directory, or 0. It does not touch the lock. */
 long datadir_lock_holder(const struct datadir *datadir);
 /* Returns 0 if datadir_init() would accept the contents of the open directory `fd`. Otherwise it

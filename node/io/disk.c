@@ -22,6 +22,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdatomic.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <sys/uio.h>
@@ -69,6 +70,7 @@ struct disk {
      * has used. Manifests are written routinely, and would otherwise use up the ballast before an
      * admin needs it. */
     uint32_t manifest_steps;
+    uint64_t reclaimable_bytes; /* this shard's part of dir->volume_reclaimable_bytes */
 };
 
 static void call_ended(struct task *task, int result);
@@ -450,6 +452,13 @@ static void space_query(struct disk *disk, struct op *op)
 {
     struct statvfs fs;
     int result = 0;
+
+    /* The sum is read first, so that a segment that is freed meanwhile is not missed by both. The
+     * change may be negative, which unsigned arithmetic handles. */
+    uint64_t change = op->reclaimable_bytes - disk->reclaimable_bytes;
+    disk->reclaimable_bytes = op->reclaimable_bytes;
+    op->reclaimable_bytes = atomic_fetch_add(disk->dir->volume_reclaimable_bytes, change) + change;
+
     if (fstatvfs(disk->dir->fd, &fs) != 0) {
         result = -errno;
     } else {

@@ -272,6 +272,11 @@ static void write_add(struct conn *conn, struct access_policy *policy, enum acce
                       const struct store_entry *entry, uint32_t index, int status)
 {
     const struct record *record = &entry->record;
+
+    /* Like a shed request, this write has had no effect, and its client will repeat it. */
+    if (status == KHO_EBUSY)
+        return;
+
     if ((policy->collection != record->collection &&
          access_policy_load(server_of(conn), policy, record->collection) != 0) ||
         !auditing_wants(policy, status) || KHO_MUTATION(audit_write_unlogged))

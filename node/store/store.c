@@ -31,6 +31,8 @@
 #include <assert.h>
 
 static const uint64_t SPACE_CHECK_NS = 1000000000ull;
+/* The interval while writes may be waiting for space, which another shard may free. */
+static const uint64_t LOW_SPACE_CHECK_NS = 50000000ull;
 /* The checkpoint may lag by at most one second. Half of that is left for the write. */
 static const uint64_t CHECKPOINT_DELAY_NS = 500000000ull;
 static const uint64_t NS_PER_MS = 1000000ull;
@@ -72,6 +74,7 @@ int store_create(const struct shard_options *options, struct shard_env *env,
     compaction_init(&store->compaction, shared, &store->log, &store->reader);
     store->recompaction =
         (struct recompaction){shared, &store->compaction.reclaim, &store->prealloc, 0};
+    store->room = (struct room){.shared = shared, .compaction = &store->compaction};
     scrub_init(&store->scrub, shared, &store->log, &store->reader.cache);
     stream_init(&store->stream, shared);
     state_atomic_file_init(shared, &store->manifest_file, FILE_MANIFEST, STORE_FILE_MANIFEST);
@@ -640,10 +643,10 @@ static void manifest_written(struct store *store, int status, struct kho_now now
 static bool segment_affordable(const struct store *store)
 {
     const struct store_state *shared = &store->shared;
-    uint64_t reserve = store->compaction.out_of_space ? 0 : shared->options.reserve_bytes / 4;
+    uint64_t needed = store->compaction.out_of_space ? shared->options.segment_bytes
+                                                     : state_new_segment_bytes(shared);
     /* A reused file needs no more space. */
-    return state_has_spare_file(shared) || shared->disk_free == UINT64_MAX ||
-           shared->disk_free >= shared->options.segment_bytes + reserve;
+    return state_has_spare_file(shared) || shared->disk_free >= needed;
 }
 
 static void segment_preallocate(struct store *store, struct kho_now now)
@@ -657,13 +660,14 @@ static void segment_preallocate(struct store *store, struct kho_now now)
         return;
 
     if (!segment_affordable(store)) {
-        if (!shared->no_space_logged)
-            env_log(shared->env, EVENT_WARNING,
-                    "only %llu bytes of disk space are free, too few for another segment of %llu "
-                    "bytes plus the reserve: writes will be refused when the last segment is full",
-                    (unsigned long long)shared->disk_free,
-                    (unsigned long long)shared->options.segment_bytes);
         shared->no_space = true;
+        if (shared->no_space_logged || state_compaction_will_free(shared, 0))
+            return;
+        env_log(shared->env, EVENT_WARNING,
+                "only %llu bytes of disk space are free, too few for another segment of %llu "
+                "bytes plus the reserve: writes will be refused when the last segment is full",
+                (unsigned long long)shared->disk_free,
+                (unsigned long long)shared->options.segment_bytes);
         shared->no_space_logged = true;
     }
 
@@ -700,7 +704,14 @@ static void space_check(struct store *store, struct kho_now now)
         return;
     store->space_check_in_flight = true;
     store->space_check_ns = env_next_check_ns(now.mono_ns, SPACE_CHECK_NS);
-    store->space_op = (struct op){.file = -1, .conn = -1};
+
+    /* A segment is freed only once a new manifest is durable. */
+    room_measure(&store->room, now);
+    if (store->mark.error == KHO_ENOSPACE)
+        store->room.reclaimable_bytes = 0;
+
+    store->space_op =
+        (struct op){.file = -1, .conn = -1, .reclaimable_bytes = store->room.reclaimable_bytes};
     state_push_op(&store->shared, &store->space_op, OP_SPACE, PURPOSE_SPACE, store);
 }
 
@@ -712,7 +723,14 @@ static void space_checked(struct store *store, const struct op *op, struct kho_n
         return;
     shared->disk_free = op->offset;
     shared->disk_total = op->total_bytes;
+    shared->disk_reclaimable = op->reclaimable_bytes;
     store_memory_check(store, now);
+
+    if (state_disk_low(shared) && shared->disk_reclaimable > 0) {
+        compaction_hurry(&store->compaction, now);
+        store->space_check_ns = kho_min(store->space_check_ns, now.mono_ns + LOW_SPACE_CHECK_NS);
+    }
+
     if (!shared->no_space || !segment_affordable(store))
         return;
     /* The disk has space again. If a manifest write failed for lack of space, retry it now and
@@ -845,6 +863,7 @@ void store_step_end(struct store *store, struct kho_now now)
         store_erasure_step(store, now);
         recompaction_step(&store->recompaction, now);
         compaction_step(&store->compaction, now);
+        room_step(&store->room);
         scrub_step(&store->scrub, now);
         stream_step(&store->stream, now);
 

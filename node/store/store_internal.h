@@ -6,6 +6,7 @@
 #include "node/store/log/prealloc.h"
 #include "node/store/maintenance/compaction.h"
 #include "node/store/maintenance/recompaction.h"
+#include "node/store/maintenance/room.h"
 #include "node/store/maintenance/scrub.h"
 #include "node/store/read/reader.h"
 #include "node/store/read/stream.h"
@@ -30,6 +31,7 @@ struct store {
     struct recovery recovery;
     struct compaction compaction;
     struct recompaction recompaction;
+    struct room room;
     struct scrub scrub;
     struct stream stream;
     struct map_install map_install;

@@ -35,14 +35,6 @@ struct incoming_write {
     uint64_t purge_generation;
 };
 
-static bool disk_too_full_for(const struct store_state *shared, enum store_class class)
-{
-    uint64_t reserve = shared->options.reserve_bytes;
-    if (shared->disk_free == UINT64_MAX)
-        return false;
-    return shared->disk_free < (class == STORE_USER ? reserve : reserve / 2);
-}
-
 /* Returns true for the records that an erasure writes, which are tombstones and ledger entries.
  * They may use a part of the reserves of disk and memory. A placeholder may not, because a value
  * follows it. */
@@ -54,6 +46,14 @@ static bool may_use_reserve(const struct store_state *shared, const struct recor
             collection.kind == KHO_COLLECTION_LEDGER);
 }
 
+static enum room_class class_of(const struct store_state *shared, const struct record *record,
+                                bool copy)
+{
+    if (copy)
+        return ROOM_COPY;
+    return may_use_reserve(shared, record) ? ROOM_DELETE : ROOM_PUT;
+}
+
 /* --- Writing ---------------------------------------------------------------------------------- */
 
 bool store_has_capacity(const struct store *store, uint64_t bytes, uint32_t records)
@@ -61,6 +61,12 @@ bool store_has_capacity(const struct store *store, uint64_t bytes, uint32_t reco
     if (store->phase != STORE_READY || store->shared.read_only || store->shared.index == NULL)
         return true; /* the write itself will return the error */
     return log_check_capacity(&store->log, bytes, records) != -EAGAIN;
+}
+
+bool store_copies_await_room(const struct store *store)
+{
+    return store->phase == STORE_READY && !store->shared.read_only &&
+           room_must_wait(&store->room, ROOM_COPY) && !KHO_MUTATION(repairs_outrun_compaction);
 }
 
 void store_capacity_awaited(struct store *store, struct kho_now now)
@@ -265,15 +271,6 @@ static bool ballot_admit(struct store *store, const struct incoming_write *write
     return true;
 }
 
-/* Copies, deletes and ledger entries may use half of the reserve, and other writes none (R4). */
-static bool disk_has_room_for(const struct store_state *shared, const struct incoming_write *write)
-{
-    if (!disk_too_full_for(shared, STORE_USER))
-        return true;
-    return !disk_too_full_for(shared, STORE_DELETE_OR_REPAIR) &&
-           (write->copy || may_use_reserve(shared, write->record));
-}
-
 /* The results of check_write() other than a negative error. */
 enum verdict {
     /* An equal or newer version is durable or in flight; wait for *ret_sequence (R1). */
@@ -343,9 +340,9 @@ static int check_write(struct store *store, const struct incoming_write *write,
         return error;
 
     /* Disk space is checked last, because a covered record needs none. */
-    if (!disk_has_room_for(shared, write))
-        return KHO_ENOSPACE;
-    return VERDICT_APPEND;
+    if (state_disk_low(shared))
+        error = room_check(&store->room, class_of(shared, record, write->copy));
+    return error != 0 ? error : VERDICT_APPEND;
 }
 
 /* Returns the reason why the store accepts no writes at all, or 0. */
@@ -426,6 +423,8 @@ int store_write(struct store *store, uint32_t partition, struct key_hash hash,
         int verdict =
             check_write(store, &write, exists ? &entry : NULL, now, &new_key, ret_sequence);
 
+        store->room.writes_deferred += verdict == KHO_EBUSY && state_disk_low(shared);
+
         /* VERDICT_COVERED is 0, so a covered write succeeds without being stored. */
         if (verdict != VERDICT_APPEND)
             return verdict;
@@ -441,6 +440,13 @@ int store_write(struct store *store, uint32_t partition, struct key_hash hash,
     error = log_append(&store->log, partition, fingerprint, record, new_key, now, ret_sequence);
     if (error != 0 && new_key)
         index_unreserve(shared->index, 1);
+    if (error == 0 && state_disk_low(shared))
+        room_charge(&store->room, class_of(shared, record, copy), record_size(record));
+
+    /* Even a delete must wait if the last segment is needed for the compaction that makes room. */
+    if (error == KHO_ENOSPACE &&
+        state_compaction_will_free(shared, shared->options.reserve_bytes / 2))
+        return KHO_EBUSY;
     return error == KHO_EFULL ? out_of_memory_error(store, now) : error;
 }
 
@@ -500,7 +506,8 @@ int store_copy_refusal_error(const struct store *store)
 {
     const struct store_state *shared = &store->shared;
     int error = write_refusal_error(store);
-    if (error == 0 && (shared->no_space || disk_too_full_for(shared, STORE_DELETE_OR_REPAIR)))
+    int space = room_check(&store->room, ROOM_COPY);
+    if (error == 0 && space != KHO_EBUSY && (space != 0 || shared->no_space))
         error = KHO_ENOSPACE;
     if (error == 0 && !keys_reserve(store, 1))
         return KHO_EFULL;
@@ -611,8 +618,12 @@ bool store_write_block(struct store *store, struct store_entry *entries,
         !block_admit(store, entries, count, copies, LOOKUP_ALL, now, &new_keys))
         return false;
 
-    if (log_append_block(&store->log, entries, block, now, ret_sequence) == 0)
+    if (log_append_block(&store->log, entries, block, now, ret_sequence) == 0) {
+        if (state_disk_low(shared))
+            room_charge(&store->room, class_of(shared, &entries[0].record, copies),
+                        block->stored_len);
         return true;
+    }
 
     if (new_keys > 0)
         index_unreserve(shared->index, new_keys);

@@ -55,6 +55,16 @@
     X(recycled_not_zeroed, "a segment file is reused with its old blocks still in it")             \
     X(padding_counted_live,                                                                        \
       "padding and the unused end of a segment count as live, so they are never reclaimed")        \
+    X(dead_data_is_no_room, "puts are refused although compaction can free space for them")        \
+    X(headroom_ignores_shards, "many shards start to compact as late as a single one")             \
+    X(scraps_are_room, "puts wait for dead data that compaction will never free")                  \
+    X(blocked_compaction_is_room, "puts wait for a compaction that has no space for its copies")   \
+    X(full_disk_defers_puts, "puts wait for a compaction that cannot free enough")                 \
+    X(deletes_await_compaction, "deletes wait with the puts until compaction has freed space")     \
+    X(deferred_put_pauses_session, "a put that must wait holds up its client's other calls")       \
+    X(puts_not_paced, "puts that outrun compaction stop until a whole segment is freed")           \
+    X(repairs_outrun_compaction, "the copies of a repair do not wait for compaction")              \
+    X(erasure_awaits_space, "an erasure waits for as long as overwrites keep the disk low")        \
     X(reclaim_before_manifest,                                                                     \
       "a segment file is removed before the manifest that omits it is durable")                    \
     X(digest_not_updated, "an overwrite leaves the old version in the digest")                     \

@@ -1,6 +1,7 @@
 /* forecast.c: see forecast.h. Growth is the slope of a least-squares line through a node's samples,
- * because disk usage moves in steps of a segment. For the disk, all use of the file system counts,
- * since other files fill it too. For memory, the room for keys in the fullest shard counts. */
+ * because disk usage moves in steps of a segment. For the disk, the node's room counts, which other
+ * files reduce too, but dead data does not. For memory, the room for keys in the fullest shard
+ * counts. */
 #include "client/agent/monitor/forecast.h"
 
 #include <stdlib.h>
@@ -47,8 +48,7 @@ static struct forecast_node *find_node(const struct forecast *forecast, const ch
 /* Returns what is left of a resource: bytes of the disk, or keys. */
 static double room(const uint64_t *stats, enum resource resource)
 {
-    return resource == MEMORY ? (double)stats[STAT_key_room]
-                              : (double)stats[STAT_disk_free] - (double)stats[STAT_disk_reserve];
+    return (double)(resource == MEMORY ? stats[STAT_key_room] : stat_disk_room(stats));
 }
 
 static void sample_node(struct forecast *forecast, const struct snapshot_node *status,
@@ -110,8 +110,9 @@ static double growth(const struct forecast_node *node, enum resource resource)
 json_t *forecast_json(const struct forecast *forecast, const struct snapshot *snapshot)
 {
     static const char *const resource_names[] = {[DISK] = "disk", [MEMORY] = "memory"};
-    uint64_t total = snapshot_sum(snapshot, STAT_disk_total);
-    uint64_t used = total - kho_min(snapshot_sum(snapshot, STAT_disk_free), total);
+    uint64_t total = snapshot_sum(snapshot, STAT_disk_total), used = 0;
+    LIST_EACH (node, snapshot->nodes)
+        used += stat_disk_used(node->stats);
 
     /* The forecast is that of the node and the resource that will be full first. */
     const char *first_node = NULL, *limit = NULL;

@@ -274,7 +274,7 @@ static void add_node_cells(struct table *table, const struct snapshot *snapshot,
     struct small_text text;
     table_add_marked(table, state_text(snapshot, node, &text), node_mark(node));
     table_add(table, reachable ? snapshot_node_version(node) : "-");
-    table_add_percent(table, disk_total - kho_min(stats[STAT_disk_free], disk_total), disk_total);
+    table_add_percent(table, stat_disk_used(stats), disk_total);
     table_add_percent(table, stats[STAT_memory_percent], reachable ? 100 : 0);
     table_add(table, p99_ms > 0 ? milliseconds_text(p99_ms, &text) : "-");
     table_add(table, !reachable ? "-" : node->health.safe_to_stop ? "yes" : "no");

@@ -189,7 +189,7 @@ static void status_frame(struct client *client, struct request *request,
          * STAT_quota_percent precedes STAT_quota_collection, so it includes this shard by then. */
         if ((i == STAT_epoch || i == STAT_key_room) && node->responded)
             stats[i] = kho_min(stats[i], value);
-        else if (i == STAT_quota_collection)
+        else if (i == STAT_quota_collection || i == STAT_tombstones_percent)
             stats[i] =
                 query->stats[STAT_quota_percent] == stats[STAT_quota_percent] ? value : stats[i];
         else

@@ -192,10 +192,16 @@ static inline void response_write_entry(struct client *client, struct replica_op
                                         int status, struct kho_now now)
 {
     if (status == 0 || !response_status_is_transient(status)) {
+        replica_op->session->deferral_ns = 0;
         key_op_on_ack(client, replica_op, status, now);
         return;
     }
+
     replica_op_note_error(client, replica_op, status);
+    if (status == KHO_EBUSY && !KHO_MUTATION(deferred_put_pauses_session)) {
+        replica_op_defer(client, replica_op, now);
+        return;
+    }
     session_pause_key_ops(replica_op->session, now);
     key_op_on_unanswered(client, replica_op, KHO_EUNAVAILABLE, now);
 }
@@ -573,6 +579,12 @@ void response_move_reads(struct client *client, struct session *session, struct 
 
 void response_tick(struct client *client, struct session *session, struct kho_now now)
 {
+    /* Submitting a write again takes it from this queue. */
+    while (!queue_empty(&session->deferred) && now.mono_ns >= session->deferred_until_ns)
+        key_op_on_unanswered(client,
+                             KHO_CONTAINER_OF(session->deferred.next, struct replica_op, link),
+                             KHO_EBUSY, now);
+
     if (hedge_must_move_reads(client, session, now))
         response_move_reads(client, session, now);
     hedge_session(client, session, now);

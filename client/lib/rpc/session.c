@@ -101,6 +101,7 @@ struct session *session_create(struct client *client, struct endpoint *endpoint,
     queue_init(&session->pending);
     queue_init(&session->unhedged_large);
     queue_init(&session->large_writes);
+    queue_init(&session->deferred);
     for (int kind = 0; kind < REPLICA_OP_KINDS; kind++)
         queue_init(&session->waiting[kind]);
     for (int kind = 0; kind < REPLICA_OP_KINDS; kind++)
@@ -150,6 +151,7 @@ void session_retire(struct client *client, struct session *session, struct kho_n
     request_end_pending(client, session, KHO_EUNAVAILABLE, now);
     for (int kind = 0; kind < REPLICA_OP_KINDS; kind++)
         KHO_ASSERT(queue_empty(&session->waiting[kind]));
+    KHO_ASSERT(queue_empty(&session->deferred));
 }
 
 void session_free_retired(struct client *client)
@@ -753,6 +755,8 @@ uint64_t session_deadline(const struct client *client, const struct session *ses
     at = kho_min(at, session->pending_deadline_ns);
     if (session->paused_until_ns != 0)
         at = kho_min(at, session->paused_until_ns);
+    if (!queue_empty(&session->deferred))
+        at = kho_min(at, session->deferred_until_ns);
     for (int traffic = 0; traffic < TRAFFIC_KINDS; traffic++)
         if (session->windows[traffic].retry_ns != 0)
             at = kho_min(at, session->windows[traffic].retry_ns);
@@ -788,6 +792,7 @@ uint64_t sessions_deadline(const struct client *client)
 static bool session_is_idle(const struct session *session)
 {
     bool delayed = session->paused_until_ns != 0 || session->epoch_refused_since_ns != 0 ||
+                   !queue_empty(&session->deferred) ||
                    session->windows[TRAFFIC_READS].retry_ns != 0 ||
                    session->windows[TRAFFIC_WRITES].retry_ns != 0;
     return session->inflight_count == 0 && session_serving(session) && !session->unavailable &&

@@ -234,6 +234,11 @@ struct session {
     struct queue large_writes;              /* WRITE_LARGE requests, streamed one at a time */
     struct queue waiting[REPLICA_OP_KINDS]; /* the replica ops that wait to be sent, by kind */
     uint32_t waiting_count[REPLICA_OP_KINDS];
+    /* The writes that the shard was too busy to store. They are sent again at `deferred_until_ns`,
+     * and the first of them has waited since `deferred_since_ns`. */
+    struct queue deferred;
+    uint64_t deferred_since_ns, deferred_until_ns;
+    uint64_t deferral_ns; /* the shortest pause of those writes; 0 once the shard has stored one */
     struct inflight inflights[SESSION_INFLIGHT_MAX];
     uint32_t inflight_count;
     uint32_t key_op_frame_count;

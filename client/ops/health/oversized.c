@@ -32,7 +32,7 @@ static uint64_t significant_amount(const struct snapshot *snapshot,
         return node->stats[STAT_records] / kho_max(snapshot->fewest_shards, 1) / NODE_PARTS;
 
     /* If other files have filled the disk, even the node's largest partition does not matter. */
-    uint64_t room_bytes = kho_max(node->stats[STAT_disk_free], node->stats[STAT_disk_reserve]);
+    uint64_t room_bytes = stat_disk_room(node->stats) + node->stats[STAT_disk_reserve];
     return kho_max(node->stats[STAT_value_bytes] / NODE_PARTS, room_bytes);
 }
 

@@ -69,6 +69,7 @@ struct snapshot_collection {
     bool expires;                 /* it has a retention, or allows expiry times */
     uint64_t quota_bytes;         /* 0 for none */
     uint64_t shard_quota_percent; /* 0 unless a node reports this collection as its fullest */
+    uint64_t tombstones_percent;  /* the same, for a shard's allowance for tombstones alone */
     struct collection_contents {
         uint64_t records, bytes, partitions_differing;
     } contents; /* zero unless snapshot.has_contents is set */

@@ -136,10 +136,14 @@ static void copy_settings(struct snapshot *snapshot, const struct kho_cluster_in
         collection->quota_bytes = from->quota_bytes;
 
         /* Each node reports only the collection that is closest to its quota in some shard. */
-        LIST_EACH (node, snapshot->nodes)
-            if (node->stats[STAT_quota_collection] == from->id)
-                collection->shard_quota_percent =
-                    kho_max(collection->shard_quota_percent, node->stats[STAT_quota_percent]);
+        LIST_EACH (node, snapshot->nodes) {
+            if (node->stats[STAT_quota_collection] != from->id)
+                continue;
+            collection->shard_quota_percent =
+                kho_max(collection->shard_quota_percent, node->stats[STAT_quota_percent]);
+            collection->tombstones_percent =
+                kho_max(collection->tombstones_percent, node->stats[STAT_tombstones_percent]);
+        }
     }
 }
 

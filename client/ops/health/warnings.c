@@ -323,11 +323,17 @@ static void warn_quota(struct snapshot *snapshot, const struct snapshot_collecti
     struct small_text text;
     if (percent < QUOTA_PERCENT)
         return;
-    struct finding *warning = finding_add(
-        snapshot, FINDING_quota_filling, NULL,
-        FACTS({"collection", collection->name}, {"percent", human_count(percent, &text)}));
+
+    const struct fact *facts =
+        FACTS({"collection", collection->name}, {"percent", human_count(percent, &text)});
+    struct finding *warning = finding_add(snapshot, FINDING_quota_filling, NULL, facts);
     warning->subject = SUBJECT_QUOTA;
     warning->quota = collection;
+
+    /* Each delete would add another tombstone. */
+    bool has_tombstones = collection->tombstones_percent >= QUOTA_PERCENT;
+    finding_advise(snapshot, warning,
+                   has_tombstones ? REMEDY_outlast_tombstones : REMEDY_raise_quota, facts);
 }
 
 static void warn_security(struct snapshot *snapshot)

@@ -92,10 +92,8 @@ static int check_receiver(const struct receiver *node, uint64_t percent,
                           char ret_shortage[ROOM_TEXT_SIZE])
 {
     struct small_text needed, available;
-    uint64_t free_bytes = node->stats[STAT_disk_free], bytes = node->bytes;
     uint64_t key_room = node->stats[STAT_key_room] * percent / 100;
-    uint64_t disk_room =
-        (free_bytes - kho_min(node->stats[STAT_disk_reserve], free_bytes)) * percent / 100;
+    uint64_t disk_room = stat_disk_room(node->stats) * percent / 100;
 
     if (node->shard_keys > key_room) {
         snprintf(ret_shortage, ROOM_TEXT_SIZE,
@@ -106,11 +104,11 @@ static int check_receiver(const struct receiver *node, uint64_t percent,
         return KHO_EFULL;
     }
 
-    if (bytes > disk_room) {
+    if (node->bytes > disk_room) {
         snprintf(ret_shortage, ROOM_TEXT_SIZE,
                  "node %s would receive about %s, but has room for %s; enlarge its file system, or "
                  "add a node to its zone",
-                 node->name, human_bytes(bytes, &needed), human_bytes(disk_room, &available));
+                 node->name, human_bytes(node->bytes, &needed), human_bytes(disk_room, &available));
         return KHO_ENOSPACE;
     }
     return 0;

@@ -1,5 +1,6 @@
 /* room.h: checks that the nodes have room for what a change of the membership, a restore or a hold
- * would send them. A node that one of these has filled refuses the services' writes too. */
+ * would send them. A node that one of these has filled refuses the services' writes too.
+ * stat_disk_room() defines the room on a disk, which includes dead data. */
 #ifndef KHO_CLIENT_OPS_REPAIR_ROOM_H
 #define KHO_CLIENT_OPS_REPAIR_ROOM_H
 

@@ -46,7 +46,7 @@
     X(unclustered_bytes, "bytes of records not yet sorted by partition or collection")             \
     X(disk_full, "1 if the disk has no space for new records, even those from a repair")           \
     X(memory_full, "1 if new keys are refused, or were just refused, for lack of memory")          \
-    X(disk_low, "1 if free disk space is below the reserve, so that user writes are refused")      \
+    X(disk_low, "1 if the disk has no room above the reserve, so that user writes are refused")    \
     X(disk_stalled_ms, "how long a disk operation has been waiting, if 10 s or more")              \
     X(writes_stalled_ms,                                                                           \
       "how long writes have waited although the disk responds, if 10 s or more")                   \
@@ -89,7 +89,7 @@
     X(key_room, "how many more keys the fullest shard can take")                                   \
     X(memory_percent, "how much of its memory for keys the fullest shard uses")                    \
     X(disk_percent,                                                                                \
-      "how much of the disk above the reserve is used, or due for the next segments")              \
+      "how much of the disk above the reserve is not room, or is due for the next segments")       \
     X(audit_percent, "how much of its audit log the fullest shard must keep for the auditors")     \
     X(connections_percent, "how much of its limit on clients the busiest shard uses")              \
     X(files_percent, "how much of its part of the limit on open files the fullest shard uses")     \
@@ -102,7 +102,10 @@
     X(shed_by_limit, "requests shed since start because too many waited for a rate limit")         \
     X(shed_by_disk, "requests shed since start because too many waited for the disk")              \
     X(overloaded, "1 if services have long been waiting for a rate limit, the disk or the CPU")    \
-    X(crowded_responses, "responses since start to clients that had waited behind many others")
+    X(crowded_responses, "responses since start to clients that had waited behind many others")    \
+    X(reclaimable_bytes, "disk space that compaction will free when it is needed, in bytes")       \
+    X(writes_deferred, "writes since start that were told to wait until compaction frees space")   \
+    X(tombstones_percent, "how much of its allowance for tombstones quota_collection uses")
 
 enum wire_stat {
 #define KHO_STAT_ENUM(name, sentence) STAT_##name,
@@ -115,6 +118,23 @@ enum wire_stat {
 static inline uint64_t stat_percent(uint64_t used, uint64_t limit)
 {
     return used == 0 ? 0 : used >= limit ? 100 : 100 * used / limit;
+}
+
+/* Returns a node's *room*: the bytes that further records may take on its disk. That is the free
+ * space above the reserve, plus the dead data that compaction will free. An aged node keeps little
+ * space free, so every check, warning and forecast must use the room. A node of an earlier release
+ * reports no reclaimable bytes, and has only its free space. */
+static inline uint64_t stat_disk_room(const uint64_t stats[STAT_COUNT])
+{
+    uint64_t available = stats[STAT_disk_free] + stats[STAT_reclaimable_bytes];
+    return available > stats[STAT_disk_reserve] ? available - stats[STAT_disk_reserve] : 0;
+}
+
+/* Returns the bytes of a node's file system that are neither free nor reclaimable. */
+static inline uint64_t stat_disk_used(const uint64_t stats[STAT_COUNT])
+{
+    uint64_t available = stats[STAT_disk_free] + stats[STAT_reclaimable_bytes];
+    return stats[STAT_disk_total] > available ? stats[STAT_disk_total] - available : 0;
 }
 
 #endif

@@ -114,14 +114,16 @@ void quota_stats(struct server *server, uint64_t *stats)
         /* Values and tombstones have separate allowances, and the fuller one is reported. */
         uint64_t share = share_of(server, &policy);
         uint64_t tombstones = store_collection_tombstones(server->store, collection.id);
+        uint64_t tombstones_percent = stat_percent(tombstones * KHO_RECORD_HEADER,
+                                                   kho_max(share, QUOTA_TOMBSTONES_MIN_BYTES));
         uint64_t percent =
             kho_max(stat_percent(store_collection_bytes(server->store, collection.id), share),
-                    stat_percent(tombstones * KHO_RECORD_HEADER,
-                                 kho_max(share, QUOTA_TOMBSTONES_MIN_BYTES)));
+                    tombstones_percent);
 
         if (percent > stats[STAT_quota_percent]) {
             stats[STAT_quota_percent] = percent;
             stats[STAT_quota_collection] = collection.id;
+            stats[STAT_tombstones_percent] = tombstones_percent;
         }
     }
 }

@@ -203,11 +203,9 @@ static uint32_t choose_purpose(struct compaction *compaction, struct kho_now now
     compaction->reclustering = !frees_space && !compaction->recompacting;
     compaction->urgent = frees_space && victim_is_urgent(compaction->shared, now);
 
-    /* Unless disk space is low, victims for space and for a recompaction alternate, so that neither
-     * kind starves. */
-    bool recompaction_is_next = compaction->recompaction_next &&
-                                for_recompaction != MANIFEST_NO_SLOT &&
-                                !state_disk_low(compaction->shared);
+    /* Victims for space and for a recompaction alternate, so that neither kind starves. */
+    bool recompaction_is_next =
+        compaction->recompaction_next && for_recompaction != MANIFEST_NO_SLOT;
     return frees_space && !recompaction_is_next ? for_space : for_recompaction;
 }
 
@@ -299,6 +297,10 @@ static void victim_open(struct compaction *compaction)
     compaction->collection = separates ? compaction->separation.collection : KHO_ALL;
     compaction->output_separated = separates || stays_separated(&shared->manifest, segment);
 
+    /* A recompaction's victim may free nothing, but must not stop the paced puts altogether. */
+    compaction->victim_dead_share =
+        (double)kho_max(usage_dead_bytes(segment), segment->size / 8) / (double)segment->size;
+
     compaction->phase = PHASE_FINISH;
     if (victim_certainly_empty(shared, segment))
         return;
@@ -324,6 +326,14 @@ static bool keeps_memory(const struct compaction *compaction, struct kho_now now
                recluster_memory(env, compaction->shared->manifest.partitions);
 }
 
+static void note_blocked(struct compaction *compaction, bool blocked, struct kho_now now)
+{
+    if (!blocked)
+        compaction->blocked_since_ns = 0;
+    else if (compaction->blocked_since_ns == 0)
+        compaction->blocked_since_ns = now.mono_ns;
+}
+
 /* Chooses a victim and starts compacting it. Compaction stays idle if there is no victim, or no
  * memory for the buffers. */
 static void begin_compaction(struct compaction *compaction, struct kho_now now)
@@ -340,6 +350,7 @@ static void begin_compaction(struct compaction *compaction, struct kho_now now)
 
     bool begins =
         victim != MANIFEST_NO_SLOT && (compaction->memory != NULL || memory_allocate(compaction));
+    note_blocked(compaction, victim != MANIFEST_NO_SLOT && !begins, now);
     if (!begins || (compaction->reclustering && !can_recluster(compaction))) {
         if (compaction->memory != NULL && !keeps_memory(compaction, now))
             memory_release(compaction);
@@ -443,6 +454,8 @@ static bool submit_block(struct compaction *compaction, uint32_t collection, con
     /* A lack of disk space lets the next segment use the reserve (store.c). A lasting lack of
      * memory postpones the victim. */
     compaction->out_of_space = error == KHO_ENOSPACE;
+    if (error == 0 || error == KHO_ENOSPACE)
+        note_blocked(compaction, error != 0, now);
     if (error == 0)
         compaction->bytes_out += raw_len;
     else
@@ -806,6 +819,7 @@ static void copy_slice(struct compaction *compaction, struct kho_now now)
 
     uint64_t passed = compaction->block_iter.bytes_traversed - before;
     compaction->bytes_in += passed;
+    compaction->dead_bytes_passed += (uint64_t)((double)passed * compaction->victim_dead_share);
     compaction->buffered_source_bytes += passed;
     throttle(compaction, (double)passed, now);
 
@@ -939,6 +953,36 @@ static bool is_enabled(const struct compaction *compaction)
            shared->manifest.recompact_below != 0;
 }
 
+bool compaction_can_free_space(const struct compaction *compaction, struct kho_now now)
+{
+    bool blocked = compaction->blocked_since_ns != 0 &&
+                   now.mono_ns - compaction->blocked_since_ns >= CHECK_NS &&
+                   !KHO_MUTATION(blocked_compaction_is_room);
+    return is_enabled(compaction) && compaction->shared->options.compact_rate != 0 && !blocked;
+}
+
+bool compaction_frees_space(const struct compaction *compaction)
+{
+    return compaction->phase != PHASE_IDLE && compaction->urgent;
+}
+
+/* Adapts compaction to the present load and disk space. */
+static void reconsider(struct compaction *compaction, struct kho_now now)
+{
+    update_purpose(compaction, now);
+
+    /* End the throttle's pause, which can last a minute after a large value. */
+    if (unthrottled(compaction))
+        compaction->next_ns = kho_min(compaction->next_ns, now.mono_ns);
+}
+
+void compaction_hurry(struct compaction *compaction, struct kho_now now)
+{
+    compaction->choose_ns = kho_min(compaction->choose_ns, now.mono_ns);
+    if (compaction->phase != PHASE_IDLE && !compaction->urgent)
+        reconsider(compaction, now);
+}
+
 void compaction_step(struct compaction *compaction, struct kho_now now)
 {
     reclaim_step(&compaction->reclaim);
@@ -951,10 +995,7 @@ void compaction_step(struct compaction *compaction, struct kho_now now)
 
     if (now.mono_ns >= env_next_check_ns(compaction->sampled_ns, CHECK_NS)) {
         sample_load(compaction, now);
-        update_purpose(compaction, now);
-        /* End the throttle's pause, which can last a minute after a large value. */
-        if (unthrottled(compaction))
-            compaction->next_ns = kho_min(compaction->next_ns, now.mono_ns);
+        reconsider(compaction, now);
         if (should_yield(compaction, now))
             postpone(compaction, now.mono_ns + MEMORY_WAIT_NS);
     }

@@ -22,7 +22,8 @@
  *
  * Recompacting: the segments that a recompaction covers (recompaction.h) are compacted oldest
  * first, however few dead bytes they have, and even if options.compact_rate is 0. They alternate
- * with the victims that free space. While disk space is low, only empty ones are chosen.
+ * with the victims that free space. If the disk is nearly full of live data, only empty ones are
+ * chosen.
  *
  * Versions and digests do not change. Tombstones are copied like other records until they are
  * purged (R7). A segment is compacted before others if it holds versions that are shadowed by
@@ -115,7 +116,9 @@ struct compaction {
     uint64_t bulk_until_ns;      /* clients count as loading in bulk until this time */
     uint64_t next_ns;            /* when the throttle allows the next read or copy */
     uint64_t no_memory_since_ns; /* when the current block first lacked memory, or 0 */
-    bool no_memory_logged;       /* a warning about a lack of memory has been logged */
+    /* Since when compaction has lacked the disk space for a copy, or its buffers; otherwise 0. */
+    uint64_t blocked_since_ns;
+    bool no_memory_logged; /* a warning about a lack of memory has been logged */
     /* The last load sample: its time, and three totals at that time: records read or written by
      * clients, records written, and bytes written. */
     uint64_t sampled_ns, sampled_records, sampled_writes, sampled_write_bytes;
@@ -132,6 +135,9 @@ struct compaction {
     struct compaction_output outputs[COMPACT_OUTPUTS];
     uint64_t started_count;                 /* compactions begun since startup */
     uint64_t segments, bytes_in, bytes_out; /* segments done, bytes read, bytes copied */
+    double victim_dead_share; /* the part of the victim that was dead when it was chosen */
+    uint64_t
+        dead_bytes_passed; /* estimated dead bytes among `bytes_in`, which pace puts (room.h) */
 };
 
 void compaction_init(struct compaction *compaction, struct store_state *shared, struct log *log,
@@ -146,6 +152,12 @@ void compaction_set_rates(struct compaction *compaction, uint64_t compact_rate,
 /* Advances compaction. Call it at the end of a step, before log_start_writes() closes the filling
  * commit, so that the copies join that commit. */
 void compaction_step(struct compaction *compaction, struct kho_now now);
+/* Tells compaction that a check has found the disk low, so that it acts in this step. */
+void compaction_hurry(struct compaction *compaction, struct kho_now now);
+/* Returns false if compaction is turned off, or has been unable to proceed for a second. */
+bool compaction_can_free_space(const struct compaction *compaction, struct kho_now now);
+/* Returns true if compaction is working on a victim, and urgently needs to free space. */
+bool compaction_frees_space(const struct compaction *compaction);
 /* Returns the time at which compaction next needs a step, or UINT64_MAX if it needs none. */
 uint64_t compaction_deadline(const struct compaction *compaction);
 /* Discards all copies that are not yet in a commit, and starts the segment again. Call it when a

@@ -43,6 +43,15 @@ int reclaim_start(struct reclaim *reclaim, uint32_t slot)
     return 0;
 }
 
+uint64_t reclaim_pending_bytes(const struct reclaim *reclaim)
+{
+    const struct store_state *shared = reclaim->shared;
+    uint64_t files = reclaim_busy(reclaim);
+    files += reclaim->spare_step != STEP_IDLE;
+    files += shared->spare_segment_id != 0;
+    return files * shared->options.segment_bytes;
+}
+
 void reclaim_manifest_durable(struct reclaim *reclaim, uint64_t generation)
 {
     if (reclaim->step == STEP_WAITING && reclaim->generation <= generation)

@@ -44,6 +44,8 @@ static inline bool reclaim_busy(const struct reclaim *reclaim)
 /* Starts reclaiming a sealed segment that has no live records. Returns 0, or -ENOMEM if the caller
  * must retry later. */
 int reclaim_start(struct reclaim *reclaim, uint32_t slot);
+/* Returns about how much disk space the files have that are being removed, or kept for reuse. */
+uint64_t reclaim_pending_bytes(const struct reclaim *reclaim);
 /* Reports that the manifest of `generation` is durable. */
 void reclaim_manifest_durable(struct reclaim *reclaim, uint64_t generation);
 /* Returns true if reclaim_step() has work that needs no further event. */

@@ -71,16 +71,42 @@ static uint64_t shrinkable_bytes(const struct segment *s)
     return mostly_written_by_compaction(s) && filled ? s->end : s->size;
 }
 
+/* Returns a segment's dead bytes, less the footers that the copies of its records will need. */
+static uint64_t net_gain_bytes(const struct segment *s)
+{
+    uint64_t recompacted_bytes = usage_live_bytes(s) + s->live_records * FOOTER_BYTES_PER_RECORD;
+    return shrinkable_bytes(s) - kho_min(recompacted_bytes, shrinkable_bytes(s));
+}
+
 /* Returns the bytes that compacting a segment would free. If compaction wrote most of the segment,
  * most of its dead bytes may be footers. Those are not counted, because new copies would need
  * footers too. If they were counted, small records would be recompacted endlessly, and on a nearly
  * full disk all records would be. */
 static uint64_t reclaimable_bytes(const struct segment *s)
 {
-    if (!mostly_written_by_compaction(s))
-        return usage_dead_bytes(s);
-    uint64_t recompacted_bytes = usage_live_bytes(s) + s->live_records * FOOTER_BYTES_PER_RECORD;
-    return shrinkable_bytes(s) - kho_min(recompacted_bytes, shrinkable_bytes(s));
+    return mostly_written_by_compaction(s) ? net_gain_bytes(s) : usage_dead_bytes(s);
+}
+
+/* Returns true if a segment has enough dead bytes to be compacted on a low disk. */
+static bool is_worth_copying(const struct segment *s)
+{
+    return s->open && reclaimable_bytes(s) >= s->size / 100 * LOW_SPACE_DEAD_PERCENT;
+}
+
+uint64_t victim_reclaimable_bytes(const struct store_state *shared, struct kho_now now)
+{
+    const struct segment *s;
+    uint64_t bytes = 0;
+    for (uint32_t i = shared->manifest.oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
+        s = manifest_segment(&shared->manifest, i);
+        if (!s->sealed || s->uncompactable || now.mono_ns < s->retry_ns)
+            continue;
+        if (s->live_records == 0)
+            bytes += s->size;
+        else if (is_worth_copying(s) || KHO_MUTATION(scraps_are_room))
+            bytes += net_gain_bytes(s);
+    }
+    return bytes;
 }
 
 /* Returns true if a segment must be kept although the index does not point to its records. Data
@@ -155,7 +181,7 @@ uint32_t victim_choose_for_space(const struct store_state *shared, struct kho_no
 
     /* A segment without live records comes first, because it frees the most for the least work. */
     uint32_t best = victim_choose_empty(shared, now);
-    uint32_t very_loose = MANIFEST_NO_SLOT;
+    uint32_t very_loose = MANIFEST_NO_SLOT, worthwhile = MANIFEST_NO_SLOT;
     uint64_t best_dead = 0;
     if (best != MANIFEST_NO_SLOT)
         return best;
@@ -175,6 +201,8 @@ uint32_t victim_choose_for_space(const struct store_state *shared, struct kho_no
          * dead bytes. */
         if (has_small_records(s) && s->loose_bytes * 100 >= s->size * VERY_LOOSE_PERCENT)
             very_loose = i;
+        if (is_worth_copying(s))
+            worthwhile = i;
         if (s->open && reclaimable_bytes(s) > best_dead) {
             best = i;
             best_dead = reclaimable_bytes(s);
@@ -186,9 +214,22 @@ uint32_t victim_choose_for_space(const struct store_state *shared, struct kho_no
     if (dead_percent(shared, now) >= shared->options.compact_dead_percent)
         return best;
 
-    /* If disk space is low, a much smaller gain is worth the copying. */
-    uint64_t min_dead_bytes = manifest_segment(manifest, best)->size / 100 * LOW_SPACE_DEAD_PERCENT;
-    return state_disk_low(shared) && best_dead >= min_dead_bytes ? best : very_loose;
+    /* If disk space is low, a much smaller gain is worth the copying. A short segment may offer
+     * that although the best one does not. */
+    if (!state_disk_low(shared) || worthwhile == MANIFEST_NO_SLOT)
+        return very_loose;
+    return is_worth_copying(manifest_segment(manifest, best)) ? best : worthwhile;
+}
+
+/* Returns true if the disk can take the copies of a segment that may free nothing. Under constant
+ * overwrites, an aged disk is always low, which must not keep an erasure waiting (R14.4). */
+static bool has_space_to_spare(const struct store_state *shared)
+{
+    uint64_t ample_bytes = shared->options.reserve_bytes + state_headroom_bytes(shared);
+    if (!state_disk_low(shared))
+        return true;
+    return !shared->no_space && shared->disk_free >= state_new_segment_bytes(shared) &&
+           state_compaction_will_free(shared, ample_bytes) && !KHO_MUTATION(erasure_awaits_space);
 }
 
 uint32_t victim_choose_for_recompaction(const struct store_state *shared, struct kho_now now)
@@ -199,7 +240,7 @@ uint32_t victim_choose_for_recompaction(const struct store_state *shared, struct
         if (!manifest_must_recompact(&shared->manifest, s))
             continue;
         if (s->sealed && !s->uncompactable && !held_for_repair(shared, s) &&
-            now.mono_ns >= s->retry_ns && (s->live_records == 0 || !state_disk_low(shared)))
+            now.mono_ns >= s->retry_ns && (s->live_records == 0 || has_space_to_spare(shared)))
             return i;
     }
     return MANIFEST_NO_SLOT;

@@ -7,6 +7,9 @@
 
 /* Returns the dead bytes and the total size of the sealed segments. */
 void victim_dead_bytes(const struct store_state *shared, uint64_t *ret_dead, uint64_t *ret_total);
+/* Returns the disk space that victim_choose_for_space() would have compaction free on a low disk.
+ * That leaves out the segments with so few dead bytes that copying the rest is not worth it. */
+uint64_t victim_reclaimable_bytes(const struct store_state *shared, struct kho_now now);
 /* Returns true if a segment can be reclaimed without reading it. A readable segment with recorded
  * damage is read first, because the affected blocks may be intact after all. */
 bool victim_certainly_empty(const struct store_state *shared, const struct segment *s);
@@ -20,7 +23,7 @@ uint32_t victim_choose_empty(const struct store_state *shared, struct kho_now no
  * repacking would shrink a lot. */
 uint32_t victim_choose_for_space(const struct store_state *shared, struct kho_now now);
 /* Returns the oldest segment that a recompaction covers and that can be compacted now, or
- * MANIFEST_NO_SLOT. If disk space is low, only empty segments qualify, since copies need space. */
+ * MANIFEST_NO_SLOT. If the disk has no space to spare for copies, only empty segments qualify. */
 uint32_t victim_choose_for_recompaction(const struct store_state *shared, struct kho_now now);
 /* Returns true if a segment holds small records that are mostly still in write order. */
 bool victim_is_unclustered(const struct segment *s);

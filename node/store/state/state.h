@@ -57,6 +57,7 @@ struct store_state {
     uint64_t durable_generation; /* newest manifest generation written since startup */
     uint64_t disk_free;          /* free bytes at the last check; UINT64_MAX before the first */
     uint64_t disk_total;         /* the file system's size at the last check, or 0 */
+    uint64_t disk_reclaimable;   /* what all its shards could free at that check (room.h) */
     struct map map;              /* the current map; `bytes` is NULL if there is none */
     int self;                    /* this node's index in the map, or -1 */
     uint64_t epoch;              /* epoch of the current map, or 0 */
@@ -90,11 +91,46 @@ static inline bool state_has_spare_file(const struct store_state *shared)
            manifest_may_recycle(&shared->manifest, shared->spare_segment_id);
 }
 
-/* Returns true if the disk is so full that user writes are refused, or soon will be. */
+/* Returns the free space that compaction tries to keep above the reserve: at least two segments.
+ * All shards begin to compact together, and each may take a segment before it frees one. But space
+ * that is kept free cannot hold dead data, so a cramped disk keeps only an eighth of its room. */
+static inline uint64_t state_headroom_bytes(const struct store_state *shared)
+{
+    const struct shard_options *options = &shared->options;
+    uint64_t available = shared->disk_free + shared->disk_reclaimable;
+    uint64_t room = available - kho_min(options->reserve_bytes, available);
+    uint64_t shards = KHO_MUTATION(headroom_ignores_shards) ? 1 : options->shard_count;
+    uint64_t wanted = (shards + 1) * options->segment_bytes;
+    return kho_max(kho_min(wanted, room / 8), 2 * options->segment_bytes);
+}
+
+/* Returns true if so little space is free that compaction must free what it can. */
 static inline bool state_disk_low(const struct store_state *shared)
 {
-    uint64_t threshold = shared->options.reserve_bytes + 2 * shared->options.segment_bytes;
-    return shared->no_space || shared->disk_free < threshold;
+    return shared->no_space ||
+           shared->disk_free < shared->options.reserve_bytes + state_headroom_bytes(shared);
+}
+
+/* Returns the free space that a new segment needs, unless compaction waits for it (R4). */
+static inline uint64_t state_new_segment_bytes(const struct store_state *shared)
+{
+    return shared->options.segment_bytes + shared->options.reserve_bytes / 4;
+}
+
+/* Returns true if compaction has dead data to free, and will leave at least `bytes` of the disk
+ * free. If a segment could not be created, that must also be enough for one. */
+static inline bool state_compaction_will_free(const struct store_state *shared, uint64_t bytes)
+{
+    /* If the file system refused a segment despite ample free space, it has a quota or the like.
+     * The other shards then see no reason to compact. */
+    if (shared->no_space &&
+        shared->disk_free >= shared->options.reserve_bytes + state_headroom_bytes(shared))
+        return false;
+
+    uint64_t needed = kho_max(bytes, shared->no_space ? state_new_segment_bytes(shared) : 0);
+    return shared->disk_reclaimable > 0 &&
+           (shared->disk_free + shared->disk_reclaimable >= needed ||
+            KHO_MUTATION(full_disk_defers_puts));
 }
 
 /* Returns the alignment for large I/O buffers. They start on a page boundary, because otherwise the

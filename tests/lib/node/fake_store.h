@@ -253,6 +253,13 @@ void store_tune(struct store *store, const struct shard_tuning *tuning)
 {
     (void)store, (void)tuning;
 }
+
+bool store_copies_await_room(const struct store *store)
+{
+    (void)store;
+    return false;
+}
+
 void store_capacity_awaited(struct store *store, struct kho_now now)
 {
     (void)store, (void)now;

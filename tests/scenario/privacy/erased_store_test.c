@@ -138,6 +138,11 @@ static bool is_metadata(const struct op *op)
     return op->purpose == PURPOSE_ATOMIC_FILE;
 }
 
+static bool is_space_check(const struct op *op)
+{
+    return op->kind == OP_SPACE;
+}
+
 static bool is_removal_sync(const struct op *op)
 {
     return op->purpose == PURPOSE_RECLAIM && op->kind == OP_SYNC_DIR;
@@ -680,6 +685,37 @@ static void a_rollback_repeats_it(void **state)
     assert_false(store_erasures_undone(rig->store));
 }
 
+/* Constant overwrites keep an aged disk low. The erasure still gets its turns, although its segment
+ * is nearly all live. */
+static void an_aged_disk_delays_nothing(void **state)
+{
+    struct rig *rig = *state;
+    struct model model = {0};
+    rig->options.reserve_bytes = 4u << 20;
+    rig_ready(rig);
+    put_and_delete_secret(rig);
+    for (uint32_t i = 0; i < 60; i++) {
+        struct rig_key key = rig_key(2, 2000 + i);
+        assert_int_equal(rig_put(rig, &key, T0, i, 20000, false, NULL), 0);
+        rig_run(rig);
+    }
+
+    /* Whatever compaction frees, the disk stays one segment above its reserve. */
+    rig->store->shared.options.compact_rate = 1ull << 30;
+    rig->store->shared.disk_free = 5u << 20;
+    rig->store->shared.disk_reclaimable = 4u << 20;
+    rig->holds = is_space_check;
+
+    struct store_boundary boundary = boundary_of(rig);
+    for (int i = 0; !is_erased(rig, boundary); i++) {
+        assert_true(i < 20);
+        fill(rig, &model, 2);
+        rig_pass(rig, 1000);
+        assert_true(state_disk_low(&rig->store->shared));
+    }
+    release(rig);
+}
+
 int main(void)
 {
 #define ERASED_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -707,6 +743,7 @@ int main(void)
         ERASED_TEST(a_full_summary_proves_nothing),
         ERASED_TEST(wider_erasures_skip_nothing),
         ERASED_TEST(erasures_are_independent),
+        ERASED_TEST(an_aged_disk_delays_nothing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -73,6 +73,7 @@ struct plan {
     bool at_memory_limit; /* the nodes reach their memory limit */
     bool churn;           /* large values are overwritten, so segments are reclaimed and reused */
     bool power_cut_on_reuse; /* a node loses power whenever it reuses a segment */
+    bool tight_disks;        /* the disks have little more free space than their reserve */
     bool rebalancing;        /* nodes join and leave all the time */
     uint8_t replicas_goal;   /* the count to which admins raise the replicas, or 0 */
     bool lists_auditor;      /* the map lists the auditor, so that the nodes keep blocks for it */

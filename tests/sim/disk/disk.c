@@ -22,6 +22,15 @@ static uint64_t space_free(const struct vdisk *disk)
     return used < disk->faults.space_max ? disk->faults.space_max - used : 0;
 }
 
+/* A tight disk always has the same room, so any dead data leaves it short of free space. */
+static uint64_t space_reported(const struct vdisk *disk, uint64_t reclaimable_bytes)
+{
+    uint64_t tight_bytes = disk->faults.tight_bytes;
+    if (tight_bytes == 0 || disk->faults.full)
+        return space_free(disk);
+    return tight_bytes - kho_min(reclaimable_bytes, tight_bytes / 2);
+}
+
 /* --- Operations ------------------------------------------------------------------------------- */
 
 static const char *const kind_names[] = {"",      "open",   "allocate", "read",   "write",
@@ -69,7 +78,7 @@ int32_t vdisk_perform(struct vdisk *disk, struct io *io)
     case OP_SYNC_DIR:
         return perform_sync(disk, io);
     case OP_SPACE:
-        io->op->offset = space_free(disk);
+        io->op->offset = space_reported(disk, op->reclaimable_bytes);
         io->op->total_bytes = disk->faults.space_max;
         return 0;
     default:

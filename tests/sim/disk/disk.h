@@ -27,8 +27,11 @@ struct vdisk_faults {
     bool prefix_only;
     /* Chance that a power cut leaves random bytes in some sectors of a write in flight. */
     uint32_t garbage;
-    bool full;                  /* a fault has lowered space_max */
-    uint64_t space_max;         /* size of the file system in bytes */
+    bool full;          /* a fault has lowered space_max */
+    uint64_t space_max; /* size of the file system in bytes */
+    /* Unless this is 0, the disk reports only this much free space, less what the shard could
+     * reclaim, up to half of it. A disk that is `full` ignores it. */
+    uint64_t tight_bytes;
     uint64_t write_ns, read_ns; /* typical latencies, which have a long tail */
     uint64_t read_delay_ns;     /* added to every read, without any variation */
     /* The disk's throughput, which reads and writes share. Beyond it, they queue in the order of

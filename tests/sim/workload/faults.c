@@ -487,8 +487,21 @@ static void injector_fire(void *owner, uint64_t round)
         injector_schedule(injector, was_blocked);
 }
 
+/* Leaves all disks little more than their reserve. Compaction is then always urgent, and puts must
+ * wait for it. */
+static void tighten_disks(struct workload *w)
+{
+    const struct cluster_options *options = &w->cluster->options;
+    uint64_t bytes = options->reserve_bytes + (64 << 10);
+    for (uint32_t i = 0; i < options->nodes; i++)
+        for (uint32_t k = 0; k < options->shards; k++)
+            vdisk_faults(w->cluster->nodes[i].shards[k].disk)->tight_bytes = bytes;
+}
+
 void faults_begin(struct workload *w)
 {
+    if (w->plan.tight_disks)
+        tighten_disks(w);
     node_faults_init(w);
     authority_faults_begin(w);
     for (int i = 0; i < SIM_FAULT_COUNT; i++) {

@@ -170,6 +170,10 @@ void plan_from_seed(struct sim *sim, struct plan *ret_plan, struct cluster_optio
     if (p->value_max > 100000)
         o->segment_bytes *= 4;
     o->reserve_bytes = one_of(sim, "reserve", 0, o->segment_bytes, 64ull << 20);
+    p->tight_disks =
+        !p->power_cut_on_reuse && o->reserve_bytes > 0 && one_in(sim, "tight disks", 2);
+    if (p->tight_disks)
+        o->reserve_bytes = kho_max(o->reserve_bytes, 3 * o->segment_bytes);
     if (!p->unsurvivable && one_in(sim, "memory", 16))
         memory_plan(p, o);
     if (o->filler_collections == 0 && !p->unsurvivable)

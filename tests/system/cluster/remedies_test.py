@@ -232,6 +232,14 @@ def test_status_records_a_new_address_but_warns_of_forwarded_ports(members, node
     check_healthy(members)
 
 
+def test_status_advises_no_deletes_if_tombstones_use_up_a_quota(members):
+    members.kho("collection", "set", "records", "--quota", "1M", "--yes")
+    for first in 0, 10500:
+        members.kho("del", "records", *map(str, range(first, first + 10500)), "--deadline", "60s", within=120)
+    follow_status(members, "outlast_tombstones", SIZE="1G")
+    assert "quota_filling" not in [warning["code"] for warning in snapshot(members)["warnings"]]
+
+
 @pytest.mark.slow
 def test_status_raises_a_quota_and_adds_an_auditor(members):
     size = snapshot(members)["collection_stats"][0]["bytes"]

@@ -119,6 +119,11 @@ tests:
       - {series: 'kho_node_disk_percent{node="b"}', values: 70+0x60}
       - {series: 'kho_node_disk_free_bytes{node="b"}', values: 7000+0x60}
       - {series: 'kho_node_disk_reserve_bytes{node="b"}', values: 4000+0x60}
+      # The free space of this node only turns into dead data.
+      - {series: 'kho_node_disk_percent{node="c"}', values: 70+0x60}
+      - {series: 'kho_node_disk_free_bytes{node="c"}', values: 7000-1x60}
+      - {series: 'kho_node_reclaimable_bytes{node="c"}', values: 0+1x60}
+      - {series: 'kho_node_disk_reserve_bytes{node="c"}', values: 4000+0x60}
     alert_rule_test:
       - {alertname: KhoDiskFilling, eval_time: 20m}
       - alertname: KhoDiskFilling

@@ -31,7 +31,8 @@ function nodeState(node, snapshot) {
 function nodeElement(node, snapshot, stale, compact) {
   const [tone, label] = stale ? ["none", text("state.unknown")] : nodeState(node, snapshot);
   const stats = (node.reachable && node.stats) || {};
-  const disk = ratio(stats.disk_total - stats.disk_free, stats.disk_total);
+  const available = stats.disk_free + (stats.reclaimable_bytes ?? 0);
+  const disk = ratio(Math.max(stats.disk_total - available, 0), stats.disk_total);
   const memory = ratio(stats.memory_percent, 100);
   const figures = [
     ["node.disk", percent(disk), usageMeter(disk)],

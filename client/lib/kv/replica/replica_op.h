@@ -28,6 +28,9 @@ static inline uint8_t replica_op_frame_flags(const struct replica_op *replica_op
  * counters and events. It does not advance the key op, but a ballot or a catch-up may later consult
  * the error. */
 void replica_op_note_error(struct client *client, struct replica_op *replica_op, int status);
+/* Sets aside a write that its shard has answered with KHO_EBUSY, until response_tick() repeats it.
+ * The session's other requests go on meanwhile, so a delete or a get does not wait for it. */
+void replica_op_defer(struct client *client, struct replica_op *replica_op, struct kho_now now);
 
 /* Returns how long a session with requests in flight may be silent before it seems to have hung. */
 static inline uint64_t replica_session_silence_ns(const struct client *client,

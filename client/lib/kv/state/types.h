@@ -24,7 +24,8 @@ struct large_write;
 enum replica_op_stage {
     REPLICA_OP_IDLE,
     REPLICA_OP_WAITING, /* in session->waiting[kind], or in session->large_writes */
-    REPLICA_OP_SENT     /* in flight, in a request frame or as a large write */
+    REPLICA_OP_SENT,    /* in flight, in a request frame or as a large write */
+    REPLICA_OP_DEFERRED /* in session->deferred */
 };
 
 /* What a replica has told a read or a ballot about the key. */

@@ -14,6 +14,7 @@ void disk_heal(struct node *node)
         faults->lost_write = faults->misdirected_write = faults->misdirected_read = 0;
         faults->slow = 0;
         faults->full = false;
+        faults->tight_bytes = 0;
         faults->space_max = 1ull << 40;
     }
 }

@@ -275,12 +275,39 @@ static void unlinks_gradually(void **state)
     expect_unlink(b, start_gradual_unlink(b, true));
 }
 
+/* Returns the reclaimable bytes that a shard learns when it reports its own. */
+static uint64_t report(struct fixture *b, struct disk *disk, uint64_t reclaimable_bytes)
+{
+    b->op = (struct op){.kind = OP_SPACE, .file = -1, .reclaimable_bytes = reclaimable_bytes};
+    disk_start(disk, &b->op, NOW);
+    expect_ended(b, (struct op *[]){&b->op}, 1);
+    return b->op.reclaimable_bytes;
+}
+
+/* The shards of a file system learn the sum of their latest reports. */
+static void adds_reclaimable_bytes(void **state)
+{
+    struct fixture *b = *state;
+    struct disk *other = disk_create(NULL, &b->dir, &b->done);
+    b->dir.volume_reclaimable_bytes = &b->dir.reclaimable_bytes;
+    assert_int_equal(report(b, b->disk, 500), 500);
+    assert_int_equal(report(b, other, 30), 530);
+    assert_int_equal(report(b, b->disk, 100), 130);
+    assert_int_equal(report(b, other, 0), 100);
+    disk_destroy(other);
+}
+
 int main(void)
 {
 #define DISK_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        DISK_TEST(unlinks_gradually), DISK_TEST(resumes_short_io), DISK_TEST(no_progress),
-        DISK_TEST(retries),           DISK_TEST(closes_last),      DISK_TEST(waits_for_no_reads),
+        DISK_TEST(unlinks_gradually),
+        DISK_TEST(resumes_short_io),
+        DISK_TEST(no_progress),
+        DISK_TEST(retries),
+        DISK_TEST(closes_last),
+        DISK_TEST(waits_for_no_reads),
+        DISK_TEST(adds_reclaimable_bytes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

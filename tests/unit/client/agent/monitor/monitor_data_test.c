@@ -169,6 +169,28 @@ static void test_forecast(void **state)
     forecast_fini(&forecast);
 }
 
+/* Free space that turns into dead data is not growth. */
+static void test_forecast_of_an_aging_node(void **state)
+{
+    (void)state;
+    struct forecast forecast = {NULL};
+    struct snapshot *snapshot = cluster(0, 0);
+    uint64_t *stats = snapshot_node(snapshot, "a")->stats;
+    stats[STAT_disk_total] = 1000000;
+    for (uint64_t minute = 0; minute <= 60; minute++) {
+        stats[STAT_disk_free] = 600000 - minute * 5000;
+        stats[STAT_reclaimable_bytes] = minute * 5000;
+        forecast_add(&forecast, snapshot, minute * 60000);
+    }
+
+    json_t *capacity = forecast_json(&forecast, snapshot);
+    assert_true(json_is_null(json_object_get(capacity, "days_left")));
+    assert_int_equal(json_integer_value(json_object_get(capacity, "disk_used")), 400000);
+    json_decref(capacity);
+    forecast_fini(&forecast);
+    snapshot_destroy(snapshot);
+}
+
 /* Checks the codes of the events between two snapshots, oldest first. */
 static void assert_events(const struct snapshot *before, const struct snapshot *after,
                           const char *expected)
@@ -331,10 +353,15 @@ static void test_stale(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_rates),           cmocka_unit_test(test_rates_without_a_node),
-        cmocka_unit_test(test_history_length),  cmocka_unit_test(test_forecast),
-        cmocka_unit_test(test_events),          cmocka_unit_test(test_metrics),
-        cmocka_unit_test(test_every_statistic), cmocka_unit_test(test_stale),
+        cmocka_unit_test(test_rates),
+        cmocka_unit_test(test_rates_without_a_node),
+        cmocka_unit_test(test_history_length),
+        cmocka_unit_test(test_forecast),
+        cmocka_unit_test(test_forecast_of_an_aging_node),
+        cmocka_unit_test(test_events),
+        cmocka_unit_test(test_metrics),
+        cmocka_unit_test(test_every_statistic),
+        cmocka_unit_test(test_stale),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

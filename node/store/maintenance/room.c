@@ -1,0 +1,88 @@
+/* room.c: measures a shard's reclaimable bytes, and paces the writes that need them (room.h).
+ *
+ * A write may wait only for space that will come. Whatever keeps compaction from freeing a segment
+ * must therefore also keep that segment out of the reclaimable bytes. */
+#include "node/store/maintenance/room.h"
+
+#include "node/store/maintenance/victim.h"
+
+/* An allowance grows to at most this part of a segment, which covers a client's pause. */
+enum { ALLOWANCE_MAX_DIVISOR = 8 };
+
+void room_measure(struct room *room, struct kho_now now)
+{
+    const struct store_state *shared = room->shared;
+    room->reclaimable_bytes = 0;
+    if (!compaction_can_free_space(room->compaction, now) || KHO_MUTATION(dead_data_is_no_room))
+        return;
+
+    room->reclaimable_bytes =
+        victim_reclaimable_bytes(shared, now) + reclaim_pending_bytes(&room->compaction->reclaim);
+}
+
+/* --- Pacing ----------------------------------------------------------------------------------- */
+
+/* Returns true if writes are paced. Each shard's compaction may take a segment before it frees one,
+ * so with many shards, pacing begins above the reserve. */
+static bool space_is_short(const struct room *room)
+{
+    const struct store_state *shared = room->shared;
+    uint64_t margin = 0;
+    if (compaction_frees_space(room->compaction))
+        margin = state_headroom_bytes(shared) / 2 - shared->options.segment_bytes;
+    return shared->no_space || shared->disk_free < shared->options.reserve_bytes + margin;
+}
+
+/* Returns true if the remaining space is kept for compaction and deletes. */
+static bool space_is_exhausted(const struct store_state *shared)
+{
+    return shared->no_space || shared->disk_free < shared->options.reserve_bytes / 2;
+}
+
+void room_step(struct room *room)
+{
+    static const uint64_t quarters[] = {[ROOM_PUT] = 2, [ROOM_COPY] = 1};
+    uint64_t gained = room->compaction->dead_bytes_passed - room->dead_bytes_seen;
+    int64_t most = (int64_t)(room->shared->options.segment_bytes / ALLOWANCE_MAX_DIVISOR);
+    room->dead_bytes_seen = room->compaction->dead_bytes_passed;
+
+    for (enum room_class class = ROOM_PUT; class <= ROOM_COPY; class ++) {
+        int64_t allowance = room->allowance_bytes[class] + (int64_t)(gained * quarters[class] / 4);
+        room->allowance_bytes[class] = allowance < most ? allowance : most;
+    }
+}
+
+void room_charge(struct room *room, enum room_class class, uint64_t bytes)
+{
+    if (class != ROOM_DELETE && room->shared->disk_reclaimable > 0 && space_is_short(room))
+        room->allowance_bytes[class] -= (int64_t)bytes;
+}
+
+/* --- Deciding --------------------------------------------------------------------------------- */
+
+/* Returns the space that a write must leave. */
+static uint64_t floor_bytes(const struct store_state *shared, enum room_class class)
+{
+    return class == ROOM_PUT ? shared->options.reserve_bytes : shared->options.reserve_bytes / 2;
+}
+
+bool room_must_wait(const struct room *room, enum room_class class)
+{
+    const struct store_state *shared = room->shared;
+    if ((class == ROOM_DELETE && !KHO_MUTATION(deletes_await_compaction)) ||
+        !state_compaction_will_free(shared, floor_bytes(shared, class)))
+        return false;
+
+    bool has_allowance = room->allowance_bytes[class] > 0 && !KHO_MUTATION(puts_not_paced);
+    return space_is_exhausted(shared) || (space_is_short(room) && !has_allowance);
+}
+
+int room_check(const struct room *room, enum room_class class)
+{
+    const struct store_state *shared = room->shared;
+    if (!state_compaction_will_free(shared, floor_bytes(shared, class)))
+        return shared->disk_free < floor_bytes(shared, class) ? KHO_ENOSPACE : 0;
+
+    bool waits = class == ROOM_COPY ? space_is_exhausted(shared) : room_must_wait(room, class);
+    return waits ? KHO_EBUSY : 0;
+}

@@ -1,0 +1,48 @@
+/* room.h: decides whether the disk has room for a write, now or once compaction has freed it (R4).
+ *
+ * Dead data stays on the disk until its space is needed, so free space says little about an aged
+ * node. What compaction would free on a low disk is *reclaimable*. The shards of a file system add
+ * up those bytes whenever they check its space (OP_SPACE). Free and reclaimable bytes above the
+ * reserve are the node's *room*. Only a write that exceeds the room is refused with KHO_ENOSPACE.
+ *
+ * If writes outrun compaction, free space runs short although there is room. Compaction frees
+ * whole segments, so merely waiting for that would stop all puts for seconds at a time. They are
+ * *paced* instead: as compaction reads its victim, puts may use half of the dead bytes that it has
+ * passed, and the copies of repairs a quarter. The rest lets the free space grow again. Below half
+ * of the reserve, or if there is no space for a segment, both wait until a segment has been freed.
+ *
+ * A put does not wait in the node, where it would block its connection. It gets KHO_EBUSY, and its
+ * client repeats it until the deadline. Deletes and ledger entries are not paced. */
+#ifndef KHO_NODE_STORE_MAINTENANCE_ROOM_H
+#define KHO_NODE_STORE_MAINTENANCE_ROOM_H
+
+#include "node/store/maintenance/compaction.h"
+
+/* The kinds of writes. Puts must leave the reserve free, and the others half of it. */
+enum room_class { ROOM_PUT, ROOM_COPY, ROOM_DELETE, ROOM_CLASSES };
+
+struct room {
+    const struct store_state *shared;
+    const struct compaction *compaction;
+    uint64_t reclaimable_bytes; /* this shard's part of store_state.disk_reclaimable */
+    uint64_t dead_bytes_seen;   /* compaction.dead_bytes_passed at the last room_step() */
+    /* The bytes that each class may write while it is paced. Negative after a larger write. */
+    int64_t allowance_bytes[ROOM_CLASSES];
+    uint64_t writes_deferred; /* writes that have got KHO_EBUSY since startup */
+};
+
+/* Updates `reclaimable_bytes`. They are 0 while compaction is off, or cannot proceed. */
+void room_measure(struct room *room, struct kho_now now);
+/* Raises the allowances by compaction's progress. Call it after each compaction_step(). */
+void room_step(struct room *room);
+
+/* Returns 0 if the disk's space allows a write, KHO_EBUSY if it will after some compaction, or
+ * KHO_ENOSPACE. The log may still lack a segment for it. A copy is not paced here, because repairs
+ * do not repeat their writes: ask room_must_wait() before its request is read. */
+int room_check(const struct room *room, enum room_class class);
+/* Returns true if a write should wait for compaction, which will make room for it. */
+bool room_must_wait(const struct room *room, enum room_class class);
+/* Takes the bytes of an accepted write from its allowance. */
+void room_charge(struct room *room, enum room_class class, uint64_t bytes);
+
+#endif

@@ -1,0 +1,307 @@
+/* room_test.c: aged nodes, whose room is mostly dead data that compaction has yet to free (R4). */
+#include "node/store/state/state.h"
+#include "tests/scenario/lib/story.h"
+
+enum { MIB = 1 << 20, VALUE_BYTES = 20000, BATCH = 16 };
+enum { SEGMENT_BYTES = 4 * MIB, RESERVE_BYTES = 8 * MIB, RECORDS = 1600 };
+
+static struct kho_random generator;
+
+static struct cluster_options small_options(uint32_t nodes)
+{
+    struct cluster_options options = story_options();
+    options.nodes = nodes;
+    options.replicas = (uint8_t)nodes;
+    options.shards = 1;
+    options.segment_bytes = SEGMENT_BYTES;
+    options.reserve_bytes = RESERVE_BYTES;
+    return options;
+}
+
+static void randomise(uint8_t *bytes, size_t len)
+{
+    for (size_t i = 0; i < len; i += 8)
+        kho_store64(bytes + i, kho_random_next(&generator));
+}
+
+/* Puts a batch, and returns the first error of any record, or 0. */
+static int put_items(struct story *s, const struct kho_item *items, size_t count)
+{
+    struct call_result call = {0};
+    story_await(s, &call, submit_records(&call, s->client, CLIENT_PUT, "records", items, count, 0));
+    int status = call.status;
+    for (size_t i = 0; i < call.count && status == 0; i++)
+        status = call.results[i].status;
+    call_result_fini(&call);
+    return status;
+}
+
+/* Puts incompressible values under the keys with these numbers. */
+static int put_numbers(struct story *s, const uint32_t numbers[BATCH])
+{
+    static uint8_t values[BATCH][VALUE_BYTES];
+    struct kho_item items[BATCH];
+    for (uint32_t i = 0; i < BATCH; i++) {
+        randomise(values[i], VALUE_BYTES);
+        items[i] = (struct kho_item){.key = &numbers[i],
+                                     .key_len = sizeof *numbers,
+                                     .value = values[i],
+                                     .value_len = VALUE_BYTES};
+    }
+    return put_items(s, items, BATCH);
+}
+
+/* Puts every `stride`-th record from `first` to below `end`. Returns the first error, or 0. */
+static int put_range(struct story *s, uint32_t first, uint32_t end, uint32_t stride)
+{
+    int status = 0;
+    for (uint32_t at = first; at < end && status == 0; at += BATCH * stride) {
+        uint32_t numbers[BATCH];
+        for (uint32_t i = 0; i < BATCH; i++)
+            numbers[i] = at + i * stride;
+        status = put_numbers(s, numbers);
+    }
+    return status;
+}
+
+/* Loads the records and overwrites every `stride`-th, which is too few to start compaction. */
+static struct story *begin_aged(struct cluster_options options, uint32_t stride)
+{
+    struct story *s = story_begin(&options, 1);
+    story_put(s, "doomed", "1");
+    assert_int_equal(put_range(s, 0, RECORDS, 1), 0);
+    assert_int_equal(put_range(s, 0, RECORDS, stride), 0);
+    story_run_ms(s, 2000);
+    assert_int_equal(node_stat(&s->nodes[0], STAT_compacted_segments), 0);
+    return s;
+}
+
+/* Lets other files take all but `free_bytes` of a node's disk, and waits until it has noticed. */
+static void leave_free(struct story *s, unsigned node, uint64_t free_bytes)
+{
+    struct vdisk *disk = s->nodes[node].disk;
+    vdisk_faults(disk)->space_max = vdisk_space_used(disk) + free_bytes;
+    story_run_ms(s, 1100);
+}
+
+/* Compaction reads 1 MiB at a time, so this delay decides its speed. */
+static void delay_reads(struct story *s, unsigned node, uint64_t ms)
+{
+    vdisk_faults(s->nodes[node].disk)->read_delay_ns = ms * SIM_MS;
+}
+
+static void expect_refused_at_once(struct story *s)
+{
+    struct outcome put = story_write(s, s->client, CLIENT_PUT, "new", "1", NULL, 2000);
+    assert_int_equal(put.status, KHO_ENOSPACE);
+    assert_int_equal(put.outcome, KHO_NOT_APPLIED);
+    assert_in_range(put.took_ms, 0, 50);
+}
+
+/* --- Room ------------------------------------------------------------------------------------- */
+
+/* Overwrites take no room, although they use up the free space. */
+static void dead_data_is_room(void **state)
+{
+    (void)state;
+    struct cluster_options options = small_options(1);
+    struct story *s = story_begin(&options, 1);
+    struct node *node = &s->nodes[0];
+    assert_int_equal(put_range(s, 0, RECORDS, 1), 0);
+    leave_free(s, 0, RESERVE_BYTES + 32 * MIB);
+    uint64_t young_percent = node_stat(node, STAT_disk_percent);
+
+    assert_int_equal(put_range(s, 0, RECORDS, 2), 0);
+    story_run_ms(s, 2000);
+    uint64_t free_bytes = node_stat(node, STAT_disk_free);
+    assert_in_range(free_bytes, 0, RESERVE_BYTES + 20 * MIB);
+    assert_in_range(free_bytes + node_stat(node, STAT_reclaimable_bytes) - RESERVE_BYTES,
+                    32 * MIB - SEGMENT_BYTES, 32 * MIB + SEGMENT_BYTES);
+    assert_in_range(node_stat(node, STAT_disk_percent), young_percent - 6, young_percent + 6);
+    story_end(s);
+}
+
+/* Overwrites that outrun compaction are slowed down, but neither refused nor reported. */
+static void overwrites_wait_for_compaction(void **state)
+{
+    (void)state;
+    struct story *s = begin_aged(small_options(1), 4);
+    delay_reads(s, 0, 100);
+    leave_free(s, 0, RESERVE_BYTES + SEGMENT_BYTES);
+
+    for (uint32_t round = 0; round < 2 * RECORDS / BATCH; round++) {
+        uint32_t numbers[BATCH], first = (uint32_t)kho_random_below(&generator, RECORDS);
+        for (uint32_t i = 0; i < BATCH; i++)
+            numbers[i] = (first + i * 97) % RECORDS;
+        assert_int_equal(put_numbers(s, numbers), 0);
+        assert_int_equal(node_stat(&s->nodes[0], STAT_disk_low), 0);
+        assert_int_equal(node_stat(&s->nodes[0], STAT_disk_full), 0);
+    }
+
+    assert_true(node_stat(&s->nodes[0], STAT_writes_deferred) > 0);
+    story_end(s);
+}
+
+/* A put needs only a part of compaction's work on a segment, not all of it. */
+static void puts_go_on_while_a_segment_is_compacted(void **state)
+{
+    (void)state;
+    struct story *s = begin_aged(small_options(1), 4);
+    delay_reads(s, 0, 2000);
+    leave_free(s, 0, RESERVE_BYTES - MIB / 2);
+    story_put(s, "new", "1");
+    assert_true(node_stat(&s->nodes[0], STAT_writes_deferred) > 0);
+    assert_int_equal(node_stat(&s->nodes[0], STAT_compacted_segments), 0);
+    story_end(s);
+}
+
+/* While a put waits, even its own client deletes, erases and changes the map without delay. */
+static void nothing_waits_behind_a_put(void **state)
+{
+    (void)state;
+    static const uint64_t free_bytes[] = {RESERVE_BYTES - MIB, RESERVE_BYTES / 2 - MIB};
+    for (size_t i = 0; i < KHO_COUNT_OF(free_bytes); i++) {
+        struct story *s = begin_aged(small_options(1), 2);
+        struct call_result put = {0}, erased = {0};
+        delay_reads(s, 0, 8000);
+        leave_free(s, 0, free_bytes[i]);
+        story_submit(s, &put, CLIENT_PUT, "new", "1", 3000);
+        story_run_ms(s, 50);
+
+        struct outcome deleted = story_call(s, CLIENT_DEL, "absent", NULL);
+        assert_int_equal(deleted.status, 0);
+        assert_in_range(deleted.took_ms, 0, 20);
+
+        const struct kho_item item = {.key = "other", .key_len = 5};
+        const struct kho_erasure erasure = {"records", &item, 1, .flags = 0};
+        assert_int_equal(story_finish(s, &erased, submit_erase(&erased, s->admin, &erasure, 0)), 0);
+        assert_int_equal(story_create(s, "drafts"), 0);
+        assert_false(put.done);
+
+        /* The put gives up at its deadline. A later one succeeds without an admin's help. */
+        assert_int_not_equal(story_outcome(s, &put).status, 0);
+        delay_reads(s, 0, 0);
+        story_put(s, "new", "2");
+        story_end(s);
+    }
+}
+
+/* A repair fills an aged node in one run, at the speed of its compaction. */
+static void a_repair_waits_for_compaction(void **state)
+{
+    (void)state;
+    struct story *s = begin_aged(small_options(3), 2);
+    node_kill(&s->nodes[2]);
+    assert_int_equal(put_range(s, RECORDS, RECORDS + 20 * BATCH, 1), 0);
+    story_restart_client(s);
+    story_start(s, 2);
+
+    delay_reads(s, 2, 300);
+    leave_free(s, 2, RESERVE_BYTES / 2 - MIB);
+    assert_int_equal(story_repair(s, NULL), 0);
+    story_expect_verified(s);
+    story_end(s);
+}
+
+/* Many shards start to compact earlier, because each may take a segment first. A cramped disk
+ * cannot afford that, since less dead data means more copying. */
+static void headroom_grows_with_the_shards(void **state)
+{
+    (void)state;
+    static struct store_state shared = {
+        .options = {.shard_count = 16, .segment_bytes = MIB, .reserve_bytes = 4 * MIB}};
+    static const struct {
+        uint64_t reclaimable_mib, headroom_mib;
+    } cases[] = {{0, 2}, {16, 2}, {64, 8}, {1000, 17}};
+
+    shared.disk_free = shared.options.reserve_bytes;
+    for (size_t i = 0; i < KHO_COUNT_OF(cases); i++) {
+        shared.disk_reclaimable = cases[i].reclaimable_mib * MIB;
+        assert_int_equal(state_headroom_bytes(&shared), cases[i].headroom_mib * MIB);
+    }
+}
+
+/* --- Full disks ------------------------------------------------------------------------------- */
+
+/* A put is refused at once if all the dead data would not refill the reserve. */
+static void too_little_dead_data(void **state)
+{
+    (void)state;
+    struct cluster_options options = small_options(1);
+    options.reserve_bytes = 64 * MIB;
+    struct story *s = begin_aged(options, 4);
+    delay_reads(s, 0, 8000);
+    leave_free(s, 0, 48 * MIB);
+    assert_true(node_stat(&s->nodes[0], STAT_reclaimable_bytes) > 0);
+    expect_refused_at_once(s);
+    assert_int_equal(node_stat(&s->nodes[0], STAT_disk_low), 1);
+    story_end(s);
+}
+
+/* So it is if the dead data is spread so thinly that compaction leaves it. */
+static void thinly_spread_dead_data(void **state)
+{
+    (void)state;
+    struct story *s = begin_aged(small_options(1), 20);
+    leave_free(s, 0, RESERVE_BYTES - MIB / 4);
+    assert_true(node_stat(&s->nodes[0], STAT_dead_bytes) > MIB);
+    expect_refused_at_once(s);
+    story_end(s);
+}
+
+/* So it is if a segment is refused despite ample free space, which makes no other shard compact. */
+static void shortage_has_another_cause(void **state)
+{
+    (void)state;
+    static struct store_state shared = {
+        .options = {.shard_count = 4, .segment_bytes = MIB, .reserve_bytes = 4 * MIB},
+        .disk_reclaimable = 100 * MIB,
+        .no_space = true};
+    shared.disk_free = MIB;
+    assert_true(state_compaction_will_free(&shared, shared.options.reserve_bytes));
+    shared.disk_free = 100 * MIB;
+    assert_false(state_compaction_will_free(&shared, shared.options.reserve_bytes));
+}
+
+static void set_compact_rate(struct story *s, uint64_t compact_rate)
+{
+    const struct shard_tuning tuning = {.compact_rate = compact_rate,
+                                        .audit_bytes_max = 64 * (uint64_t)MIB};
+    shard_tune(s->nodes[0].shards[0].shard, &tuning);
+}
+
+/* And so it is if compaction is turned off, or has no space left for its copies. */
+static void compaction_cannot_work(void **state)
+{
+    (void)state;
+    struct cluster_options options = small_options(1);
+    options.reserve_bytes = 0;
+    struct story *s = begin_aged(options, 4);
+    set_compact_rate(s, 0);
+    leave_free(s, 0, MIB);
+    assert_int_equal(put_range(s, RECORDS, 2 * RECORDS, 1), KHO_ENOSPACE);
+
+    set_compact_rate(s, 64 * (uint64_t)MIB);
+    story_run_ms(s, 4000);
+    assert_true(node_stat(&s->nodes[0], STAT_compaction_read_bytes) > 0);
+    assert_int_equal(put_range(s, 2 * RECORDS, 3 * RECORDS, 1), KHO_ENOSPACE);
+    story_end(s);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(dead_data_is_room),
+        cmocka_unit_test(overwrites_wait_for_compaction),
+        cmocka_unit_test(puts_go_on_while_a_segment_is_compacted),
+        cmocka_unit_test(nothing_waits_behind_a_put),
+        cmocka_unit_test(a_repair_waits_for_compaction),
+        cmocka_unit_test(headroom_grows_with_the_shards),
+        cmocka_unit_test(too_little_dead_data),
+        cmocka_unit_test(thinly_spread_dead_data),
+        cmocka_unit_test(shortage_has_another_cause),
+        cmocka_unit_test(compaction_cannot_work),
+    };
+    kho_random_init(&generator, 1);
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
