@@ -75,6 +75,7 @@ int store_create(const struct shard_options *options, struct shard_env *env,
     store->recompaction =
         (struct recompaction){shared, &store->compaction.reclaim, &store->prealloc, 0};
     store->room = (struct room){.shared = shared, .compaction = &store->compaction};
+    sampling_init(&store->sampling, shared);
     scrub_init(&store->scrub, shared, &store->log, &store->reader.cache);
     stream_init(&store->stream, shared);
     state_atomic_file_init(shared, &store->manifest_file, FILE_MANIFEST, STORE_FILE_MANIFEST);
@@ -130,6 +131,7 @@ void store_destroy(struct store *store)
     prealloc_fini(&store->prealloc);
     map_install_fini(&store->map_install);
     compaction_fini(&store->compaction);
+    sampling_fini(&store->sampling);
     scrub_fini(&store->scrub);
     stream_fini(&store->stream);
     atomic_file_fini(&store->manifest_file);
@@ -864,6 +866,7 @@ void store_step_end(struct store *store, struct kho_now now)
         recompaction_step(&store->recompaction, now);
         compaction_step(&store->compaction, now);
         room_step(&store->room);
+        sampling_step(&store->sampling, compaction_victim(&store->compaction), now);
         scrub_step(&store->scrub, now);
         stream_step(&store->stream, now);
 
@@ -901,6 +904,7 @@ uint64_t store_deadline(const struct store *store)
 
     if (store->phase == STORE_READY) {
         deadline = kho_min(empty_commit_due(store), compaction_deadline(&store->compaction));
+        deadline = kho_min(deadline, sampling_deadline(&store->sampling));
         deadline = kho_min(deadline, scrub_deadline(&store->scrub));
         deadline = kho_min(deadline, stream_deadline(&store->stream));
 
@@ -951,6 +955,8 @@ void store_completed(struct store *store, struct op *op, struct kho_now now)
             compaction_completed(&store->compaction, op);
         else if (op->context == &store->stream.block_iter.read_window)
             stream_completed(&store->stream, op);
+        else if (op->context == &store->sampling.block_iter.read_window)
+            sampling_completed(&store->sampling, op);
         else
             scrub_completed(&store->scrub, op);
         break;

@@ -7,6 +7,7 @@
 #include "node/store/maintenance/compaction.h"
 #include "node/store/maintenance/recompaction.h"
 #include "node/store/maintenance/room.h"
+#include "node/store/maintenance/sampling.h"
 #include "node/store/maintenance/scrub.h"
 #include "node/store/read/reader.h"
 #include "node/store/read/stream.h"
@@ -32,6 +33,7 @@ struct store {
     struct compaction compaction;
     struct recompaction recompaction;
     struct room room;
+    struct sampling sampling;
     struct scrub scrub;
     struct stream stream;
     struct map_install map_install;

@@ -65,6 +65,7 @@
     X(puts_not_paced, "puts that outrun compaction stop until a whole segment is freed")           \
     X(repairs_outrun_compaction, "the copies of a repair do not wait for compaction")              \
     X(erasure_awaits_space, "an erasure waits for as long as overwrites keep the disk low")        \
+    X(compression_taken_for_even, "dead data is missed if the live records compress better")       \
     X(reclaim_before_manifest,                                                                     \
       "a segment file is removed before the manifest that omits it is durable")                    \
     X(digest_not_updated, "an overwrite leaves the old version in the digest")                     \

@@ -212,6 +212,7 @@ static const struct known_scenario {
     {MUTATION_deferred_put_pauses_session, "room_test"},
     {MUTATION_puts_not_paced, "room_test"},
     {MUTATION_repairs_outrun_compaction, "room_test"},
+    {MUTATION_compression_taken_for_even, "room_test"},
     {MUTATION_erasure_awaits_space, "erased_store_test"},
     {MUTATION_hedge_ignores_lag, "burst_test"},
     {MUTATION_no_late_hedge, "burst_test"},

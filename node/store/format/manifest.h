@@ -187,9 +187,13 @@ struct segment {
     struct cipher_key key; /* its data key, if it is encrypted */
     /* The remaining fields are not persisted. */
     uint64_t live_logical_bytes, live_records;
+    /* The relative error that a sample has found in the estimate of its live bytes, and how many
+     * logical bytes must be dead before the next sample (sampling.h). */
+    double live_correction;
+    uint64_t sample_due_bytes;
     /* If unsealed: all commits and footers up to this offset are written. */
     uint64_t written_end;
-    uint32_t readers; /* scrub and stream reads in flight */
+    uint32_t readers; /* scrub and stream reads in flight, and a running sample */
     /* The segment is damaged, so compaction must copy its intact records and its file is not
      * reused. */
     bool needs_recompaction;

@@ -961,6 +961,11 @@ bool compaction_can_free_space(const struct compaction *compaction, struct kho_n
     return is_enabled(compaction) && compaction->shared->options.compact_rate != 0 && !blocked;
 }
 
+uint32_t compaction_victim(const struct compaction *compaction)
+{
+    return compaction->phase != PHASE_IDLE ? compaction->victim : MANIFEST_NO_SLOT;
+}
+
 bool compaction_frees_space(const struct compaction *compaction)
 {
     return compaction->phase != PHASE_IDLE && compaction->urgent;

@@ -156,6 +156,8 @@ void compaction_step(struct compaction *compaction, struct kho_now now);
 void compaction_hurry(struct compaction *compaction, struct kho_now now);
 /* Returns false if compaction is turned off, or has been unable to proceed for a second. */
 bool compaction_can_free_space(const struct compaction *compaction, struct kho_now now);
+/* Returns the slot of the segment that is being compacted, or MANIFEST_NO_SLOT. */
+uint32_t compaction_victim(const struct compaction *compaction);
 /* Returns true if compaction is working on a victim, and urgently needs to free space. */
 bool compaction_frees_space(const struct compaction *compaction);
 /* Returns the time at which compaction next needs a step, or UINT64_MAX if it needs none. */

@@ -42,6 +42,11 @@ void block_iter_select(struct block_iter *iter, uint32_t collection)
     iter->range_end = 0;
 }
 
+void block_iter_skip_to(struct block_iter *iter, uint64_t offset)
+{
+    iter->position = kho_max(iter->position, kho_round_up(offset, BLOCK_ALIGN));
+}
+
 void block_iter_close(struct block_iter *iter)
 {
     KHO_ASSERT(!iter->read_in_flight);

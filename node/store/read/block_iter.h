@@ -57,6 +57,9 @@ void block_iter_open(struct block_iter *iter, uint32_t slot);
  * opened again. Skipped regions (summary.h) are not read, and do not count as traversed. After
  * them, the iterator may look for a header among bytes that a client has chosen. */
 void block_iter_select(struct block_iter *iter, uint32_t collection);
+/* Moves on to about `offset`, unless the iterator has passed it. The skipped bytes do not count as
+ * traversed. The iterator may then look for a header among bytes that a client has chosen. */
+void block_iter_skip_to(struct block_iter *iter, uint64_t offset);
 /* Releases the read buffer. No read may be in flight. */
 void block_iter_close(struct block_iter *iter);
 /* Finds the first block at or after the current position. `*budget` is the number of bytes that may

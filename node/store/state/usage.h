@@ -6,7 +6,7 @@
  * its live records.
  *
  * The live stored bytes are estimated from the live fraction of the logical size, as if all records
- * compressed equally well. If they do not, the estimate can be too high or too low. Padding, commit
+ * compressed equally well. If they do not, a sample corrects that (sampling.h). Padding, commit
  * headers and the unused end of a sealed segment count as dead from the start.
  *
  * A segment's *loose* bytes estimate what packing its records again would save, even if all of them
@@ -84,7 +84,8 @@ uint64_t usage_stored_bytes(const struct segment *segment, uint64_t logical_byte
 /* Estimates the stored bytes of a segment's live records. */
 static inline uint64_t usage_live_bytes(const struct segment *segment)
 {
-    return usage_stored_bytes(segment, segment->live_logical_bytes);
+    double bytes = (double)usage_stored_bytes(segment, segment->live_logical_bytes);
+    return kho_min((uint64_t)(bytes * (1 + segment->live_correction)), segment->stored);
 }
 /* Estimates the disk space that compacting the segment would free. */
 static inline uint64_t usage_dead_bytes(const struct segment *segment)

@@ -288,6 +288,60 @@ static void compaction_cannot_work(void **state)
     story_end(s);
 }
 
+/* --- Uneven compression ----------------------------------------------------------------------- */
+
+/* Writes batches that mix lasting records with a quarter of short-lived ones. Only one kind
+ * compresses. Returns the bytes of the incompressible values. */
+static uint64_t put_mixed(struct story *s, bool lasting_compress)
+{
+    enum { SMALL_BYTES = 1000, COUNT = 64, ROUNDS = 600 };
+    static uint8_t values[COUNT][SMALL_BYTES];
+    uint64_t random_bytes = 0;
+    for (uint32_t round = 0; round < ROUNDS; round++) {
+        struct kho_item items[COUNT];
+        uint32_t numbers[COUNT];
+        for (uint32_t i = 0; i < COUNT; i++) {
+            bool lasts = i % 4 != 0, is_random = lasts != lasting_compress;
+            numbers[i] = lasts ? round * COUNT + i : i;
+            memset(values[i], 'k', SMALL_BYTES);
+            randomise(values[i], is_random ? SMALL_BYTES : 0);
+            random_bytes += is_random ? SMALL_BYTES : 0;
+            items[i] = (struct kho_item){.key = &numbers[i],
+                                         .key_len = sizeof *numbers,
+                                         .value = values[i],
+                                         .value_len = SMALL_BYTES};
+        }
+        assert_int_equal(put_items(s, items, COUNT), 0);
+    }
+    return random_bytes;
+}
+
+/* A quarter of the records is dead. If only those are incompressible, they are most of the log, and
+ * compaction frees them. */
+static void incompressible_dead_data_is_seen(void **state)
+{
+    (void)state;
+    struct cluster_options options = small_options(1);
+    options.segment_bytes = MIB;
+    struct story *s = story_begin(&options, 1);
+    uint64_t dead_bytes = put_mixed(s, true);
+    story_run_ms(s, 10000);
+    assert_in_range(node_stat(&s->nodes[0], STAT_segment_bytes), 0, dead_bytes * 2 / 3);
+    story_end(s);
+}
+
+/* If only the dead records compress, freeing them would gain little, so they are not room. */
+static void compressed_dead_data_is_no_room(void **state)
+{
+    (void)state;
+    struct cluster_options options = small_options(1);
+    struct story *s = story_begin(&options, 1);
+    uint64_t live_bytes = put_mixed(s, false);
+    story_run_ms(s, 10000);
+    assert_in_range(node_stat(&s->nodes[0], STAT_reclaimable_bytes), 0, live_bytes / 8);
+    story_end(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -301,6 +355,8 @@ int main(void)
         cmocka_unit_test(thinly_spread_dead_data),
         cmocka_unit_test(shortage_has_another_cause),
         cmocka_unit_test(compaction_cannot_work),
+        cmocka_unit_test(incompressible_dead_data_is_seen),
+        cmocka_unit_test(compressed_dead_data_is_no_room),
     };
     kho_random_init(&generator, 1);
     return cmocka_run_group_tests(tests, NULL, NULL);
