@@ -24,7 +24,7 @@ struct shard_options {
     uint64_t segment_bytes;
     uint32_t alignment;       /* the alignment for direct I/O: a power of two, 512 to 65,536 */
     uint64_t memory_max;      /* the limit in bytes, including index and buffers; at least 64 MiB */
-    uint64_t cache_bytes_max; /* the limit of the block cache; 0 for 3/4 of `memory_max` */
+    uint64_t cache_bytes_max; /* the limit of the cache; 0 for 3/4 of `memory_max` */
     uint32_t connections_max; /* the size of the connection table */
     /* The limit on connections of ordinary clients; the rest of the table is reserved for admins. 0
      * means 7/8 of connections_max, rounded up. */

@@ -3,7 +3,7 @@
  *      state/        options, manifest, map and index; installing maps; recording damage
  *      recovery/     startup
  *      log/          commits, keys in flight, and preallocation of segments
- *      read/         reads, the block cache, and streams for backfill
+ *      read/         reads, the cache, and streams for backfill
  *      maintenance/  compaction and scrub
  *
  * This file schedules the end of recovery, manifest writes, empty commits, new segments, disk space

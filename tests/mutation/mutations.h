@@ -68,6 +68,18 @@
     X(compression_taken_for_even, "dead data is missed if the live records compress better")       \
     X(reclaim_before_manifest,                                                                     \
       "a segment file is removed before the manifest that omits it is durable")                    \
+    X(cache_serves_overwritten, "a cached record is served although its key has a newer version")  \
+    X(cache_serves_other_key, "a cached record is served for another key with the same hash")      \
+    X(record_outlives_segment, "a cached record stays in memory after its segment is reclaimed")   \
+    X(cache_leaves_bytes, "a record that is removed from the cache leaves its bytes there")        \
+    X(records_exceed_limit, "single records take memory beyond the limit of the cache")            \
+    X(scan_evicts_hot_records, "records that are read once evict those that are read often")       \
+    X(listing_evicts_records, "a listing that reads each block once evicts the hot records")       \
+    X(hot_record_keeps_block, "one hot record keeps its whole block in the cache")                 \
+    X(hot_record_earns_memory, "one hot record wins memory for records that are not hot")          \
+    X(records_crowd_out_blocks, "single records replace blocks that are just as useful")           \
+    X(loop_never_cached, "hot records are never cached if they are always read in one order")      \
+    X(idle_records_stay, "single records keep their memory after the reads have changed")          \
     X(digest_not_updated, "an overwrite leaves the old version in the digest")                     \
     X(retry_acked_early,                                                                           \
       "a duplicate write is acknowledged while the original is still in flight")                   \

@@ -23,6 +23,7 @@ static const struct stat_metric {
     [STAT_reads] = {"records_read_total", 1, NULL},
     [STAT_disk_reads] = {"disk_reads_total", 1, NULL},
     [STAT_cache_hits] = {"cache_hits_total", 1, NULL},
+    [STAT_cache_record_hits] = {"cache_record_hits_total", 1, NULL},
     [STAT_requests_refused] = {"requests_refused_total", 1, NULL},
     [STAT_compacted_segments] = {"compacted_segments_total", 1, NULL},
     [STAT_compaction_read_bytes] = {"compaction_read_bytes_total", 1, NULL},

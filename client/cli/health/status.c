@@ -180,7 +180,7 @@ const struct command command_status = {
         "SCRUBBED\tBytes that the scrub, a background check for corruption, has read since the "
         "node started.\n"
         "SCRUB AGE\tThe longest time that any segment has gone without a check.\n"
-        "CACHE\tThe hit rate of block reads since the node started.\n\n"
+        "CACHE\tThe hit rate of the cache since the node started.\n\n"
         "During a rebalancing, the command also shows how much is left to copy, and how long that "
         "takes at the rate of the last second. --details says what blocks it, and identifies a "
         "record whose value is lost by "

@@ -16,7 +16,7 @@
     X(records_written, "records stored since start")                                               \
     X(reads, "records read since start")                                                           \
     X(disk_reads, "reads that went to the disk since start")                                       \
-    X(cache_hits, "reads served from the block cache since start")                                 \
+    X(cache_hits, "reads served from the cache since start")                                       \
     X(memory_bytes, "memory used by the index, buffers and cache")                                 \
     X(memory_max, "the memory limit in bytes")                                                     \
     X(index_bytes, "memory used by the index")                                                     \
@@ -105,7 +105,10 @@
     X(crowded_responses, "responses since start to clients that had waited behind many others")    \
     X(reclaimable_bytes, "disk space that compaction will free when it is needed, in bytes")       \
     X(writes_deferred, "writes since start that were told to wait until compaction frees space")   \
-    X(tombstones_percent, "how much of its allowance for tombstones quota_collection uses")
+    X(tombstones_percent, "how much of its allowance for tombstones quota_collection uses")        \
+    X(cache_bytes, "memory used by the cache")                                                     \
+    X(cache_record_bytes, "the part of the cache's memory that is used for single records")        \
+    X(cache_record_hits, "cache hits that a single record has served since start")
 
 enum wire_stat {
 #define KHO_STAT_ENUM(name, sentence) STAT_##name,

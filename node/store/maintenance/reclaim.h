@@ -1,7 +1,7 @@
 /* reclaim.h: frees segments that have no live records, one at a time. The steps are:
  *
  * - Move the segment to the manifest's list of reclaimed segments, and wait until that is durable.
- * - Wait until no read uses the segment. Remove its blocks from the cache, over several steps.
+ * - Wait until no read uses the segment. Remove its data from the cache, over several steps.
  * - Close the file and free its slot.
  * - Either keep the file for reuse as a new segment (prealloc.h), or unlink it, sync the directory
  *   and remove it from the list.

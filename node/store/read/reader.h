@@ -1,10 +1,10 @@
-/* reader.h: reads records through the index, the block cache and the disk.
+/* reader.h: reads records through the index, the cache and the disk.
  *
  * A read that misses the cache waits for the end of the step. All waiting reads are then sorted by
  * location and grouped into fetches. A fetch is one aligned disk read that covers the blocks of one
  * or more reads (block_fetch.c). Blocks of small records are decompressed into the cache. A large
  * record stays in the buffer that it was read into. That buffer is called a page, and is reference
- * counted.
+ * counted. A full cache also keeps the single records that gets have read (block_cache.h).
  *
  * The fetches and their buffers are allocated at startup. If the memory limit leaves nothing for a
  * page or a cache block, one fetch at a time uses a reserved page. Reads therefore continue,
@@ -74,7 +74,8 @@ struct reader {
     struct damage_list damaged;   /* damage found by the fetches of this step */
     uint32_t pending;             /* reads that have started but not completed */
     uint64_t reads, disk_reads, cache_hits;
-    uint64_t collisions; /* reads that found another key with the same fingerprint */
+    uint64_t record_hits; /* the cache hits that a single record has served */
+    uint64_t collisions;  /* reads that found another key with the same fingerprint */
 };
 
 int reader_init(struct reader *reader, struct store_state *shared, struct queue *done);
@@ -104,8 +105,10 @@ bool reader_cached_hash(struct reader *reader, uint64_t location,
 
 struct block_lookup;
 
-/* Fills in a read's result from the cache, and pins its block. Returns false on a miss. */
+/* Fills in a read's result from the cache, and pins its bytes. Returns false on a miss. */
 bool read_cached(struct reader *reader, struct store_read *read);
+/* Offers the result of a read from the disk to the cache, as a single record. */
+void read_offer_record(struct reader *reader, const struct store_read *read);
 /* These functions fill in the read's result from a decompressed block or from a stored large
  * record. The caller must keep those bytes pinned in memory. */
 void read_resolve_packed(struct reader *reader, struct store_read *read,
