@@ -333,6 +333,9 @@ void workload_run_limited(struct workload *w, struct sim *sim, const struct limi
     security_plan(sim, w->limits.security, &w->plan, &options);
     privacy_plan(sim, &w->plan, &options);
     options.zstd = one_in(sim, "zstd", 4);
+    /* A run has so little data that only a tiny cache ever evicts, or keeps single records. */
+    if (one_in(sim, "tiny cache", 3))
+        options.cache_bytes_max = one_of(sim, "cache", 3, 8, 64) << 10;
     faults_choose(w);
     for (uint32_t i = 0; i < WORKLOAD_CLIENTS_MAX; i++)
         sim_rng(sim, "calls", i, &w->rng[i]);
