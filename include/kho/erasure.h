@@ -149,9 +149,13 @@ typedef void (*kho_receipt_cb)(struct kho *client, int status, const struct kho_
  * the versions of all earlier writes (R14.10). That can take 60 s, so the default deadline for
  * groups is 60 s longer than usual. If the deadline ends first, the status is KHO_EDEADLINE.
  *
- * If a legal hold has one of the keys, or a record of one of the groups, the call ends with
- * KHO_EHELD, and kho_denial names the case. That is not checked for items with KHO_IF_NEWER, which
- * repeat an earlier erasure. No erasure ever changes a hold.
+ * The erasure covers the collection's whole family: its original, its restored copies, and their
+ * predecessors in the trash (R14.13). The call ends with KHO_EDENIED if the collection is a copy
+ * whose original is in use, or if a mirror maintains a relative. kho_denial then gives the remedy.
+ *
+ * If a legal hold of the family has one of the keys, or a record of one of the groups, the call
+ * ends with KHO_EHELD, and kho_denial names the case. None of this is checked for items with
+ * KHO_IF_NEWER, which repeat an earlier erasure. No erasure ever changes a hold.
  *
  * The call itself can return KHO_EKEYSIZE or KHO_ECOLLECTIONNAME. `cb` can receive:
  * - before anything is deleted: KHO_EUNSIGNED (the cluster is not secured), KHO_EHELD, KHO_EDENIED,

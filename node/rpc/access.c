@@ -11,8 +11,8 @@
 #include "node/rpc/auditing.h"
 #include "node/rpc/request_fields.h"
 
-#include <internal/base/lineage.h>
 #include <internal/proto/erasure.h>
+#include <internal/proto/map_family.h>
 #include <internal/proto/map_grants.h>
 #include <stdio.h>
 
@@ -340,25 +340,39 @@ static uint32_t rights_on_dataset(const struct conn *conn, const struct map *map
     return rights;
 }
 
-enum relatives { RELATIVES_ORIGINALS, RELATIVES_COPIES };
-
-/* Returns the union of a service's rights on the originals or on the copies of a data set. */
-static uint32_t rights_on_relatives(const struct conn *conn, const struct map *map,
-                                    uint64_t dataset, enum relatives which, uint64_t now_s)
+/* Returns the union of a service's rights on the data sets that the erasures of one reach. */
+static uint32_t rights_in_reach(const struct conn *conn, const struct map *map, uint64_t dataset,
+                                uint64_t now_s)
 {
-    bool copies = which == RELATIVES_COPIES;
-    if (!copies && lineage_is_root(dataset))
-        return 0;
-
     uint32_t rights = 0;
     MAP_FOREACH_CANDIDATE (i, map, MAP_COLLECTIONS_BY_FAMILY, map_family_hash(dataset)) {
         struct map_collection other;
         map_collection(map, i, &other);
-        if (copies ? lineage_is_copy(other.dataset, dataset)
-                   : lineage_is_copy(dataset, other.dataset))
+        if (other.dataset != dataset && lineage_reaches(dataset, other.dataset))
             rights |= rights_on_dataset(conn, map, other.dataset, conn->purpose, now_s);
     }
     return rights;
+}
+
+/* Returns KHO_RIGHT_ERASE if a service may erase in a relative whose erasures cover the data set,
+ * else 0. Those are its originals, and each relative that has no original in use (R14.13). */
+static uint32_t rights_from_family(const struct conn *conn, const struct map *map, uint64_t dataset,
+                                   uint64_t now_s)
+{
+    MAP_FOREACH_CANDIDATE (i, map, MAP_COLLECTIONS_BY_FAMILY, map_family_hash(dataset)) {
+        struct map_collection other, original;
+        map_collection(map, i, &other);
+        bool is_original = lineage_is_copy(dataset, other.dataset);
+        bool is_other_copy = other.dataset != dataset && !lineage_is_root(other.dataset) &&
+                             lineage_same_family(other.dataset, dataset);
+        if (!is_original && !(is_other_copy && !map_find_original(map, other.dataset, &original)))
+            continue;
+
+        if ((rights_on_dataset(conn, map, other.dataset, conn->purpose, now_s) & KHO_RIGHT_ERASE) !=
+            0)
+            return KHO_RIGHT_ERASE;
+    }
+    return 0;
 }
 
 /* A ledger has no grants of its own. An eraser adds entries, but cannot read them (R14.11). */
@@ -417,10 +431,10 @@ static uint32_t rights_on_hold(const struct conn *conn, const struct map *map,
         lists_dataset_for(conn, map, hold->dataset, KHO_PURPOSE_MIRROR, now_s))
         rights |= KHO_RIGHTS_READING;
 
-    /* An eraser must check that no hold has its keys (R14.7), also in the copies that its erasure
-     * reaches (R14.13). */
+    /* An eraser must check that no hold has its keys (R14.7), also in the relatives that its
+     * erasure reaches (R14.13). */
     uint32_t on_sources = rights_on_dataset(conn, map, hold->dataset, conn->purpose, now_s) |
-                          rights_on_relatives(conn, map, hold->dataset, RELATIVES_ORIGINALS, now_s);
+                          rights_from_family(conn, map, hold->dataset, now_s);
     if ((on_sources & KHO_RIGHT_ERASE) != 0)
         rights |= RIGHT_FIND_HELD;
     return rights;
@@ -434,32 +448,29 @@ static uint32_t rights_of_service(const struct conn *conn, const struct map *map
     if (!map_find_collection(map, id, &collection))
         return 0;
 
-    /* A ledger applies to the copies too, so their backups and mirrors must read it (R14.13). */
+    /* A ledger applies to the copies too, so their backups and mirrors must read it. That of a root
+     * records the erasures of its whole family (R14.13). */
+    uint64_t dataset = collection.dataset;
     if (collection.kind == KHO_COLLECTION_LEDGER)
         return rights_on_ledger(
-            rights_on_dataset(conn, map, collection.dataset, conn->purpose, now_s) |
-            (rights_on_relatives(conn, map, collection.dataset, RELATIVES_COPIES, now_s) &
-             KHO_RIGHT_LIST));
+            rights_on_dataset(conn, map, dataset, conn->purpose, now_s) |
+            (rights_in_reach(conn, map, dataset, now_s) & KHO_RIGHT_LIST) |
+            (lineage_is_root(dataset) ? rights_from_family(conn, map, dataset, now_s) : 0));
     if (collection.kind == KHO_COLLECTION_HOLD && collection.state != KHO_COLLECTION_TRASHED)
         return rights_on_hold(conn, map, &collection, now_s);
 
-    /* An erasure in an original covers its copies, so the right to erase passes to them
-     * (R14.13). */
     uint32_t rights = rights_granted(conn, map, id, conn->purpose, now_s);
-    uint32_t from_originals =
-        rights_on_relatives(conn, map, collection.dataset, RELATIVES_ORIGINALS, now_s) &
-        KHO_RIGHT_ERASE;
-
+    uint32_t from_family = rights_from_family(conn, map, dataset, now_s);
     if (collection.state == KHO_COLLECTION_LIVE || KHO_MUTATION(state_ignored))
-        return rights | from_originals;
+        return rights | from_family;
     if (collection.state == KHO_COLLECTION_MIRRORED)
         return rights & KHO_RIGHTS_READING;
     if (!map_collection_is_erasable(&collection))
         return 0;
 
     /* An erasure must reach every copy that is out of use. */
-    rights = rights_on_dataset(conn, map, collection.dataset, conn->purpose, now_s);
-    return (rights & KHO_RIGHT_ERASE) | from_originals;
+    rights = rights_on_dataset(conn, map, dataset, conn->purpose, now_s);
+    return (rights & KHO_RIGHT_ERASE) | from_family;
 }
 
 static uint32_t rights_look_up(const struct conn *conn, const struct map *map, uint32_t collection,
@@ -601,6 +612,7 @@ int access_policy_load(const struct server *server, struct access_policy *policy
                                .replicas = settings.replicas,
                                .audited = audited,
                                .fenced = settings.fenced && map_collection_is_current(&settings),
+                               .mirrored = settings.state == KHO_COLLECTION_MIRRORED,
                                .sealed = map_collection_is_sealed(&settings),
                                .ledger = settings.kind == KHO_COLLECTION_LEDGER,
                                .objects = settings.objects,

@@ -80,12 +80,13 @@ struct access_policy {
     uint32_t collection; /* 0 if nothing is cached */
     uint32_t allowed;    /* bit i is set if the access_kind i has been checked and is allowed */
     uint32_t replicas;
-    bool audited; /* its keys must be passed to auditing_key() */
-    bool fenced;  /* the collection is out of service because of a failover (R12.6) */
-    bool sealed;  /* the collection is a sealed legal hold (R14.7) */
-    bool ledger;  /* the collection is a ledger of erasures (R14.11) */
-    bool objects; /* the collection has objects */
-    bool reports; /* a write must pass access_check_report() */
+    bool audited;  /* its keys must be passed to auditing_key() */
+    bool fenced;   /* the collection is out of service because of a failover (R12.6) */
+    bool mirrored; /* the collection is a mirror's copy (R14.13) */
+    bool sealed;   /* the collection is a sealed legal hold (R14.7) */
+    bool ledger;   /* the collection is a ledger of erasures (R14.11) */
+    bool objects;  /* the collection has objects */
+    bool reports;  /* a write must pass access_check_report() */
     uint64_t quota_bytes;
     struct key_scheme keys;
 };

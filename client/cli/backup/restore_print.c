@@ -21,6 +21,10 @@ static const struct wording item_wordings[] = {
     [RESTORE_EMPTY] = {"empty", "it had not been backed up, and is created without records", 0},
     [RESTORE_EXISTS] = {"exists", "the cluster has it, and keeps it as it is", 0},
     [RESTORE_DROPPED] = {"dropped", "the newest policy no longer has it; name it to restore it", 0},
+    [RESTORE_OMITTED] = {"dropped",
+                         "the backup has it, but this cluster has dropped it; name it to restore "
+                         "it, or undrop it",
+                         OPS_EUNHEALTHY},
     [RESTORE_RESERVED] = {"reserved", "kho maintains it; to get a copy, name it and add --as", 0},
     [RESTORE_LEDGER] = {"ledger", "the erasures of a collection that has no backup are kept", 0},
     [RESTORE_MISSING] =

@@ -89,12 +89,14 @@ const struct command command_erase = {
     .arguments = "COLLECTION [KEY...]",
     .summary = "Erase records from all disks, with a receipt.",
     .details =
-        "The records are deleted at once, also in the collection's copies in the trash. A ledger "
+        "The records are deleted at once, also in the collection's restored copies and in the "
+        "trash. A ledger "
         "keeps them out of every later restore, and passes the erasure on to mirrors. Each node "
         "then recompacts the files that may hold their "
         "values, which starts within a day. 'kho receipt advance' shows when all nodes have "
         "finished. The command needs a secured cluster and the right 'erase', and works while a "
-        "majority of the nodes is up. It refuses records that a legal hold preserves.\n\n"
+        "majority of the nodes is up. It refuses records that a legal hold preserves. It is also "
+        "refused in a mirror's copy, and in a restored copy whose original is in use.\n\n"
         "The name of an object also erases its replaced and unfinished uploads. "
         "A receipt holds up to 4,096 keys in clear, and more keys get several receipts. A key in "
         "the form of a UUID erases both that text and its 16 bytes. The command is safe to repeat, "

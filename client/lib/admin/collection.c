@@ -130,10 +130,10 @@ static int collection_edit_rename(struct client *client, struct map_update *chan
     if (holder != NULL && collection_has_unknown_setting(&client->map, holder->id))
         return KHO_EFEATURE;
 
-    int status = dataset_rename(parts, collection, wanted->new_name, holder, wanted->take_over);
-    if (status == 0 && holder != NULL)
+    dataset_rename(parts, collection, wanted->new_name, holder, wanted->take_over);
+    if (holder != NULL)
         dataset_drop(client, change, parts, holder, false);
-    return status;
+    return 0;
 }
 
 /* Applies the settings that `which` selects. Returns 0, -EALREADY if nothing changes, or an error

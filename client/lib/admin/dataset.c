@@ -38,6 +38,15 @@ static bool dataset_is_orphaned(const struct map_update_parts *parts, uint64_t d
     return true;
 }
 
+/* Returns true if the data set is a copy of another one in the map. */
+static bool dataset_has_original(const struct map_update_parts *parts, uint64_t dataset)
+{
+    for (uint32_t i = 0; i < parts->parts.collection_count; i++)
+        if (lineage_has_original(dataset, parts->collections[i].dataset))
+            return true;
+    return false;
+}
+
 /* Returns the collection that was last dropped under this name, or else a ledger that has outlived
  * it, or NULL. It does not count if its data set continues under another name. Nor does a copy,
  * because the erasures of its original must not reach unrelated records that get its name. */
@@ -56,10 +65,7 @@ static const struct map_collection *predecessor_find(const struct map_update_par
 
     if (newest == NULL || dataset_has_other_current(parts, newest))
         newest = ledger;
-    for (uint32_t i = 0; newest != NULL && i < parts->parts.collection_count; i++)
-        if (lineage_is_copy(newest->dataset, parts->collections[i].dataset))
-            return NULL;
-    return newest;
+    return newest != NULL && !dataset_has_original(parts, newest->dataset) ? newest : NULL;
 }
 
 /* Merges the data set `from` into `to`. The copies of `from` become copies of `to`. */
@@ -210,8 +216,16 @@ static void quarantine_preserve(struct map_update_parts *parts,
         (void)map_draft_add_ledger(parts, leaving->id);
 }
 
+/* Returns true if the ledger is named after a collection. Only such names have a third dot. */
+static bool ledger_records_name(const struct map_collection *ledger)
+{
+    const char *last_dot = strrchr(ledger->name, '.');
+    return last_dot != NULL && last_dot > ledger->name + strlen("kho.erased");
+}
+
 /* If the collection `deleted` was the last of its data set, this names the ledgers after it.
- * They keep its quarantine for its successor. */
+ * They keep its quarantine for its successor. A copy with an original has no successor, so its
+ * ledgers keep the name from ledgers_keep_name(). */
 static void ledgers_mark(struct map_update_parts *parts, const struct map_collection *deleted)
 {
     if (deleted->kind != KHO_COLLECTION_ORDINARY || deleted->state == KHO_COLLECTION_FILLING ||
@@ -222,61 +236,30 @@ static void ledgers_mark(struct map_update_parts *parts, const struct map_collec
         struct map_collection *ledger = &parts->collections[i];
         if (ledger->kind != KHO_COLLECTION_LEDGER || ledger->dataset != deleted->dataset)
             continue;
-        if (!name_marker_is(ledger->name))
+
+        bool keeps_name =
+            ledger_records_name(ledger) && dataset_has_original(parts, ledger->dataset);
+        if (!keeps_name && !name_marker_is(ledger->name))
             ledger_orphan_name(ledger->id, name, ledger->name);
         ledger->quarantined = deleted->quarantined;
     }
 }
 
-/* Adds a marker that records the same as one with the name `name`, unless the data set has no
- * ledger. Returns 0 or KHO_ETOOLARGE. */
-static int name_marker_append(struct map_update_parts *parts, const char *name, uint64_t dataset)
+/* Call this before a copy gives up its name. Releases up to 0.4.0 could erase in a copy under its
+ * original's name, and the earlier points of that name must still get those erasures (R14.13). A
+ * map keeps no former names, so the copy's ledger is named as after a drop. */
+static void ledgers_keep_name(struct map_update_parts *parts, const struct map_collection *copy)
 {
-    const struct map_collection *ledger = NULL;
-    uint32_t number = 1;
+    if (!map_collection_is_current(copy) || !dataset_has_original(parts, copy->dataset) ||
+        strncmp(copy->name, "kho.", strlen("kho.")) == 0)
+        return;
+
     for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
-        const struct map_collection *other = &parts->collections[i];
-        if (other->kind == KHO_COLLECTION_LEDGER && other->dataset == dataset)
-            ledger = other;
-        if (strncmp(other->name, name, NAME_MARKER_STEM_LEN) == 0)
-            number = kho_max(number,
-                             (uint32_t)strtoul(other->name + NAME_MARKER_STEM_LEN, NULL, 10) + 1);
+        struct map_collection *ledger = &parts->collections[i];
+        if (ledger->kind == KHO_COLLECTION_LEDGER && ledger->dataset == copy->dataset &&
+            !ledger_records_name(ledger))
+            ledger_orphan_name(ledger->id, copy->name, ledger->name);
     }
-    if (ledger == NULL)
-        return 0;
-
-    struct map_collection marker = {.replicas = ledger->replicas,
-                                    .separator = KHO_NO_SEPARATOR,
-                                    .kind = KHO_COLLECTION_LEDGER,
-                                    .dataset = dataset,
-                                    .quarantined = ledger->quarantined};
-    snprintf(marker.name, sizeof marker.name, "%s", name);
-    name_marker_renumber(marker.name, number);
-    return map_draft_add_collection(parts, &marker);
-}
-
-/* If a copy with a ledger of its own is about to give up its name, this records that name. The
- * collection `previous` has had the new name, and may be NULL. Returns 0 or KHO_ETOOLARGE. */
-static int name_marker_add(struct map_update_parts *parts, const struct map_collection *copy,
-                           const char *new_name, const struct map_collection *previous)
-{
-    const char *name = copy->state == KHO_COLLECTION_TRASHED ? copy->former_name : copy->name;
-    if (copy->kind != KHO_COLLECTION_ORDINARY || lineage_is_root(copy->dataset) ||
-        strcmp(name, new_name) == 0 || dataset_has_other_current(parts, copy))
-        return 0;
-
-    /* A restore or a mirror fills a collection under a name that no service has used. */
-    if (copy->state == KHO_COLLECTION_FILLING || strncmp(name, "kho.", strlen("kho.")) == 0)
-        return 0;
-
-    /* If the copy joins the root of its family, its erasures reach all relatives anyway. */
-    if (previous != NULL && lineage_is_root(previous->dataset) &&
-        lineage_same_family(previous->dataset, copy->dataset))
-        return 0;
-
-    char marker[NAME_MARKER_SIZE];
-    return name_marker_append(parts, name_marker_format(name, copy->dataset, marker),
-                              copy->dataset);
 }
 
 /* The circumstances of a rename. */
@@ -335,13 +318,11 @@ static void dataset_follow_name(struct map_update_parts *parts, struct map_colle
     collection->quarantined |= previous != NULL && previous->quarantined;
 }
 
-int dataset_rename(struct map_update_parts *parts, struct map_collection *collection,
-                   const char *name, const struct map_collection *holder, bool take_over)
+void dataset_rename(struct map_update_parts *parts, struct map_collection *collection,
+                    const char *name, const struct map_collection *holder, bool take_over)
 {
     const struct map_collection *previous = holder != NULL ? holder : predecessor_find(parts, name);
-    int status = name_marker_add(parts, collection, name, previous);
-    if (status != 0)
-        return status;
+    ledgers_keep_name(parts, collection);
 
     bool comes_into_use = collection->state == KHO_COLLECTION_TRASHED ||
                           (collection->state == KHO_COLLECTION_FILLING && take_over);
@@ -374,7 +355,6 @@ int dataset_rename(struct map_update_parts *parts, struct map_collection *collec
         collection->fenced |= previous != NULL && previous->fenced;
         dataset_extend_fence(parts, collection);
     }
-    return 0;
 }
 
 int dataset_quarantine(struct map_update_parts *parts, uint64_t dataset, bool quarantined)
@@ -390,6 +370,23 @@ int dataset_quarantine(struct map_update_parts *parts, uint64_t dataset, bool qu
     return changed ? 0 : -EALREADY;
 }
 
+/* Adds an empty marker that records the same as `marker`, for another data set. The backups know a
+ * ledger by its name, so it gets a new number. */
+static void name_marker_renew(struct map_update_parts *parts, struct map_collection marker,
+                              uint64_t dataset)
+{
+    uint32_t number = 1;
+    for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
+        const char *name = parts->collections[i].name;
+        if (strncmp(name, marker.name, NAME_MARKER_STEM_LEN) == 0)
+            number = kho_max(number, (uint32_t)strtoul(name + NAME_MARKER_STEM_LEN, NULL, 10) + 1);
+    }
+
+    name_marker_renumber(marker.name, number);
+    marker.dataset = dataset;
+    (void)map_draft_add_collection(parts, &marker);
+}
+
 int dataset_supersede(struct map_update_parts *parts, uint64_t dataset, uint64_t successor)
 {
     uint16_t kept = 0;
@@ -401,7 +398,7 @@ int dataset_supersede(struct map_update_parts *parts, uint64_t dataset, uint64_t
     for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
         const struct map_collection *one = &parts->collections[i];
         if (one->dataset == dataset && name_marker_is(one->name))
-            (void)name_marker_append(parts, one->name, successor);
+            name_marker_renew(parts, *one, successor);
     }
 
     for (uint32_t i = 0; i < parts->parts.collection_count; i++) {

@@ -19,10 +19,9 @@ void dataset_extend_fence(const struct map_update_parts *parts, struct map_colle
  * holds, or KHO_ECOLLECTIONEXISTS if the data set would have two current collections. */
 int dataset_add(struct map_update_parts *parts, const struct map_collection *settings);
 /* Gives a collection the name `name`, and what belongs to that name. `holder` is the collection
- * that has the name now, or NULL. The caller drops it afterwards. Returns 0, or KHO_ETOOLARGE if
- * the map has no room for a name marker (name_marker.h). */
-int dataset_rename(struct map_update_parts *parts, struct map_collection *collection,
-                   const char *name, const struct map_collection *holder, bool take_over);
+ * that has the name now, or NULL. The caller drops it afterwards. */
+void dataset_rename(struct map_update_parts *parts, struct map_collection *collection,
+                    const char *name, const struct map_collection *holder, bool take_over);
 /* Sets or lifts the quarantine of a data set's collections and ledgers, and of its copies, which
  * depend on the same ledgers. Returns 0 or -EALREADY. */
 int dataset_quarantine(struct map_update_parts *parts, uint64_t dataset, bool quarantined);

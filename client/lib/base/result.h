@@ -72,7 +72,7 @@ struct client_done {
     int status;
     uint32_t collection; /* the id of the collection of a listing, a scan or a feed */
     bool of_group;       /* the listing covers only one group */
-    const char *refusal; /* for KHO_EHELD from an erasure: a sentence that names the case */
+    const char *refusal; /* if the client has refused an erasure: the cause and the remedy */
     bool last;           /* false only in the progress reports of a repair or a verification */
     union {
         struct {

@@ -431,9 +431,22 @@ static int survey_ended(const struct client *client, struct erasure_call *call)
         return KHO_EDENIED;
     if (!boundaries_plan(client, call))
         return call->started ? ERASE_DONE : KHO_EUNAVAILABLE;
-    /* A ledger counts as missing only now, because a client without responses has an old map. */
-    bool lacks_ledger = !call->started && call->items.count > 0 && call->request.ledger == 0;
-    return lacks_ledger ? ERASE_LEDGER : ERASE_LIST;
+    if (call->started || call->items.count == 0)
+        return ERASE_LIST;
+
+    /* The map is judged only now, because a client without responses has an old one. */
+    if (!call->conditional && !call->has_deleted && erasure_check_family(&client->map, call) != 0)
+        return KHO_EDENIED;
+    if (call->request.ledger != 0)
+        return ERASE_LIST;
+    if (client->crypto->self.role == KHO_ROLE_ADMIN || call->conditional)
+        return ERASE_LEDGER;
+
+    /* The nodes have confirmed the right, so the map is from a release up to 0.4.0, or is full. */
+    call->base.call.done.refusal = "nothing was deleted, because the collection is a copy, and the "
+                                   "cluster has no ledger for its original yet; ask an admin to "
+                                   "run this erasure, which creates that ledger";
+    return KHO_EDENIED;
 }
 
 static int recording_ended(struct client *client, struct erasure_call *call)
@@ -679,7 +692,10 @@ static void attempt_ended(struct client *client, struct erasure_call *call, int 
 static int ledger_edit(struct client *client, struct map_update *change,
                        struct map_update_parts *parts)
 {
-    int status = map_draft_add_ledger(parts, erasure_of(change->owner)->request.scheme.collection);
+    const struct erasure_call *call = erasure_of(change->owner);
+    int status = map_draft_add_ledger(parts, call->request.scheme.collection);
+    if (status == 0 && !call->conditional)
+        status = map_draft_add_root_ledger(parts, call->request.scheme.collection);
     return status == 0 && parts->parts.collection_count == client->map.collection_count ? -EALREADY
                                                                                         : status;
 }

@@ -38,7 +38,7 @@ static struct search search_of(const struct client *client, const struct erasure
     map_find_collection(&client->map, claim->scheme.collection, &source);
     map_collection(&client->map, index, &search.hold);
     if (!map_collection_is_sealed(&search.hold) ||
-        !lineage_reaches(source.dataset, search.hold.dataset))
+        !lineage_reaches(call->dataset, search.hold.dataset))
         return search;
 
     search.scheme = map_key_scheme(&client->map, search.hold.id);

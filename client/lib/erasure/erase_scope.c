@@ -1,8 +1,11 @@
 /* erase_scope.c: decides which collections an erasure covers, and which ledger records it (R14.12).
  *
- * An erasure names one collection, and covers its *copies* too: the other collections of its data
- * set, and those of the data sets that were copied from it. The receipt lists them by id, so a
- * later rename, drop or take-over does not change what it covers.
+ * An erasure names one collection, and covers all others of its family too, which the receipt calls
+ * its *copies*. The receipt lists them by id, so a later rename, drop or take-over does not change
+ * what it covers. The entries go to the ledger of the family's root, which every relative obeys.
+ *
+ * An erasure is refused if it begins in a copy whose original is in use, because the caller may
+ * take the copy for a scratch pad. It is also refused if a mirror maintains a relative (R14.13).
  *
  * A copy with another separator spreads a group's keys over all partitions, where an eraser may not
  * search. The erasure of a group is then refused, because its receipt would promise too much.
@@ -10,7 +13,11 @@
  * If one of the collections has objects, the keys of a new erasure are the names of objects too. */
 #include "client/lib/erasure/erasure_call.h"
 
-#include <internal/base/lineage.h>
+#include <stdio.h>
+
+#include <internal/proto/map_family.h>
+
+#define MIRROR_STAGING_PREFIX "kho.mirror." /* of a copy that a mirror is still filling */
 
 /* Finds the collection with this name, or else the one that was last dropped under it. */
 static bool collection_find(const struct map *map, const char *name, struct map_collection *ret)
@@ -31,20 +38,26 @@ static bool collection_find(const struct map *map, const char *name, struct map_
     return found;
 }
 
+/* Returns the data set whose ledger gets the entries of an erasure in `named`. A conditional
+ * erasure repeats entries that exist elsewhere, so it must not widen their reach. */
+static uint64_t dataset_erased(const struct map *map, const struct erasure_call *call,
+                               const struct map_collection *named)
+{
+    return call->conditional ? named->dataset : map_family_root(map, named->dataset);
+}
+
 /* Returns true if the erasure in `named` must reach `other` too. A conditional erasure applies a
- * ledger that may come from a backup, so it must not delete from another collection in use. A
- * mirrored copy follows its own source. */
+ * ledger that may come from a backup, so it must not delete from another collection in use. */
 static bool is_copy(const struct erasure_call *call, const struct map_collection *named,
                     const struct map_collection *other)
 {
-    return lineage_reaches(named->dataset, other->dataset) && other->id != named->id &&
+    return lineage_reaches(call->dataset, other->dataset) && other->id != named->id &&
            map_collection_is_erasable(other) &&
-           !(other->dataset != named->dataset && other->state == KHO_COLLECTION_MIRRORED) &&
            !(call->conditional && map_collection_is_current(other));
 }
 
-/* Notes the ledger and the current collection of the data set of `named`, and the other collections
- * that the erasure must cover (R14.12). Returns 0 or -EXDEV. */
+/* Notes the erasure's ledger, the current collection of the data set of `named`, and the other
+ * collections that the erasure must cover (R14.12). Returns 0 or -EXDEV. */
 static int dataset_resolve(const struct map *map, struct erasure_call *call,
                            const struct map_collection *named)
 {
@@ -52,12 +65,13 @@ static int dataset_resolve(const struct map *map, struct erasure_call *call,
     bool objects = named->objects;
     claim->copies = call->copies;
     claim->copy_count = claim->ledger = call->current = 0;
+    call->dataset = dataset_erased(map, call, named);
 
     /* An erasure without items deletes nothing, so it needs neither a ledger nor copies. */
     for (uint32_t i = 0; i < map->collection_count && call->items.count > 0; i++) {
         struct map_collection other;
         map_collection(map, i, &other);
-        if (other.kind == KHO_COLLECTION_LEDGER && other.dataset == named->dataset &&
+        if (other.kind == KHO_COLLECTION_LEDGER && other.dataset == call->dataset &&
             claim->ledger == 0)
             claim->ledger = other.id;
         if (other.dataset == named->dataset && map_collection_is_current(&other))
@@ -129,13 +143,71 @@ int erasure_resolve(const struct map *map, struct erasure_call *call)
     return dataset_resolve(map, call, &collection);
 }
 
+/* Returns true if a mirror maintains the collection, or would go on with it after an undrop. */
+static bool belongs_to_mirror(const struct map *map, const struct map_collection *collection)
+{
+    if (!collection->was_mirrored)
+        return collection->state == KHO_COLLECTION_MIRRORED ||
+               strncmp(collection->name, MIRROR_STAGING_PREFIX, strlen(MIRROR_STAGING_PREFIX)) == 0;
+
+    MAP_FOREACH_CANDIDATE (i, map, MAP_COLLECTIONS_BY_FAMILY,
+                           map_family_hash(collection->dataset)) {
+        struct map_collection other;
+        map_collection(map, i, &other);
+        if (other.dataset == collection->dataset && map_collection_is_current(&other))
+            return false;
+    }
+    return true;
+}
+
+static const char *mirror_remedy(const struct map_collection *copy)
+{
+    if (copy->state == KHO_COLLECTION_MIRRORED)
+        return "promote that copy, or drop it with --permanent";
+    return copy->was_mirrored ? "undrop and promote that copy, or remove it from the trash"
+                              : "drop that incomplete copy";
+}
+
+int erasure_check_family(const struct map *map, struct erasure_call *call)
+{
+    struct map_collection named = {0}, other;
+    map_find_collection(map, call->request.scheme.collection, &named);
+
+    /* The mirror would never notice that its copy lacks the records. */
+    MAP_FOREACH_CANDIDATE (i, map, MAP_COLLECTIONS_BY_FAMILY, map_family_hash(named.dataset)) {
+        map_collection(map, i, &other);
+        if (!lineage_same_family(other.dataset, named.dataset) || !belongs_to_mirror(map, &other))
+            continue;
+
+        snprintf(call->refusal, sizeof call->refusal,
+                 "nothing was deleted, because the erasure must reach '%s', which is a mirror's "
+                 "read-only copy; erase in the mirror's source, or if that is out of service, ask "
+                 "an admin to %s",
+                 other.name, mirror_remedy(&other));
+        call->base.call.done.refusal = call->refusal;
+        return KHO_EDENIED;
+    }
+
+    if (!map_find_original(map, named.dataset, &other))
+        return 0;
+
+    snprintf(call->refusal, sizeof call->refusal,
+             "nothing was deleted, because '%s' is a copy of '%s', which would keep the records; "
+             "erase in '%s', which reaches both, or ask an admin to drop '%s' if it is out of "
+             "service",
+             call->request.name, other.name, other.name, other.name);
+    call->base.call.done.refusal = call->refusal;
+    return KHO_EDENIED;
+}
+
 bool erasure_covers_dataset(const struct map *map, const struct erasure_call *call)
 {
     const struct receipt_claim *claim = &call->receipt->claim;
     struct map_collection named, other;
     if (call->items.count == 0)
         return true;
-    if (!map_find_collection(map, claim->scheme.collection, &named))
+    if (!map_find_collection(map, claim->scheme.collection, &named) ||
+        dataset_erased(map, call, &named) != call->dataset)
         return false;
 
     for (uint32_t i = 0; i < map->collection_count; i++) {
@@ -157,7 +229,7 @@ bool erasure_is_supported(const struct map *map, const struct receipt_claim *cla
         return claim->copy_count == 0 || !map_collection_unsupported(map, FEATURE_ANYWHERE);
     for (uint32_t i = 0; i < map->collection_count && !features_known(&map->additions); i++) {
         map_collection(map, i, &other);
-        if (lineage_reaches(named.dataset, other.dataset) &&
+        if (lineage_same_family(named.dataset, other.dataset) &&
             map_collection_unsupported(map, other.id))
             return false;
     }

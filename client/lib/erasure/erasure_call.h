@@ -63,6 +63,7 @@ struct erasure_call {
     struct receipt_claim request;
     struct key_list items;
     char node[KHO_PRINCIPAL_NAME_MAX + 1];
+    uint64_t dataset; /* whose ledger gets the entries; the erasure covers all that it reaches */
     uint32_t current; /* the data set's current collection when the attempt began, or 0 */
     bool conditional; /* the items have the condition KHO_IF_NEWER */
     uint8_t copies[KHO_MAP_COLLECTIONS_MAX * RECEIPT_COPY]; /* the storage for request.copies */
@@ -88,7 +89,7 @@ struct erasure_call {
     struct call *records; /* the stat, delete or put in flight, or NULL */
     bool has_deleted;
     bool has_recorded;                /* an attempt of this new erasure has written its entries */
-    char refusal[CLIENT_DENIAL_SIZE]; /* says which legal hold forbids the erasure */
+    char refusal[CLIENT_DENIAL_SIZE]; /* says why the client refuses the erasure */
 
     struct {
         uint32_t checked; /* how many of the receipt's keys this attempt has gone through */
@@ -128,11 +129,14 @@ void erasure_records_ended(struct client *client, struct erasure_call *call, int
 /* Looks up what to erase in the current map, and fills in call->request. Returns 0, -ENOENT,
  * KHO_ENOCOLLECTION, KHO_EHELD, KHO_EDENIED, -EINVAL or -EXDEV. */
 int erasure_resolve(const struct map *map, struct erasure_call *call);
+/* Returns 0 if a new erasure may begin in the collection that erasure_resolve() has found (R14.13).
+ * Otherwise it returns KHO_EDENIED, and stores the cause and the remedy in the call's result. */
+int erasure_check_family(const struct map *map, struct erasure_call *call);
 /* Returns true if the receipt covers every collection that a new erasure would cover in `map`, and
  * none of them has come into use since erasure_resolve(). */
 bool erasure_covers_dataset(const struct map *map, const struct erasure_call *call);
-/* Returns false if the claim's collection, or one of its copies, holds or ledgers, needs a feature
- * that this program lacks. */
+/* Returns false if the claim's collection, or another one of its family, needs a feature that this
+ * program lacks. */
 bool erasure_is_supported(const struct map *map, const struct receipt_claim *claim);
 /* Returns true if a restore has replaced the receipt's ledger (R14.15). The erased records may then
  * have returned, in a collection that the receipt does not cover. */

@@ -4,6 +4,7 @@
  * fails if memory runs out, the edit refuses, or the result is too large or cannot be signed. */
 #include "client/lib/map/map_draft.h"
 
+#include <internal/base/lineage.h>
 #include <internal/proto/erasure.h>
 
 static void draft_unpack(const struct map *map, struct map_update_parts *to, struct kho_now now)
@@ -114,26 +115,29 @@ static bool draft_has_name(const struct map_update_parts *parts, const char *nam
     return false;
 }
 
-int map_draft_add_ledger(struct map_update_parts *parts, uint32_t id)
+/* Returns the collection `id` if it is an ordinary one, else NULL. No other can be erased from. */
+static const struct map_collection *draft_find_ordinary(const struct map_update_parts *parts,
+                                                        uint32_t id)
 {
-    const struct map_collection *first = parts->collections, *owner = first;
-    const struct map_collection *end = first + parts->parts.collection_count;
-    while (owner < end && owner->id != id)
-        owner++;
+    for (uint32_t i = 0; i < parts->parts.collection_count; i++)
+        if (parts->collections[i].id == id && parts->collections[i].kind == KHO_COLLECTION_ORDINARY)
+            return &parts->collections[i];
+    return NULL;
+}
 
-    /* Only an ordinary collection can be erased from, so no other needs a ledger. */
-    if (owner == end || owner->kind != KHO_COLLECTION_ORDINARY)
-        return 0;
-
+static int draft_add_ledger(struct map_update_parts *parts, const struct map_collection *owner,
+                            uint64_t dataset)
+{
     /* The ledger serves the whole data set. This replica count makes it as durable as its owner,
      * and as any collection with the default count. */
     struct map_collection ledger = {.replicas =
                                         (uint8_t)kho_max(owner->replicas, parts->parts.replicas),
                                     .separator = KHO_NO_SEPARATOR,
                                     .kind = KHO_COLLECTION_LEDGER,
-                                    .dataset = owner->dataset};
-    for (const struct map_collection *other = first; other < end; other++)
-        if (other->kind == KHO_COLLECTION_LEDGER && other->dataset == ledger.dataset)
+                                    .dataset = dataset};
+    for (uint32_t i = 0; i < parts->parts.collection_count; i++)
+        if (parts->collections[i].kind == KHO_COLLECTION_LEDGER &&
+            parts->collections[i].dataset == dataset)
             return 0;
 
     /* Another collection may have the ledger's usual name, so take the next free one. */
@@ -144,6 +148,32 @@ int map_draft_add_ledger(struct map_update_parts *parts, uint32_t id)
     return map_draft_add_collection(parts, &ledger);
 }
 
+int map_draft_add_ledger(struct map_update_parts *parts, uint32_t id)
+{
+    const struct map_collection *owner = draft_find_ordinary(parts, id);
+    return owner != NULL ? draft_add_ledger(parts, owner, owner->dataset) : 0;
+}
+
+int map_draft_add_root_ledger(struct map_update_parts *parts, uint32_t id)
+{
+    const struct map_collection *copy = draft_find_ordinary(parts, id);
+    if (copy == NULL || lineage_is_root(copy->dataset))
+        return 0;
+
+    /* This chooses like map_find_original() and map_family_root(). */
+    uint64_t root = lineage_default_root(copy->dataset);
+    for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
+        const struct map_collection *other = &parts->collections[i];
+        if (!lineage_has_original(copy->dataset, other->dataset))
+            continue;
+        if (map_collection_is_current(other))
+            return 0;
+        if (lineage_is_root(other->dataset))
+            root = other->dataset;
+    }
+    return draft_add_ledger(parts, copy, root);
+}
+
 static int draft_add_ledgers(struct map_update_parts *parts)
 {
     int rc = 0;
@@ -152,6 +182,14 @@ static int draft_add_ledgers(struct map_update_parts *parts)
         map_grant(&parts->parts.security, i, &grant);
         if ((grant.rights & KHO_RIGHT_ERASE) != 0)
             rc = map_draft_add_ledger(parts, grant.collection);
+    }
+
+    /* The drop of an original makes these ledgers necessary, and a full map must not prevent it. */
+    for (uint32_t i = 0; i < parts->parts.security.grant_count && rc == 0; i++) {
+        struct kho_grant grant;
+        map_grant(&parts->parts.security, i, &grant);
+        if ((grant.rights & KHO_RIGHT_ERASE) != 0)
+            (void)map_draft_add_root_ledger(parts, grant.collection);
     }
     return rc;
 }

@@ -17,6 +17,9 @@ int map_draft_add_collection(struct map_update_parts *draft, const struct map_co
  * unknown, a hold or a ledger. map_draft_create() calls this for each right to erase, because a
  * service cannot change the map. Returns 0, or KHO_ETOOLARGE if the map has no room. */
 int map_draft_add_ledger(struct map_update_parts *parts, uint32_t id);
+/* Does the same for the root of the collection's family, if the collection is a copy in which an
+ * erasure may begin (map_family.h). */
+int map_draft_add_root_ledger(struct map_update_parts *parts, uint32_t id);
 /* Encodes the draft into update->body, and signs it if it has a security level. Returns 0, -ENOMEM,
  * KHO_ETOOLARGE, KHO_EFEATURE, or an error of map_decode(), signing_complete() or signing_sign().
  */

@@ -1,7 +1,10 @@
 /* rename.c: see rename.h.
  *
  * Old contents must not bring an erased record back. The ledgers are therefore applied before the
- * switch, and once more after it, for the erasures that ran meanwhile. */
+ * switch, and once more after it, for the erasures that ran meanwhile.
+ *
+ * Failure: a rename is refused before any change if it would erase records that no erasure has
+ * deleted, or would take records out of the protection of a legal hold (R14.13). */
 #include "client/ops/collection/rename.h"
 
 #include <errno.h>
@@ -15,6 +18,7 @@
 #include "client/ops/collection/revival.h"
 #include "client/ops/erasure/ledger.h"
 #include "client/ops/identity/identity.h"
+#include "client/ops/policy/document.h"
 #include "client/ops/transfer/csv_layout.h"
 
 enum { COLLECTIONS_MAX = 1024 };
@@ -36,21 +40,12 @@ static int check_movable(const struct kho_collection_info *collection, struct op
     return 0;
 }
 
-/* The map does not keep a collection's earlier names. So that an interrupted command can be
- * repeated, each rename first stores the collection's id and its old name under the new name. */
-static char *note_text(uint32_t id, const struct rename *rename)
-{
-    return ops_format("%u %s", id, rename->from);
-}
+/* --- Earlier names ---------------------------------------------------------------------------- */
 
-/* If this fails, only a repetition of the command is refused. */
-static void note_store(struct connection *connection, uint32_t id, const struct rename *rename)
-{
-    char key[HEALTH_KEY_SIZE], *text = note_text(id, rename);
-    if (connection_create_collection(connection, HEALTH_COLLECTION) == 0)
-        (void)reserved_store(connection, health_key(HEALTH_PREFIX_RENAMED, rename->to, key), text);
-    free(text);
-}
+/* The map does not keep a collection's earlier names. So that an interrupted command can be
+ * repeated, each rename first stores the collection's id and its old name under the new name. This
+ * suffix says that services may still expect the collection under the old name. */
+#define NOTE_MOVED_ASIDE " aside"
 
 struct note_query {
     struct waited_status waited;
@@ -66,23 +61,69 @@ static void note_cb(struct kho *client, const struct kho_result *record, size_t 
     waited_status_cb(client, record->status, &query->waited);
 }
 
-/* Returns true if the collection with this id has got its name by this very rename. */
-static bool was_renamed(struct connection *connection, uint32_t id, const struct rename *rename)
+/* Returns true if the collection `id` has got the name `to` by a rename from `from`, whose note has
+ * the suffix. */
+static bool note_matches(struct connection *connection, uint32_t id, const char *from,
+                         const char *to, const char *suffix)
 {
     char key[HEALTH_KEY_SIZE];
-    const struct kho_item item =
-        reserved_item(health_key(HEALTH_PREFIX_RENAMED, rename->to, key), NULL);
+    const struct kho_item item = reserved_item(health_key(HEALTH_PREFIX_RENAMED, to, key), NULL);
+    char *expected = ops_format("%u %s%s", id, from, suffix);
     struct note_query query = {.text = NULL};
     int rc = kho_get(connection->client, HEALTH_COLLECTION, &item, 1, connection->deadline_ms,
                      note_cb, &query, NULL);
     (void)connection_await(connection, rc, &query.waited);
 
-    char *expected = note_text(id, rename);
     bool matches = query.text != NULL && strcmp(query.text, expected) == 0;
     free(query.text);
     free(expected);
     return matches;
 }
+
+/* Returns true if the collection with this id has got its name by this very rename. */
+static bool was_renamed(struct connection *connection, uint32_t id, const struct rename *rename)
+{
+    return note_matches(connection, id, rename->from, rename->to, "") ||
+           note_matches(connection, id, rename->from, rename->to, NOTE_MOVED_ASIDE);
+}
+
+/* If this fails, a repetition of the command is refused, and a copy may get the old name. */
+static void note_store(struct connection *connection, uint32_t id, const struct rename *rename)
+{
+    if (connection_create_collection(connection, HEALTH_COLLECTION) != 0)
+        return;
+
+    /* A collection that succeeds another, or returns to its name, gives up only a temporary one. */
+    bool moves_aside = ledger_dataset_of(connection, rename->to) == 0 &&
+                       !note_matches(connection, id, rename->to, rename->from, NOTE_MOVED_ASIDE);
+    char key[HEALTH_KEY_SIZE];
+    char *text = ops_format("%u %s%s", id, rename->from, moves_aside ? NOTE_MOVED_ASIDE : "");
+    (void)reserved_store(connection, health_key(HEALTH_PREFIX_RENAMED, rename->to, key), text);
+    free(text);
+}
+
+int rename_check_copy_name(struct connection *connection, uint64_t dataset, uint32_t id,
+                           const char *name, bool had_name, struct ops_error *error)
+{
+    struct kho_policy policy = policy_of_cluster(connection);
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < policy.collection_count; i++) {
+        const struct kho_collection_info *one = &policy.collections[i];
+        if (one->id == id || one->kind != KHO_COLLECTION_ORDINARY || !collection_in_use(one) ||
+            !lineage_reaches(one->dataset, dataset))
+            continue;
+
+        if (had_name || note_matches(connection, one->id, name, one->name, NOTE_MOVED_ASIDE))
+            rc = ops_fail(error, OPS_EUSAGE,
+                          "a copy cannot get the name '%s' while its original is in use as '%s'; "
+                          "choose another name, or rename '%s' back and add --take-over",
+                          name, one->name, one->name);
+    }
+    policy_fini(&policy);
+    return rc;
+}
+
+/* --- Checks ----------------------------------------------------------------------------------- */
 
 /* Explains that the collection to rename is missing. Returns -EALREADY if this is the repetition of
  * a command whose switch had succeeded, and otherwise an error. */
@@ -104,19 +145,58 @@ static int describe_missing(struct connection *connection, const struct rename *
     return status;
 }
 
-/* A copy's erasures never reach a relative that stays in use, because they may have been a drill.
- * Only the admin knows whether they should hold under the name that the relative now gets. */
-static void warn_of_former_holder(const struct connection *connection, uint64_t dataset,
-                                  const struct rename *rename)
+/* Fails if the collection would leave a family that has a legal hold. Its records could then be
+ * erased although the hold preserves them, and so could those of a relative that stays. */
+static int check_leaves_no_hold(const struct connection *connection,
+                                const struct kho_collection_info *from, const char *to,
+                                struct ops_error *error)
 {
-    struct kho_map map;
-    if (topology_map(connection->client, &map) &&
-        identity_leaves_erasures_behind(&map, dataset, rename->to))
-        ops_warn(rename->observer,
-                 "warning: a restored copy has had the name '%s', and the records that were erased "
-                 "in it may still be in this collection; unless you have already done so, "
-                 "repeat the erasures of its receipts",
-                 rename->to);
+    const uint64_t joined = ledger_dataset_of(connection, to);
+    struct kho_cluster_info info = {0};
+    if (joined == 0 || lineage_same_family(joined, from->dataset))
+        return 0;
+
+    /* The data set moves with its copies, unless another of its collections stays in use. */
+    (void)kho_cluster(connection->client, &info);
+    const struct kho_collection_info *hold = NULL;
+    const struct kho_collection_info *current =
+        identity_current(info.collections, info.collection_count, from->dataset);
+    bool splits = current != NULL && current->id != from->id;
+    for (size_t i = 0; i < info.collection_count; i++) {
+        const struct kho_collection_info *one = &info.collections[i];
+        if (one->kind == KHO_COLLECTION_LEDGER || !lineage_same_family(one->dataset, from->dataset))
+            continue;
+
+        splits |= !lineage_reaches(from->dataset, one->dataset);
+        if (one->kind == KHO_COLLECTION_HOLD && one->state != KHO_COLLECTION_TRASHED)
+            hold = one;
+    }
+    if (hold == NULL || !splits)
+        return 0;
+
+    char id[KHO_NAME_MAX + 1];
+    kho_hold_case(hold->name, id);
+    return ops_fail(error, KHO_EHELD,
+                    "'%s' cannot become part of the unrelated collection '%s', because the legal "
+                    "hold of case '%s' protects it and its relatives together; choose another "
+                    "name, or wait until the hold is released",
+                    from->name, to, id);
+}
+
+/* Works like rename_check_copy_name() for a copy, or for an entry of the trash. */
+static int check_free_name(struct connection *connection, const struct kho_collection_info *from,
+                           const char *to, struct ops_error *error)
+{
+    struct kho_map_collection entry;
+    bool returns = from->state == KHO_COLLECTION_TRASHED &&
+                   trash_find(connection, from->name, &entry) && strcmp(entry.former_name, to) == 0;
+
+    /* An entry that returns under its own name becomes a new copy only beside its successor. */
+    struct kho_cluster_info info = {0};
+    (void)kho_cluster(connection->client, &info);
+    if (returns && identity_current(info.collections, info.collection_count, from->dataset) == NULL)
+        return 0;
+    return rename_check_copy_name(connection, from->dataset, from->id, to, returns, error);
 }
 
 int rename_check(struct connection *connection, const struct rename *rename,
@@ -141,12 +221,100 @@ int rename_check(struct connection *connection, const struct rename *rename,
     if (holder != NULL && (rc = check_movable(holder, error)) != 0)
         return rc;
 
-    warn_of_former_holder(connection, from->dataset, rename);
+    rc = check_leaves_no_hold(connection, from, rename->to, error);
+    if (rc != 0 || (from->state != KHO_COLLECTION_TRASHED && lineage_is_root(from->dataset)))
+        return rc;
+
+    /* The look-up of the notes may replace the map, and with it `from`. */
+    const uint64_t dataset = from->dataset;
+    if (holder == NULL)
+        rc = check_free_name(connection, from, rename->to, error);
 
     /* Under its new name, a copy must stay within reach of the erasures of its data set. */
-    if (from->state != KHO_COLLECTION_TRASHED && lineage_is_root(from->dataset))
+    return rc != 0 ? rc
+                   : ledger_check_name(connection, dataset, rename->to, rename->observer, error);
+}
+
+/* --- Erasures --------------------------------------------------------------------------------- */
+
+/* Loads the ledgers of the copies that have had the new name before. */
+static int load_former_holders(struct ledger *ledger, struct connection *connection,
+                               uint64_t dataset, const char *name, struct ops_error *error)
+{
+    struct kho_map map;
+    if (!topology_map(connection->client, &map))
         return 0;
-    return ledger_check_name(connection, from->dataset, rename->to, rename->observer, error);
+
+    struct datasets holders = identity_former_holders(&map, dataset, name);
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < holders.count; i++)
+        rc = ledger_load(ledger, connection, holders.ids[i], error);
+    free(holders.ids);
+    return rc;
+}
+
+/* Fails if the ledger suppresses a record that a legal hold of either family preserves. */
+static int check_erases_no_held(const struct ledger *ledger, struct connection *connection,
+                                const uint64_t datasets[2], struct ops_error *error)
+{
+    struct kho_policy policy = policy_of_cluster(connection);
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < policy.collection_count; i++) {
+        const struct kho_collection_info *hold = &policy.collections[i];
+        uint64_t count = 0;
+        char id[KHO_NAME_MAX + 1];
+        if (hold->kind != KHO_COLLECTION_HOLD || hold->state == KHO_COLLECTION_TRASHED ||
+            !(lineage_same_family(hold->dataset, datasets[FROM]) ||
+              lineage_same_family(hold->dataset, datasets[TO])))
+            continue;
+
+        rc = ledger_count_suppressed(ledger, connection, hold->name, &count, error);
+        kho_hold_case(hold->name, id);
+        if (rc == 0 && count > 0)
+            rc = ops_fail(error, KHO_EHELD,
+                          "the new name would apply an erasure to records that the legal hold of "
+                          "case '%s' preserves; choose another name, or wait until the hold is "
+                          "released",
+                          id);
+    }
+    policy_fini(&policy);
+    return rc;
+}
+
+/* Checks a rename in which the erasures of several data sets meet. `ledger` has those of the name's
+ * former holders and of revival_check(), and gets the others. */
+static int check_merge(struct ledger *ledger, struct connection *connection,
+                       const uint64_t datasets[2], const struct rename *rename,
+                       struct ops_error *error)
+{
+    /* In a take-over among relatives, the name's erasures concern the same people. */
+    bool is_related = datasets[TO] != 0 && lineage_same_family(datasets[FROM], datasets[TO]);
+    bool is_take_over = is_related && connection_has_collection(connection, rename->to);
+    struct ledger own = {.count = 0};
+    uint64_t at_stake = 0;
+    int rc = ledger_load(ledger, connection, datasets[TO], error);
+    if (rc == 0 && !is_take_over && !rename->accept_erasures)
+        rc = ledger_count_at_stake(ledger, connection, datasets[FROM], &at_stake, error);
+
+    /* A hold may have records of its own data set's erasures, so only new entries count. */
+    if (rc == 0)
+        rc = ledger_load(&own, connection, datasets[FROM], error);
+    bool adds = ledger_count_beyond(ledger, &own) > 0 ||
+                (datasets[TO] != 0 && ledger_count_beyond(&own, ledger) > 0);
+    ledger_add_all(ledger, &own);
+    ledger_fini(&own);
+    if (rc == 0 && adds)
+        rc = check_erases_no_held(ledger, connection, datasets, error);
+    if (rc != 0 || at_stake == 0)
+        return rc;
+
+    struct small_text count;
+    return ops_fail(error, OPS_EUSAGE,
+                    "'%s' and its copies have %s record%s whose key%s erased under the name '%s', "
+                    "and would lose %s permanently; check the names, and add --accept-erasures if "
+                    "those are the same people",
+                    rename->from, human_count(at_stake, &count), plural(at_stake),
+                    at_stake == 1 ? " was" : "s were", rename->to, at_stake == 1 ? "it" : "them");
 }
 
 /* Fails if the switch would erase records that no erasure has deleted: those of the first data set
@@ -195,6 +363,8 @@ static int apply_ledgers(struct ledger *ledger, struct connection *connection,
     return rc;
 }
 
+/* --- The switch ------------------------------------------------------------------------------- */
+
 static int switch_name(struct connection *connection, const struct rename *rename,
                        struct ops_error *error)
 {
@@ -206,29 +376,26 @@ static int switch_name(struct connection *connection, const struct rename *renam
     int rc = kho_collection_rename(connection->client, rename->from, rename->to, rename->take_over,
                                    connection->deadline_ms, waited_status_cb, &waited);
     rc = connection_final_status(connection, connection_await(connection, rc, &waited));
-
-    if (rc == KHO_ETOOLARGE)
-        return ops_fail(error, rc,
-                        "the cluster map has no room to record the former name of the copy '%s'; "
-                        "first delete a collection with 'kho trash empty ENTRY'",
-                        rename->from);
     return rc == 0
                ? 0
                : ops_fail(error, rc, "%s: %s", rc == KHO_ENOCOLLECTION ? rename->from : rename->to,
                           ops_strerror(rc));
 }
 
-/* Applies the ledgers again. If the collection has joined another data set, that gets the entries.
- * Returns 0 or OPS_EUNHEALTHY, because the switch stands even after a failure. */
+/* Applies the ledgers again. If the collection has joined another data set, or has got the erasures
+ * of others, its data set gets the entries. Returns 0 or OPS_EUNHEALTHY, because the switch stands
+ * even after a failure. */
 static int finish_switch(struct ledger *ledger, struct connection *connection,
-                         const uint64_t datasets[2], const struct rename *rename,
+                         const uint64_t datasets[2], bool merges, const struct rename *rename,
                          struct ops_error *error)
 {
     struct ops_error failure;
     int rc = apply_ledgers(ledger, connection, datasets, rename->to, rename->observer, &failure);
-    const struct kho_collection_info *renamed = connection_collection(connection, rename->to);
-    if (rc == 0 && ledger->count > 0 && renamed != NULL && renamed->dataset != datasets[FROM])
-        rc = ledger_store(ledger, connection, renamed->dataset, &failure);
+    const uint64_t joined = ledger_dataset_of(connection, rename->to);
+    if (rc == 0 && ledger->count > 0 && joined != 0 && (merges || joined != datasets[FROM]))
+        rc = ledger_store(ledger, connection, joined, &failure);
+    if (rc == 0 && ledger->count > 0 && merges)
+        rc = ledger_apply_to_copies(ledger, connection, joined, rename->observer, &failure);
     if (rc == 0)
         return 0;
 
@@ -237,11 +404,10 @@ static int finish_switch(struct ledger *ledger, struct connection *connection,
                     rename->to, failure.message);
 }
 
-static bool lacks_room_for(const struct connection *connection, unsigned collections)
+static bool map_is_full(const struct connection *connection)
 {
     struct kho_cluster_info info;
-    return kho_cluster(connection->client, &info) == 0 &&
-           info.collection_count + collections > COLLECTIONS_MAX;
+    return kho_cluster(connection->client, &info) == 0 && info.collection_count >= COLLECTIONS_MAX;
 }
 
 /* Returns true if the collection would bring erasures to a data set that has no ledger. */
@@ -257,16 +423,10 @@ int rename_run(struct connection *connection, const struct rename *rename, struc
     if (from == NULL)
         return ops_no_collection(error, rename->from);
 
-    /* The ledgers matter only if the collection comes from the trash or succeeds another. */
+    /* Check the room for a new ledger now, because no failure takes the switch back. */
     const uint64_t datasets[2] = {from->dataset, ledger_dataset_of(connection, rename->to)};
-    if (from->state != KHO_COLLECTION_TRASHED && datasets[TO] == 0)
-        return switch_name(connection, rename, error);
-
-    /* Check the room for a new ledger now, because no failure takes the switch back. A copy may
-     * get a name marker first. */
-    const unsigned added = lineage_is_root(datasets[FROM]) ? 1 : 2;
-    if (lacks_room_for(connection, added) && from->state == KHO_COLLECTION_TRASHED &&
-        needs_new_ledger(connection, datasets))
+    const bool is_trashed = from->state == KHO_COLLECTION_TRASHED;
+    if (is_trashed && map_is_full(connection) && needs_new_ledger(connection, datasets))
         return ops_fail(
             error, KHO_ETOOLARGE,
             "the copy needs its own ledger of erasures, but the cluster cannot have "
@@ -274,10 +434,24 @@ int rename_run(struct connection *connection, const struct rename *rename, struc
 
     /* The calls below may replace the map, and with it `from`. */
     const uint32_t id = from->id, replaced_id = connection_collection_id(connection, rename->to);
-    struct ledger ledger = {.count = 0};
-    int rc = check_erasures(&ledger, connection, datasets, rename, error);
+    struct ledger ledger = {.count = 0}, merged = {.count = 0};
+    int rc = load_former_holders(&merged, connection, datasets[FROM], rename->to, error);
+
+    /* The ledgers matter only if the collection comes from the trash or succeeds another. */
+    const bool merges = merged.count > 0 || (datasets[TO] != 0 && datasets[TO] != datasets[FROM]);
+    if (rc == 0 && !merges && !is_trashed && datasets[TO] == 0) {
+        ledger_fini(&merged);
+        return switch_name(connection, rename, error);
+    }
+
     if (rc == 0)
-        rc = revival_check(connection, rename, &ledger, error);
+        rc = check_erasures(&ledger, connection, datasets, rename, error);
+    if (rc == 0)
+        rc = revival_check(connection, rename, &merged, error);
+    if (rc == 0 && merges)
+        rc = check_merge(&merged, connection, datasets, rename, error);
+    ledger_add_all(&ledger, &merged);
+    ledger_fini(&merged);
 
     /* Apply the ledgers before and after the switch. Either a concurrent erasure then sees the
      * switch, or the second pass sees its entries (R14.12). */
@@ -288,7 +462,7 @@ int rename_run(struct connection *connection, const struct rename *rename, struc
 
     const bool has_switched = rc == 0;
     if (has_switched)
-        rc = finish_switch(&ledger, connection, datasets, rename, error);
+        rc = finish_switch(&ledger, connection, datasets, merges, rename, error);
     if (has_switched && replaced_id != 0)
         csv_layout_inherit(connection, replaced_id, id, rename->observer);
 

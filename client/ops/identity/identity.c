@@ -91,7 +91,7 @@ static struct presence presence_of(const struct kho_map *map, uint64_t dataset)
         bool is_member = one.dataset == dataset && is_complete(one.kind, one.state);
         presence.in_use |= is_member && one.state != KHO_COLLECTION_TRASHED;
         presence.in_trash |= is_member && one.state == KHO_COLLECTION_TRASHED;
-        presence.has_original |= lineage_is_copy(dataset, one.dataset);
+        presence.has_original |= lineage_has_original(dataset, one.dataset);
     }
     return presence;
 }
@@ -140,21 +140,26 @@ static bool had_name(const struct kho_map *map, const struct kho_map_collection 
            name_marker_records(ledger->name, name, ledger->dataset);
 }
 
-bool identity_leaves_erasures_behind(const struct kho_map *map, uint64_t dataset, const char *name)
+static void dataset_note(struct datasets *datasets, uint64_t dataset)
 {
-    const uint64_t joined = identity_dataset_of(map, name);
+    for (size_t i = 0; i < datasets->count; i++)
+        if (datasets->ids[i] == dataset)
+            return;
+    *ARRAY_PUSH(datasets->ids, datasets->count) = dataset;
+}
+
+struct datasets identity_former_holders(const struct kho_map *map, uint64_t dataset,
+                                        const char *name)
+{
+    struct datasets found = {.count = 0};
     for (uint32_t i = 0; i < map->collection_count; i++) {
         struct kho_map_collection one;
         kho_map_collection(map, i, &one);
-        if (one.kind != KHO_COLLECTION_LEDGER || !lineage_same_family(one.dataset, dataset))
-            continue;
-
-        const bool applies = lineage_reaches(one.dataset, dataset) ||
-                             (joined != 0 && lineage_reaches(one.dataset, joined));
-        if (!applies && had_name(map, &one, name))
-            return true;
+        if (one.kind == KHO_COLLECTION_LEDGER && lineage_same_family(one.dataset, dataset) &&
+            !lineage_reaches(one.dataset, dataset) && had_name(map, &one, name))
+            dataset_note(&found, one.dataset);
     }
-    return false;
+    return found;
 }
 
 /* --- Collecting sightings --------------------------------------------------------------------- */
@@ -332,14 +337,6 @@ const struct sighting *timeline_doubtful_heir(const struct timeline *timeline, u
     return NULL;
 }
 
-static void dataset_note(struct datasets *datasets, uint64_t dataset)
-{
-    for (size_t i = 0; i < datasets->count; i++)
-        if (datasets->ids[i] == dataset)
-            return;
-    *ARRAY_PUSH(datasets->ids, datasets->count) = dataset;
-}
-
 struct datasets timeline_successors(const struct timeline *timeline,
                                     const struct sighting *sighting)
 {
@@ -368,7 +365,7 @@ const struct sighting *timeline_displaced(const struct timeline *timeline, uint6
     return displaced ? last : NULL;
 }
 
-/* --- Stand-ins and newcomers ------------------------------------------------------------------ */
+/* --- Names that have passed on ---------------------------------------------------------------- */
 
 /* Returns true if the collection in `one` was still in use after the sighting `earlier`. An entry
  * of the trash is seen long after its use has ended. */
@@ -427,8 +424,7 @@ static bool got_name(const struct timeline *timeline, const struct sighting *one
 }
 
 /* Notes the copies that have got a name of the data set. */
-static void stand_ins_note(const struct timeline *timeline, uint64_t dataset,
-                           struct datasets *found)
+static void holders_note(const struct timeline *timeline, uint64_t dataset, struct datasets *found)
 {
     struct timeline names = names_of(timeline, dataset);
     SIGHTING_FOREACH (one, timeline) {
@@ -442,9 +438,9 @@ static void stand_ins_note(const struct timeline *timeline, uint64_t dataset,
     timeline_fini(&names);
 }
 
-struct datasets timeline_stand_ins(const struct timeline *timeline, uint64_t dataset)
+struct datasets timeline_former_holders(const struct timeline *timeline, uint64_t dataset)
 {
-    /* The list begins with the data set and those that continue it, which are no stand-ins. */
+    /* The list begins with the data set and those that continue it, which are removed below. */
     struct datasets found = {.count = 0};
     for (unsigned i = 0; dataset != 0 && i <= HEIRS_MAX; i++) {
         dataset_note(&found, dataset);
@@ -452,39 +448,18 @@ struct datasets timeline_stand_ins(const struct timeline *timeline, uint64_t dat
     }
     const size_t own = found.count;
 
-    /* A stand-in can be moved aside or merged in its turn, so the list grows while it is read. */
+    /* A copy can be moved aside or merged in its turn, so the list grows while it is read. */
     for (size_t i = 0; i < found.count; i++) {
         uint64_t successor = i >= own ? successor_of(timeline, found.ids[i]) : 0;
         if (successor != 0)
             dataset_note(&found, successor);
-        stand_ins_note(timeline, found.ids[i], &found);
+        holders_note(timeline, found.ids[i], &found);
     }
 
     found.count -= own;
     if (found.count > 0)
         memmove(found.ids, found.ids + own, found.count * sizeof *found.ids);
     return found;
-}
-
-uint64_t timeline_meant(const struct timeline *timeline, uint64_t dataset, const char *name)
-{
-    const uint64_t heir = timeline_heir(timeline, dataset);
-    const struct sighting *last = timeline_last_of(timeline, heir);
-    const struct sighting *holder = timeline_last_named(timeline, name);
-    if (last != NULL && holder != NULL && strcmp(last->name, name) == 0 &&
-        lineage_same_line(holder->dataset, heir))
-        return heir;
-
-    /* Of several stand-ins, the one with the name counts, and otherwise the last. */
-    const struct datasets stand_ins = timeline_stand_ins(timeline, dataset);
-    uint64_t meant = heir;
-    for (size_t i = 0; i < stand_ins.count; i++) {
-        meant = stand_ins.ids[i];
-        if (holder != NULL && lineage_same_line(holder->dataset, meant))
-            break;
-    }
-    free(stand_ins.ids);
-    return timeline_heir(timeline, meant);
 }
 
 /* Returns the latest point of each collection that has any. */

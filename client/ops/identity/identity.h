@@ -35,9 +35,15 @@ bool identity_last_dropped(const struct kho_map *map, uint64_t dataset,
                            struct kho_map_collection *ret_entry);
 /* Returns the data set that has the name, or that a collection would continue under it, or 0. */
 uint64_t identity_dataset_of(const struct kho_map *map, const char *name);
-/* Returns true if a copy in the family of `dataset` has given up the name, and has a ledger that
- * would not apply to a collection of `dataset` under that name. */
-bool identity_leaves_erasures_behind(const struct kho_map *map, uint64_t dataset, const char *name);
+
+struct datasets {
+    uint64_t *ids; /* distinct; the caller frees them */
+    size_t count;
+};
+/* Returns the copies in the family of `dataset` that have given up the name, and have a ledger that
+ * does not apply to `dataset`. Only releases up to 0.4.0 could erase in such a copy alone. */
+struct datasets identity_former_holders(const struct kho_map *map, uint64_t dataset,
+                                        const char *name);
 
 /* --- Several maps and points ------------------------------------------------------------------ */
 
@@ -86,24 +92,17 @@ uint64_t timeline_heir(const struct timeline *timeline, uint64_t dataset);
  * unrelated ones. If the way to the heir has such a step, this returns the first point after it. */
 const struct sighting *timeline_doubtful_heir(const struct timeline *timeline, uint64_t dataset);
 
-struct datasets {
-    uint64_t *ids; /* distinct; the caller frees them */
-    size_t count;
-};
 /* Returns the data sets whose erasures concern the records that a collection had when it was
  * sighted: the collection's own from then on, and those that continue the first of them. The
  * originals of a copy are not listed, because its id names them (lineage_reaches()). */
 struct datasets timeline_successors(const struct timeline *timeline,
                                     const struct sighting *sighting);
 
-/* Returns the *stand-ins* of a data set, and the data sets that continue those. A stand-in is a
- * copy that has got one of the data set's names, as when an admin moves a damaged collection aside
- * and restores it. The services then go on with the same records in the stand-in, and erase there.
- * One that has had the name only between two maps is known by the name of a ledger. */
-struct datasets timeline_stand_ins(const struct timeline *timeline, uint64_t dataset);
-/* Returns the data set to which the records of `dataset` belong today if an admin asks for them by
- * `name`. That is a stand-in, unless there is none or `name` is the present name of the heir. */
-uint64_t timeline_meant(const struct timeline *timeline, uint64_t dataset, const char *name);
+/* Returns the copies that have got one of the data set's names, and the data sets that continue
+ * those. Up to release 0.4.0, an erasure in such a copy reached no ledger of the original, but it
+ * concerns the earlier points of that name. A copy that has had the name only between two maps is
+ * known by the name of a ledger. */
+struct datasets timeline_former_holders(const struct timeline *timeline, uint64_t dataset);
 
 /* If a collection has taken over the data set of `point`, which is that data set's latest point,
  * and has points only from before that, this returns a sighting of that collection. */

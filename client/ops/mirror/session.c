@@ -40,7 +40,7 @@ static void warn_suppressed(const struct ops_observer *observer, const char *nam
         ops_warn(observer,
                  "warning: the ledger keeps %llu record%s of %s out of the copy, although no "
                  "deletion has arrived; run 'kho verify' in the source, and if the erasure was "
-                 "made only in the target, follow 'After a drill' in the mirror's guide",
+                 "made only in the target, follow 'If a new copy is refused' in the mirror's guide",
                  (unsigned long long)count, plural(count), name);
 }
 

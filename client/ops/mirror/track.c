@@ -85,9 +85,9 @@ static void ignore_record(void *arg, const struct kho_result *record)
     (void)arg, (void)record;
 }
 
-/* Both clusters look the same after a drill as after a failover, so only a fence shows which one is
- * out of service. The trash would keep the replaced records, but not those that the source has
- * erased. */
+/* After a promotion, both clusters have a live collection, so only a fence shows which one is out
+ * of service. The trash would keep the replaced records, but not those that the source has erased.
+ */
 int track_check_replaced(struct mirror *mirror, uint64_t dataset,
                          const struct kho_collection_info *replaced)
 {
@@ -122,7 +122,7 @@ static const struct kho_collection_info *find_restored_copy(const struct track *
     for (size_t i = 0; i < target->collection_count; i++) {
         const struct kho_collection_info *one = &target->collections[i];
         if (one->kind == KHO_COLLECTION_ORDINARY && one->state == KHO_COLLECTION_LIVE &&
-            !one->fenced && lineage_is_copy(one->dataset, track->claim.dataset))
+            !one->fenced && lineage_reaches(track->claim.dataset, one->dataset))
             return one;
     }
     return NULL;
@@ -188,8 +188,7 @@ static int check_rights(struct track *track, const struct view *view)
      * source that is in service. */
     if (view->source == NULL || track->promoted)
         cause = "its copy was promoted, so this source is outdated; run 'kho cluster fence' on it "
-                "and fail back as the runbook describes, or drop the promoted collection if that "
-                "was only a drill";
+                "and fail back as the runbook describes, also after a drill";
     else if (!track->mirror->options->take_over)
         cause = "the target's collection is not a mirror of this cluster; rename it, or fence it "
                 "and replace it with 'kho mirror sync --take-over'";
@@ -404,23 +403,6 @@ static int publish(struct track *track, const struct view *view)
     return rc;
 }
 
-/* Returns true if the new copy is part of a take-over. That includes a restored copy that the
- * source has made of a collection that the target still has. */
-static bool is_taking_over(const struct track *track, const struct view *view)
-{
-    const struct kho_policy *target = &track->mirror->target.policy;
-    if (view->named != NULL)
-        return !view->owned;
-
-    for (size_t i = 0; track->mirror->options->take_over && i < target->collection_count; i++) {
-        const struct kho_collection_info *one = &target->collections[i];
-        if (lineage_is_copy(track->claim.dataset, one->dataset) &&
-            policy_current(target, one->dataset) != NULL)
-            return true;
-    }
-    return false;
-}
-
 /* Begins a new copy, unless that would be incomplete. The first round of a feed omits old
  * deletions, so it needs an empty one. */
 static int restart(struct track *track, const struct view *view)
@@ -433,13 +415,10 @@ static int restart(struct track *track, const struct view *view)
     if (view->staging != NULL)
         return session_delete(mirror, view->staging_name);
 
-    /* A take-over keeps the erasures of the collection that it replaces, because that was in
-     * service. Otherwise an erasure that only the target has may come from a drill. */
-    const bool takes_over = is_taking_over(track, view);
-    int rc = takes_over ? 0 : unshared_check(track, view->source);
+    int rc = unshared_check(track, view->source);
     if (rc != 0)
         return rc;
-    track->incomplete = !takes_over && track->unshared.count > 0;
+    track->incomplete = track->unshared.count > 0;
     if (track->incomplete) {
         /* The source counts the lag from the last complete copy, or else from the first refusal. */
         if (state->copy_id == 0 && state->copied_until_ms == 0)
@@ -674,6 +653,13 @@ static int follow_erasures(struct track *track)
     if (old == NULL)
         old = policy_trashed(target, track->claim.dataset);
 
+    /* A source that has only copies records their erasures for a data set without collections. */
+    for (size_t i = 0; old == NULL && i < target->collection_count; i++)
+        if (target->collections[i].kind == KHO_COLLECTION_ORDINARY &&
+            target->collections[i].state == KHO_COLLECTION_TRASHED &&
+            lineage_reaches(track->claim.dataset, target->collections[i].dataset))
+            old = &target->collections[i];
+
     /* The grants are in the map, so a denied request is repeated only after a map has changed. */
     if (track->denied_serial == mirror->maps_serial)
         return 1;
@@ -707,7 +693,7 @@ int track_step(struct track *track)
         rc = 0;
 
     /* The refusal of a new copy comes last, so that it delays no erasure and no hold. The report
-     * replaces any earlier one, which may still say that a drill has promoted the copy. */
+     * replaces any earlier one, which may still say that the copy was promoted. */
     if (rc > 0 && track->incomplete) {
         session_report(track, true);
         rc = unshared_refuse(track);

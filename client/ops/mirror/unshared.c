@@ -37,17 +37,22 @@ static void entry_visit(void *arg, const struct kho_result *record)
 static int find_entries(const struct track *track, struct search *search)
 {
     struct mirror *mirror = track->mirror;
-    const uint64_t dataset = track->claim.dataset;
+    struct connection *target = session_target(mirror);
     const struct walk walk = {
         .visit = entry_visit, .arg = search, .proceed = session_proceeds, .proceed_arg = mirror};
 
+    /* The new copy also gets the erasures of an unrelated collection that it succeeds. */
+    const uint64_t own = track->claim.dataset, named = ledger_dataset_of(target, track->name);
+    if (ledger_find(target, own, 0) == NULL && ledger_find(target, named, 0) == NULL)
+        return 0;
+
     search->known = (struct ledger){.proceed = session_proceeds, .arg = mirror};
-    int rc =
-        session_fail(mirror, &mirror->source,
-                     ledger_load(&search->known, mirror->source.remote.connection, dataset, NULL));
+    int rc = session_fail(mirror, &mirror->source,
+                          ledger_load(&search->known, mirror->source.remote.connection, own, NULL));
     if (rc == 0)
-        rc = ledger_walk_since(walk, session_target(mirror), dataset, &(struct ledger_mark){0},
-                               mirror->error);
+        rc = ledger_walk_since(walk, target, own, &(struct ledger_mark){0}, mirror->error);
+    if (rc == 0 && named != own)
+        rc = ledger_walk_since(walk, target, named, &(struct ledger_mark){0}, mirror->error);
 
     ledger_fini(&search->known);
     return rc;
@@ -98,8 +103,7 @@ int unshared_check(struct track *track, const struct kho_collection_info *source
         return 0;
 
     struct search search = {.objects = source->objects};
-    const bool has_ledger = ledger_find(session_target(mirror), track->claim.dataset, 0) != NULL;
-    int rc = has_ledger ? find_entries(track, &search) : 0;
+    int rc = find_entries(track, &search);
     if (rc == 0 && search.entries.count > 0)
         rc = find_records(track, &search);
     ledger_fini(&search.entries);
@@ -125,8 +129,8 @@ int unshared_refuse(const struct track *track)
 {
     const struct unshared *result = &track->unshared;
     return ops_fail(track->mirror->error, OPS_EFAILED,
-                    "a new copy would lack %" PRIu64 " %s%s that only the target has erased, as "
-                    "in a drill; in the source, repeat each erasure that was meant, and write the "
-                    "other values again ('After a drill' in the mirror's guide)",
+                    "a new copy would lack %" PRIu64 " %s%s that only the target has erased; "
+                    "repeat those erasures in the source, or write a value there again if its "
+                    "erasure was a mistake ('If a new copy is refused' in the mirror's guide)",
                     result->count, result->objects ? "object" : "record", plural(result->count));
 }

@@ -1,7 +1,8 @@
 /* unshared.h: finds the source's records that only the target has erased.
  *
- * The ledger of a promoted copy outlasts it. After an erasure in a drill, that ledger would keep a
- * record out of every later copy, although the source still serves it. */
+ * A site's ledger outlasts its collection. If the other site has missed an erasure, as in a
+ * failover, that ledger would keep a record out of every later copy, although the source serves it.
+ */
 #ifndef KHO_CLIENT_OPS_MIRROR_UNSHARED_H
 #define KHO_CLIENT_OPS_MIRROR_UNSHARED_H
 

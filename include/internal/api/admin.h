@@ -338,8 +338,8 @@ KHO_API int kho_collection_delete(struct kho *client, const char *name, uint32_t
  * If the name `to` is in the trash or has left a ledger, the collection continues that data set.
  * If it was FILLING or in the trash and has no grants, it also gets the dropped name's grants. A
  * collection begins a new data set, as a copy of its own, if it comes into use beside the current
- * one of that, or if it leaves the trash under a new name. A copy that has a ledger leaves a
- * name marker (name_marker.h), and the call ends with KHO_ETOOLARGE if the map has no room for it.
+ * one of that, or if it leaves the trash under a new name. The caller must have made the checks of
+ * R14.13, as client/ops/collection/rename.h does.
  *
  * Writes in flight to a name that passes to another collection end with KHO_ECOLLECTIONGONE, and
  * may be retried. Those that a replica may have stored end in doubt instead. The call can fail like

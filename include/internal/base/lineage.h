@@ -45,10 +45,24 @@ static inline bool lineage_is_copy(uint64_t dataset, uint64_t original)
            (lineage_is_root(original) || (uint16_t)(dataset >> 16) == (uint16_t)original);
 }
 
+/* A copy's id lacks some bits of its root's. If a cluster has nothing of the root, the family's
+ * erasures go to the ledger of the *default root*. That data set never has a collection. */
+static inline uint64_t lineage_default_root(uint64_t dataset)
+{
+    return dataset | UINT32_MAX;
+}
+
+/* Works like lineage_is_copy(), but the default root does not count as an original. */
+static inline bool lineage_has_original(uint64_t dataset, uint64_t original)
+{
+    return lineage_is_copy(dataset, original) && original != lineage_default_root(dataset);
+}
+
 /* Returns true if the erasures of the data set `erased` apply to `dataset`. */
 static inline bool lineage_reaches(uint64_t erased, uint64_t dataset)
 {
-    return dataset == erased || lineage_is_copy(dataset, erased);
+    return dataset == erased || lineage_is_copy(dataset, erased) ||
+           erased == lineage_default_root(dataset);
 }
 
 #define LINEAGE_STEP (UINT64_C(1) << 48) /* the distance between two successive ids of a line */

@@ -1,9 +1,9 @@
-/* name_marker.h: the trace that a copy with erasures leaves of a name that it gives up (R14.13).
+/* name_marker.h: reads the trace that release 0.4.0 left when a copy gave up its name (R14.13).
  *
- * If a copy has had the name of its original, its erasures also concern the earlier backups of that
- * name. A map keeps no former names, so a rename adds a *name marker* to the copy's data set. That
- * is an ordinary, empty ledger, whose name records the fact. Every later backup saves it with the
- * map, and its first appearance there dates the rename.
+ * That release could erase in a copy that had the name of its original, and those erasures also
+ * concern the earlier backups of that name. A *name marker* is an ordinary, empty ledger of the
+ * copy, whose name records the fact. Its first appearance in a saved map dates the rename. Later
+ * releases create no marker, but carry the existing ones along with their data set.
  *
  * The name is NAME_MARKER_PREFIX, a hash of the former name and the copy's family (lineage.h), a
  * dot, the rest of the data set's id, a dot, and a number that counts equal renames. It is the same
@@ -34,17 +34,6 @@ static inline uint64_t name_marker_family(uint64_t dataset)
     return lineage_line(dataset) >> 32;
 }
 
-/* Writes the name of the first marker which says that the copy `dataset` has had the name
- * `former`. */
-static inline const char *name_marker_format(const char *former, uint64_t dataset,
-                                             char ret_name[NAME_MARKER_SIZE])
-{
-    const uint64_t hash = XXH3_64bits_withSeed(former, strlen(former), name_marker_family(dataset));
-    snprintf(ret_name, NAME_MARKER_SIZE, NAME_MARKER_PREFIX "%016llx.%08x.1",
-             (unsigned long long)hash, (uint32_t)dataset);
-    return ret_name;
-}
-
 /* Replaces the number in a marker's name. */
 static inline void name_marker_renumber(char name[NAME_MARKER_SIZE], uint32_t number)
 {
@@ -61,8 +50,11 @@ static inline bool name_marker_is(const char *ledger)
  * name `former`. */
 static inline bool name_marker_records(const char *ledger, const char *former, uint64_t relative)
 {
-    char marker[NAME_MARKER_SIZE];
-    return strncmp(ledger, name_marker_format(former, relative, marker), NAME_MARKER_HASH_END) == 0;
+    const uint64_t hash =
+        XXH3_64bits_withSeed(former, strlen(former), name_marker_family(relative));
+    char start[NAME_MARKER_SIZE];
+    snprintf(start, sizeof start, NAME_MARKER_PREFIX "%016llx", (unsigned long long)hash);
+    return strncmp(ledger, start, NAME_MARKER_HASH_END) == 0;
 }
 
 #endif

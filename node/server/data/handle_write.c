@@ -164,6 +164,10 @@ static int check_collection_rules(struct conn *conn, struct access_policy *polic
         status = KHO_EHELD;
     if (policy->fenced && !erases && !fenced_accepts(&e->record))
         status = KHO_EDENIED;
+
+    /* A mirror only copies versions, and would never notice another write (R14.13). */
+    if (policy->mirrored && !has_earlier_origin(&e->record))
+        status = KHO_EDENIED;
     return status;
 }
 

@@ -92,146 +92,7 @@ def test_a_reused_name_keeps_the_records_and_erasures_of_two_collections_apart(n
     assert "cases.000001.full" not in prune(cluster)
 
 
-def test_a_collection_that_is_moved_aside_is_continued_by_its_restored_copy(new, ca):
-    ca.issue("service", "tax")
-    cluster = new()
-    fill(cluster, "cases", "good")
-    back_up(cluster)
-    at = moment()
-    back_up(cluster)
-    cluster.kho("collection", "rename", "cases", "cases-old")
-    cluster.restore("cases")
-
-    say("the copy can be restored again before its first backup")
-    assert cluster.restore("cases", "p1") == {"p1": "same"}
-    cluster.restore("cases", "--take-over")
-
-    say("its erasure spares the collection that was moved aside")
-    cluster.grant("tax", "cases", "read", "tax")
-    cluster.kho("erase", "cases", "p1", "--receipt", "receipts")
-    back_up(cluster)
-    target = new()
-    target.restore("--at", at)
-    assert (values(target, "cases"), values(target, "cases-old")) == (["", "good"], ["good", "good"])
-
-    say("the earlier points of the name get the erasures and the grants of the copy")
-    cluster.kho("collection", "drop", "cases-old", "--yes")
-    for name, words in ("x", ("--point", "1")), ("y", ("--at", at)):
-        cluster.restore("cases", *words, "--as", name)
-        assert values(cluster, name) == ["", "good"]
-    cluster.kho("erase", "cases", "p2", "--receipt", "receipts")
-    assert values(cluster, "x") == ["", ""]
-    target = new()
-    target.restore("cases", "--point", "1")
-    assert values(target, "cases") == ["", "good"]
-    assert target.kho("get", "cases", "p2", who="service/tax").out == b"good"
-
-
-def test_the_erasures_of_a_copy_that_had_the_name_between_two_backups_count(new):
-    cluster = new()
-    fill(cluster, "cases", "good")
-    back_up(cluster)
-    cluster.restore("cases", "--as", "trial")
-    cluster.kho("collection", "rename", "cases", "cases-old")
-    cluster.restore("cases")
-    for name, key in ("cases", "p1"), ("trial", "p2"):
-        cluster.kho("erase", name, key, "--receipt", "receipts")
-        cluster.kho("collection", "drop", name, "--permanent", "--yes")
-
-    cluster.restore("cases", "--as", "look")
-    assert values(cluster, "look") == ["", "good"]
-    cluster.kho("collection", "drop", "look", "--permanent", "--yes")
-    back_up(cluster)
-    target = new()
-    target.restore()
-    target.restore("cases")
-    assert (values(target, "cases"), values(target, "cases-old")) == (["", "good"], ["good", "good"])
-
-
-def erase_in_stand_in(cluster):
-    """Erases p1 in a copy that has the name of its original, and p2 in a copy that has never had it. No backup in DIR sees them."""
-    fill(cluster, "cases", "good")
-    back_up(cluster)
-    cluster.kho("collection", "rename", "cases", "cases-old")
-    for name, key in ("cases", "p1"), ("trial", "p2"):
-        cluster.restore("cases", "--point", "1", "--as", name)
-        cluster.kho("erase", name, key, "--receipt", "receipts")
-    cluster.kho("collection", "rename", "trial", "trial-2")
-
-
-@pytest.mark.parametrize("fate", ("renamed", "dropped", "merged", "distrusted", "undropped"))
-def test_the_erasures_of_a_copy_count_after_it_has_passed_its_originals_name_on(new, fate):
-    cluster = new()
-    erase_in_stand_in(cluster)
-    cluster.kho("backup", "create", "elsewhere", *KEY)
-    fill(cluster, "cars", "car", ["c1"])
-    if fate in ("merged", "distrusted"):
-        cluster.kho("collection", "rename", "cases", "cars", "--take-over", "--yes")
-    elif fate == "undropped":
-        cluster.kho("collection", "drop", "cases", "--yes")
-        cluster.kho("collection", "undrop", "cases", "--as", "attempt")
-    else:
-        cluster.kho("collection", "rename", "cases", "attempt")
-        cluster.kho("collection", "rename", "attempt", "attempt-2")
-    if fate == "dropped":
-        cluster.kho("collection", "drop", "attempt-2", "--permanent", "--yes")
-    elif fate == "distrusted":
-        cluster.kho("backup", "create", "other", *KEY)
-        cluster.kho("restore", "other", "cars", "--take-over", "--distrust-erasures-after", "1", "--yes", *KEY)
-
-    cluster.restore("cases", "--point", "1", "--as", "look")
-    assert (values(cluster, "look"), values(cluster, "cases-old")) == (["", "good"], ["good", "good"])
-
-    say("the next backup passes that knowledge on")
-    cluster.kho("collection", "drop", "look", "--permanent", "--yes")
-    back_up(cluster)
-    target = new()
-    target.restore("cases", "--point", "1", "--as", "look")
-    assert values(target, "look") == ["", "good"]
-
-
-def test_a_copy_that_has_the_name_again_counts_for_the_points_in_between(new):
-    def rename(*pairs):
-        for pair in pairs:
-            cluster.kho("collection", "rename", *pair.split())
-
-    cluster = new()
-    erase_in_stand_in(cluster)
-    rename("cases attempt", "cases-old cases")
-    cluster.kho("backup", "create", "between", *KEY)
-    rename("cases cases-old", "attempt cases")
-    cluster.kho("erase", "cases", "p2", "--receipt", "receipts")
-    rename("cases attempt")
-
-    cluster.kho("restore", "between", "cases", "--point", "1", "--as", "look", "--yes", *KEY)
-    assert values(cluster, "look") == ["", ""]
-
-
-@pytest.mark.parametrize("fate", ("rename cases attempt", "drop cases --yes", "drop cases --yes --permanent", "take-over"))
-def test_an_original_gets_its_name_back_only_with_the_erasures_of_its_copy_or_a_warning(new, fate):
-    cluster = new()
-    erase_in_stand_in(cluster)
-    assert "warning" not in cluster.kho("collection", "rename", "cases-old", "aside").text
-    if fate == "take-over":
-        result = cluster.kho("collection", "rename", "aside", "cases", "--take-over", "--yes")
-    else:
-        cluster.kho("collection", *fate.split())
-        result = cluster.kho("collection", "rename", "aside", "cases")
-
-    warned = "repeat the erasures" in " ".join(result.text.split())
-    assert (warned, values(cluster, "cases")) == ((False, ["", "good"]) if fate == "take-over" else (True, ["good", "good"]))
-
-
-def test_a_trial_restore_leaves_no_name_marker(new):
-    source, target = new(), new()
-    fill(source, "cases", "good")
-    source.kho("erase", "cases", "p1", "--receipt", "receipts")
-    back_up(source)
-    target.restore("cases", "--as", "trial")
-    assert [name.startswith("kho.erased.was.") for name in ledgers(target)] == [False]
-
-
-def test_the_erasures_of_a_drill_do_not_reach_a_restored_copy_that_is_in_service(new):
+def test_the_erasures_of_another_site_do_not_reach_a_restored_copy_that_is_in_service(new):
     main, spare = new(), new()
     fill(main, "cases", "real")
     back_up(main)
@@ -240,11 +101,10 @@ def test_the_erasures_of_a_drill_do_not_reach_a_restored_copy_that_is_in_service
     spare.kho("erase", "cases", "p1", "--receipt", "receipts")
     spare.kho("collection", "drop", "cases", "--yes")
 
-    main.kho("collection", "rename", "cases", "cases-old")
-    main.restore("cases")
-    main.kho("collection", "drop", "cases-old", "--yes")
+    main.restore("cases", "--as", "cases-2")
+    main.kho("collection", "drop", "cases", "--yes")
     assert "may be in service" in " ".join(mirror(spare, main, expect=6).text.split())
-    assert values(main, "cases") == ["real", "real"]
+    assert values(main, "cases-2") == ["real", "real"]
 
 
 def test_a_mirror_in_both_directions_does_not_refuse_the_targets_own_erasures(new):
@@ -262,22 +122,6 @@ def test_a_mirror_in_both_directions_does_not_refuse_the_targets_own_erasures(ne
     mirror(east, west)
     mirror(west, east)
     assert values(east, "cases-2") == values(west, "cases-2") == ["", "good"]
-
-
-@pytest.mark.parametrize("way", ("mirror", "restore"))
-def test_another_cluster_learns_the_former_name_of_a_copy_with_erasures(new, way):
-    source, target = new(), new()
-    erase_in_stand_in(source)
-    source.kho("collection", "rename", "cases", "attempt")
-    if way == "mirror":
-        mirror(source, target)
-        target.kho("mirror", "promote", "--accept-grants", "--yes")
-    else:
-        source.kho("backup", "create", "elsewhere", *KEY)
-        target.kho("restore", "elsewhere", *KEY, "--yes")
-
-    target.restore("cases", "--point", "1", "--as", "look")
-    assert values(target, "look") == ["", "good"]
 
 
 def test_a_collection_that_a_failover_has_lost_gets_no_erasures_of_a_namesake_by_default(new):
@@ -365,12 +209,12 @@ def test_a_lost_cluster_gets_the_records_of_a_replaced_collection_only_on_reques
         fill(cluster, name, "damaged", ["p1"])
     back_up(cluster)
     cluster.restore("people", "--take-over")
-    cluster.kho("collection", "rename", "cases", "cases-old")
-    cluster.restore("cases")
+    cluster.restore("cases", "--as", "trial")
+    cluster.kho("collection", "rename", "trial", "cases", "--take-over", "--yes")
     back_up(cluster, "cars", "kho.health")
 
     target = new()
-    actions = {"people": "missing", "cases": "missing", "cases-old": "copy", "cars": "copy", "kho.health": "reserved"}
+    actions = {"people": "missing", "cases": "missing", "cars": "copy", "kho.health": "reserved"}
     assert target.restore("--plan", expect=8) == target.restore(expect=8) == actions
     assert target.restore("kho.health", "--as", "reports") == {"reports": "copy"}
     assert target.restore("cars", "p1", "p2", "--plan", expect=1) == {"p1": "same", "p2": "absent"}

@@ -13,7 +13,8 @@ from restore_test import DIR, KEY, ca, new  # noqa: F401 (fixtures)
 KEYS = "p1", "p2", "p3"
 
 
-def erase_in_a_drill(main, spare, *keys):
+def erase_only_in_the_target(main, spare, *keys):
+    """The admin promotes the copy and drops it again, instead of failing back."""
     mirror(main, spare)
     spare.kho("mirror", "promote", "--accept-grants", "--yes")
     fill(spare, "cases", "test", ["made-up"])
@@ -27,18 +28,18 @@ def refused_mirror(main, spare, *words):
     return text
 
 
-def test_a_drill_that_erases_only_its_own_records_does_not_stop_the_mirror(new):
+def test_a_target_that_has_erased_only_its_own_records_does_not_stop_the_mirror(new):
     main, spare = new(), new()
     fill(main, "cases", "real")
-    erase_in_a_drill(main, spare)
+    erase_only_in_the_target(main, spare)
     mirror(main, spare)
     assert values(spare, "cases") == ["real", "real"]
 
 
-def test_the_mirror_refuses_a_copy_that_would_lack_what_a_drill_has_erased(new):
+def test_the_mirror_refuses_a_copy_that_would_lack_what_only_the_target_has_erased(new):
     main, spare = new(), new()
     fill(main, "cases", "real", KEYS)
-    erase_in_a_drill(main, spare, "p1", "p2")
+    erase_only_in_the_target(main, spare, "p1", "p2")
     for words in (), (), ("--take-over",):
         assert "would lack 2 records" in refused_mirror(main, spare, *words)
     assert "this key of cases: p2" in refused_mirror(main, spare)
@@ -53,7 +54,7 @@ def test_the_mirror_refuses_a_copy_that_would_lack_what_a_drill_has_erased(new):
     assert values(spare, "cases", KEYS) == ["", "real", "real"]
 
 
-def test_the_source_reports_a_lapsed_mirror_instead_of_the_promotion_of_a_drill(new):
+def test_the_source_reports_a_lapsed_mirror_instead_of_a_promotion_that_was_dropped(new):
     main, spare = new(), new()
     fill(main, "cases", "real")
     mirror(main, spare)
@@ -71,7 +72,7 @@ def test_the_source_reports_a_lapsed_mirror_instead_of_the_promotion_of_a_drill(
 def test_erasures_and_holds_reach_the_target_while_the_copy_is_refused(new):
     main, spare = new(), new()
     fill(main, "cases", "real", KEYS)
-    erase_in_a_drill(main, spare, "p1")
+    erase_only_in_the_target(main, spare, "p1")
     main.kho("erase", "cases", "p2", "--receipt", "receipts-main")
     main.kho("hold", "add", "appeal", "cases", "p3")
     refused_mirror(main, spare)
@@ -81,11 +82,11 @@ def test_erasures_and_holds_reach_the_target_while_the_copy_is_refused(new):
     assert values(spare, "cases", KEYS) == ["", "", "real"]
 
 
-def test_a_restore_in_the_source_does_not_let_the_erasure_of_a_drill_return(new):
+def test_a_restore_in_the_source_does_not_let_the_erasure_of_the_target_return(new):
     main, spare = new(), new()
     fill(main, "cases", "real", KEYS)
     back_up(main)
-    erase_in_a_drill(main, spare, "p1")
+    erase_only_in_the_target(main, spare, "p1")
     fill(main, "cases", "real", ["p1"])
     mirror(main, spare)
 
@@ -100,7 +101,7 @@ def test_a_restore_in_the_source_does_not_let_the_erasure_of_a_drill_return(new)
     assert values(spare, "cases", KEYS) == ["again", "", "real"]
 
 
-def test_a_failback_keeps_an_erasure_that_the_mirror_has_missed_even_in_a_restored_copy(new):
+def test_a_failback_waits_for_an_erasure_that_the_mirror_has_missed_even_in_a_restored_copy(new):
     main, spare = new(), new()
     fill(main, "cases", "real")
     mirror(main, spare)
@@ -110,15 +111,16 @@ def test_a_failback_keeps_an_erasure_that_the_mirror_has_missed_even_in_a_restor
     back_up(spare)
     spare.restore("cases", "--as", "monday")
 
+    assert "this key of cases: p1" in mirror(spare, main, "--take-over", expect=6).text
+    spare.kho("erase", "cases", "p1", "--receipt", "receipts-spare")
     mirror(spare, main, "--take-over")
-    mirror(spare, main)
-    assert values(main, "cases") == values(main, "monday") == ["", "real"]
+    assert values(main, "cases") == values(main, "monday") == values(spare, "monday") == ["", "real"]
 
 
 def test_a_refused_job_mirrors_the_other_collections_and_resumes_by_itself(new):
     main, spare = new(), new()
     fill(main, "cases", "real")
-    erase_in_a_drill(main, spare, "p1")
+    erase_only_in_the_target(main, spare, "p1")
     fill(main, "cars", "car")
     job = Program(AGENT, "mirror", "--cluster", main.node.address, *main.certs("admin/lan"),
                   "--to", spare.node.address, "--to-certs", spare.certs("admin/lan")[1])
@@ -130,7 +132,7 @@ def test_a_refused_job_mirrors_the_other_collections_and_resumes_by_itself(new):
     job.stop()
 
 
-def test_an_object_that_a_drill_has_erased_is_mirrored_once_it_is_written_again(new):
+def test_an_object_that_the_target_has_erased_is_mirrored_once_it_is_written_again(new):
     main, spare = new(), new()
     with open(path("scan"), "wb") as file:
         file.write(bytes(range(256)) * 12000)

@@ -727,9 +727,8 @@ def test_collection_that_leaves_the_trash_under_a_new_name_is_the_copy(old, come
     else:
         old.create("people")
     erase(old, "k/1")
-    old.kho("erase", "old", "k/2", "--receipt", "receipts")
-    assert set(records(old, "people")) == {"k/%d" % number for number in range(2, 10)}
-    assert set(records(old, "old")) == {"k/%d" % number for number in range(3, 10)}
+    assert "is a copy of 'people'" in old.kho("erase", "old", "k/2", "--receipt", "receipts", expect=10).text
+    assert set(records(old, "people")) == set(records(old, "old")) == {"k/%d" % number for number in range(2, 10)}
 
 
 @pytest.mark.parametrize("history", ["backed_up", "never_backed_up", "deleted_before_the_first_backup"])
@@ -761,14 +760,14 @@ def test_erasure_reaches_a_restored_copy_and_its_backups(old, new):
     old.grant("backup", "monday", "list", "backup")
     old.back_up()
     old.restore("monday", "--as", "second")
-    old.kho("erase", "monday", "k/0", "--receipt", "receipts")
-    old.kho("erase", "people", "k/1", "--receipt", "receipts", who="service/dpo")
-    assert [keys(old, name) for name in ("people", "monday", "second")] == [
-        {0, *range(2, 10)}, set(range(2, 10)), set(range(2, 10))]
+    for name in "monday", "second":
+        assert "erase in 'people'" in old.kho("erase", name, "k/2", "--receipt", "receipts", expect=10).text
+    old.kho("erase", "people", "k/0", "k/1", "--receipt", "receipts", who="service/dpo")
+    assert [keys(old, name) for name in ("people", "monday", "second")] == [set(range(2, 10))] * 3
     assert old.reads("monday", "k/2", who="service/dpo") == 10
     old.kho("ls", "monday", who="service/dpo", expect=10)
     old.restore("monday", "--point", "1", "--take-over")
-    assert keys(old, "monday") == set(range(2, 10)) and keys(old, "people") == {0, *range(2, 10)}
+    assert keys(old, "monday") == set(range(2, 10))
 
     say("the copy's own backup carries the original's ledger")
     old.back_up("monday")
@@ -967,7 +966,7 @@ def test_dropped_collection_returns_with_its_grants_and_its_ledger_fails_no_back
     erase(old, "k/2")
     old.back_up()
     old.kho("collection", "drop", "people", "--yes")
-    assert old.restore() == {"people": "dropped"}
+    assert old.restore(expect=8) == {"people": "dropped"}
     old.restore("people")
     assert (old.reads("people"), old.reads("people", "k/2")) == (0, 1)
     old.back_up()

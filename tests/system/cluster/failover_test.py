@@ -171,6 +171,8 @@ def test_the_runbook_fails_over_and_back(main, spare, certs):
     assert "was promoted" in Program(AGENT, *runbook.agent_args).wait(expect=6).text
     runbook.run(fence)
     replace, *switch = runbook.commands("Failing back")
+    assert "this key of people: 3/name" in spare.kho("mirror", "sync", "--to", main.cluster, "--take-over", expect=6).text
+    erase(spare, certs, "3")
     runbook.run(replace)
     assert code_of(main, certs["registry"], "put", "people", "7/name", "early") == "EDENIED"
     spare.kho("put", "people", "late/name", "late", "--certs", certs["registry"])
@@ -855,7 +857,7 @@ def test_erasures_reach_a_copy_in_both_sites_and_a_dropped_one_fails_no_mirror(m
     mirror_once(main, spare, certs)
     for cluster in main, spare:
         assert set(records(cluster, "people-old")) == {"%d/name" % number for number in range(3, 7)}
-    main.kho("erase", "people-old", "3/name", "--receipt", "receipts-old")
+    erase(main, certs, "3")
     main.kho("grant", "rm", "mirror", "people-old")
     refused(main.kho("mirror", "sync", *as_mirror(main, spare, certs), "--json", expect=10), "EDENIED",
             "drop people-old if it is a temporary copy")

@@ -155,7 +155,7 @@ def test_a_fence_covers_what_an_undrop_or_a_restore_brings_back(main, spare, cer
 
 
 @pytest.mark.slow
-def test_the_end_of_a_drill_ends_the_report(main, spare, certs):
+def test_the_drop_of_the_promoted_copy_ends_the_report(main, spare, certs):
     mirror_once(main, spare, certs)
     spare.kho(*FAIL_OVER, "people")
     main.kho("mirror", "sync", *as_mirror(main, spare, certs), expect=6)

@@ -96,7 +96,7 @@ def test_take_over_erases_older_values_and_keeps_a_new_registration(main):
 
     say("the ledger outlives a rename")
     main.kho("collection", "rename", "citizens", "people")
-    text = main.kho("collection", "rename", "old", "people", "--take-over", "--yes").text
+    text = main.kho("collection", "rename", "old", "people", "--take-over", "--accept-erasures", "--yes").text
     assert "removed 2 records" in text, "the admin is told: " + text
     assert set(records(main, "people")) == {"001099012345/name", "3/name"}, "only the older values are gone"
     complete(main, "receipts")

@@ -93,7 +93,7 @@ def test_a_name_finds_its_ledger_after_the_trash_was_emptied(cluster):
         cluster.kho("put", "older", key, "old")
     cluster.kho("erase", "people", "2/name", "--receipt", "receipts")
     drop(cluster, "--permanent")
-    cluster.kho("collection", "rename", "older", "people")
+    cluster.kho("collection", "rename", "older", "people", "--accept-erasures")
     assert import_both(cluster) == {"3/name"}
 
     say("it follows its collection through a rename, and then leaves the name alone")
@@ -126,7 +126,7 @@ def test_a_node_that_misses_a_take_over_erases_its_values_later(clusters):
         cluster.kho("put", "filler", key, "-", stdin=os.urandom(8 << 20))
     wait_for("a sealed segment", lambda: cluster.status()["c"]["stats"]["sealed_bytes"])
     nodes[2].kill()
-    text = cluster.kho("collection", "rename", "older", "people", "--take-over", expect=8).text
+    text = cluster.kho("collection", "rename", "older", "people", "--take-over", "--accept-erasures", expect=8).text
     assert "until the repair daemon has reached it" in text
     nodes[2].start()
     assert on_disk() == {b"marker-1", b"marker-2"}

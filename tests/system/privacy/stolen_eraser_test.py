@@ -56,10 +56,10 @@ def back_up(cluster):
     cluster.kho("backup", "create", "backup", *KEY)
 
 
-def forge(kho, cluster, key):
+def forge(kho, cluster, key, name="people"):
     with (kho.connect(cluster.seeds(), certs=cluster.admin) as admin,
           kho.connect(cluster.seeds(), certs=certs("dpo")[1]) as thief):
-        forge_entry(thief, "people", key, admin.stat("people", key).version)
+        forge_entry(thief, name, key, admin.stat(name, key).version)
 
 
 def problems(cluster):
@@ -210,12 +210,12 @@ def test_the_backup_job_reports_a_forged_entry_and_goes_on(kho, cluster):
 
 
 @pytest.mark.slow
-def test_the_erasures_of_a_copy_are_distrusted_in_another_cluster(cluster, clusters):
+def test_the_forged_entries_of_a_copy_are_distrusted_in_another_cluster(kho, cluster, clusters):
     back_up(cluster)
     cluster.kho(*RESTORE, "--as", "copy")
     cluster.grant("dpo", "copy", "erase")
     back_up(cluster)
-    cluster.kho("erase", "copy", "1/name", "--receipt", "receipts", *certs("dpo"))
+    forge(kho, cluster, "1/name", "copy")
     back_up(cluster)
     distrust = ["copy" if word == "people" else word for word in DISTRUST]
     assert "another cluster" in cluster.kho(*distrust, expect=2).text

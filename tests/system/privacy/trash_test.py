@@ -97,7 +97,8 @@ def test_an_erased_record_does_not_return(cluster):
         cluster.kho("put", "copy", key, "copied")
     cluster.grant("application", "records", "list,write,erase")
     cluster.kho("erase", "records", "lan", "--receipt", "receipts", "--certs", cluster.service)
-    cluster.kho("collection", "rename", "copy", "records", "--take-over")
+    cluster.kho("collection", "rename", "copy", "records", "--take-over", expect=USAGE)
+    cluster.kho("collection", "rename", "copy", "records", "--take-over", "--accept-erasures")
     assert [cluster.kho("get", "records", key, expect=None).out for key in ("lan", "minh")] == [b"", b"copied"]
     cluster.kho("erase", "records", "minh", "--receipt", "receipts", "--certs", cluster.service)
     cluster.kho("collection", "undrop", "records", "--as", "beside")
@@ -106,7 +107,7 @@ def test_an_erased_record_does_not_return(cluster):
 
 
 @pytest.mark.slow
-def test_an_erasure_reaches_a_copy_but_neither_its_original_nor_the_next_owner_of_its_name(cluster):
+def test_an_erasure_reaches_a_copy_but_not_the_next_owner_of_its_name(cluster):
     def erase(name, key, *options):
         cluster.kho("erase", name, key, "--receipt", "receipts", *options)
 
@@ -124,8 +125,9 @@ def test_an_erasure_reaches_a_copy_but_neither_its_original_nor_the_next_owner_o
     fill("records")
     cluster.kho("collection", "undrop", "records", "--as", "old")
     erase("records", "lan", "--certs", cluster.service)
-    erase("old", "minh")
-    assert (found("records"), found("old")) == (["an", "minh"], ["an"])
+    cluster.kho("erase", "old", "an", "--receipt", "receipts", expect=DENIED)
+    erase("records", "minh")
+    assert found("records") == found("old") == ["an"]
     cluster.kho("get", "old", "an", "--certs", cluster.service, expect=DENIED)
 
     drop(cluster, "old")

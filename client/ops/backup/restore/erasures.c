@@ -13,7 +13,6 @@
 #include <internal/base/lineage.h>
 
 #include "client/ops/backup/restore/distrust.h"
-#include "client/ops/backup/restore/selection.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
 #include "client/ops/erasure/forgery.h"
@@ -45,12 +44,16 @@ static void note_successors(const struct restore_plan *plan, const struct restor
     const struct sighting saved = inventory_sighting(inventory, item->chain.last);
     note_all(inventory, timeline_successors(timeline, &saved), datasets, count);
 
-    /* The erasures in a stand-in spare only the collection that was moved aside, as they do in a
-     * running cluster. */
-    const char *name = plan->options->collection != NULL ? plan->options->collection : item->name;
-    if (!lineage_same_line(selection_dataset(inventory, &item->chain, name, item->name),
-                           timeline_heir(timeline, saved.dataset)))
-        note_all(inventory, timeline_stand_ins(timeline, saved.dataset), datasets, count);
+    /* What an earlier release has erased in a copy concerns the name that the copy had. It spares
+     * the original, if the admin means that by its present name (R14.13). */
+    const char *asked = plan->options->collection != NULL ? plan->options->collection : item->name;
+    const uint64_t original = timeline_heir(timeline, saved.dataset);
+    const char *present = timeline_last_of(timeline, original)->name;
+    const struct sighting *holder = timeline_last_named(timeline, present);
+    if ((strcmp(present, asked) != 0 && strcmp(present, item->name) != 0) ||
+        (!lineage_same_line(holder->dataset, original) &&
+         lineage_same_family(holder->dataset, original)))
+        note_all(inventory, timeline_former_holders(timeline, saved.dataset), datasets, count);
 }
 
 /* Returns true if the item's ledger omits those that the target has for this data set. */
@@ -219,8 +222,8 @@ static int load_ledgers(struct restore_plan *plan, struct restore_item *item, st
 
     /* No collection is created for these. The ledger's name lets it pass to the next collection
      * that gets the old name. */
-    if (item->action == RESTORE_DROPPED || item->action == RESTORE_LEDGER ||
-        restore_lacks_backup(item))
+    if (item->action == RESTORE_DROPPED || item->action == RESTORE_OMITTED ||
+        item->action == RESTORE_LEDGER || restore_lacks_backup(item))
         inventory_name_ledger(inventory, item->settings.dataset, ledger);
     if (ledger->refused > 0)
         ops_warn(plan->options->observer,

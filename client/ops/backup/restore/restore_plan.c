@@ -28,6 +28,7 @@
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/cluster/rules.h"
 #include "client/ops/cluster/unused_copy.h"
+#include "client/ops/collection/rename.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/policy/policy.h"
 
@@ -239,9 +240,11 @@ static enum restore_action action_without_backup(const struct restore_plan *plan
     return unused ? RESTORE_UNUSED : RESTORE_MISSING;
 }
 
-/* Plans a collection or a hold of a policy in the backup, under its own name. */
+/* Plans a collection or a hold of a policy in the backup, under its own name. It gets the grants of
+ * the entry `dropped` of the target's trash instead of its own, unless that is NULL. */
 static int plan_listed(struct restore_plan *plan, const struct inventory_head *head,
-                       const struct kho_collection_info *listed, struct ops_error *error)
+                       const struct kho_collection_info *listed, const char *dropped,
+                       struct ops_error *error)
 {
     const struct kho_collection_info *existing = in_target(plan, listed->name);
     bool is_hold = listed->kind == KHO_COLLECTION_HOLD;
@@ -285,7 +288,10 @@ static int plan_listed(struct restore_plan *plan, const struct inventory_head *h
 
     if (rc == 0 && restore_creates(item)) {
         item_want(plan, item, plan->inventory.signed_by != NULL);
-        policy_copy_grants(&plan->wanted, item->filled, &head->policy, listed->name);
+        if (dropped != NULL)
+            policy_copy_grants(&plan->wanted, item->filled, &target_head(plan)->policy, dropped);
+        else
+            policy_copy_grants(&plan->wanted, item->filled, &head->policy, listed->name);
     }
     return rc;
 }
@@ -333,6 +339,71 @@ static void want_cluster_wide(struct restore_plan *plan)
 }
 
 /* --- The whole cluster ------------------------------------------------------------------------ */
+
+static bool is_users_collection(const struct kho_collection_info *one)
+{
+    return one->kind == KHO_COLLECTION_ORDINARY && collection_in_use(one) &&
+           !collection_is_reserved(one->name);
+}
+
+/* Returns true if the target is out of service, and another cluster has the newest backup. Nothing
+ * but the restore of that cluster can then be meant, whatever the target has dropped. */
+static bool target_is_idle(const struct restore_plan *plan)
+{
+    const struct inventory *inventory = &plan->inventory;
+    const struct kho_policy *target = &target_head(plan)->policy;
+    for (size_t i = 0; i < target->collection_count; i++)
+        if (is_users_collection(&target->collections[i]))
+            return false;
+    return inventory->head_count > 1 && inventory->heads[1].source == inventory->signed_by;
+}
+
+/* Returns true if the target has the data set in use, or if an item already stands for it. */
+static bool is_covered(const struct restore_plan *plan, uint64_t dataset)
+{
+    const uint64_t present = timeline_heir(&plan->inventory.timeline, dataset);
+    bool covered = policy_current(&target_head(plan)->policy, present) != NULL;
+    for (size_t i = 0; i < plan->item_count; i++)
+        covered |= plan->items[i].settings.kind == KHO_COLLECTION_ORDINARY &&
+                   lineage_same_line(plan->items[i].settings.dataset, dataset);
+    return covered;
+}
+
+/* Plans the collections that the backup's newest policy has, but that the target has dropped. */
+static int plan_dropped_since(struct restore_plan *plan, struct ops_error *error)
+{
+    const struct inventory *inventory = &plan->inventory;
+    const struct kho_map map = policy_map(plan->remote.connection);
+    const bool is_verified = inventory->newest.collection_count > 0 || inventory->head_count < 2;
+    const struct kho_policy *newest =
+        is_verified ? &inventory->newest : &inventory->heads[1].policy;
+    const bool is_idle = target_is_idle(plan);
+
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < newest->collection_count; i++) {
+        const struct kho_collection_info *one = &newest->collections[i];
+        const bool is_trial =
+            !lineage_is_root(one->dataset) && inventory_latest(inventory, one->dataset) == NULL;
+        if (!is_users_collection(one) || is_trial || is_covered(plan, one->dataset))
+            continue;
+
+        /* Only the trash shows which grants the target has withdrawn. */
+        struct kho_map_collection dropped;
+        if (is_idle && identity_last_dropped(&map, one->dataset, &dropped) &&
+            strcmp(dropped.former_name, one->name) == 0) {
+            ops_warn(plan->options->observer,
+                     "warning: %s gets the grants that it had when this cluster dropped it",
+                     one->name);
+            rc = plan_listed(plan, &inventory->heads[1], one, dropped.name, error);
+            continue;
+        }
+
+        struct restore_item *item = item_add(plan, one->name);
+        item->settings.dataset = inventory_current(inventory, one->dataset);
+        item->action = RESTORE_OMITTED;
+    }
+    return rc;
+}
 
 /* Adds an item for each remaining collection of the directory, which the restore leaves out. */
 static void plan_unlisted(struct restore_plan *plan)
@@ -399,9 +470,12 @@ static int plan_cluster(struct restore_plan *plan, struct ops_error *error)
             const struct inventory_head *decider = inventory_decider(inventory, one->dataset);
             if (collection_in_use(one) && (decider == head || decider == NULL) &&
                 (one->kind == KHO_COLLECTION_HOLD || !collection_is_reserved(one->name)))
-                rc = plan_listed(plan, head, one, error);
+                rc = plan_listed(plan, head, one, NULL, error);
         }
     }
+
+    if (rc == 0)
+        rc = plan_dropped_since(plan, error);
 
     /* The journal is created with the copies, and marks the restore as unfinished until it is
      * dropped. */
@@ -497,6 +571,20 @@ static int check_namesake(const struct restore_plan *plan, struct ops_error *err
     return OPS_EUSAGE;
 }
 
+/* Fails if the restore would make a copy under the name that its original has given up. */
+static int check_copy_name(const struct restore_plan *plan, struct ops_error *error)
+{
+    const struct restore_options *options = plan->options;
+    const uint64_t dataset = dataset_meant(plan);
+    const bool keeps_name = strcmp(options->name, options->collection) == 0;
+    if (keeps_name && policy_current(&target_head(plan)->policy, dataset) == NULL)
+        return 0;
+
+    bool had_name = strcmp(options->name, plan->items[0].chain.point.collection) == 0;
+    return rename_check_copy_name(plan->remote.connection, dataset, 0, options->name, had_name,
+                                  error);
+}
+
 /* Checks that the name can be given to the restored collection, or can take single records. */
 static int check_name(const struct restore_plan *plan, struct ops_error *error)
 {
@@ -533,7 +621,7 @@ static int check_name(const struct restore_plan *plan, struct ops_error *error)
                         "a collection named %s already exists, so nothing was restored; choose "
                         "another name with --as, or add --take-over to move it to the trash",
                         options->name);
-    return 0;
+    return existing == NULL ? check_copy_name(plan, error) : 0;
 }
 
 /* Takes the settings of a collection that no policy has any more from the map of its own point. */
@@ -677,7 +765,7 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
         const struct kho_collection_info *one = &head->policy.collections[i];
         if (lineage_same_line(one->dataset, dataset) && one->kind == KHO_COLLECTION_HOLD &&
             collection_in_use(one))
-            rc = plan_listed(plan, head, one, error);
+            rc = plan_listed(plan, head, one, NULL, error);
     }
     if (adopts)
         want_cluster_wide(plan);

@@ -205,14 +205,19 @@ static int name_at(const struct inventory *inventory, const char *name, uint64_t
     return rc;
 }
 
-/* Returns true if the name has passed from the data set to a stand-in. */
-static bool has_stand_in(const struct inventory *inventory, uint64_t dataset, const char *name)
+/* Returns the data set that has had the name last, if that is another one in the family of
+ * `dataset`. Returns 0 otherwise. */
+static uint64_t relative_named(const struct inventory *inventory, uint64_t dataset,
+                               const char *name)
 {
     const struct timeline *timeline = &inventory->timeline;
     const struct sighting *holder = timeline_last_named(timeline, name);
-    const uint64_t meant = timeline_meant(timeline, dataset, name);
-    return holder != NULL && meant != timeline_heir(timeline, dataset) &&
-           lineage_same_line(meant, timeline_heir(timeline, holder->dataset));
+    if (holder == NULL)
+        return 0;
+
+    const uint64_t own = inventory_current(inventory, timeline_heir(timeline, dataset));
+    const uint64_t named = inventory_current(inventory, timeline_heir(timeline, holder->dataset));
+    return named != own && lineage_same_family(named, own) ? named : 0;
 }
 
 /* Returns the last point of a collection that has taken over from the one in `last`, and has had no
@@ -233,7 +238,7 @@ static const struct catalog_entry *latest_of_name(const struct inventory *invent
     const char *name = named->collection;
     const uint64_t dataset = header_of(inventory, named)->dataset;
     const struct catalog_entry *last = NULL;
-    if (has_stand_in(inventory, dataset, name))
+    if (relative_named(inventory, dataset, name) != 0)
         last = point_of_holder(inventory, name, 0);
     else if (strcmp(timeline_last_of(&inventory->timeline, dataset)->name, name) == 0)
         last = inventory_latest(inventory, dataset);
@@ -265,7 +270,7 @@ int selection_of_name(const struct inventory *inventory, const char *name, uint3
 
     if (number == 0 && is_readable) {
         const struct sighting *renamed = timeline_displaced(timeline, point->dataset, name);
-        if (renamed != NULL && !has_stand_in(inventory, point->dataset, name))
+        if (renamed != NULL && relative_named(inventory, point->dataset, name) == 0)
             return refuse_name(inventory, last, renamed, error);
 
         last = latest_of_name(inventory, last);
@@ -305,24 +310,6 @@ static const struct catalog_entry *latest_of_listed(const struct inventory *inve
     return own != NULL ? own : point_of_newcomer(inventory, last);
 }
 
-/* Returns the last point before `at_ms`, or the latest one if that is 0, of the collection for
- * which a listed one stands in. Returns NULL if it is no stand-in. */
-static const struct catalog_entry *point_of_original(const struct inventory *inventory,
-                                                     const struct kho_collection_info *listed,
-                                                     uint64_t at_ms)
-{
-    const struct catalog_entry *named =
-        named_before(inventory, listed->name, at_ms != 0 ? at_ms : UINT64_MAX);
-    if (named == NULL || lineage_is_root(listed->dataset))
-        return NULL;
-
-    uint64_t dataset = header_of(inventory, named)->dataset;
-    uint64_t meant = timeline_meant(&inventory->timeline, dataset, listed->name);
-    bool stands_in =
-        lineage_same_line(meant, listed->dataset) && has_stand_in(inventory, dataset, listed->name);
-    return stands_in ? named : NULL;
-}
-
 /* Works like selection_of_listed() for an ordinary collection, without a time. */
 static int latest_chain(const struct inventory *inventory, const struct inventory_head *head,
                         const struct kho_collection_info *listed, const struct catalog_entry *last,
@@ -352,9 +339,6 @@ int selection_of_listed(const struct inventory *inventory, const struct inventor
         is_hold      ? catalog_find(&inventory->catalog, listed->name, 0)
         : at_ms != 0 ? inventory_latest_before(inventory, listed->dataset, at_ms)
                      : latest_of_listed(inventory, head, listed);
-    const bool stands_in = last == NULL && !is_hold;
-    if (stands_in)
-        last = point_of_original(inventory, listed, at_ms);
     if (last == NULL) {
         *ret_chain = (struct point_chain){.last = NULL};
         return 0;
@@ -364,13 +348,7 @@ int selection_of_listed(const struct inventory *inventory, const struct inventor
     if (at_ms == 0)
         return latest_chain(inventory, head, listed, last, ret_chain, error);
 
-    if (stands_in)
-        ops_warn(inventory->observer,
-                 "warning: %s is a copy that has got its original's name, and has no point from "
-                 "before that time, so it gets the records that the original had under that name",
-                 listed->name);
-    int rc = stands_in ? name_at(inventory, listed->name, at_ms, ret_chain, error)
-                       : chain_at(inventory, last, at_ms, ret_chain, error);
+    int rc = chain_at(inventory, last, at_ms, ret_chain, error);
     if (rc == OPS_EUSAGE)
         ops_detail(error, "first restore that point with '--as %s', and then repeat this command",
                    listed->name);
@@ -380,14 +358,8 @@ int selection_of_listed(const struct inventory *inventory, const struct inventor
 uint64_t selection_dataset(const struct inventory *inventory, const struct point_chain *chain,
                            const char *name, const char *new_name)
 {
-    const struct timeline *timeline = &inventory->timeline;
-    const uint64_t saved = chain->point.dataset, heir = timeline_heir(timeline, saved);
-
-    /* Records that go back into the collection which was moved aside belong to that one. */
-    const struct sighting *last = timeline_last_of(timeline, heir);
-    const struct inventory_head *head = inventory_decider(inventory, heir);
-    bool goes_back = last != NULL && strcmp(last->name, new_name) == 0 && head != NULL &&
-                     policy_current(&head->policy, inventory_current(inventory, heir)) != NULL;
-    return inventory_current(inventory,
-                             timeline_meant(timeline, saved, goes_back ? new_name : name));
+    const uint64_t saved = chain->point.dataset;
+    const uint64_t named = strcmp(name, new_name) == 0 ? relative_named(inventory, saved, name) : 0;
+    return named != 0 ? named
+                      : inventory_current(inventory, timeline_heir(&inventory->timeline, saved));
 }

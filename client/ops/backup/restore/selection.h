@@ -30,7 +30,8 @@ int selection_of_listed(const struct inventory *inventory, const struct inventor
                         struct point_chain *ret_chain, struct ops_error *error);
 
 /* Returns the data set to which the records of a chain belong today, if the admin asks for them by
- * `name` and restores them as `new_name`. */
+ * `name` and restores them as `new_name`. Under a name that has passed to a relative, they belong
+ * to that. */
 uint64_t selection_dataset(const struct inventory *inventory, const struct point_chain *chain,
                            const char *name, const char *new_name);
 

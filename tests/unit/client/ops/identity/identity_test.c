@@ -111,17 +111,17 @@ static void a_take_over_merges_data_sets_but_a_copy_leaves_its_own(void **state)
     assert_successors(&people, copy);
 }
 
-/* Checks the stand-ins of FIRST. An expected id is 0 if there are fewer. */
-static void assert_stand_ins(uint64_t first, uint64_t second)
+/* Checks the copies that have had a name of FIRST. An expected id is 0 if there are fewer. */
+static void assert_holders(uint64_t first, uint64_t second)
 {
-    struct datasets found = timeline_stand_ins(&timeline, FIRST);
+    struct datasets found = timeline_former_holders(&timeline, FIRST);
     assert_int_equal(found.count, (first != 0) + (second != 0));
     for (size_t i = 0; i < found.count; i++)
         assert_int_equal(found.ids[i], i == 0 ? first : second);
     free(found.ids);
 }
 
-static void a_copy_that_gets_a_name_of_its_original_stands_in_for_it(void **state)
+static void a_copy_that_gets_a_name_of_its_original_is_found(void **state)
 {
     (void)state;
     const uint64_t copy = lineage_copy_id(FIRST, 2), next = lineage_copy_id(copy, 4);
@@ -129,26 +129,18 @@ static void a_copy_that_gets_a_name_of_its_original_stands_in_for_it(void **stat
     seen(15, 1, "cases", FIRST);
     seen(20, 1, "cases-old", FIRST);
     seen(20, 2, "look", copy);
-    assert_stand_ins(0, 0);
+    assert_holders(0, 0);
 
     seen(30, 2, "cases", copy);
-    assert_stand_ins(copy, 0);
-    assert_int_equal(timeline_meant(&timeline, FIRST, "cases"), copy);
-    assert_int_equal(timeline_meant(&timeline, FIRST, "files"), copy);
-    assert_int_equal(timeline_meant(&timeline, FIRST, "cases-old"), FIRST);
+    assert_holders(copy, 0);
 
-    /* The stand-in is moved aside in its turn, and its own one is seen only in the trash. */
+    /* The copy is moved aside in its turn, and its own copy is seen only in the trash. */
     seen(40, 2, "cases-older", copy);
     trashed(50, 3, "cases", next);
-    assert_stand_ins(copy, next);
-    assert_int_equal(timeline_meant(&timeline, FIRST, "cases"), next);
-
-    /* The original gets its name back. */
-    seen(60, 1, "cases", FIRST);
-    assert_int_equal(timeline_meant(&timeline, FIRST, "cases"), FIRST);
+    assert_holders(copy, next);
 }
 
-static void a_copy_that_had_the_name_earlier_is_no_stand_in(void **state)
+static void a_copy_that_had_the_name_earlier_does_not_count(void **state)
 {
     (void)state;
     saved(20, 1, "cases", FIRST);
@@ -156,7 +148,7 @@ static void a_copy_that_had_the_name_earlier_is_no_stand_in(void **state)
     copy->state = KHO_COLLECTION_TRASHED;
     copy->from_ms = copy->until_ms = 10000;
     seen(40, 3, "cases", lineage_copy_id(SECOND, 2));
-    assert_stand_ins(0, 0);
+    assert_holders(0, 0);
 }
 
 static void orphaned(uint64_t time_s, uint32_t id, const char *collection, uint64_t dataset)
@@ -166,7 +158,7 @@ static void orphaned(uint64_t time_s, uint32_t id, const char *collection, uint6
         KHO_COLLECTION_LEDGER;
 }
 
-static void the_ledger_of_a_dropped_copy_shows_whether_it_was_a_stand_in(void **state)
+static void the_ledger_of_a_dropped_copy_shows_whether_it_had_the_name(void **state)
 {
     (void)state;
     const uint64_t earlier = lineage_copy_id(FIRST, 2), later = lineage_copy_id(FIRST, 4);
@@ -175,10 +167,10 @@ static void the_ledger_of_a_dropped_copy_shows_whether_it_was_a_stand_in(void **
     seen(20, 1, "cases-old", FIRST);
     orphaned(20, 2, "cases", earlier);
     orphaned(20, 3, "trial", lineage_copy_id(FIRST, 6));
-    assert_stand_ins(0, 0);
+    assert_holders(0, 0);
 
     orphaned(20, 4, "cases", later);
-    assert_stand_ins(later, 0);
+    assert_holders(later, 0);
 }
 
 static void a_take_over_counts_before_the_next_point(void **state)
@@ -268,9 +260,9 @@ int main(void)
         cmocka_unit_test_teardown(a_rename_passes_nothing_on, reset),
         cmocka_unit_test_teardown(a_vanished_collection_passes_its_name_on_in_one_direction, reset),
         cmocka_unit_test_teardown(a_take_over_merges_data_sets_but_a_copy_leaves_its_own, reset),
-        cmocka_unit_test_teardown(a_copy_that_gets_a_name_of_its_original_stands_in_for_it, reset),
-        cmocka_unit_test_teardown(a_copy_that_had_the_name_earlier_is_no_stand_in, reset),
-        cmocka_unit_test_teardown(the_ledger_of_a_dropped_copy_shows_whether_it_was_a_stand_in,
+        cmocka_unit_test_teardown(a_copy_that_gets_a_name_of_its_original_is_found, reset),
+        cmocka_unit_test_teardown(a_copy_that_had_the_name_earlier_does_not_count, reset),
+        cmocka_unit_test_teardown(the_ledger_of_a_dropped_copy_shows_whether_it_had_the_name,
                                   reset),
         cmocka_unit_test_teardown(a_take_over_counts_before_the_next_point, reset),
         cmocka_unit_test_teardown(the_trash_dates_a_take_over_to_a_second, reset),

@@ -1,0 +1,214 @@
+"""An erasure reaches every relative of its collection or is refused, and no rename revives a record, lifts a hold or erases
+the records of an unrelated collection. tests/system/upgrade/earlier_erasures.py has the states that only 0.4.0 could create."""
+
+import pytest
+
+from copies import collections
+from harness import say
+from identity_test import back_up, fill, ledgers, mirror, refusal, values
+from restore_test import KEY, ca, new  # noqa: F401 (fixtures)
+
+DENIED = 10
+BOTH, ONLY_SECOND = ["real", "real"], ["", "real"]
+
+
+@pytest.fixture
+def main(new, ca):
+    ca.issue("service", "dpo")
+    main = new()
+    fill(main, "cases", "real")
+    back_up(main)
+    return main
+
+
+def erase(cluster, name, key="p1", **options):
+    return " ".join(cluster.kho("erase", name, key, "--receipt", "receipts", **options).text.split())
+
+
+def rename(cluster, *words, **options):
+    return " ".join(cluster.kho("collection", "rename", *words, "--yes", **options).text.split())
+
+
+def test_an_erasure_in_a_copy_is_refused_until_the_original_is_out_of_use(main):
+    for name in "one", "two":
+        main.restore("cases", "--as", name)
+    main.grant("dpo", "one", "erase")
+    for who in "admin/lan", "service/dpo":
+        assert "erase in 'cases', which reaches both" in erase(main, "one", who=who, expect=DENIED)
+    main.kho("del", "two", "p1", who="service/dpo", expect=DENIED)
+    assert [values(main, name) for name in ("cases", "one", "two")] == [BOTH] * 3
+
+    say("a hold on the original still counts after its drop")
+    main.kho("hold", "add", "appeal", "cases", "p2")
+    main.kho("collection", "drop", "cases", "--yes")
+    assert "case 'appeal'" in erase(main, "one", "p2", who="service/dpo", expect=6)
+
+    erase(main, "one", who="service/dpo")
+    main.kho("collection", "undrop", "cases")
+    main.restore("cases", "--as", "three")
+    assert [values(main, name) for name in ("cases", "one", "two", "three")] == [ONLY_SECOND] * 4
+    main.kho("receipt", "advance", "receipts", "--now", expect=None)
+    main.kho("verify", "--deep")
+
+
+def test_an_erasure_in_a_cluster_with_only_copies_reaches_a_later_restore_of_the_original(main, new):
+    other = new()
+    for name in "one", "two":
+        other.restore("cases", "--as", name)
+    other.grant("dpo", "one", "erase")
+    erase(other, "one", who="service/dpo")
+    other.restore("cases")
+    assert [values(other, name) for name in ("cases", "one", "two")] == [ONLY_SECOND] * 3
+
+    say("a service that reads the original's ledgers reads that one too")
+    other.grant("backup", "cases", "list", "backup")
+    other.kho("backup", "create", "later", "cases", *KEY, who="service/backup")
+    other.kho("import", "cases", "-", "--format", "csv", "--key", "id", "--yes", stdin=b"id,name\np1,An\n")
+    assert values(other, "cases") == ONLY_SECOND
+
+
+def test_the_name_of_a_copy_without_an_original_keeps_its_erasures(main, new):
+    other = new()
+    other.restore("cases", "--as", "people")
+    erase(other, "people")
+    other.kho("collection", "drop", "people", "--permanent", "--yes")
+    other.kho("import", "people", "-", "--format", "csv", "--key", "id", "--create", stdin=b"id,name\np1,An\np2,Lan\n")
+    assert values(other, "people") == ["", "p2,Lan"]
+
+
+@pytest.mark.parametrize("secure", (True, False), ids=("admin", "insecure"))
+def test_a_mirrors_copy_takes_no_direct_write(new, ca, secure):
+    main, spare = (new(ca if secure else None) for _ in range(2))
+    fill(main, "cases", "real")
+    sync = "mirror", "sync", "--to", spare.node.address
+    main.kho(*sync)
+
+    erasures = [("erase", "cases", "p1", "--receipt", "receipts")] * secure
+    for words in ("put", "cases", "p1", "other"), ("put", "cases", "p3", "new"), ("del", "cases", "p2"), *erasures:
+        assert "mirror's read-only copy" in " ".join(spare.kho(*words, expect=DENIED).text.split())
+    assert values(spare, "cases", ("p1", "p2", "p3")) == ["real", "real", ""]
+
+    main.kho("del", "cases", "p1")
+    main.kho(*sync)
+    assert values(spare, "cases") == ONLY_SECOND
+
+
+def test_an_erasure_is_refused_while_a_mirror_maintains_a_relative(main, new):
+    spare = new()
+    main.restore("cases", "--as", "may")
+    mirror(main, spare, "cases", "may")
+    spare.kho("mirror", "promote", "cases", "--accept-grants", "--yes")
+    assert "must reach 'may'" in erase(spare, "cases", expect=DENIED)
+
+    say("the mirror would go on with the copy after an undrop")
+    spare.kho("collection", "drop", "may", "--yes")
+    assert "undrop and promote" in erase(spare, "cases", expect=DENIED)
+    spare.kho("collection", "undrop", "may")
+    assert values(spare, "cases") == values(spare, "may") == BOTH
+
+    spare.kho("mirror", "promote", "may", "--accept-grants", "--yes")
+    erase(spare, "cases")
+    assert values(spare, "cases") == values(spare, "may") == ONLY_SECOND
+
+
+def test_a_copy_gets_the_name_of_its_original_only_by_a_take_over(main):
+    main.restore("cases", "--as", "trial")
+    main.restore("cases", "--take-over")
+    rename(main, "cases", "cases-old")
+
+    advice = "rename 'cases-old' back and add --take-over"
+    assert advice in refusal(main, "cases")
+    assert advice in rename(main, "trial", "cases", expect=2)
+    assert advice in " ".join(main.kho("collection", "undrop", "cases", expect=2).text.split())
+    back_up(main)
+    assert advice in refusal(main, "cases-old", "--as", "cases")
+
+    say("a temporary name is free for the next copy")
+    rename(main, "cases-old", "cases")
+    rename(main, "trial", "cases", "--take-over")
+    for name in "trial", "cases-old":
+        main.restore("cases", "--point", "1", "--as", name)
+
+
+def test_the_rename_of_a_copy_adds_no_ledger(main):
+    main.restore("cases", "--as", "trial")
+    main.grant("dpo", "trial", "erase")
+    before = ledgers(main)
+    for names in ("trial", "look"), ("look", "trial"):
+        rename(main, *names)
+    assert len(ledgers(main)) == len(before) == 1
+
+
+@pytest.mark.parametrize("holder", ("in use", "dropped"))
+def test_the_erasures_of_an_unrelated_name_need_consent(main, holder):
+    fill(main, "permits", "real")
+    back_up(main)
+    main.restore("permits", "--as", "permits-may")
+    erase(main, "cases")
+    if holder == "dropped":
+        main.kho("collection", "drop", "cases", "--yes")
+
+    words = "permits", "cases", "--take-over"
+    assert "2 records whose keys were erased under the name 'cases'" in rename(main, *words, expect=2)
+    main.kho("hold", "add", "appeal", "permits", "p1")
+    assert "case 'appeal'" in rename(main, *words, "--accept-erasures", expect=6)
+    assert values(main, "permits") == values(main, "permits-may") == BOTH
+
+    main.kho("hold", "release", "appeal", "--yes")
+    rename(main, *words, "--accept-erasures")
+    assert values(main, "cases") == values(main, "permits-may") == ONLY_SECOND
+
+
+@pytest.mark.parametrize("held", ("cases", "trial"))
+def test_a_copy_does_not_leave_a_family_that_has_a_hold(main, held):
+    main.restore("cases", "--as", "trial")
+    main.kho("collection", "create", "cars")
+    main.kho("hold", "add", "appeal", held, "p1")
+    assert "case 'appeal'" in rename(main, "trial", "cars", "--take-over", expect=6)
+
+    say("the whole family may move")
+    rename(main, "cases", "cars", "--take-over")
+    assert "case 'appeal'" in erase(main, "cars", expect=6)
+
+
+@pytest.mark.parametrize("related", (True, False), ids=("successor", "unrelated"))
+def test_the_take_over_of_a_mirror_is_refused_if_its_copy_would_be_incomplete(main, new, related):
+    spare = new()
+    if related:
+        mirror(main, spare)
+        spare.kho("mirror", "promote", "--accept-grants", "--yes")
+        main.restore("cases", "--take-over")
+    else:
+        fill(spare, "cases", "real")
+    erase(spare, "cases")
+    spare.kho("cluster", "fence", "cases", "--yes")
+
+    replaced = collections(spare)["cases"]["id"]
+    assert "repeat those erasures in the source" in " ".join(mirror(main, spare, "--take-over", expect=6).text.split())
+    assert collections(spare)["cases"]["id"] == replaced
+
+    erase(main, "cases")
+    mirror(main, spare, "--take-over")
+    assert (collections(spare)["cases"]["state"], values(spare, "cases")) == ("mirrored", ONLY_SECOND)
+
+
+def test_the_restore_of_a_cluster_omits_no_collection_of_the_backup_silently(main, new):
+    spare = new()
+    fill(main, "cars", "real")
+    for service in "tax", "dpo":
+        main.grant(service, "cases", "read")
+    back_up(main)
+    mirror(main, spare)
+    spare.kho("mirror", "promote", "--accept-grants", "--yes")
+    spare.kho("grant", "rm", "dpo", "cases")
+
+    say("a site that is in service may have dropped the collection on purpose")
+    for site in main, spare:
+        site.kho("collection", "drop", "cases", "--yes")
+        assert site.restore("--plan", expect=8) == site.restore(expect=8) == {"cases": "dropped", "cars": "exists"}
+
+    say("an idle site gets the collections, without the grant that it has withdrawn")
+    spare.kho("collection", "drop", "cars", "--yes")
+    assert spare.restore() == {"cases": "copy", "cars": "copy"}
+    assert values(spare, "cases") == values(spare, "cars") == BOTH
+    assert (spare.reads("cases", "p1"), spare.reads("cases", "p1", "service/dpo")) == (0, DENIED)
