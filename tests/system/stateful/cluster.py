@@ -8,7 +8,7 @@ import time
 
 import raw_objects
 from certs import CA
-from harness import KHO, ROOT, add_cleanup, check, path, run
+from harness import KHO, NODE, ROOT, add_cleanup, check, path, run
 from members import free_ports
 from state import ADMIN, JOBS, OTHER_ADMIN, SERVICES, has_objects
 
@@ -55,16 +55,17 @@ class Authority:
 
 
 class Cluster:
-    """One node or three, and one open client per party."""
+    """One node or three, and one open client per party. `old` is the directory of an earlier release's programs, or None."""
 
-    def __init__(self, clusters, authority, label, size):
+    def __init__(self, clusters, authority, label, size, old=None):
         self.certs, self.clients = authority.certs, {}
+        self.tool, program = (old + "/kho", old + "/kho-node") if old else (KHO, NODE)
         self.map = self.probed = None  # the latest map, and the circumstances in which the services' rights were tried
         self.ids = {}  # the id for each case, and for each (dataset, identity) of the model
         self.garbage = {}  # per name, the records that no head names
         self.newest_ms = 0  # the time of the newest version that a listing has shown
         self.nodes = {name: clusters.member(label + name, "127.0.0.1:%d" % port, certs=self.certs[name],
-                                            options=NODE_OPTIONS).start(serving=False)
+                                            options=NODE_OPTIONS, program=program).start(serving=False)
                       for name, port in zip(NODES, free_ports(size))}
         for node in self.nodes.values():
             node.wait_serving()
@@ -73,12 +74,12 @@ class Cluster:
         self.seeds, self.archive = ",".join(addresses), label + "audit"
         self.returned = None  # the address of a node that has just returned, and may have an old map
         add_cleanup(self.disconnect, before_processes=True)
-        run(KHO, "cluster", "init", *addresses, "--partitions", "64", "--replicas", str(size), "--out", label + "map",
+        run(self.tool, "cluster", "init", *addresses, "--partitions", "64", "--replicas", str(size), "--out", label + "map",
             "--certs", self.certs[ADMIN])
         self.read_map()
 
     def kho(self, *args, party=ADMIN, seeds=None, **options):
-        return run(KHO, *args, "--cluster", seeds or self.seeds, "--certs", self.certs[party], **options)
+        return run(self.tool, *args, "--cluster", seeds or self.seeds, "--certs", self.certs[party], **options)
 
     def call(self, party, function):
         """Returns "OK" or the name of the error with which `function(client)` ends."""
@@ -99,6 +100,14 @@ class Cluster:
     def disconnect(self):
         while self.clients:
             self.clients.popitem()[1].close()
+
+    def upgrade(self):
+        self.disconnect()
+        self.tool, self.probed = KHO, None
+        for node in self.nodes.values():
+            node.stop()
+            node.program = NODE
+            node.start()
 
     def destroy(self):
         self.disconnect()

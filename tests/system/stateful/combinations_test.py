@@ -6,6 +6,7 @@ Settings:
     sequences=50   the number of sequences
     steps=30       their length
     seed=N         the seed of the first sequence, from which the others count upward; 0 selects a new one
+    old=DIRECTORY  has the programs of release 0.4.0, on which every third sequence then begins, and also a replay
     replay=STEPS   takes only this sequence, as a failure has printed it; without a seed, the admin makes no slip
 """
 
@@ -36,9 +37,9 @@ def authority():
 @pytest.mark.timeout(0)  # Each command and each call has a deadline of its own.
 @pytest.mark.slow
 def test_random_sequences(clusters, authority, settings):
-    chosen = settings(sequences=50, steps=30, seed=0, replay="")
+    chosen = settings(sequences=50, steps=30, seed=0, replay="", old="")
     if chosen.replay:
-        play(clusters, authority, parse(chosen.replay), chosen.seed or None)
+        play(clusters, authority, parse(chosen.replay), chosen.seed or None, old=chosen.old)
         return
 
     first = chosen.seed or random.randrange(1, 2**32)
@@ -46,7 +47,7 @@ def test_random_sequences(clusters, authority, settings):
     for seed in range(first, first + chosen.sequences):
         taken = []
         try:
-            play(clusters, authority, seed=seed, length=chosen.steps, taken=taken)
+            play(clusters, authority, seed=seed, length=chosen.steps, taken=taken, old=chosen.old if seed % 3 == 0 else None)
             say("the sequence with seed %d has passed" % seed)
         except AssertionError as error:
             failures.append("the sequence with seed %d: %s" % (seed, error))
@@ -221,6 +222,19 @@ REGRESSIONS = {
         "write registry orders 1/a; mirror; promote; erase dpo orders 1/a; sweep; mirror",
     "a sweep does not make an object newer than a forged entry":
         "write registry orders 2/b; forge dpo orders 2/b; sweep; mirror",
+    "an erasure in a copy is refused until its original is dropped":
+        "back_up; copy people 1 one; copy people 1 two; erase dpo people~2 1; drop people; erase dpo people~2 1; undrop people",
+    "an erasure in a copy reaches the restore of an original that the cluster has never had":
+        "back_up; copy people 1 one; back_up; lose; restore people~2 latest; erase lan people~2 1/a; restore people 1",
+    "a copy does not get the name of its original":
+        "back_up; copy people 1 one; rename people old; rename_copy_in people~2; restore_copy_in people latest",
+    "a take-over of the wrong name erases nothing": "create cars cars slash; erase dpo people 1; take_wrong_name cars people",
+    "an admin cannot change the copy of a mirror":
+        "mirror; write_copy put people 3; write_copy delete orders 1/a; write_copy erase people 1/a; write_copy put orders 3",
+    "a failback waits for the erasures that the mirror has missed":
+        "mirror; erase dpo people 1; erase dpo orders 2/a; promote; hold case people 1/a; mirror; promote",
+    "a restore of the cluster fails or brings back what was dropped":
+        "back_up; mirror; promote; revoke_grant tax people; drop people; restore_cluster; drop orders; restore_cluster",
     "a wider grant is no withdrawal": "stop main b; grant tax people write",
     "a mirror narrows a narrowed grant and keeps a widened one":
         "mirror; promote; mirror; grant tax people list; grant registry people list; mirror",

@@ -8,7 +8,7 @@ import uuid
 
 from cluster import GROUP_UUID, KEY_UUID, REAL, UPLOAD_KEYS
 from harness import check, path
-from state import ADMIN, GROUPS, KEYS, OTHER_ADMIN, SERVICES, SHORT_RETENTION, Answer, covers, implied, reaches
+from state import ADMIN, GROUPS, KEYS, OTHER_ADMIN, SERVICES, SHORT_RETENTION, Answer, covers, implied, reaches, related
 
 PROBE = "9/probe"  # a key that never has a record
 NUMBERS = {"off": None, SHORT_RETENTION: 1, "5y": 157788000, "1d": 86400, "9d": 9 * 86400, "20G": 20 << 30}
@@ -89,8 +89,9 @@ def compare_rights(cluster, service, name, rights, keys, is_erasable):
 
 
 def erasers(site, collection):
-    """Returns the services that may erase in a collection with the same data set, or with its original's."""
-    return {service for one in (*site.collections.values(), *site.trash) if reaches(one.dataset, collection.dataset)
+    """Returns the services that may erase in the collection's data set, or in a relative whose erasures reach it."""
+    return {service for one in (*site.collections.values(), *site.trash) if reaches(one.dataset, collection.dataset) or
+            related(one.dataset, collection.dataset) and not site.refuses_erasure(one.dataset)
             for service, rights in one.grants.items() if "erase" in implied(rights)}
 
 

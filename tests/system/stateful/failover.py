@@ -3,7 +3,7 @@
 import dataclasses
 from copy import deepcopy
 
-from state import Collection
+from state import ADMIN, Collection, covers, original
 
 
 class Failover:
@@ -31,21 +31,33 @@ class Failover:
         direction could be meant."""
         return not self.mirror_takes_over() or any(dataset not in self.outdated() for dataset in self.spare.collections)
 
-    def _copy_would_be_incomplete(self, dataset):
-        """Tells whether a new copy would lack records that only the spare site has erased. A take-over may lack them."""
+    def unshared(self, dataset):
+        """Returns the keys that a new copy would lack, because only the spare site has erased them."""
         origin, own = self.main.collections.get(dataset), self.spare.collections.get(dataset)
         if origin is None or self.spare.generation(dataset) not in (None, self.main.generation(dataset)):
-            return False  # After a distrust, the mirror first supersedes the spare site's ledger.
-        if own is not None and dataset not in self.outdated():
-            if not self._follows(own) or own.source == (self.main.identity, origin.identity):
-                return False
-        unshared = dataclasses.replace(self.spare, ledger=self.spare.ledger - self.main.ledger)
-        return unshared.without_erased(dataset, origin.records) != origin.records
+            return []  # After a distrust, the mirror first supersedes the spare site's ledger.
+        if own is not None and self._follows(own) and own.source == (self.main.identity, origin.identity):
+            return []
+        spare = dataclasses.replace(self.spare, ledger=self.spare.ledger - self.main.ledger)
+        return sorted(origin.records.keys() - spare.without_erased(dataset, origin.records).keys())
+
+    def repairs(self):
+        """Returns the steps that the mirror's refusal advises. A record is written again if a hold forbids its erasure,
+        or if only a copy has lost it."""
+        def is_repeated(dataset, key):
+            is_real = any(erased == original(dataset) and covers(subject, key) for erased, subject, _ in self.spare.receipts)
+            return is_real and not self.main.is_held(original(dataset), key)
+
+        return [("erase", ADMIN, self.main.way_to_erase(dataset), key) if is_repeated(dataset, key) else
+                ("write", ADMIN, dataset, key) for dataset in self.main.collections for key in self.unshared(dataset)]
+
+    def write_copy(self, verb, dataset, key):
+        """Not even an admin changes a mirror's copy."""
+        return "EDENIED"
 
     def can_mirror(self, dataset):
-        """A superseded source is refused, and so is an incomplete copy. The model does not cover a recovery that only
-        the trash shows."""
-        if self._copy_would_be_incomplete(dataset):
+        """A superseded source is refused. The model does not cover a recovery that only the trash shows."""
+        if self.is_old and self.unshared(dataset):
             return False
         ours, theirs = self.main.generation(dataset), self.spare.generation(dataset)
         if None in (ours, theirs):
@@ -70,6 +82,7 @@ class Failover:
         if main.generation(dataset) is None:
             return
         if spare.generation(dataset) != main.generation(dataset):
+            spare.receipts -= spare.entries(dataset)
             spare.ledger -= spare.entries(dataset)
             if dataset in spare.collections and self._follows(spare.collections[dataset]):
                 spare.collections[dataset].source = main.identity, None  # The copy starts again.
@@ -78,8 +91,12 @@ class Failover:
 
     def mirror(self):
         main, spare = self.main, self.spare
+        for kind, *words in self.repairs():
+            getattr(self, kind)(*words)
+
         for dataset in self.history.turns:
             self._mirror_generation(dataset)
+        spare.receipts |= main.receipts
         # The site's own forged entries delete nothing if the mirror brings neither a copy nor further entries.
         spared = ({dataset for dataset, _ in self.forged} - main.collections.keys()
                   - {entry[0] for entry in main.ledger - spare.ledger})

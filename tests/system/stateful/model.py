@@ -16,7 +16,7 @@ it ambiguous. Even then it must not succeed with another result than the model's
 from failover import Failover
 from recovery import Recovery
 from state import (ADMIN, FIRST_DATASETS, FIRST_KEYS, GRANTS, KEYS, NOT_FOUND, SETTINGS, SHORT_RETENTION, USAGE, Answer,
-                   Backups, Collection, Record, Site, State, covers, implied, reaches)
+                   Backups, Collection, Record, Site, State, covers, implied, original, reaches)
 from true_history import History
 
 HEADER = "id,value,note"  # of every imported file
@@ -25,9 +25,11 @@ HEADER = "id,value,note"  # of every imported file
 class Model(Recovery, Failover):
     """The services use the site `main`, and the mirror writes to `spare`. A promotion swaps them."""
 
-    def __init__(self):
+    def __init__(self, is_old=False):
+        self.is_old = is_old  # The programs are those of release 0.4.0, until the step `upgrade`.
         self.now = self.distrusted_at = 0
         self.held, self.forged = set(), set()  # each (dataset, key) that has ever had a hold, or a forged entry
+        self.erasures = set()  # the entries of all erasures that have succeeded in any site
         self.distrusted = set()  # the data sets whose erasures an admin has ever distrusted
         self.ungrouped = set()  # the data sets that have ever had a collection without a separator
         self.main, self.spare, self.backups, self.history = Site(), Site(identity=-1), Backups(), History()
@@ -96,14 +98,30 @@ class Model(Recovery, Failover):
         return "OK"
 
     def erase(self, party, dataset, subjects):
-        if refusal := self._refusal(party, self.main.ruler(dataset), "erase"):
-            return refusal
-        if any(reaches(dataset, hold.dataset) and covers(subjects, key)
-               for hold in self.main.holds.values() for key in hold.records):
+        """The right on an original, or on a copy that has none in use, extends to the family."""
+        main = self.main
+        givers = [dataset, *(other for other in self.history.turns if main.has_had(other) and self.gives_erase(other, dataset))]
+        refusals = [self._refusal(party, main.ruler(giver), "erase") for giver in givers]
+        if all(refusals):
+            return refusals[0]
+        if main.refuses_erasure(dataset) and not self.is_old:
+            return "EDENIED"
+
+        # Release 0.4.0 has erased in a copy alone.
+        recorded = dataset if self.is_old else original(dataset)
+        if main.is_held(recorded, subjects):
             return "EHELD"
-        self.main.ledger |= {(dataset, subject, self.now) for subject in subjects.split(",")}
-        self.main.apply_ledger(dataset, subjects)
+        entries = {(recorded, subject, self.now) for subject in subjects.split(",")}
+        main.ledger |= entries
+        main.receipts |= entries
+        self.erasures |= entries
+        main.apply_ledger(recorded, subjects)
         return "OK"
+
+    def gives_erase(self, giver, dataset):
+        if reaches(giver, dataset):
+            return True
+        return original(giver) == original(dataset) and not self.main.refuses_erasure(giver) and not self.is_old
 
     def forge(self, party, dataset, key):
         """A stolen key writes an entry that is dated just after the record, and deletes nothing."""
@@ -174,8 +192,23 @@ class Model(Recovery, Failover):
         return 0
 
     def rename(self, dataset, name):
-        self.main.collections[dataset].name = name
+        collection = self.main.collections[dataset]
+        returns = collection.moved_aside == (name, collection.name)
+        collection.moved_aside = None if returns or self.is_old else (collection.name, name)
+        collection.name = name
         return 0
+
+    def rename_copy_in(self, dataset):
+        """A copy does not get the name that its original has given up."""
+        return USAGE
+
+    def restore_copy_in(self, dataset, point):
+        """Nor does a restore make a copy under that name."""
+        return USAGE
+
+    def take_wrong_name(self, dataset, other):
+        """A take-over does not apply the erasures of an unrelated collection without consent."""
+        return USAGE
 
     def replace(self, dataset):
         """Copies the records to a new collection with a separator, which takes over the name."""
@@ -238,6 +271,10 @@ class Model(Recovery, Failover):
 
     def start(self, role):
         getattr(self, role).down = None
+        return 0
+
+    def upgrade(self):
+        self.is_old = False
         return 0
 
     def lose(self):

@@ -206,6 +206,7 @@ class Recovery:
         """Restores a point, and keeps only the erasures that were saved by then."""
         site, takes_over = self.main, dataset in self.main.collections
         generation = 1 + max(site.generations.get(dataset, 0), *(number for of, number in self.backups.ledgers if of == dataset))
+        site.receipts -= site.entries(dataset)
         site.ledger = site.ledger - site.entries(dataset) | self.point_of(dataset, point).trusted
         self._restore(dataset, point, generation)
         site.quarantined.add(dataset)
@@ -232,10 +233,28 @@ class Recovery:
             return NOT_FOUND
         return self.main.withdrawal() if withdraws else 0
 
+    def _dropped_since(self):
+        """Returns the data sets that the newest backup has, but that the site has dropped."""
+        return [dataset for dataset in self.backups.policy.collections
+                if self.main.has_had(dataset) and dataset not in self.main.collections]
+
     def lacking(self):
-        """Returns the data sets that a restore of the cluster brings back."""
-        return [dataset for dataset, policy in self.backups.policies.items()
-                if dataset in policy.collections and not self.main.has_had(dataset)]
+        """Returns the data sets that a restore of the cluster brings back. An idle site gets those that it has dropped too."""
+        main, newest = self.main, self.backups.policy
+        is_idle = not main.collections and newest.identity != main.identity
+        return [*(dataset for dataset, policy in self.backups.policies.items()
+                  if dataset in policy.collections and not main.has_had(dataset)),
+                *(dataset for dataset in self._dropped_since()
+                  if is_idle and main.ruler(dataset).name == newest.collections[dataset].name)]
+
+    def _restore_dropped(self, dataset, time):
+        """The collection gets the backup's settings, and the grants of its entry in the trash."""
+        saved, dropped = self.backups.policy.collections[dataset], self.main.ruler(dataset)
+        grants = dict(dropped.grants)
+        self._restore(dataset, time)
+        restored = self.main.collections[dataset]
+        restored.settings, restored.has_groups, dropped.grants = dict(saved.settings), saved.has_groups, grants
+        self.main.quarantined |= self.backups.policy.quarantined & {dataset}
 
     def restore_cluster(self, time="latest"):
         lacking = self.lacking()
@@ -248,13 +267,14 @@ class Recovery:
 
         for dataset in self.backups.policies:
             if dataset in lacking:
-                self._restore(dataset, time)
+                (self._restore_dropped if self.main.has_had(dataset) else self._restore)(dataset, time)
             elif not self.main.has_had(dataset):
                 self._adopt_holds(dataset)
         for dataset in self.history.turns:
             if dataset in self.backups.generations:
                 self._adopt_erasures(dataset)
-        return self.main.withdrawal() if self._adopt_revocations() else 0
+        code = self.main.withdrawal() if self._adopt_revocations() else 0
+        return PARTIAL if self._dropped_since() else code
 
     # --- Undo -------------------------------------------------------------------------------------
 

@@ -40,6 +40,10 @@ def reaches(erased, dataset):
     return erased in (dataset, original(dataset))
 
 
+def related(one, other):
+    return original(one) == original(other)
+
+
 def has_objects(dataset):
     return original(dataset) == OBJECTS
 
@@ -89,6 +93,7 @@ class Collection:
     is_new: bool = False  # it was created empty, and has not taken over from another collection
     has_groups: bool = True  # it has a separator
     has_header: bool = False  # an export must have the header of an imported file
+    moved_aside: tuple = None  # its names before and after its last rename, unless that was a return
     log: list = field(default_factory=list)  # a (key, State) for each change since its creation
 
     # The rest is for a backup point.
@@ -139,6 +144,7 @@ class Site:
     holds: dict = field(default_factory=dict)  # by case
     released: dict = field(default_factory=dict)  # the holds in the trash, by case
     ledger: set = field(default_factory=set)  # of (dataset, subject, step)
+    receipts: set = field(default_factory=set)  # the same, for the erasures that properties.py holds it to
     revoked: set = field(default_factory=set)
     generations: dict = field(default_factory=dict)  # per data set, how often its erasures were distrusted
     quarantined: set = field(default_factory=set)  # of data sets
@@ -159,6 +165,19 @@ class Site:
 
     def has_had(self, dataset):
         return self.ruler(dataset) is not None
+
+    def refuses_erasure(self, dataset):
+        """Tells whether the data set is a copy whose original is in use."""
+        return dataset != original(dataset) and original(dataset) in self.collections
+
+    def way_to_erase(self, dataset):
+        """Returns the data set in which an officer erases the records of this one."""
+        return original(dataset) if self.refuses_erasure(dataset) else dataset
+
+    def is_held(self, dataset, subjects):
+        """Tells whether an erasure that is recorded for the data set would concern a hold."""
+        return any(reaches(dataset, hold.dataset) and covers(subjects, key)
+                   for hold in self.holds.values() for key in hold.records)
 
     def is_taken(self, name, dataset):
         """Tells whether another data set has the name, or would be continued by a collection with that name."""

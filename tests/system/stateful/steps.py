@@ -6,10 +6,11 @@ model.Model and a method in world.World.
 """
 
 import random
-from itertools import combinations, product
+from itertools import combinations, permutations, product
 
+import properties
 from recovery import is_time
-from state import ADMIN, GROUPS, KEYS, OBJECTS, OTHER_ADMIN, SERVICES, SHORT_RETENTION, covers, has_objects, original, reaches
+from state import ADMIN, GROUPS, KEYS, OBJECTS, OTHER_ADMIN, SERVICES, SHORT_RETENTION, covers, has_objects, original, related
 
 VALUES = {"retention": (SHORT_RETENTION, "5y", "off"), "quota": ("20G", "off"), "keep-deletes": ("9d", "1d"),
           "expiry": ("on", "off"), "audit": ("off", "on"), "compression": ("zstd", "lz4")}
@@ -25,15 +26,17 @@ THEMES = {
     "policy": ("grant", "revoke_grant", "revoke_certificate", "set", "expire", "sweep"),
     "holds": ("hold", "release", "copy"),
     "theft": ("forge", "distrust", "reopen"),
-    "names": ("rename", "create", "replace", "copy"),
+    "names": ("rename", "create", "replace", "copy", "rename_copy_in", "restore_copy_in", "take_wrong_name"),
     "files": ("import_file", "export"),
     "audit": ("get", "audit", "create", "replace"),
     "undo": ("undo",),
-    "failover": ("mirror", "promote"),
+    "failover": ("mirror", "promote", "write_copy"),
     "faults": ("stop", "start"),
 }
 THEME_CHANCES = {**dict.fromkeys(THEMES, 0.4), "names": 0.6, "failover": 0.5, "theft": 0.25, "faults": 0.25}
 KINDS = tuple(dict.fromkeys(sum(THEMES.values(), BASIC_KINDS)))
+# A sequence that begins on release 0.4.0 takes this many steps of these kinds before the upgrade.
+OLD_STEPS, OLD_KINDS = 8, ("write", "erase", "drop", "back_up", "copy", "rename", "hold", "mirror", "promote")
 
 
 def parse(text):
@@ -59,12 +62,12 @@ def subjects(model, dataset):
 
 
 def erasures(model, known):
-    """Prefers the data sets with a hold, also on a copy. While a node is down, the erasure of a group may take a minute."""
+    """Prefers the data sets with a hold, and copies. While a node is down, the erasure of a group may take a minute."""
     main = model.main
     for dataset, ruler in known.items():
-        is_held = any(reaches(dataset, hold.dataset) for hold in main.holds.values())
+        is_preferred = dataset != original(dataset) or any(related(dataset, hold.dataset) for hold in main.holds.values())
         named = [subject for subject in subjects(model, dataset) if not main.down or subject.split(",")[0] in KEYS]
-        yield from product(callers(main, ruler, "erase") * (3 if is_held else 1), [dataset], named)
+        yield from product(callers(main, ruler, "erase") * (3 if is_preferred else 1), [dataset], named)
 
 
 def holds(model):
@@ -157,11 +160,27 @@ def vacated_names(model):
 
 
 def renames(model):
-    """A copy under its original's name would continue that name, which the model does not cover."""
+    """The model does not cover a copy under a name that another collection has had."""
     for dataset in model.main.collections:
         yield from [(dataset, "name-%d" % (model.now + 1))] * 2
         if dataset == original(dataset):
             yield from ((dataset, name) for name in vacated_names(model))
+
+
+def moved_aside(model):
+    """Returns the originals whose last rename has left their name free."""
+    main = model.main
+    return [dataset for dataset, one in main.collections.items() if dataset == original(dataset) and one.moved_aside and
+            one.moved_aside[1] == one.name and one.moved_aside[0] in vacated_names(model)]
+
+
+def wrong_names(model):
+    """Yields a collection, and an unrelated one whose erasures cover some of its records."""
+    main = model.main
+    tables = [dataset for dataset in main.collections if dataset == original(dataset) and not has_objects(dataset)]
+    for dataset, other in () if main.holds else permutations(tables, 2):
+        if main.without_erased(other, main.collections[dataset].records) != main.collections[dataset].records:
+            yield dataset, other
 
 
 def creations(model):
@@ -241,6 +260,10 @@ def choices(model):
         "release": (2, lambda: [(case,) for case in main.holds]),
         "create": (10 if vacated_names(model) else 3, lambda: creations(model) if known else []),
         "rename": (5, lambda: renames(model)),
+        "rename_copy_in": (8, lambda: [(dataset,) for dataset in live
+                                       if dataset != original(dataset) and original(dataset) in moved_aside(model)]),
+        "restore_copy_in": (4, lambda: [(dataset, point) for dataset, point in restores(model) if dataset in moved_aside(model)]),
+        "take_wrong_name": (8, lambda: wrong_names(model)),
         "replace": (2 + 5 * any(not live[dataset].has_groups for dataset in tables),
                     lambda: [(dataset,) for dataset in tables for _ in range(1 if live[dataset].has_groups else 6)
                              if not main.at_stake(dataset) and dataset not in main.quarantined]),
@@ -263,6 +286,8 @@ def choices(model):
         "undo": (10, lambda: undos(model)),
         "mirror": (8 if unmirrored else 3, lambda: [()] if can_mirror else []),
         "promote": (10 if is_lost else 5, lambda: [()] if can_promote else []),
+        "write_copy": (2, lambda: list(product(("put", "delete", "erase"),
+                                               [dataset for dataset, one in spare.collections.items() if one.mirrored], KEYS))),
         "stop": (3, lambda: [(role, node) for role in ("main", "main", "spare") for node in STOPPABLE
                              if sites[role].collections and not sites[role].down]),
         "start": (3, lambda: [(role,) for role in sites if sites[role].down]),
@@ -284,11 +309,24 @@ class Dice:
         self.emphasis = {kind: self.random.choice((0.4, 1)) for kind in BASIC_KINDS} | {"back_up": 1}
         self.emphasis |= {kind: 1 for theme in self.themes for kind in THEMES[theme]}
 
+    def sequence(self, model, length):
+        """Yields random steps, and then shows that each record without a hold can be erased."""
+        while model.now < length and (step := self.draw(model)):
+            yield step
+
+        for dataset in list(model.history.turns):
+            if keys := properties.erasable_keys(model.main, dataset):
+                yield "erase", ADMIN, model.main.way_to_erase(dataset), ",".join(keys)
+
     def draw(self, model):
         """Returns the next step, or None if all data is lost."""
-        kinds = {kind: choice for kind, choice in choices(model).items() if kind in self.emphasis}
+        if model.is_old and model.now == OLD_STEPS:
+            return "upgrade",
+
+        emphasis = dict.fromkeys(OLD_KINDS, 1) | {"copy": 4} if model.is_old else self.emphasis
+        kinds = {kind: choice for kind, choice in choices(model).items() if kind in emphasis}
         while kinds:
-            kind, = self.random.choices(list(kinds), [self.emphasis[kind] * weight for kind, (weight, _) in kinds.items()])
+            kind, = self.random.choices(list(kinds), [emphasis[kind] * weight for kind, (weight, _) in kinds.items()])
             if arguments := list(kinds.pop(kind)[1]()):
                 return (kind, *self.random.choice(arguments))
         return None

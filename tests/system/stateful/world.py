@@ -9,6 +9,7 @@ import re
 import time
 from dataclasses import replace
 
+import properties
 import raw_objects
 from admin import MUST_FAIL, Admin, Command, Name
 from cluster import NODES, REAL, UPLOAD_KEYS, Cluster, parse_row, put
@@ -19,7 +20,7 @@ from model import HEADER, Model
 from recovery import is_time
 from runner import Runner
 from state import (ADMIN, FAILED, FIRST_KEYS, GRANTS, GROUPS, JOBS, NO_COLLECTION, NOT_FOUND, OBJECTS, PARTIAL,
-                   SHORT_RETENTION, USAGE, Collection, covers, has_objects, reaches)
+                   SHORT_RETENTION, USAGE, Collection, covers, has_objects, original, reaches)
 from steps import Dice, unparse
 
 UNTIL = "2090-01-01"
@@ -37,13 +38,14 @@ class World:
     """Has one method per kind of step, which returns the outcome. A method sees the model as it was
     before the step, and uses it only to choose the names and options that an admin would choose."""
 
-    def __init__(self, clusters, authority, admin, size):
-        self.clusters, self.authority, self.admin, self.size, self.model = clusters, authority, admin, size, Model()
+    def __init__(self, clusters, authority, admin, size, old):
+        self.clusters, self.authority, self.admin, self.size = clusters, authority, admin, size
+        self.old, self.model = old, Model(is_old=bool(old))  # `old` has the programs of 0.4.0 until the upgrade.
         self.key = "--key-file", authority.key_file
         self.runner, self.may_refuse = Runner(admin), False  # The latter is for the current step.
         self.times_ms = {}  # for the numbers of steps, a time just before them
         self.restarts, self.settled_at = 0, 0  # a count of steps, and when no version is ahead any more
-        self.main, self.spare = Cluster(clusters, authority, "first-", size), None
+        self.main, self.spare = Cluster(clusters, authority, "first-", size, old), None
 
         grant = "grant = %s purpose=%s rights=%s until=" + UNTIL + "\n"
         policy = "[collection kho.health]\n" + "".join(grant % (job, job, "write") for job in JOBS)
@@ -67,14 +69,16 @@ class World:
         except Refusal:
             outcome = None
         self.ended_at = time.monotonic()
-        expected = self.model.take(step if outcome is not None else ("refused",))
+        before = properties.remember(self.model, step if outcome is not None else ("refused",))
+        expected = self.model.take(before.step)
         say("%2d %s -> %s" % (self.model.now, " ".join(step), "refused" if outcome is None else outcome))
 
         same("the outcome", outcome, expected)
         self.compare("main")
-        if self.spare and step[0] in ("mirror", "promote", "expire", "sweep", "stop", "start"):
+        if self.spare and step[0] in ("mirror", "promote", "write_copy", "expire", "sweep", "stop", "start", "upgrade"):
             self.compare("spare")
         compare_points(self.model.backups)
+        properties.check_all(self.model, before)
         if outcome in ("OK", 0, PARTIAL):
             same("the chunks that must be gone", self.leftovers(*step), [])
         return outcome
@@ -93,8 +97,9 @@ class World:
 
         main = self.model.main
         if kind == "erase":
-            names = [*(one.name for one in main.collections.values() if reaches(words[1], one.dataset)),
-                     *(self.main.entry_name(entry) for entry in main.trash if reaches(words[1], entry.dataset))]
+            erased = words[1] if self.old else original(words[1])
+            names = [*(one.name for one in main.collections.values() if reaches(erased, one.dataset)),
+                     *(self.main.entry_name(entry) for entry in main.trash if reaches(erased, entry.dataset))]
             return [key for name in names for key in self.main.garbage[name] if covers(words[2], UPLOAD_KEYS[key])]
         if kind in ("sweep", "restore", "take_over"):
             return garbage(self.main, main, words[0] if words else OBJECTS)
@@ -174,7 +179,7 @@ class World:
 
     def erase(self, party, dataset, subjects):
         name, named = self.name(dataset), subjects.split(",")
-        if self.admin.seed is None or self.admin.random.random() < 0.25:
+        if not self.old and (self.admin.seed is None or self.admin.random.random() < 0.25):
             return self.main.call(party, lambda client: (client.erase_groups if named[0] in GROUPS else client.erase)(
                 name, [REAL[subject] for subject in named]))
 
@@ -230,6 +235,25 @@ class World:
 
     def rename(self, dataset, name):
         return self.request(Command("collection rename", [self.name(dataset), name])).code
+
+    def _former_name(self, dataset):
+        return self.model.main.collections[original(dataset)].moved_aside[0]
+
+    def _refused(self, command, cause):
+        result = self.execute(command)
+        check(cause in " ".join(result.text.split()), "the refusal says '%s': %s" % (cause, result))
+        return result.code
+
+    def rename_copy_in(self, dataset):
+        return self._refused(Command("collection rename", [self.name(dataset), self._former_name(dataset)]), "original is in use")
+
+    def restore_copy_in(self, dataset, point):
+        self.outwait_cursors()
+        return self.request(self.restoring(dataset, point, self._former_name(dataset))).code
+
+    def take_wrong_name(self, dataset, other):
+        return self._refused(Command("collection rename", [self.name(dataset), self.name(other)], ["--take-over", "--yes"]),
+                             "--accept-erasures")
 
     def replace(self, dataset):
         name, new = self.name(dataset), "new-%d" % (self.model.now + 1)
@@ -401,7 +425,7 @@ class World:
     # --- The mirror and faults --------------------------------------------------------------------
 
     def mirror(self):
-        self.spare = self.spare or Cluster(self.clusters, self.authority, "second-", self.size)
+        self.spare = self.spare or Cluster(self.clusters, self.authority, "second-", self.size, self.old)
         for dataset in self.model.outdated():
             self.command("collection drop", [Name(self.model.spare.collections[dataset].name)], "--yes", site=self.spare)
         for name in self.model.needs_fence():
@@ -412,7 +436,22 @@ class World:
         swapped = replace(command.plus(("--to", self.main.seeds)), site=self.spare, party=ADMIN)
         slips = [("swaps", swapped, MUST_FAIL)] * 4 * self.model.direction_is_evident()
         command = replace(command.plus(("--to", self.spare.seeds)), slips=slips)
-        return self.run(command, party=self.job("mirror")).code
+
+        # If the spare site has erasures that the main site has missed, the admin follows the refusal's advice.
+        party = self.job("mirror")
+        if repairs := self.model.repairs():
+            result = self.execute(command, party)
+            check(result.code == FAILED and b"would lack" in result.err, "the incomplete copy is refused: %s" % result)
+            for kind, *words in repairs:
+                same("the repair", getattr(self, kind)(*words), "OK")
+            command, party = replace(command, slips=[]), ADMIN
+        return self.run(command, party=party).code
+
+    def write_copy(self, verb, dataset, key):
+        copy = self.model.spare.collections[dataset]
+        return self.spare.call(ADMIN, {"put": lambda client: put(client, copy, key, "slip", 2),
+                                       "delete": lambda client: client.delete(copy.name, REAL[key]),
+                                       "erase": lambda client: client.erase(copy.name, [REAL[key]])}[verb])
 
     def promote(self):
         self.main, self.spare = self.spare, self.main
@@ -435,25 +474,30 @@ class World:
         self.settled_at = max(self.settled_at, time.monotonic()) + 21  # The clocks gain 10 s in 20 (R15).
         return 0
 
+    def upgrade(self):
+        self.old = None
+        for site in filter(None, (self.main, self.spare)):
+            site.upgrade()
+        self.restarts += 1
+        self.settled_at = time.monotonic() + 21
+        return 0
+
     def lose(self):
         self.main.destroy()
         self.main = Cluster(self.clusters, self.authority, "step-%d-" % (self.model.now + 1), self.size)
         return 0
 
 
-def play(clusters, authority, steps=None, seed=None, length=None, taken=None):
+def play(clusters, authority, steps=None, seed=None, length=None, taken=None, old=None):
     """Takes steps on new clusters, and returns the model's last state. A seed selects a fallible admin, and
-    also draws `length` steps if none are given. Each step is appended to `taken`, with its outcome."""
+    also draws `length` steps if none are given. Erasures of all records follow those. Each step is appended to `taken`,
+    with its outcome. If `old` is the directory of the programs of 0.4.0, those run until the step `upgrade`."""
     dice = Dice(seed) if seed is not None else None
     size = len(NODES) if dice is None or "faults" in dice.themes else 1  # One node costs much less.
     with Sandbox() as sandbox:
         os.environ["KHO_LIBRARY"] = os.path.join(os.path.dirname(BIN), "lib", "libkho.so.1")
-        world, taken = World(clusters, authority, Admin(seed), size), [] if taken is None else taken
-        for count in range(1, len(steps) + 1 if steps else length + 1):
-            step = steps[count - 1] if steps else dice.draw(world.model)
-            if step is None:
-                break
-
+        world, taken = World(clusters, authority, Admin(seed), size, old), [] if taken is None else taken
+        for count, step in enumerate(steps or dice.sequence(world.model, length), 1):
             try:
                 # A noted time also makes the next point cover the earlier steps. The model of an undo assumes that,
                 # because the undo cannot prove that a point has a restore's writes from after the point's cursor.
@@ -466,5 +510,6 @@ def play(clusters, authority, steps=None, seed=None, length=None, taken=None):
                     say("the log of %s ends with:\n%s" % (data, "\n".join(log.splitlines()[-3:])))
                 replay = unparse([*(earlier for earlier, _ in taken), step])
                 raise AssertionError("step %d, '%s', has failed: %s\nTo repeat it, add %s--set 'replay=%s'" % (
-                    count, " ".join(step), error, "--set seed=%d " % seed if dice else "", replay)) from error
+                    count, " ".join(step), error, ("--set seed=%d " % seed if dice else "") + ("--set old=%s " % old if old else ""),
+                    replay)) from error
         return world.model
