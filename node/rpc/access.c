@@ -348,7 +348,7 @@ static uint32_t rights_in_reach(const struct conn *conn, const struct map *map, 
     MAP_FOREACH_CANDIDATE (i, map, MAP_COLLECTIONS_BY_FAMILY, map_family_hash(dataset)) {
         struct map_collection other;
         map_collection(map, i, &other);
-        if (other.dataset != dataset && lineage_reaches(dataset, other.dataset))
+        if (other.dataset != dataset && family_reaches(dataset, other.dataset))
             rights |= rights_on_dataset(conn, map, other.dataset, conn->purpose, now_s);
     }
     return rights;
@@ -362,9 +362,9 @@ static uint32_t rights_from_family(const struct conn *conn, const struct map *ma
     MAP_FOREACH_CANDIDATE (i, map, MAP_COLLECTIONS_BY_FAMILY, map_family_hash(dataset)) {
         struct map_collection other, original;
         map_collection(map, i, &other);
-        bool is_original = lineage_is_copy(dataset, other.dataset);
-        bool is_other_copy = other.dataset != dataset && !lineage_is_root(other.dataset) &&
-                             lineage_same_family(other.dataset, dataset);
+        bool is_original = family_is_copy(dataset, other.dataset);
+        bool is_other_copy = other.dataset != dataset && !family_is_root(other.dataset) &&
+                             family_same(other.dataset, dataset);
         if (!is_original && !(is_other_copy && !map_find_original(map, other.dataset, &original)))
             continue;
 
@@ -455,7 +455,7 @@ static uint32_t rights_of_service(const struct conn *conn, const struct map *map
         return rights_on_ledger(
             rights_on_dataset(conn, map, dataset, conn->purpose, now_s) |
             (rights_in_reach(conn, map, dataset, now_s) & KHO_RIGHT_LIST) |
-            (lineage_is_root(dataset) ? rights_from_family(conn, map, dataset, now_s) : 0));
+            (family_is_root(dataset) ? rights_from_family(conn, map, dataset, now_s) : 0));
     if (collection.kind == KHO_COLLECTION_HOLD && collection.state != KHO_COLLECTION_TRASHED)
         return rights_on_hold(conn, map, &collection, now_s);
 

@@ -7,7 +7,7 @@
 
 #include <stdlib.h>
 
-#include <internal/base/lineage.h>
+#include <internal/base/family.h>
 #include <internal/base/name_marker.h>
 #include <internal/proto/erasure.h>
 
@@ -42,7 +42,7 @@ static bool dataset_is_orphaned(const struct map_update_parts *parts, uint64_t d
 static bool dataset_has_original(const struct map_update_parts *parts, uint64_t dataset)
 {
     for (uint32_t i = 0; i < parts->parts.collection_count; i++)
-        if (lineage_has_original(dataset, parts->collections[i].dataset))
+        if (family_has_original(dataset, parts->collections[i].dataset))
             return true;
     return false;
 }
@@ -75,8 +75,8 @@ static void dataset_relabel(struct map_update_parts *parts, uint64_t from, uint6
         uint64_t *dataset = &parts->collections[i].dataset;
         if (*dataset == from)
             *dataset = to;
-        else if (*dataset != to && lineage_is_copy(*dataset, from))
-            *dataset = lineage_copy_id(to, *dataset);
+        else if (*dataset != to && family_is_copy(*dataset, from))
+            *dataset = family_copy_id(to, *dataset);
     }
 }
 
@@ -136,7 +136,7 @@ int dataset_add(struct map_update_parts *parts, const struct map_collection *set
 
     /* A copy depends on the ledgers of its original, so it shares their quarantine. */
     for (const struct map_collection *other = parts->collections; other < collection; other++)
-        if (lineage_is_copy(collection->dataset, other->dataset))
+        if (family_is_copy(collection->dataset, other->dataset))
             collection->quarantined |= other->quarantined;
 
     /* The name continues its data set, so that earlier erasures and holds still apply. */
@@ -198,7 +198,7 @@ static void rules_inherit(struct map_update_parts *parts, struct map_collection 
 static uint64_t dataset_copy_id(const struct map_update_parts *parts, uint64_t original)
 {
     for (uint32_t seed = (uint32_t)parts->parts.epoch;; seed++) {
-        uint64_t id = lineage_copy_id(original, map_default_dataset(&parts->parts.cluster, seed));
+        uint64_t id = family_copy_id(original, map_default_dataset(&parts->parts.cluster, seed));
         bool used = false;
         for (uint32_t i = 0; i < parts->parts.collection_count; i++)
             used |= parts->collections[i].dataset == id;
@@ -362,7 +362,7 @@ int dataset_quarantine(struct map_update_parts *parts, uint64_t dataset, bool qu
     bool changed = false;
     for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
         struct map_collection *one = &parts->collections[i];
-        if (!lineage_reaches(dataset, one->dataset) || one->kind == KHO_COLLECTION_HOLD)
+        if (!family_reaches(dataset, one->dataset) || one->kind == KHO_COLLECTION_HOLD)
             continue;
         changed |= one->quarantined != quarantined;
         one->quarantined = quarantined;
@@ -390,7 +390,7 @@ static void name_marker_renew(struct map_update_parts *parts, struct map_collect
 int dataset_supersede(struct map_update_parts *parts, uint64_t dataset, uint64_t successor)
 {
     uint16_t kept = 0;
-    if (!lineage_supersedes(successor, dataset))
+    if (!family_supersedes(successor, dataset))
         return successor == dataset ? -EALREADY : KHO_ECHANGED;
 
     /* A thief may have written to a marker too, so the successor gets new ones. A full map must not
@@ -403,7 +403,7 @@ int dataset_supersede(struct map_update_parts *parts, uint64_t dataset, uint64_t
 
     for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
         const struct map_collection one = parts->collections[i];
-        if (one.kind != KHO_COLLECTION_LEDGER || !lineage_supersedes(successor, one.dataset))
+        if (one.kind != KHO_COLLECTION_LEDGER || !family_supersedes(successor, one.dataset))
             parts->collections[kept++] = one;
     }
     parts->parts.collection_count = kept;

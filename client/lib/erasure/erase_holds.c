@@ -11,7 +11,7 @@
 #include "client/lib/erasure/erasure_call.h"
 #include "client/lib/erasure/hold_case.h"
 
-#include <internal/base/lineage.h>
+#include <internal/base/family.h>
 
 #include "client/lib/base/quorum.h"
 #include "client/lib/rpc/routing.h"
@@ -38,7 +38,7 @@ static struct search search_of(const struct client *client, const struct erasure
     map_find_collection(&client->map, claim->scheme.collection, &source);
     map_collection(&client->map, index, &search.hold);
     if (!map_collection_is_sealed(&search.hold) ||
-        !lineage_reaches(call->dataset, search.hold.dataset))
+        !family_reaches(call->dataset, search.hold.dataset))
         return search;
 
     search.scheme = map_key_scheme(&client->map, search.hold.id);

@@ -51,7 +51,7 @@ static uint64_t dataset_erased(const struct map *map, const struct erasure_call 
 static bool is_copy(const struct erasure_call *call, const struct map_collection *named,
                     const struct map_collection *other)
 {
-    return lineage_reaches(call->dataset, other->dataset) && other->id != named->id &&
+    return family_reaches(call->dataset, other->dataset) && other->id != named->id &&
            map_collection_is_erasable(other) &&
            !(call->conditional && map_collection_is_current(other));
 }
@@ -176,7 +176,7 @@ int erasure_check_family(const struct map *map, struct erasure_call *call)
     /* The mirror would never notice that its copy lacks the records. */
     MAP_FOREACH_CANDIDATE (i, map, MAP_COLLECTIONS_BY_FAMILY, map_family_hash(named.dataset)) {
         map_collection(map, i, &other);
-        if (!lineage_same_family(other.dataset, named.dataset) || !belongs_to_mirror(map, &other))
+        if (!family_same(other.dataset, named.dataset) || !belongs_to_mirror(map, &other))
             continue;
 
         snprintf(call->refusal, sizeof call->refusal,
@@ -229,8 +229,7 @@ bool erasure_is_supported(const struct map *map, const struct receipt_claim *cla
         return claim->copy_count == 0 || !map_collection_unsupported(map, FEATURE_ANYWHERE);
     for (uint32_t i = 0; i < map->collection_count && !features_known(&map->additions); i++) {
         map_collection(map, i, &other);
-        if (lineage_same_family(named.dataset, other.dataset) &&
-            map_collection_unsupported(map, other.id))
+        if (family_same(named.dataset, other.dataset) && map_collection_unsupported(map, other.id))
             return false;
     }
     return true;
@@ -244,7 +243,7 @@ bool erasure_is_distrusted(const struct map *map, const struct receipt *receipt)
         return false;
     for (uint32_t i = 0; i < map->collection_count; i++) {
         map_collection(map, i, &other);
-        if (lineage_supersedes(other.dataset, ledger.dataset))
+        if (family_supersedes(other.dataset, ledger.dataset))
             return true;
     }
     return false;
@@ -265,6 +264,6 @@ bool erasure_ledger_governs(const struct map *map, const struct receipt_claim *c
     struct map_collection ledger, collection;
     return map_find_collection(map, claim->ledger, &ledger) &&
            map_find_collection(map, id, &collection) && ledger.kind == KHO_COLLECTION_LEDGER &&
-           lineage_reaches(ledger.dataset, collection.dataset) &&
+           family_reaches(ledger.dataset, collection.dataset) &&
            map_collection_is_erasable(&collection);
 }

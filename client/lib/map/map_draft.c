@@ -4,7 +4,7 @@
  * fails if memory runs out, the edit refuses, or the result is too large or cannot be signed. */
 #include "client/lib/map/map_draft.h"
 
-#include <internal/base/lineage.h>
+#include <internal/base/family.h>
 #include <internal/proto/erasure.h>
 
 static void draft_unpack(const struct map *map, struct map_update_parts *to, struct kho_now now)
@@ -157,18 +157,18 @@ int map_draft_add_ledger(struct map_update_parts *parts, uint32_t id)
 int map_draft_add_root_ledger(struct map_update_parts *parts, uint32_t id)
 {
     const struct map_collection *copy = draft_find_ordinary(parts, id);
-    if (copy == NULL || lineage_is_root(copy->dataset))
+    if (copy == NULL || family_is_root(copy->dataset))
         return 0;
 
     /* This chooses like map_find_original() and map_family_root(). */
-    uint64_t root = lineage_default_root(copy->dataset);
+    uint64_t root = family_default_root(copy->dataset);
     for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
         const struct map_collection *other = &parts->collections[i];
-        if (!lineage_has_original(copy->dataset, other->dataset))
+        if (!family_has_original(copy->dataset, other->dataset))
             continue;
         if (map_collection_is_current(other))
             return 0;
-        if (lineage_is_root(other->dataset))
+        if (family_is_root(other->dataset))
             root = other->dataset;
     }
     return draft_add_ledger(parts, copy, root);

@@ -170,10 +170,10 @@ static void map_force_spread(struct client *client, struct map_update *update, s
 
 /* Among the maps that have our epoch but differ from ours, finds the one that most nodes hold.
  * Returns one of those nodes, or NULL, and stores their number in *ret_holders. */
-static const struct map_update_node *map_force_rival(const struct map_update *update,
-                                                     uint32_t *ret_holders)
+static const struct map_update_node *map_force_competitor(const struct map_update *update,
+                                                          uint32_t *ret_holders)
 {
-    const struct map_update_node *rival = NULL;
+    const struct map_update_node *competitor = NULL;
     *ret_holders = 0;
     for (uint32_t i = 0; i < update->node_count; i++) {
         uint32_t holders = 0;
@@ -184,16 +184,16 @@ static const struct map_update_node *map_force_rival(const struct map_update *up
                 update->nodes[k].bytes != NULL && update->nodes[k].hash == update->nodes[i].hash;
         if (holders > *ret_holders) {
             *ret_holders = holders;
-            rival = &update->nodes[i];
+            competitor = &update->nodes[i];
         }
     }
-    return rival;
+    return competitor;
 }
 
 /* Chooses the next action once GATHER has ended, by the rules at the top of this file. */
 static void map_force_gathered(struct client *client, struct map_update *update, struct kho_now now)
 {
-    uint32_t voters_total = 0, silent = 0, ours = 0, rival_holders;
+    uint32_t voters_total = 0, silent = 0, ours = 0, competitor_holders;
     if (client->map.epoch != update->gathering.epoch ||
         client->map.hash != update->gathering.hash) {
         map_update_retry(client, update, 0, now); /* the current map has changed */
@@ -212,14 +212,15 @@ static void map_force_gathered(struct client *client, struct map_update *update,
     }
 
     /* A node that has not responded may hold either map, so it counts for both. */
-    const struct map_update_node *rival = map_force_rival(update, &rival_holders);
-    bool rival_may_be_committed = rival != NULL && 2 * (rival_holders + silent) > voters_total;
+    const struct map_update_node *competitor = map_force_competitor(update, &competitor_holders);
+    bool competitor_may_be_committed =
+        competitor != NULL && 2 * (competitor_holders + silent) > voters_total;
     bool ours_may_be_committed = 2 * (ours + silent) > voters_total;
 
     /* The nodes are split between our map and another of the same epoch, and neither map can reach
      * a majority. If our map is the proposal itself, propose a successor, which is newer than both.
      * Otherwise the proposal is already such a successor. */
-    if (rival != NULL && !rival_may_be_committed && !ours_may_be_committed &&
+    if (competitor != NULL && !competitor_may_be_committed && !ours_may_be_committed &&
         map_update_is_current(client, update)) {
         int rc = map_update_propose_raise(client, update, now);
         if (rc != 0) {
@@ -228,12 +229,12 @@ static void map_force_gathered(struct client *client, struct map_update *update,
         }
     }
 
-    if (!rival_may_be_committed) {
+    if (!competitor_may_be_committed) {
         map_force_spread(client, update, now);
     } else if (ours_may_be_committed) {
         map_update_retry(client, update, KHO_EUNAVAILABLE, now);
     } else {
-        int rc = routing_map_adopt(client, rival->bytes, rival->len, now);
+        int rc = routing_map_adopt(client, competitor->bytes, competitor->len, now);
         map_update_retry(client, update, rc < 0 ? rc : 0, now);
     }
 }
@@ -246,7 +247,7 @@ static void map_force_map_frame(struct client *client, struct request *request,
     struct map_update *update = node->update;
     struct map map;
 
-    /* A node without a map has responded, but holds neither ours nor a rival. */
+    /* A node without a map has responded, but holds neither ours nor a competitor. */
     if (header->count == 0) {
         node->responded = true;
         return;
@@ -261,8 +262,8 @@ static void map_force_map_frame(struct client *client, struct request *request,
     node->epoch = map.epoch;
     node->hash = map.hash;
 
-    /* Our own proposal is not installed, because it may not be committed. A rival with our epoch is
-     * saved, because the client may have to adopt it. */
+    /* Our own proposal is not installed, because it may not be committed. A competitor with our
+     * epoch is saved, because the client may have to adopt it. */
     bool proposed = map.epoch == update->proposed_epoch && map.hash == update->hash;
     if (map.epoch > client->map.epoch && !proposed) {
         /* map_force_gathered() notices the new map. */
@@ -274,7 +275,7 @@ static void map_force_map_frame(struct client *client, struct request *request,
         if (node->bytes != NULL)
             memcpy(node->bytes, body, len);
 
-        /* If the rival cannot be saved, its node counts as silent, and so for both maps. */
+        /* If the competitor cannot be saved, its node counts as silent, and so for both maps. */
         node->responded = node->bytes != NULL;
     }
 }

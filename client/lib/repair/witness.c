@@ -55,7 +55,7 @@ bool witness_is_due(const struct client *client, const struct repair *repair, st
     const struct map *map = &client->map;
     KHO_ASSERT(repair->node_count == map->node_count);
 
-    /* A round commits maps, so it needs the authority, and no rival map of this epoch. A
+    /* A round commits maps, so it needs the authority, and no competing map of this epoch. A
      * rolled-back authority refuses requests for records, but still handles maps. */
     int authority_status = map_in_etcd(map) ? 0 : repair->skip_reasons[map->authority];
     if (repair->map_conflict || (authority_status != 0 && authority_status != KHO_EROLLEDBACK))

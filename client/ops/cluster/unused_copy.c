@@ -2,7 +2,7 @@
  * readable, so that a job tries it and reports the failure. */
 #include "client/ops/cluster/unused_copy.h"
 
-#include <internal/base/lineage.h>
+#include <internal/base/family.h>
 #include <internal/security/credentials.h>
 
 #include "client/ops/cluster/rules.h"
@@ -22,15 +22,15 @@ static bool has_grant(const struct kho_map *map, uint32_t collection)
 bool unused_copy_in_map(const struct kho_map *map, uint64_t dataset)
 {
     bool has_original = false;
-    for (uint32_t i = 0; !lineage_is_root(dataset) && i < map->collection_count; i++) {
+    for (uint32_t i = 0; !family_is_root(dataset) && i < map->collection_count; i++) {
         struct kho_map_collection one;
         kho_map_collection(map, i, &one);
         bool mirrored = one.state == KHO_COLLECTION_MIRRORED;
-        if (lineage_reaches(dataset, one.dataset) &&
+        if (family_reaches(dataset, one.dataset) &&
             (mirrored || one.kind == KHO_COLLECTION_HOLD || has_grant(map, one.id)))
             return false;
 
-        has_original |= lineage_is_copy(dataset, one.dataset) &&
+        has_original |= family_is_copy(dataset, one.dataset) &&
                         one.kind == KHO_COLLECTION_ORDINARY &&
                         (mirrored || one.state == KHO_COLLECTION_LIVE);
     }
@@ -43,7 +43,7 @@ bool unused_copy_is_denied(const struct connection *connection, uint64_t dataset
     char problem[CREDENTIALS_ERROR_SIZE];
     struct principal own;
     struct kho_map map;
-    return certs != NULL && !lineage_is_root(dataset) && topology_map(connection->client, &map) &&
+    return certs != NULL && !family_is_root(dataset) && topology_map(connection->client, &map) &&
            unused_copy_in_map(&map, dataset) &&
            credentials_read_principal(certs, &own, problem) == 0 && own.role == KHO_ROLE_SERVICE;
 }

@@ -1,7 +1,7 @@
 /* unused_copy.h: recognises a copy that an admin has made only to look at it, as in a trial
  * restore.
  *
- * A copy (lineage.h) is *unused* while its original is in use, and neither it nor a copy of it has
+ * A copy (family.h) is *unused* while its original is in use, and neither it nor a copy of it has
  * a grant or a legal hold, or is the target of a mirror. The cluster is healthy without a backup or
  * a mirror of it, unless it has had one. */
 #ifndef KHO_CLIENT_OPS_CLUSTER_UNUSED_COPY_H

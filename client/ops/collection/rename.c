@@ -9,7 +9,7 @@
 
 #include <errno.h>
 
-#include <internal/base/lineage.h>
+#include <internal/base/family.h>
 
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"
@@ -110,7 +110,7 @@ int rename_check_copy_name(struct connection *connection, uint64_t dataset, uint
     for (size_t i = 0; rc == 0 && i < policy.collection_count; i++) {
         const struct kho_collection_info *one = &policy.collections[i];
         if (one->id == id || one->kind != KHO_COLLECTION_ORDINARY || !collection_in_use(one) ||
-            !lineage_reaches(one->dataset, dataset))
+            !family_reaches(one->dataset, dataset))
             continue;
 
         if (had_name || note_matches(connection, one->id, name, one->name, NOTE_MOVED_ASIDE))
@@ -153,7 +153,7 @@ static int check_leaves_no_hold(const struct connection *connection,
 {
     const uint64_t joined = ledger_dataset_of(connection, to);
     struct kho_cluster_info info = {0};
-    if (joined == 0 || lineage_same_family(joined, from->dataset))
+    if (joined == 0 || family_same(joined, from->dataset))
         return 0;
 
     /* The data set moves with its copies, unless another of its collections stays in use. */
@@ -164,10 +164,10 @@ static int check_leaves_no_hold(const struct connection *connection,
     bool splits = current != NULL && current->id != from->id;
     for (size_t i = 0; i < info.collection_count; i++) {
         const struct kho_collection_info *one = &info.collections[i];
-        if (one->kind == KHO_COLLECTION_LEDGER || !lineage_same_family(one->dataset, from->dataset))
+        if (one->kind == KHO_COLLECTION_LEDGER || !family_same(one->dataset, from->dataset))
             continue;
 
-        splits |= !lineage_reaches(from->dataset, one->dataset);
+        splits |= !family_reaches(from->dataset, one->dataset);
         if (one->kind == KHO_COLLECTION_HOLD && one->state != KHO_COLLECTION_TRASHED)
             hold = one;
     }
@@ -222,7 +222,7 @@ int rename_check(struct connection *connection, const struct rename *rename,
         return rc;
 
     rc = check_leaves_no_hold(connection, from, rename->to, error);
-    if (rc != 0 || (from->state != KHO_COLLECTION_TRASHED && lineage_is_root(from->dataset)))
+    if (rc != 0 || (from->state != KHO_COLLECTION_TRASHED && family_is_root(from->dataset)))
         return rc;
 
     /* The look-up of the notes may replace the map, and with it `from`. */
@@ -264,8 +264,8 @@ static int check_erases_no_held(const struct ledger *ledger, struct connection *
         uint64_t count = 0;
         char id[KHO_NAME_MAX + 1];
         if (hold->kind != KHO_COLLECTION_HOLD || hold->state == KHO_COLLECTION_TRASHED ||
-            !(lineage_same_family(hold->dataset, datasets[FROM]) ||
-              lineage_same_family(hold->dataset, datasets[TO])))
+            !(family_same(hold->dataset, datasets[FROM]) ||
+              family_same(hold->dataset, datasets[TO])))
             continue;
 
         rc = ledger_count_suppressed(ledger, connection, hold->name, &count, error);
@@ -288,7 +288,7 @@ static int check_merge(struct ledger *ledger, struct connection *connection,
                        struct ops_error *error)
 {
     /* In a take-over among relatives, the name's erasures concern the same people. */
-    bool is_related = datasets[TO] != 0 && lineage_same_family(datasets[FROM], datasets[TO]);
+    bool is_related = datasets[TO] != 0 && family_same(datasets[FROM], datasets[TO]);
     bool is_take_over = is_related && connection_has_collection(connection, rename->to);
     struct ledger own = {.count = 0};
     uint64_t at_stake = 0;

@@ -5,7 +5,7 @@
  * that cannot be read fails the check. */
 #include "client/ops/collection/revival.h"
 
-#include <internal/base/lineage.h>
+#include <internal/base/family.h>
 
 #include "client/object/key.h"
 #include "client/ops/base/escape.h"
@@ -189,7 +189,7 @@ int revival_check(struct connection *connection, const struct rename *rename, st
         return ops_no_collection(error, rename->from);
 
     /* A relative has kept the versions of its records, so the ledgers suffice. */
-    if (dataset == 0 || lineage_same_family(from->dataset, dataset))
+    if (dataset == 0 || family_same(from->dataset, dataset))
         return 0;
 
     struct search search = {.objects = from->objects};

@@ -278,7 +278,7 @@ int remote_resume_report(struct remote *remote, const char *prefix, const char *
     uint64_t dataset = record->dataset;
     int rc = remote_read_report(remote, prefix, name, record);
     if (!job_report_is_of(record->dataset, dataset))
-        *record = run_record_of_newcomer(dataset);
+        *record = run_record_of_new_dataset(dataset);
     record->dataset = dataset;
     return rc;
 }

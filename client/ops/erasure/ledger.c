@@ -14,7 +14,7 @@
 
 #include <internal/api/feed_cursor.h>
 #include <internal/base/clock.h>
-#include <internal/base/lineage.h>
+#include <internal/base/family.h>
 #include <internal/base/name_marker.h>
 
 #include "client/ops/base/memory.h"
@@ -235,7 +235,7 @@ static const struct kho_collection_info *find(const struct connection *connectio
     kho_cluster(connection->client, &info);
     for (size_t i = 0; i < info.collection_count; i++)
         if (info.collections[i].kind == KHO_COLLECTION_LEDGER &&
-            (of_originals ? lineage_reaches(info.collections[i].dataset, dataset)
+            (of_originals ? family_reaches(info.collections[i].dataset, dataset)
                           : info.collections[i].dataset == dataset) &&
             index-- == 0)
             return &info.collections[i];
@@ -258,7 +258,7 @@ int ledger_check_name(const struct connection *connection, uint64_t dataset, con
                       const struct ops_observer *observer, struct ops_error *error)
 {
     uint64_t named = ledger_dataset_of(connection, name);
-    if (named == 0 || lineage_same_family(named, dataset))
+    if (named == 0 || family_same(named, dataset))
         return 0;
     if (connection_collection(connection, name) == NULL)
         return ops_fail(error, OPS_EUSAGE,
@@ -667,7 +667,7 @@ int ledger_count_at_stake(const struct ledger *ledger, struct connection *connec
     int status = 0;
     for (size_t i = 0; status == 0 && i < policy.collection_count; i++) {
         const struct kho_collection_info *one = &policy.collections[i];
-        if (lineage_reaches(dataset, one->dataset) && one->kind == KHO_COLLECTION_ORDINARY &&
+        if (family_reaches(dataset, one->dataset) && one->kind == KHO_COLLECTION_ORDINARY &&
             one->state != KHO_COLLECTION_FILLING)
             status = ledger_count_suppressed(ledger, connection, one->name, count, error);
     }
@@ -803,7 +803,7 @@ int ledger_apply_to_copies(struct ledger *ledger, struct connection *connection,
         const struct kho_collection_info *one = &policy.collections[i];
         bool is_live_copy = one->state == KHO_COLLECTION_LIVE && one->dataset != dataset;
         /* A copy may have been dropped while an earlier one was erased. */
-        if (one->kind == KHO_COLLECTION_ORDINARY && lineage_reaches(dataset, one->dataset) &&
+        if (one->kind == KHO_COLLECTION_ORDINARY && family_reaches(dataset, one->dataset) &&
             (one->state == KHO_COLLECTION_TRASHED || is_live_copy) &&
             connection_has_collection(connection, one->name))
             status = ledger_apply(ledger, connection, one->name, observer, NULL, error);

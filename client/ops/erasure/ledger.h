@@ -153,7 +153,7 @@ int ledger_count_at_stake(const struct ledger *ledger, struct connection *connec
 int ledger_apply(struct ledger *ledger, struct connection *connection, const char *name,
                  const struct ops_observer *observer, uint64_t *erased, struct ops_error *error);
 /* Works like ledger_apply(), for each of the data set's ordinary collections in the trash, and for
- * the copies that were made of it (lineage.h). */
+ * the copies that were made of it (family.h). */
 int ledger_apply_to_copies(struct ledger *ledger, struct connection *connection, uint64_t dataset,
                            const struct ops_observer *observer, struct ops_error *error);
 /* Makes all nodes recompact their files, if one may have missed that in a ledger_apply(). Call it

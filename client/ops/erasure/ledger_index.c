@@ -16,7 +16,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include <internal/base/lineage.h>
+#include <internal/base/family.h>
 
 #include "client/ops/base/directory.h"
 #include "client/ops/base/memory.h"
@@ -162,7 +162,7 @@ static char *path_prepare(const struct connection *connection, uint64_t dataset,
 
     /* The data sets of one line share a prefix, so that a successor removes the earlier indexes. */
     unsigned long long owner =
-        XXH3_64bits_withSeed(map.cluster, sizeof map.cluster, lineage_line(dataset));
+        XXH3_64bits_withSeed(map.cluster, sizeof map.cluster, family_line(dataset));
     struct path_list files = {0};
     char *dir = ledger_cache_directory();
     if (dir == NULL)

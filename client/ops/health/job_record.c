@@ -9,7 +9,7 @@
 
 #include <internal/base/base.h>
 #include <internal/base/clock.h>
-#include <internal/base/lineage.h>
+#include <internal/base/family.h>
 
 #include "client/ops/base/directory.h"
 #include "client/ops/base/error.h"
@@ -116,7 +116,7 @@ static uint64_t dataset_decode(json_t *record)
 
 bool job_report_is_of(uint64_t reported, uint64_t dataset)
 {
-    return reported == 0 || lineage_same_line(reported, dataset);
+    return reported == 0 || family_same_line(reported, dataset);
 }
 
 /* Returns the text if it is short and in printable ASCII, and "" otherwise. */
@@ -174,10 +174,10 @@ struct run_record run_record_of(int status, uint64_t valid_ms)
     return record;
 }
 
-struct run_record run_record_of_newcomer(uint64_t dataset)
+struct run_record run_record_of_new_dataset(uint64_t dataset)
 {
     /* The stamp includes the point, which means nothing else until the first success. */
-    return (struct run_record){.point = lineage_line(dataset), .dataset = dataset};
+    return (struct run_record){.point = family_line(dataset), .dataset = dataset};
 }
 
 const char *run_record_stamp(const struct run_record *record, struct small_text *text)

@@ -79,7 +79,7 @@ struct run_record {
 struct run_record run_record_of(int status, uint64_t valid_ms);
 /* Returns the empty record of a data set whose name has a report about another one. No earlier
  * waiver of that name applies to it. */
-struct run_record run_record_of_newcomer(uint64_t dataset);
+struct run_record run_record_of_new_dataset(uint64_t dataset);
 /* Returns the text that a waiver of the record must hold. It changes with each success. */
 const char *run_record_stamp(const struct run_record *record, struct small_text *text);
 /* Returns true if the `len` untrusted bytes of `waiver` are that text. */

@@ -147,7 +147,7 @@ static bool discard_if_inherited(const struct snapshot *snapshot, struct protect
     if (job_report_is_of(reported, dataset))
         return false;
 
-    protection->report = run_record_of_newcomer(dataset);
+    protection->report = run_record_of_new_dataset(dataset);
     return true;
 }
 

@@ -9,14 +9,14 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include <internal/base/lineage.h>
+#include <internal/base/family.h>
 #include <internal/base/name_marker.h>
 #include <internal/proto/erasure.h>
 
 #include "client/ops/base/memory.h"
 
 enum { SECOND_MS = 1000 };
-enum { HEIRS_MAX = 256 }; /* ends a search that forged sightings lead in a circle */
+enum { SUCCESSORS_MAX = 256 }; /* ends a search that forged sightings lead in a circle */
 
 #define SIGHTING_FOREACH(one, timeline)                                                            \
     for (const struct sighting *one = (timeline)->sightings;                                       \
@@ -66,7 +66,7 @@ bool identity_last_dropped(const struct kho_map *map, uint64_t dataset,
         struct kho_map_collection one;
         kho_map_collection(map, i, &one);
         if (one.kind != KHO_COLLECTION_ORDINARY || one.state != KHO_COLLECTION_TRASHED ||
-            !lineage_same_line(one.dataset, dataset) ||
+            !family_same_line(one.dataset, dataset) ||
             (found && one.trashed_s < ret_entry->trashed_s))
             continue;
 
@@ -91,7 +91,7 @@ static struct presence presence_of(const struct kho_map *map, uint64_t dataset)
         bool is_member = one.dataset == dataset && is_complete(one.kind, one.state);
         presence.in_use |= is_member && one.state != KHO_COLLECTION_TRASHED;
         presence.in_trash |= is_member && one.state == KHO_COLLECTION_TRASHED;
-        presence.has_original |= lineage_has_original(dataset, one.dataset);
+        presence.has_original |= family_has_original(dataset, one.dataset);
     }
     return presence;
 }
@@ -155,8 +155,8 @@ struct datasets identity_former_holders(const struct kho_map *map, uint64_t data
     for (uint32_t i = 0; i < map->collection_count; i++) {
         struct kho_map_collection one;
         kho_map_collection(map, i, &one);
-        if (one.kind == KHO_COLLECTION_LEDGER && lineage_same_family(one.dataset, dataset) &&
-            !lineage_reaches(one.dataset, dataset) && had_name(map, &one, name))
+        if (one.kind == KHO_COLLECTION_LEDGER && family_same(one.dataset, dataset) &&
+            !family_reaches(one.dataset, dataset) && had_name(map, &one, name))
             dataset_note(&found, one.dataset);
     }
     return found;
@@ -202,7 +202,7 @@ void timeline_add_map(struct timeline *timeline, const struct kho_map *map, bool
         struct kho_map_collection one;
         kho_map_collection(map, i, &one);
         bool is_ledger_of_copy = one.kind == KHO_COLLECTION_LEDGER &&
-                                 (!lineage_is_root(one.dataset) || name_marker_is(one.name));
+                                 (!family_is_root(one.dataset) || name_marker_is(one.name));
         if (!is_complete(one.kind, one.state) && !is_ledger_of_copy)
             continue;
 
@@ -268,7 +268,7 @@ const struct sighting *timeline_last_of(const struct timeline *timeline, uint64_
 {
     const struct sighting *last = NULL;
     SIGHTING_FOREACH (one, timeline)
-        if (counts(one) && lineage_same_line(one->dataset, dataset))
+        if (counts(one) && family_same_line(one->dataset, dataset))
             last = later_of(last, one);
     return last;
 }
@@ -289,12 +289,12 @@ static const struct sighting *successor_find(const struct timeline *timeline, ui
             merged = one;
 
         /* The name of a copy starts afresh, so a copy neither passes its name on nor gets one. */
-        if (one->saved && strcmp(one->name, last->name) == 0 && lineage_is_root(dataset) &&
-            lineage_is_root(one->dataset) && (renewed == NULL || seen_later(renewed, one)))
+        if (one->saved && strcmp(one->name, last->name) == 0 && family_is_root(dataset) &&
+            family_is_root(one->dataset) && (renewed == NULL || seen_later(renewed, one)))
             renewed = one;
     }
 
-    return merged != NULL && !lineage_is_copy(merged->dataset, last->dataset) ? merged : renewed;
+    return merged != NULL && !family_is_copy(merged->dataset, last->dataset) ? merged : renewed;
 }
 
 /* Returns the data set that directly continues `dataset`, or 0. */
@@ -305,9 +305,9 @@ static uint64_t successor_of(const struct timeline *timeline, uint64_t dataset)
     return successor != NULL ? successor->dataset : 0;
 }
 
-uint64_t timeline_heir(const struct timeline *timeline, uint64_t dataset)
+uint64_t timeline_last_successor(const struct timeline *timeline, uint64_t dataset)
 {
-    for (unsigned i = 0; i < HEIRS_MAX; i++) {
+    for (unsigned i = 0; i < SUCCESSORS_MAX; i++) {
         uint64_t successor = successor_of(timeline, dataset);
         if (successor == 0)
             break;
@@ -325,9 +325,10 @@ static bool is_lost(const struct timeline *timeline, const struct sighting *last
     return !is_trashed(last);
 }
 
-const struct sighting *timeline_doubtful_heir(const struct timeline *timeline, uint64_t dataset)
+const struct sighting *timeline_doubtful_successor(const struct timeline *timeline,
+                                                   uint64_t dataset)
 {
-    for (unsigned i = 0; i < HEIRS_MAX; i++) {
+    for (unsigned i = 0; i < SUCCESSORS_MAX; i++) {
         const struct sighting *last = timeline_last_of(timeline, dataset);
         const struct sighting *successor = successor_find(timeline, dataset, last);
         if (successor == NULL || is_lost(timeline, last))
@@ -342,7 +343,7 @@ struct datasets timeline_successors(const struct timeline *timeline,
 {
     struct datasets successors = {.count = 0};
     uint64_t dataset = sighting->dataset;
-    for (unsigned i = 0; dataset != 0 && i <= HEIRS_MAX; i++) {
+    for (unsigned i = 0; dataset != 0 && i <= SUCCESSORS_MAX; i++) {
         dataset_note(&successors, dataset);
         dataset = successor_of(timeline, dataset);
     }
@@ -357,11 +358,12 @@ struct datasets timeline_successors(const struct timeline *timeline,
 const struct sighting *timeline_displaced(const struct timeline *timeline, uint64_t dataset,
                                           const char *name)
 {
-    const uint64_t heir = timeline_heir(timeline, dataset);
-    const struct sighting *last = timeline_last_of(timeline, heir);
+    const uint64_t successor = timeline_last_successor(timeline, dataset);
+    const struct sighting *last = timeline_last_of(timeline, successor);
     const struct sighting *holder = timeline_last_named(timeline, name);
-    bool displaced = last != NULL && holder != NULL && strcmp(last->name, name) != 0 &&
-                     !lineage_same_line(timeline_heir(timeline, holder->dataset), heir);
+    bool displaced =
+        last != NULL && holder != NULL && strcmp(last->name, name) != 0 &&
+        !family_same_line(timeline_last_successor(timeline, holder->dataset), successor);
     return displaced ? last : NULL;
 }
 
@@ -380,7 +382,7 @@ static struct timeline names_of(const struct timeline *timeline, uint64_t datase
 {
     struct timeline names = {.count = 0};
     SIGHTING_FOREACH (one, timeline) {
-        if (!counts(one) || !lineage_same_line(one->dataset, dataset))
+        if (!counts(one) || !family_same_line(one->dataset, dataset))
             continue;
 
         size_t at = 0;
@@ -411,7 +413,7 @@ static bool named_after(const struct timeline *timeline, const struct sighting *
 static bool got_name(const struct timeline *timeline, const struct sighting *one,
                      const struct sighting *earlier)
 {
-    const bool is_copy = !lineage_is_root(one->dataset) &&
+    const bool is_copy = !family_is_root(one->dataset) &&
                          name_marker_family(one->dataset) == name_marker_family(earlier->dataset);
     if (counts(one))
         return is_copy && strcmp(one->name, earlier->name) == 0 && used_after(one, earlier);
@@ -428,7 +430,7 @@ static void holders_note(const struct timeline *timeline, uint64_t dataset, stru
 {
     struct timeline names = names_of(timeline, dataset);
     SIGHTING_FOREACH (one, timeline) {
-        if (lineage_same_line(one->dataset, dataset))
+        if (family_same_line(one->dataset, dataset))
             continue;
 
         SIGHTING_FOREACH (former, &names)
@@ -442,7 +444,7 @@ struct datasets timeline_former_holders(const struct timeline *timeline, uint64_
 {
     /* The list begins with the data set and those that continue it, which are removed below. */
     struct datasets found = {.count = 0};
-    for (unsigned i = 0; dataset != 0 && i <= HEIRS_MAX; i++) {
+    for (unsigned i = 0; dataset != 0 && i <= SUCCESSORS_MAX; i++) {
         dataset_note(&found, dataset);
         dataset = successor_of(timeline, dataset);
     }
@@ -482,15 +484,15 @@ static struct timeline latest_points(const struct timeline *timeline)
     return points;
 }
 
-const struct sighting *timeline_newcomer(const struct timeline *timeline,
-                                         const struct sighting *point)
+const struct sighting *timeline_replacement(const struct timeline *timeline,
+                                            const struct sighting *point)
 {
     /* A collection without any point is passed over, because a restore could not use it. */
     struct timeline points = latest_points(timeline);
     const struct sighting *last = NULL;
-    bool is_newcomer = false;
+    bool is_replacement = false;
     SIGHTING_FOREACH (one, timeline) {
-        if (!counts(one) || !lineage_same_line(one->dataset, point->dataset) ||
+        if (!counts(one) || !family_same_line(one->dataset, point->dataset) ||
             !used_after(one, point))
             continue;
 
@@ -499,12 +501,12 @@ const struct sighting *timeline_newcomer(const struct timeline *timeline,
                 continue;
 
             last = one;
-            is_newcomer = !lineage_same_line(own->dataset, point->dataset) &&
-                          !identity_equal(own->collection, point->collection);
+            is_replacement = !family_same_line(own->dataset, point->dataset) &&
+                             !identity_equal(own->collection, point->collection);
         }
     }
     timeline_fini(&points);
-    return is_newcomer ? last : NULL;
+    return is_replacement ? last : NULL;
 }
 
 /* --- Times ------------------------------------------------------------------------------------ */
@@ -513,7 +515,7 @@ static bool has_role(const struct sighting *one, const struct sighting *point,
                      enum timeline_role role)
 {
     return counts(one) && (role == TIMELINE_NAME ? strcmp(one->name, point->name) == 0
-                                                 : lineage_same_line(one->dataset, point->dataset));
+                                                 : family_same_line(one->dataset, point->dataset));
 }
 
 /* What the maps of the points before and after a time say about the trash. Its dates are rounded to
@@ -588,11 +590,11 @@ static struct neighbours neighbours_find(const struct timeline *timeline,
 
 /* No map says when a failover or a restore has moved a data set or a name to another cluster. Only
  * a later point of the same collection shows that this had not happened by the time. */
-static const struct sighting *rival_elsewhere(const struct timeline *timeline,
-                                              const struct sighting *point, enum timeline_role role,
-                                              uint64_t time_ms)
+static const struct sighting *alternative_elsewhere(const struct timeline *timeline,
+                                                    const struct sighting *point,
+                                                    enum timeline_role role, uint64_t time_ms)
 {
-    const struct sighting *rival = NULL;
+    const struct sighting *alternative = NULL;
     SIGHTING_FOREACH (one, timeline) {
         if (one->saved && one->from_ms >= time_ms &&
             identity_equal(one->collection, point->collection))
@@ -602,14 +604,15 @@ static const struct sighting *rival_elsewhere(const struct timeline *timeline,
         if (has_role(one, point, role) && (role == TIMELINE_DATASET || one->saved) &&
             one->state == KHO_COLLECTION_LIVE &&
             !same_cluster(one->collection, point->collection) && one->until_ms > point->until_ms &&
-            (rival == NULL || one->from_ms < rival->from_ms))
-            rival = one;
+            (alternative == NULL || one->from_ms < alternative->from_ms))
+            alternative = one;
     }
-    return rival;
+    return alternative;
 }
 
-const struct sighting *timeline_rival(const struct timeline *timeline, const struct sighting *point,
-                                      enum timeline_role role, uint64_t time_ms)
+const struct sighting *timeline_alternative(const struct timeline *timeline,
+                                            const struct sighting *point, enum timeline_role role,
+                                            uint64_t time_ms)
 {
     const struct neighbours near = neighbours_find(timeline, point, role, time_ms);
     if (near.after != NULL && !identity_equal(near.after->collection, point->collection))
@@ -621,18 +624,18 @@ const struct sighting *timeline_rival(const struct timeline *timeline, const str
         !(had_left && near.after != NULL))
         return near.before;
 
-    return rival_elsewhere(timeline, point, role, time_ms);
+    return alternative_elsewhere(timeline, point, role, time_ms);
 }
 
-/* --- Kinship ---------------------------------------------------------------------------------- */
+/* --- Relations -------------------------------------------------------------------------------- */
 
-enum kinship identity_kinship(uint64_t dataset, const struct sighting *other)
+enum relation identity_relation(uint64_t dataset, const struct sighting *other)
 {
     if (other->kind == KHO_COLLECTION_LEDGER)
-        return KIN_NONE;
-    if (lineage_same_line(other->dataset, dataset))
-        return KIN_MEMBER;
-    return lineage_is_copy(other->dataset, dataset) ? KIN_COPY : KIN_NONE;
+        return RELATION_NONE;
+    if (family_same_line(other->dataset, dataset))
+        return RELATION_MEMBER;
+    return family_is_copy(other->dataset, dataset) ? RELATION_COPY : RELATION_NONE;
 }
 
 struct datasets timeline_datasets_of(const struct timeline *timeline, struct identity collection)

@@ -2,7 +2,7 @@
  * I/O.
  *
  * A name can pass from one collection to another, so it identifies neither. The *identity* of a
- * collection is its cluster and its id. Its data set (base/lineage.h) links it to its predecessors,
+ * collection is its cluster and its id. Its data set (base/family.h) links it to its predecessors,
  * successors and copies, but changes if the collection takes over another name.
  *
  * A map says what is true now. What was true earlier is known only from *sightings*: the entries of
@@ -85,16 +85,18 @@ const struct sighting *timeline_last_of(const struct timeline *timeline, uint64_
 /* Returns the data set that continues `dataset` today, which is usually that one itself. A data set
  * is continued by one into which a take-over has merged it. If it has vanished, it is continued by
  * the next one that was backed up under its last name. A rename passes nothing on. */
-uint64_t timeline_heir(const struct timeline *timeline, uint64_t dataset);
+uint64_t timeline_last_successor(const struct timeline *timeline, uint64_t dataset);
 
 /* A data set is *lost* if it was still in use when its cluster was last seen, as after a failover
  * without a copy of it. Another cluster may then give its name to the same people's records, or to
- * unrelated ones. If the way to the heir has such a step, this returns the first point after it. */
-const struct sighting *timeline_doubtful_heir(const struct timeline *timeline, uint64_t dataset);
+ * unrelated ones. If the way to the last successor has such a step, this returns the first point
+ * after it. */
+const struct sighting *timeline_doubtful_successor(const struct timeline *timeline,
+                                                   uint64_t dataset);
 
 /* Returns the data sets whose erasures concern the records that a collection had when it was
  * sighted: the collection's own from then on, and those that continue the first of them. The
- * originals of a copy are not listed, because its id names them (lineage_reaches()). */
+ * originals of a copy are not listed, because its id names them (family_reaches()). */
 struct datasets timeline_successors(const struct timeline *timeline,
                                     const struct sighting *sighting);
 
@@ -106,8 +108,8 @@ struct datasets timeline_former_holders(const struct timeline *timeline, uint64_
 
 /* If a collection has taken over the data set of `point`, which is that data set's latest point,
  * and has points only from before that, this returns a sighting of that collection. */
-const struct sighting *timeline_newcomer(const struct timeline *timeline,
-                                         const struct sighting *point);
+const struct sighting *timeline_replacement(const struct timeline *timeline,
+                                            const struct sighting *point);
 
 /* If the data set has been renamed, and `name` has since been given to another one, this returns
  * the latest sighting of the renamed data set. */
@@ -118,17 +120,19 @@ enum timeline_role { TIMELINE_DATASET, TIMELINE_NAME };
 /* Returns another collection that may have served the data set, or had the name, of `point` at a
  * time. `point` is the sighting of a backup point from before that time. The result is NULL if all
  * evidence says that its own collection still did so, or was the last that had. */
-const struct sighting *timeline_rival(const struct timeline *timeline, const struct sighting *point,
-                                      enum timeline_role role, uint64_t time_ms);
+const struct sighting *timeline_alternative(const struct timeline *timeline,
+                                            const struct sighting *point, enum timeline_role role,
+                                            uint64_t time_ms);
 
-enum kinship {
-    KIN_NONE,
-    KIN_MEMBER, /* the collection itself, a predecessor, a successor, or a hold of one of them */
-    KIN_COPY    /* a copy of one of those, or a hold of such a copy */
+enum relation {
+    RELATION_NONE,
+    RELATION_MEMBER, /* the collection itself, a predecessor, a successor, or a hold of one of them
+                      */
+    RELATION_COPY    /* a copy of one of those, or a hold of such a copy */
 };
 /* Says what the collection in `other` is to a data set. It considers collections of all kinds and
- * states, but a ledger is nobody's kin. */
-enum kinship identity_kinship(uint64_t dataset, const struct sighting *other);
+ * states, but a ledger is nobody's relative. */
+enum relation identity_relation(uint64_t dataset, const struct sighting *other);
 /* Returns all data sets that a collection of any kind has had. */
 struct datasets timeline_datasets_of(const struct timeline *timeline, struct identity collection);
 

@@ -8,7 +8,7 @@
 #include <errno.h>
 
 #include <internal/base/base.h>
-#include <internal/base/lineage.h>
+#include <internal/base/family.h>
 
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
@@ -26,7 +26,7 @@ enum { IDLE_MS = 100, PAUSE_MS = 250, PAUSES_MAX = 12, ONCE_PATIENCE_S = 30 };
 static struct track *track_find(const struct mirror *mirror, uint64_t dataset)
 {
     for (size_t i = 0; i < mirror->track_count; i++)
-        if (lineage_same_line(mirror->tracks[i]->claim.dataset, dataset))
+        if (family_same_line(mirror->tracks[i]->claim.dataset, dataset))
             return mirror->tracks[i];
     return NULL;
 }

@@ -15,7 +15,7 @@
 
 #include <internal/base/base.h>
 #include <internal/base/clock.h>
-#include <internal/base/lineage.h>
+#include <internal/base/family.h>
 #include <jansson.h>
 
 #include "client/ops/base/escape.h"
@@ -131,7 +131,7 @@ static int call_on_record(const struct mirror_claim *claim, const char *record,
     char key[32];
     item.key = key;
     item.key_len = (size_t)snprintf(key, sizeof key, "%s/%016llx", record,
-                                    (unsigned long long)lineage_line(claim->dataset));
+                                    (unsigned long long)family_line(claim->dataset));
     const struct kho_request request = {
         .operation = (int)operation, .collection = MIRROR_COLLECTION, .items = &item, .count = 1};
     return remote_call(claim->holder->target, request, ret_completion);
@@ -204,7 +204,7 @@ void mirror_holder_init(struct mirror_holder *holder, struct remote *target)
 
 /* Returns true if the state belongs to another process that may still be running. On the same
  * machine, its pid is checked, so that a restart after a crash does not have to wait. */
-static bool has_rival(const struct mirror_claim *claim)
+static bool has_competitor(const struct mirror_claim *claim)
 {
     const char *holder = claim->state.holder, *self = claim->holder->self;
     size_t host_len = strcspn(self, ":") + 1;
@@ -227,9 +227,9 @@ int mirror_claim_await(struct mirror_claim *claim)
     const struct kho_version first = claim->version;
     int rc = 0;
 
-    for (double until_s = copy_now_s() + patience_s; rc == 0 && has_rival(claim);) {
+    for (double until_s = copy_now_s() + patience_s; rc == 0 && has_competitor(claim);) {
         /* Only a running process renews the state. One that stays silent no longer counts as a
-         * rival, for any state. */
+         * competitor, for any state. */
         if (claim->version.counter != first.counter || claim->version.writer != first.writer)
             return -EBUSY;
         if (copy_now_s() >= until_s)
@@ -312,7 +312,7 @@ struct kho_collection_info mirror_settings(const struct kho_collection_info *sou
 const char *mirror_staging_name(uint64_t dataset, char ret_name[COLLECTION_NAME_SIZE])
 {
     snprintf(ret_name, COLLECTION_NAME_SIZE, MIRROR_COLLECTION ".%016llx",
-             (unsigned long long)lineage_line(dataset));
+             (unsigned long long)family_line(dataset));
     return ret_name;
 }
 

@@ -8,7 +8,7 @@
 #include "client/ops/mirror/protection.h"
 
 #include <internal/base/clock.h>
-#include <internal/base/lineage.h>
+#include <internal/base/family.h>
 
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/collection.h"
@@ -325,8 +325,8 @@ static int supersede_family(struct track *track, const struct kho_collection_inf
         const struct kho_collection_info *its =
             policy_current(&mirror->source.policy, copy->dataset);
         if (its != NULL && copy->state == KHO_COLLECTION_MIRRORED &&
-            lineage_is_copy(copy->dataset, own->dataset) &&
-            lineage_supersedes(its->dataset, copy->dataset))
+            family_is_copy(copy->dataset, own->dataset) &&
+            family_supersedes(its->dataset, copy->dataset))
             rc = supersede(mirror, copy, its);
         rc = rc == KHO_EDENIED ? 0 : rc; /* this mirror does not cover that copy */
     }
@@ -344,7 +344,7 @@ int protection_match_dataset(struct track *track)
         return 0;
 
     /* The source has distrusted erasures, and the target has yet to repeat that. */
-    if (own != NULL && lineage_supersedes(model->dataset, own->dataset))
+    if (own != NULL && family_supersedes(model->dataset, own->dataset))
         return supersede_family(track, own, model);
     if (model->dataset == track->claim.dataset)
         return 0;
@@ -473,7 +473,7 @@ static int store_entries(struct track *track, struct ledger *entries)
     /* A feed repeats its latest entries, so there is nothing to do if the target has them all. That
      * does not hold for a copy of another data set (R14.13): the original's track may have stored
      * them without applying them to the copy. */
-    int rc = lineage_is_root(dataset)
+    int rc = family_is_root(dataset)
                  ? ledger_adds_to(entries, session_target(mirror), dataset, mirror->error)
                  : 1;
     if (rc <= 0)
@@ -485,7 +485,7 @@ static int store_entries(struct track *track, struct ledger *entries)
         rc = update_view(track);
         if (rc != 0)
             return rc;
-        state->applied = lineage_is_root(dataset) ? track->erased.mark : (struct ledger_mark){0};
+        state->applied = family_is_root(dataset) ? track->erased.mark : (struct ledger_mark){0};
     }
 
     /* The source has dropped the collection. With its former name, a new ledger in the target

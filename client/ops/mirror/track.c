@@ -16,7 +16,7 @@
 
 #include <internal/base/base.h>
 #include <internal/base/clock.h>
-#include <internal/base/lineage.h>
+#include <internal/base/family.h>
 
 #include "client/ops/cluster/collection.h"
 #include "client/ops/copy/copy.h"
@@ -77,7 +77,7 @@ static bool source_is_superseded(const struct track *track)
     const struct kho_collection_info *own =
         policy_member(&track->mirror->target.policy, track->claim.dataset);
     return model != NULL && own != NULL && own->kind != KHO_COLLECTION_LEDGER &&
-           lineage_supersedes(own->dataset, model->dataset);
+           family_supersedes(own->dataset, model->dataset);
 }
 
 static void ignore_record(void *arg, const struct kho_result *record)
@@ -95,7 +95,7 @@ int track_check_replaced(struct mirror *mirror, uint64_t dataset,
         return 0;
 
     /* An unrelated collection loses nothing if it is empty, as when a policy has created it. */
-    if (!lineage_same_line(replaced->dataset, dataset)) {
+    if (!family_same_line(replaced->dataset, dataset)) {
         struct walk walk = {.visit = ignore_record, .records_max = 1};
         int rc = walk_list(&walk, session_target(mirror), replaced->name);
         if (rc != 0 || walk.records == 0)
@@ -122,7 +122,7 @@ static const struct kho_collection_info *find_restored_copy(const struct track *
     for (size_t i = 0; i < target->collection_count; i++) {
         const struct kho_collection_info *one = &target->collections[i];
         if (one->kind == KHO_COLLECTION_ORDINARY && one->state == KHO_COLLECTION_LIVE &&
-            !one->fenced && lineage_reaches(track->claim.dataset, one->dataset))
+            !one->fenced && family_reaches(track->claim.dataset, one->dataset))
             return one;
     }
     return NULL;
@@ -237,7 +237,7 @@ static int claim(struct track *track)
         memcpy(state->name, track->name, sizeof state->name);
 
     /* The original's track may have stored entries that this copy has yet to apply. */
-    if (view.owned && !lineage_is_root(track->claim.dataset)) {
+    if (view.owned && !family_is_root(track->claim.dataset)) {
         state->erasing = 1;
         state->applied = (struct ledger_mark){0};
     }
@@ -271,9 +271,9 @@ static int match_trash(struct track *track)
     const struct kho_collection_info *old =
         policy_trashed(&mirror->target.policy, track->claim.dataset);
     for (size_t i = 0; old != NULL && i < mirror->source.policy.collection_count; i++) {
-        const struct kho_collection_info *heir = &mirror->source.policy.collections[i];
-        if (heir->id == track->claim.state.source_id && heir->dataset != old->dataset)
-            return session_set_dataset(mirror, old->name, heir->dataset);
+        const struct kho_collection_info *successor = &mirror->source.policy.collections[i];
+        if (successor->id == track->claim.state.source_id && successor->dataset != old->dataset)
+            return session_set_dataset(mirror, old->name, successor->dataset);
     }
     return 0;
 }
@@ -314,7 +314,7 @@ static void name_for_trash(const struct track *track, const char *present,
     /* Once the collection has left the source's trash, only a ledger shows whether it had this
      * name at the end. */
     const struct kho_collection_info *member = policy_member(&source->policy, dataset);
-    if (member != NULL && lineage_is_root(dataset) &&
+    if (member != NULL && family_is_root(dataset) &&
         ledger_find(source->remote.connection, member->dataset, 0) != NULL &&
         identity_dataset_of(&map, present) != member->dataset)
         aside_name(track, ret_name);
@@ -372,11 +372,11 @@ static int match_name(struct track *track, const struct view *view)
 static int publish(struct track *track, const struct view *view)
 {
     struct mirror *mirror = track->mirror;
-    const struct kho_collection_info *heir = view->named != NULL ? view->named : view->staging;
+    const struct kho_collection_info *holder = view->named != NULL ? view->named : view->staging;
 
     /* Apply the ledgers before the switch, and note that they must be applied again after it
      * (R14.12). */
-    int rc = protection_load_ledgers(track, heir->dataset);
+    int rc = protection_load_ledgers(track, holder->dataset);
     if (rc == 0)
         rc = protection_erase(track, view->staging_name);
     if (rc != 0)
@@ -387,13 +387,13 @@ static int publish(struct track *track, const struct view *view)
     if (rc != 0)
         return rc;
 
-    if (view->named != NULL && heir->state != KHO_COLLECTION_MIRRORED)
-        return session_set_state(mirror, heir->name, KHO_COLLECTION_MIRRORED);
+    if (view->named != NULL && holder->state != KHO_COLLECTION_MIRRORED)
+        return session_set_state(mirror, holder->name, KHO_COLLECTION_MIRRORED);
 
     /* If the name is unused, the new copy only becomes MIRRORED here. match_name() renames it in
      * the next comparison of the maps. */
     rc = view->named != NULL ? rename_to(mirror, view->staging_name, track->name, true)
-                             : session_set_state(mirror, heir->name, KHO_COLLECTION_MIRRORED);
+                             : session_set_state(mirror, holder->name, KHO_COLLECTION_MIRRORED);
     track->trash_unerased = true;
 
     if (rc == SESSION_AGAIN)
@@ -657,7 +657,7 @@ static int follow_erasures(struct track *track)
     for (size_t i = 0; old == NULL && i < target->collection_count; i++)
         if (target->collections[i].kind == KHO_COLLECTION_ORDINARY &&
             target->collections[i].state == KHO_COLLECTION_TRASHED &&
-            lineage_reaches(track->claim.dataset, target->collections[i].dataset))
+            family_reaches(track->claim.dataset, target->collections[i].dataset))
             old = &target->collections[i];
 
     /* The grants are in the map, so a denied request is repeated only after a map has changed. */

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include <internal/base/lineage.h>
+#include <internal/base/family.h>
 #include <internal/proto/map_grants.h>
 
 #include "client/ops/base/memory.h"
@@ -87,7 +87,7 @@ const struct kho_collection_info *policy_member(const struct kho_policy *policy,
     const struct kho_collection_info *found = NULL;
     for (size_t i = 0; i < policy->collection_count; i++) {
         const struct kho_collection_info *one = &policy->collections[i];
-        if (lineage_same_line(one->dataset, dataset) && (found == NULL || one->kind < found->kind))
+        if (family_same_line(one->dataset, dataset) && (found == NULL || one->kind < found->kind))
             found = one;
     }
     return found;
@@ -105,7 +105,7 @@ const struct kho_collection_info *policy_trashed(const struct kho_policy *policy
 {
     for (size_t i = policy->collection_count; i-- > 0;) {
         const struct kho_collection_info *one = &policy->collections[i];
-        if (lineage_same_line(one->dataset, dataset) && one->kind == KHO_COLLECTION_ORDINARY &&
+        if (family_same_line(one->dataset, dataset) && one->kind == KHO_COLLECTION_ORDINARY &&
             one->state == KHO_COLLECTION_TRASHED)
             return one;
     }

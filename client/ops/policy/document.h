@@ -23,7 +23,7 @@ static inline bool collection_in_use(const struct kho_collection_info *collectio
 
 /* Returns the collection with this name, or NULL. */
 struct kho_collection_info *policy_collection(const struct kho_policy *policy, const char *name);
-/* The next three functions accept any data set of the same line (lineage.h).
+/* The next three functions accept any data set of the same line (family.h).
  * This one returns any collection of the data set, but a ledger only if there is no other, or NULL.
  */
 const struct kho_collection_info *policy_member(const struct kho_policy *policy, uint64_t dataset);

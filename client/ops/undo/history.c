@@ -667,10 +667,11 @@ static int name_check(const struct history *history, struct ops_error *error)
     if (!had_name)
         base.from_ms = base.until_ms = 0;
 
-    const struct sighting *rival =
-        timeline_rival(&inventory->timeline, &base, TIMELINE_NAME, options->since_ms);
+    const struct sighting *alternative =
+        timeline_alternative(&inventory->timeline, &base, TIMELINE_NAME, options->since_ms);
     const struct sighting *renamed =
-        rival != NULL ? timeline_displaced(&inventory->timeline, rival->dataset, name) : NULL;
+        alternative != NULL ? timeline_displaced(&inventory->timeline, alternative->dataset, name)
+                            : NULL;
     if (renamed == NULL || renamed->state != KHO_COLLECTION_LIVE ||
         is_named(options, renamed->name))
         return 0;

@@ -5,7 +5,7 @@
  * copy, whose name records the fact. Its first appearance in a saved map dates the rename. Later
  * releases create no marker, but carry the existing ones along with their data set.
  *
- * The name is NAME_MARKER_PREFIX, a hash of the former name and the copy's family (lineage.h), a
+ * The name is NAME_MARKER_PREFIX, a hash of the former name and the copy's family (family.h), a
  * dot, the rest of the data set's id, a dot, and a number that counts equal renames. It is the same
  * in all clusters, and stays valid if a take-over moves the ledgers to another family. */
 #ifndef KHO_INTERNAL_BASE_NAME_MARKER_H
@@ -15,8 +15,8 @@
 #include <string.h>
 
 #include <internal/base/base.h>
+#include <internal/base/family.h>
 #include <internal/base/hash.h>
-#include <internal/base/lineage.h>
 
 #define NAME_MARKER_PREFIX "kho.erased.was."
 
@@ -31,7 +31,7 @@ enum {
 /* Returns the bits of the data set's family that no distrust of erasures changes (R14.15). */
 static inline uint64_t name_marker_family(uint64_t dataset)
 {
-    return lineage_line(dataset) >> 32;
+    return family_line(dataset) >> 32;
 }
 
 /* Replaces the number in a marker's name. */

@@ -18,7 +18,7 @@
  * Every shard gets all keys, and checks those of which it is a replica. During a rebalance, both
  * the old and the new placement count.
  *
- * A boundary covers the collections of the keys, the family of `collection` (lineage.h), and all
+ * A boundary covers the collections of the keys, the family of `collection` (family.h), and all
  * dropped collections. If `collection` is KHO_ALL, dropped or one of kho's own, it covers all.
  *
  * The response is a statement, and then a counter of 8 bytes that is above all of the shard's

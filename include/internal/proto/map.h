@@ -223,7 +223,7 @@ static inline uint64_t map_name_hash(const char *name, uint64_t number)
     return XXH3_64bits_withSeed(name, strlen(name), number);
 }
 
-/* A data set, its originals and its copies have the same hash (lineage.h). */
+/* A data set, its originals and its copies have the same hash (family.h). */
 static inline uint64_t map_family_hash(uint64_t dataset)
 {
     return dataset >> 32;

@@ -11,7 +11,7 @@
 #include <stdarg.h>
 
 #include <internal/base/address.h>
-#include <internal/base/lineage.h>
+#include <internal/base/family.h>
 #include <internal/proto/audit_directory.h>
 
 /* The room that is kept for "; and N more changes". */
@@ -203,7 +203,7 @@ static void collections_compare(struct changes *changes)
 
         /* Distrusting erasures moves the collection to a new data set and quarantines it in one map
          * (R14.15), so one sentence covers both. */
-        if (collection.quarantined && lineage_supersedes(collection.dataset, old.dataset))
+        if (collection.quarantined && family_supersedes(collection.dataset, old.dataset))
             add(changes, "erasures of '%s' distrusted", collection.name);
         else if (old.quarantined != collection.quarantined)
             add(changes, "collection '%s' %s", collection.name,

@@ -1,11 +1,11 @@
-/* map_family.h: what a map has of a family of data sets (base/lineage.h).
+/* map_family.h: what a map has of a family of data sets (base/family.h).
  *
  * An erasure covers a whole family, and begins in a collection whose originals are not in use
  * (R14.13). The client and the node must agree on that. */
 #ifndef KHO_INTERNAL_PROTO_MAP_FAMILY_H
 #define KHO_INTERNAL_PROTO_MAP_FAMILY_H
 
-#include <internal/base/lineage.h>
+#include <internal/base/family.h>
 #include <internal/proto/map.h>
 
 /* Finds a collection in use of which the data set is a copy. It prefers the root of the family.
@@ -17,8 +17,8 @@ static inline bool map_find_original(const struct map *map, uint64_t dataset,
     MAP_FOREACH_CANDIDATE (i, map, MAP_COLLECTIONS_BY_FAMILY, map_family_hash(dataset)) {
         struct map_collection other;
         map_collection(map, i, &other);
-        if (!map_collection_is_current(&other) || !lineage_is_copy(dataset, other.dataset) ||
-            (found && !lineage_is_root(other.dataset)))
+        if (!map_collection_is_current(&other) || !family_is_copy(dataset, other.dataset) ||
+            (found && !family_is_root(other.dataset)))
             continue;
 
         *ret_original = other;
@@ -30,11 +30,11 @@ static inline bool map_find_original(const struct map *map, uint64_t dataset,
 /* Returns the data set whose ledger records the erasures of the family of `dataset`. */
 static inline uint64_t map_family_root(const struct map *map, uint64_t dataset)
 {
-    uint64_t root = lineage_is_root(dataset) ? dataset : lineage_default_root(dataset);
+    uint64_t root = family_is_root(dataset) ? dataset : family_default_root(dataset);
     MAP_FOREACH_CANDIDATE (i, map, MAP_COLLECTIONS_BY_FAMILY, map_family_hash(dataset)) {
         struct map_collection other;
         map_collection(map, i, &other);
-        if (lineage_has_original(dataset, other.dataset) && lineage_is_root(other.dataset))
+        if (family_has_original(dataset, other.dataset) && family_is_root(other.dataset))
             root = other.dataset;
     }
     return root;

@@ -14,7 +14,7 @@
 #include "node/server/data/attested.h"
 
 #include <errno.h>
-#include <internal/base/lineage.h>
+#include <internal/base/family.h>
 #include <internal/proto/erasure.h>
 #include <internal/proto/map_signature.h>
 #include <stdio.h>
@@ -76,7 +76,7 @@ static int check_keys(struct conn *conn, uint32_t collection, const uint8_t *key
     return status == KHO_ENOCOLLECTION ? 0 : status;
 }
 
-/* Returns the collection whose family (lineage.h) has all keys of a request, or else KHO_ALL. A
+/* Returns the collection whose family (family.h) has all keys of a request, or else KHO_ALL. A
  * copy may have left the family since the erasure began, by taking over another collection. */
 static uint32_t common_family(const struct map *map, uint32_t collection, const uint8_t *keys,
                               uint32_t count)
@@ -86,7 +86,7 @@ static uint32_t common_family(const struct map *map, uint32_t collection, const 
         return KHO_ALL;
     for (size_t i = 0; i < count; i++)
         if (map_find_collection(map, erasure_key_decode(keys + i * ERASURE_KEY_SIZE).copy, &copy) &&
-            !lineage_same_family(copy.dataset, named.dataset))
+            !family_same(copy.dataset, named.dataset))
             return KHO_ALL;
     return collection;
 }

@@ -4,7 +4,7 @@
 
 #include "node/store/state/damage.h"
 
-#include <internal/base/lineage.h>
+#include <internal/base/family.h>
 
 static const uint64_t RETRY_NS = 10000000000ull;
 
@@ -19,8 +19,7 @@ static bool entry_is_covered(const struct map *map, const struct summary_entry *
         return false;
     if (!map_find_collection(map, entry->collection, &collection))
         return !KHO_MUTATION(erasure_skips_dropped); /* it was dropped, or it is KHO_ALL */
-    return lineage_same_family(collection.dataset, dataset) &&
-           map_collection_is_erasable(&collection);
+    return family_same(collection.dataset, dataset) && map_collection_is_erasable(&collection);
 }
 
 /* Returns false only if no byte of the file can belong to a collection that is covered. */

@@ -31,7 +31,7 @@ struct recompaction {
 };
 
 /* Marks the files below `boundary` for an erasure in `collection`. That covers the collections of
- * its family (lineage.h), and all dropped ones, whose family is unknown. If `collection` is
+ * its family (family.h), and all dropped ones, whose family is unknown. If `collection` is
  * KHO_ALL, dropped or reserved for kho itself, it covers all collections. Returns true if a mark
  * has changed. The caller must raise erasure.boundary to `boundary`, and write the manifest. */
 bool recompaction_mark(struct store_state *shared, uint64_t boundary, uint32_t collection);

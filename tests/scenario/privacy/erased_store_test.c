@@ -5,7 +5,7 @@
 #include "tests/lib/node/overwrite_rig.h"
 
 #include <errno.h>
-#include <internal/base/lineage.h>
+#include <internal/base/family.h>
 #include <internal/proto/erasure.h>
 
 enum { SECRET_SEED = 4242, SECRET_BYTES = 300, HOUR_MS = 3600 * 1000 };
@@ -484,7 +484,7 @@ static void wider_erasures_skip_nothing(void **state)
         setup(state);
         struct rig *rig = *state;
         rig->datasets[0] = DATASET;
-        rig->datasets[1] = i == 0 ? lineage_copy_id(DATASET, 2) : 0;
+        rig->datasets[1] = i == 0 ? family_copy_id(DATASET, 2) : 0;
         rig->first_name = i == 1 ? "kho.health" : NULL;
         rig_ready(rig);
         assert_int_equal(put_secret(rig, SECRET_BYTES, false), 0);

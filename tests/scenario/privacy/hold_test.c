@@ -1,6 +1,6 @@
 /* hold_test.c: nodes protect the copy of a legal hold from services, admins and maps, and libkho
  * refuses to erase what it preserves (R14.7). Many requests are hand-made, as an attacker's are. */
-#include <internal/base/lineage.h>
+#include <internal/base/family.h>
 
 #include "tests/scenario/cas/cas_story.h"
 #include "tests/scenario/security/access_rig.h"
@@ -29,7 +29,7 @@ static int hold_create(const char *name, int separator)
     struct call_result call = {0};
     struct map_collection source = {0};
     assert_true(map_find_collection(first_map(s->cluster), RECORDS, &source));
-    uint64_t dataset = of_copy ? lineage_copy_id(source.dataset, 2) : source.dataset;
+    uint64_t dataset = of_copy ? family_copy_id(source.dataset, 2) : source.dataset;
     const struct kho_collection_info settings = {.name = name,
                                                  .separator = separator,
                                                  .unaudited = 1,

@@ -86,12 +86,12 @@ static void holders_fini(struct holders *holders)
     free(holders->list);
 }
 
-static enum kinship kinship_to(const struct holder *holder, const struct sighting *other)
+static enum relation relation_to(const struct holder *holder, const struct sighting *other)
 {
-    enum kinship closest = other == holder->named ? KIN_MEMBER : KIN_NONE;
-    for (size_t i = 0; closest != KIN_MEMBER && i < holder->datasets.count; i++) {
-        enum kinship kinship = identity_kinship(holder->datasets.ids[i], other);
-        closest = kinship != KIN_NONE ? kinship : closest;
+    enum relation closest = other == holder->named ? RELATION_MEMBER : RELATION_NONE;
+    for (size_t i = 0; closest != RELATION_MEMBER && i < holder->datasets.count; i++) {
+        enum relation relation = identity_relation(holder->datasets.ids[i], other);
+        closest = relation != RELATION_NONE ? relation : closest;
     }
     return closest;
 }
@@ -108,12 +108,12 @@ static const char *covered_as(const struct search *search, const struct holders 
     bool is_copy = false;
     for (size_t i = 0; i < holders->count; i++) {
         const struct holder *one = &holders->list[i];
-        enum kinship kinship = kinship_to(one, other);
-        if (kinship == KIN_MEMBER && one->renamed == NULL)
+        enum relation relation = relation_to(one, other);
+        if (relation == RELATION_MEMBER && one->renamed == NULL)
             return holders->name;
-        if (kinship == KIN_MEMBER)
+        if (relation == RELATION_MEMBER)
             covered = one->renamed->name;
-        is_copy |= kinship == KIN_COPY;
+        is_copy |= relation == RELATION_COPY;
     }
 
     /* Each trial restore leaves a copy in the maps, which matters only while it exists. */

@@ -11,7 +11,7 @@
 #include <fcntl.h>
 #include <unistd.h>
 
-#include <internal/base/lineage.h>
+#include <internal/base/family.h>
 
 #include "client/ops/backup/check/census_file.h"
 #include "client/ops/backup/check/loss_check.h"
@@ -432,7 +432,7 @@ static void keep_renamed(struct check *check, const struct catalog_entry *first,
             continue;
 
         bool is_last = catalog_header(entry + 1, &next, NULL) != 0 ||
-                       !lineage_same_line(next.dataset, point.dataset);
+                       !family_same_line(next.dataset, point.dataset);
         if (is_last && !has_old_point_elsewhere(check, &point))
             check->stays[entry - check->catalog.entries] = true;
     }
@@ -611,7 +611,7 @@ static bool is_needed_by_named(const struct check *check, const struct catalog_e
         return true;
     for (const char *const *name = check->backup->names; *name != NULL; name++)
         if (catalog_header(catalog_find(&check->catalog, *name, 0), &named, NULL) != 0 ||
-            lineage_same_family(named.dataset, point.dataset))
+            family_same(named.dataset, point.dataset))
             return true;
     return false;
 }
@@ -628,7 +628,7 @@ static bool has_ledger(const struct catalog *catalog, const struct kho_collectio
 
         if (strcmp(entry->collection, ledger->name) == 0 ||
             catalog_header(entry, &point, NULL) != 0 ||
-            lineage_same_line(point.dataset, ledger->dataset))
+            family_same_line(point.dataset, ledger->dataset))
             return true;
     }
     return false;

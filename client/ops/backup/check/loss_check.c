@@ -11,7 +11,7 @@
 #include <unistd.h>
 
 #include <internal/base/clock.h>
-#include <internal/base/lineage.h>
+#include <internal/base/family.h>
 
 #include "client/ops/backup/check/census_file.h"
 #include "client/ops/backup/check/name_history.h"
@@ -315,8 +315,8 @@ static bool is_of_stranger(const struct check *check, const struct catalog_entry
     const struct census_position *last = &check->position;
     struct point point;
     return last->number != 0 && entry->full && catalog_header(entry, &point, NULL) == 0 &&
-           !lineage_same_family(point.dataset, last->dataset) &&
-           !lineage_same_line(point.dataset, last->dataset);
+           !family_same(point.dataset, last->dataset) &&
+           !family_same_line(point.dataset, last->dataset);
 }
 
 /* Begins a new census if the name's collection was only renamed. The census of its new name now
@@ -387,7 +387,7 @@ static bool is_gone(const struct check *check)
         /* Under a reserved name, an ordinary collection would no longer be backed up. */
         if (!in_use || one.kind != last->kind || (!named && collection_is_reserved(one.name)))
             continue;
-        bool related = named || lineage_same_line(one.dataset, last->dataset);
+        bool related = named || family_same_line(one.dataset, last->dataset);
         if (same ? one.id == last->collection_id || (named && one.inherited) : related)
             return false;
     }

@@ -9,7 +9,7 @@
 
 #include <jansson.h>
 
-#include <internal/base/lineage.h>
+#include <internal/base/family.h>
 
 #include "client/ops/base/atomic_file.h"
 #include "client/ops/base/escape.h"
@@ -34,7 +34,7 @@ static struct identities identities_of(const struct census_position *position)
     snprintf(identities.in_cluster, sizeof identities.in_cluster, "%s/%u", cluster,
              position->collection_id);
     snprintf(identities.line, sizeof identities.line, "%llx",
-             (unsigned long long)lineage_line(position->dataset));
+             (unsigned long long)family_line(position->dataset));
     return identities;
 }
 

@@ -4,7 +4,7 @@
  * threshold of all names that it has had. If another collection takes a former name, it displaces
  * the census and in time the points of that name. So the history has a file of its own, "names".
  *
- * A collection has two identities: its id in its cluster, and the line of its data set (lineage.h),
+ * A collection has two identities: its id in its cluster, and the line of its data set (family.h),
  * which survives a restore or a take-over. It keeps its history if either stays the same. The file
  * is a JSON object that maps each identity to an object, whose keys are the names. */
 #ifndef KHO_CLIENT_OPS_BACKUP_CHECK_NAME_HISTORY_H

@@ -20,7 +20,7 @@
 #include <unistd.h>
 
 #include <internal/base/clock.h>
-#include <internal/base/lineage.h>
+#include <internal/base/family.h>
 
 #include "client/ops/backup/create/backup_report.h"
 #include "client/ops/backup/create/dump.h"
@@ -98,7 +98,7 @@ static bool is_selected(const struct backup *backup, const struct kho_collection
     for (size_t i = 0; !selected && options->names[i] != NULL; i++) {
         uint64_t dataset = dataset_of(backup, options->names[i]);
         selected = collection->kind == KHO_COLLECTION_LEDGER
-                       ? lineage_reaches(collection->dataset, dataset)
+                       ? family_reaches(collection->dataset, dataset)
                        : collection->dataset == dataset;
     }
     return selected && collection_in_use(collection);

@@ -11,8 +11,8 @@
 #include <pthread.h>
 
 #include <internal/base/base.h>
+#include <internal/base/family.h>
 #include <internal/base/hash.h>
-#include <internal/base/lineage.h>
 
 #include "client/object/key.h"
 #include "client/ops/backup/repository/point_check.h"
@@ -195,7 +195,7 @@ const struct catalog_entry *inventory_latest_before(const struct inventory *inve
     size_t found = 0;
     for (size_t i = 0; i < inventory->catalog.count; i++) {
         const struct point *point = &inventory->points[i].header;
-        if (!lineage_same_line(point->dataset, dataset) || point->kind != KHO_COLLECTION_ORDINARY ||
+        if (!family_same_line(point->dataset, dataset) || point->kind != KHO_COLLECTION_ORDINARY ||
             (before_ms != 0 && point->ended_ms >= before_ms))
             continue;
         /* The numbers order the points of one name, even if a clock has jumped. */
@@ -218,7 +218,7 @@ static bool has_written(const struct inventory *inventory, const uint8_t *cluste
         const struct point *point = &inventory->points[i].header;
         if (memcmp(point->cluster, cluster, sizeof point->cluster) == 0 &&
             (dataset == 0 ||
-             (lineage_same_line(point->dataset, dataset) && point->kind != KHO_COLLECTION_LEDGER)))
+             (family_same_line(point->dataset, dataset) && point->kind != KHO_COLLECTION_LEDGER)))
             return true;
     }
     return false;
@@ -376,7 +376,7 @@ static bool has_dataset(const struct kho_policy *policy, uint64_t dataset)
     bool restoring = policy_collection(policy, RESTORE_JOURNAL) != NULL;
     for (size_t i = 0; i < policy->collection_count; i++) {
         const struct kho_collection_info *one = &policy->collections[i];
-        if (lineage_same_line(one->dataset, dataset) &&
+        if (family_same_line(one->dataset, dataset) &&
             (collection_in_use(one) ? one->kind == KHO_COLLECTION_ORDINARY
                                     : one->state == KHO_COLLECTION_TRASHED && !restoring))
             return true;
@@ -420,8 +420,8 @@ uint64_t inventory_current(const struct inventory *inventory, uint64_t dataset)
             return member->dataset;
         /* A copy that has left the trash must stay within reach of its original's erasures. */
         for (size_t i = 0; i < policy->collection_count; i++) {
-            uint64_t copy = lineage_copy_id(policy->collections[i].dataset, dataset);
-            if (lineage_same_line(copy, dataset))
+            uint64_t copy = family_copy_id(policy->collections[i].dataset, dataset);
+            if (family_same_line(copy, dataset))
                 return copy;
         }
     }
@@ -431,17 +431,17 @@ uint64_t inventory_current(const struct inventory *inventory, uint64_t dataset)
 uint64_t inventory_last_of_line(const struct inventory *inventory, uint64_t dataset)
 {
     for (size_t i = 0; i < inventory->catalog.count; i++)
-        if (lineage_supersedes(inventory->points[i].header.dataset, dataset))
+        if (family_supersedes(inventory->points[i].header.dataset, dataset))
             dataset = inventory->points[i].header.dataset;
     for (size_t i = 0; i < inventory->later.count; i++) {
         struct point point;
         if (catalog_header(&inventory->later.entries[i], &point, NULL) == 0 &&
-            lineage_supersedes(point.dataset, dataset))
+            family_supersedes(point.dataset, dataset))
             dataset = point.dataset;
     }
     for (size_t h = 0; h < inventory->head_count; h++)
         for (size_t i = 0; i < inventory->heads[h].policy.collection_count; i++)
-            if (lineage_supersedes(inventory->heads[h].policy.collections[i].dataset, dataset))
+            if (family_supersedes(inventory->heads[h].policy.collections[i].dataset, dataset))
                 dataset = inventory->heads[h].policy.collections[i].dataset;
     return dataset;
 }
@@ -458,8 +458,8 @@ static bool is_ledger_of(const struct inventory *inventory, const struct catalog
         const struct point *point = &inventory_point(inventory, entry)->header;
         readable |= point->id != 0;
         matches |=
-            point->kind == KHO_COLLECTION_LEDGER && (lineage_reaches(point->dataset, dataset) ||
-                                                     lineage_same_line(point->dataset, dataset));
+            point->kind == KHO_COLLECTION_LEDGER &&
+            (family_reaches(point->dataset, dataset) || family_same_line(point->dataset, dataset));
     }
     return readable ? matches
                     : strncmp(first->collection, LEDGER_PREFIX, strlen(LEDGER_PREFIX)) == 0;
@@ -503,7 +503,7 @@ static bool has_saved_successor(const struct inventory *inventory, const uint8_t
     for (size_t i = 0; i < inventory->catalog.count; i++) {
         const struct point *point = &inventory->points[i].header;
         if (point->kind == KHO_COLLECTION_ORDINARY && point->started_ms <= until_ms &&
-            lineage_supersedes(point->dataset, dataset) &&
+            family_supersedes(point->dataset, dataset) &&
             memcmp(point->cluster, cluster, sizeof point->cluster) == 0)
             return true;
     }
@@ -518,7 +518,7 @@ static bool is_distrusted(const struct inventory *inventory, const struct point 
         const struct kho_policy *policy = &inventory->heads[h].policy;
         const struct kho_collection_info *member = policy_member(policy, last->dataset);
         if (member != NULL)
-            return lineage_supersedes(member->dataset, last->dataset) &&
+            return family_supersedes(member->dataset, last->dataset) &&
                    policy_collection(policy, last->collection) == NULL;
         if (has_saved_successor(inventory, inventory->heads[h].cluster, last->dataset, UINT64_MAX))
             return true;
@@ -531,7 +531,7 @@ static void warn_of_unsaved_ledgers(const struct inventory *inventory, uint64_t 
 {
     for (size_t i = 0; i < inventory->catalog.count; i++) {
         const struct point *point = &inventory->points[i].header;
-        if (point->kind == KHO_COLLECTION_LEDGER && lineage_same_line(point->dataset, dataset))
+        if (point->kind == KHO_COLLECTION_LEDGER && family_same_line(point->dataset, dataset))
             return;
     }
 

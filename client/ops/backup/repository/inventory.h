@@ -64,7 +64,7 @@ struct sighting inventory_sighting(const struct inventory *inventory,
  * cluster has had the data set. A cluster that has never had it has not dropped it either. */
 const struct inventory_head *inventory_decider(const struct inventory *inventory, uint64_t dataset);
 
-/* Returns the data set that continues the line of `dataset` (lineage.h), according to the newest
+/* Returns the data set that continues the line of `dataset` (family.h), according to the newest
  * head that knows it. A backup alone thus never makes a cluster distrust its own ledger. */
 uint64_t inventory_current(const struct inventory *inventory, uint64_t dataset);
 /* Returns the last data set of that line which any head or point has, even a later one. */

@@ -5,7 +5,7 @@
  * Failure: the trusted entries are stored before the map changes, so no interruption loses them. */
 #include "client/ops/backup/restore/distrust.h"
 
-#include <internal/base/lineage.h>
+#include <internal/base/family.h>
 
 #include "client/ops/cluster/collection.h"
 
@@ -42,7 +42,7 @@ static int plan_cluster(struct restore_plan *plan, struct ops_error *error)
         if (last == NULL || item->settings.kind != KHO_COLLECTION_ORDINARY)
             continue;
         if (inventory_decider(inventory, dataset) == &inventory->heads[0] &&
-            !lineage_supersedes(dataset, inventory_point(inventory, last)->header.dataset))
+            !family_supersedes(dataset, inventory_point(inventory, last)->header.dataset))
             return ops_fail(error, OPS_EUSAGE,
                             "this cluster has had %s, so it would keep the thief's changes; "
                             "restore into a new cluster, or name one collection",
@@ -74,11 +74,11 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
     /* The numbers of a name continue when it passes to an unrelated collection. The review would
      * then count that one's erasures. */
     const struct timeline *timeline = &inventory->timeline;
-    uint64_t trusted =
-        timeline_heir(timeline, inventory_point(inventory, item->trusted)->header.dataset);
-    uint64_t restored = timeline_heir(timeline, item->chain.point.dataset);
-    if (options->trusted_point != 0 && !lineage_same_line(trusted, restored) &&
-        !lineage_same_family(trusted, restored))
+    uint64_t trusted = timeline_last_successor(
+        timeline, inventory_point(inventory, item->trusted)->header.dataset);
+    uint64_t restored = timeline_last_successor(timeline, item->chain.point.dataset);
+    if (options->trusted_point != 0 && !family_same_line(trusted, restored) &&
+        !family_same(trusted, restored))
         return ops_fail(error, OPS_EUSAGE,
                         "point %u of %s is of another collection than point %u, which you restore; "
                         "give --distrust-erasures-after a point of the same collection",
@@ -86,7 +86,7 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
 
     for (size_t i = 0; i < target->collection_count; i++)
         if (target->collections[i].kind == KHO_COLLECTION_ORDINARY &&
-            lineage_is_copy(item->settings.dataset, target->collections[i].dataset))
+            family_is_copy(item->settings.dataset, target->collections[i].dataset))
             return ops_fail(error, OPS_EUSAGE,
                             "%s is a copy of %s, whose erasures must still reach it; restore the "
                             "original instead, or, to distrust the copy's own erasures, restore it "
@@ -150,7 +150,7 @@ static void limit_trusted_time(struct restore_plan *plan, const struct restore_i
     for (size_t c = 0; c < policy.collection_count; c++) {
         const struct kho_collection_info *one = &policy.collections[c];
         uint64_t saved_ms = 0;
-        if (one->kind != KHO_COLLECTION_LEDGER || !lineage_reaches(one->dataset, trusted->dataset))
+        if (one->kind != KHO_COLLECTION_LEDGER || !family_reaches(one->dataset, trusted->dataset))
             continue;
         for (size_t i = 0; i < inventory->catalog.count; i++) {
             const struct point *point = &inventory->points[i].header;
@@ -181,8 +181,8 @@ static void count_later_erasures(struct restore_plan *plan, struct restore_item 
         struct point point;
         if (catalog_header(&later->entries[i], &point, &error) != 0)
             failed = true;
-        else if (point.kind == KHO_COLLECTION_LEDGER && (lineage_reaches(point.dataset, dataset) ||
-                                                         lineage_same_line(point.dataset, dataset)))
+        else if (point.kind == KHO_COLLECTION_LEDGER && (family_reaches(point.dataset, dataset) ||
+                                                         family_same_line(point.dataset, dataset)))
             failed |= catalog_add_to_ledger(&later->entries[i], &all, &error) < 0;
     }
 
@@ -246,12 +246,12 @@ int distrust_supersede(struct restore_plan *plan, struct restore_item *item,
         return 0;
     for (size_t i = 0; i < plan->item_count; i++)
         if (plan->items[i].trusted != NULL &&
-            lineage_is_copy(item->settings.dataset, plan->items[i].settings.dataset))
+            family_is_copy(item->settings.dataset, plan->items[i].settings.dataset))
             return 0; /* a copy moves with its original */
 
     const struct kho_collection_info successor = {
         .name = item->filled,
-        .dataset = inventory_last_of_line(&plan->inventory, item->settings.dataset) + LINEAGE_STEP};
+        .dataset = inventory_last_of_line(&plan->inventory, item->settings.dataset) + FAMILY_STEP};
     int rc = ledger_store(&item->ledger, plan->remote.connection, successor.dataset, error);
     return rc == 0 ? collection_set(plan->remote.connection, &successor, KHO_SET_SUCCESSOR, error)
                    : rc;

@@ -10,7 +10,7 @@
 
 #include <internal/base/base.h>
 #include <internal/base/clock.h>
-#include <internal/base/lineage.h>
+#include <internal/base/family.h>
 
 #include "client/ops/backup/restore/distrust.h"
 #include "client/ops/base/memory.h"
@@ -47,19 +47,18 @@ static void note_successors(const struct restore_plan *plan, const struct restor
     /* What an earlier release has erased in a copy concerns the name that the copy had. It spares
      * the original, if the admin means that by its present name (R14.13). */
     const char *asked = plan->options->collection != NULL ? plan->options->collection : item->name;
-    const uint64_t original = timeline_heir(timeline, saved.dataset);
+    const uint64_t original = timeline_last_successor(timeline, saved.dataset);
     const char *present = timeline_last_of(timeline, original)->name;
     const struct sighting *holder = timeline_last_named(timeline, present);
     if ((strcmp(present, asked) != 0 && strcmp(present, item->name) != 0) ||
-        (!lineage_same_line(holder->dataset, original) &&
-         lineage_same_family(holder->dataset, original)))
+        (!family_same_line(holder->dataset, original) && family_same(holder->dataset, original)))
         note_all(inventory, timeline_former_holders(timeline, saved.dataset), datasets, count);
 }
 
 /* Returns true if the item's ledger omits those that the target has for this data set. */
 static bool omits(const struct restore_item *item, uint64_t dataset)
 {
-    return item->ledger_partial && lineage_reaches(dataset, item->settings.dataset);
+    return item->ledger_partial && family_reaches(dataset, item->settings.dataset);
 }
 
 static int load_saved(struct restore_plan *plan, struct restore_item *item, uint64_t dataset,
@@ -79,7 +78,7 @@ static int count_forged(const struct restore_plan *plan, uint64_t dataset, uint6
     int rc = 0;
     for (size_t i = 0; rc == 0 && i < target->collection_count; i++) {
         const struct kho_collection_info *one = &target->collections[i];
-        if (lineage_reaches(dataset, one->dataset) && one->kind == KHO_COLLECTION_ORDINARY &&
+        if (family_reaches(dataset, one->dataset) && one->kind == KHO_COLLECTION_ORDINARY &&
             one->state != KHO_COLLECTION_FILLING)
             rc = forgery_check(&search, one, error);
     }
@@ -204,8 +203,7 @@ static int load_ledgers(struct restore_plan *plan, struct restore_item *item, st
     for (size_t i = 0; rc == 0 && i < count; i++) {
         /* If erasures are distrusted, the target's ledgers may have the thief's entries. For the
          * item's family of data sets, only the saved ones count then. */
-        bool distrusted =
-            item->trusted != NULL && lineage_same_family(datasets[i], item->settings.dataset);
+        bool distrusted = item->trusted != NULL && family_same(datasets[i], item->settings.dataset);
         if (!distrusted && !omits(item, datasets[i]))
             rc = ledger_load(ledger, connection, datasets[i], error);
         if (rc == 0)
@@ -246,15 +244,15 @@ static bool has_genuine_policy(const struct inventory *inventory, const uint8_t 
 }
 
 /* Fails if the records would get the erasures of a collection that may be unrelated. */
-static int check_heir(const struct restore_plan *plan, const struct restore_item *item,
-                      struct ops_error *error)
+static int check_successor(const struct restore_plan *plan, const struct restore_item *item,
+                           struct ops_error *error)
 {
     const struct timeline *timeline = &plan->inventory.timeline;
     const struct point *point = &item->chain.point;
     if (item->action != RESTORE_COPY || plan->options->accept_erasures)
         return 0;
 
-    const struct sighting *later = timeline_doubtful_heir(timeline, point->dataset);
+    const struct sighting *later = timeline_doubtful_successor(timeline, point->dataset);
     if (later == NULL)
         return 0;
 
@@ -267,7 +265,7 @@ static int check_heir(const struct restore_plan *plan, const struct restore_item
      * it has had erasures. A restore of single keys names those that it leaves out. */
     const struct connection *connection = plan->remote.connection;
     const uint64_t named = ledger_dataset_of(connection, item->name);
-    if (lineage_same_line(named, timeline_heir(timeline, point->dataset)) &&
+    if (family_same_line(named, timeline_last_successor(timeline, point->dataset)) &&
         (plan->options->keys_only || ledger_find(connection, named, 0) == NULL))
         return 0;
 
@@ -292,7 +290,7 @@ int erasures_plan(struct restore_plan *plan, struct ops_error *error)
         if (item->settings.kind != KHO_COLLECTION_ORDINARY)
             continue;
 
-        rc = check_heir(plan, item, error);
+        rc = check_successor(plan, item, error);
         if (rc == 0)
             rc = load_ledgers(plan, item, &item->ledger, error);
         if (rc == 0)

@@ -6,7 +6,8 @@
 #include "client/ops/backup/restore/restore_plan.h"
 
 /* Loads the ledger that the restore will store for each item, and sets the item's `at_stake`.
- * Without `accept_erasures`, it returns OPS_EUSAGE if an item has a doubtful heir (identity.h). */
+ * Without `accept_erasures`, it returns OPS_EUSAGE if an item has a doubtful successor
+ * (identity.h). */
 int erasures_plan(struct restore_plan *plan, struct ops_error *error);
 
 /* For a plan with `keys_only`, whose item has an empty ledger. Adds the erasures that concern the

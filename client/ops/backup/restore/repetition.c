@@ -9,7 +9,7 @@
 
 #include <jansson.h>
 
-#include <internal/base/lineage.h>
+#include <internal/base/family.h>
 
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
@@ -104,7 +104,7 @@ static json_int_t origin_of(const struct restore_plan *plan, uint64_t dataset)
     for (size_t i = 0; i < inventory->catalog.count; i++) {
         const struct catalog_entry *entry = &inventory->catalog.entries[i];
         const struct point *point = &inventory->points[i].header;
-        bool concerned = lineage_same_line(point->dataset, dataset) ||
+        bool concerned = family_same_line(point->dataset, dataset) ||
                          strcmp(entry->collection, POLICY_POINTS) == 0;
         if (concerned && entry == catalog_find(&inventory->catalog, entry->collection, 0))
             sum += point->id;
@@ -138,7 +138,7 @@ static bool has_saved_data(const struct restore_plan *plan)
     for (size_t i = 0; i < inventory->catalog.count; i++) {
         uint64_t dataset = inventory->points[i].header.dataset;
         for (size_t c = 0; dataset != 0 && c < target->collection_count; c++)
-            if (lineage_same_line(target->collections[c].dataset, dataset))
+            if (family_same_line(target->collections[c].dataset, dataset))
                 return true;
     }
     return false;

@@ -13,7 +13,7 @@
 
 #include <internal/base/base.h>
 #include <internal/base/clock.h>
-#include <internal/base/lineage.h>
+#include <internal/base/family.h>
 
 #include "client/ops/backup/create/recovery_point.h"
 #include "client/ops/backup/restore/distrust.h"
@@ -361,11 +361,11 @@ static bool target_is_idle(const struct restore_plan *plan)
 /* Returns true if the target has the data set in use, or if an item already stands for it. */
 static bool is_covered(const struct restore_plan *plan, uint64_t dataset)
 {
-    const uint64_t present = timeline_heir(&plan->inventory.timeline, dataset);
+    const uint64_t present = timeline_last_successor(&plan->inventory.timeline, dataset);
     bool covered = policy_current(&target_head(plan)->policy, present) != NULL;
     for (size_t i = 0; i < plan->item_count; i++)
         covered |= plan->items[i].settings.kind == KHO_COLLECTION_ORDINARY &&
-                   lineage_same_line(plan->items[i].settings.dataset, dataset);
+                   family_same_line(plan->items[i].settings.dataset, dataset);
     return covered;
 }
 
@@ -383,7 +383,7 @@ static int plan_dropped_since(struct restore_plan *plan, struct ops_error *error
     for (size_t i = 0; rc == 0 && i < newest->collection_count; i++) {
         const struct kho_collection_info *one = &newest->collections[i];
         const bool is_trial =
-            !lineage_is_root(one->dataset) && inventory_latest(inventory, one->dataset) == NULL;
+            !family_is_root(one->dataset) && inventory_latest(inventory, one->dataset) == NULL;
         if (!is_users_collection(one) || is_trial || is_covered(plan, one->dataset))
             continue;
 
@@ -421,7 +421,7 @@ static void plan_unlisted(struct restore_plan *plan)
                        entry != inventory_latest(inventory, point->dataset);
         for (size_t k = 0; !covered && k < plan->item_count; k++)
             covered = plan->items[k].settings.kind == KHO_COLLECTION_ORDINARY &&
-                      lineage_same_line(plan->items[k].chain.point.dataset, point->dataset);
+                      family_same_line(plan->items[k].chain.point.dataset, point->dataset);
         if (covered)
             continue;
 
@@ -447,7 +447,7 @@ static void plan_ledgers(struct restore_plan *plan)
                            catalog_find(&inventory->catalog, point->collection, 0);
         for (size_t k = 0; !covered && k < plan->item_count; k++)
             covered = plan->items[k].settings.kind == KHO_COLLECTION_ORDINARY &&
-                      lineage_same_line(plan->items[k].settings.dataset, point->dataset);
+                      family_same_line(plan->items[k].settings.dataset, point->dataset);
         if (covered || inventory_latest(inventory, point->dataset) != NULL)
             continue;
         struct restore_item *item = item_add(plan, point->collection);
@@ -527,7 +527,7 @@ static int check_displaced(const struct restore_plan *plan, struct ops_error *er
         timeline_displaced(&plan->inventory.timeline, chain->point.dataset, options->name);
     uint64_t named = ledger_dataset_of(plan->remote.connection, options->name);
     if (strcmp(options->name, options->collection) != 0 || renamed == NULL || named == 0 ||
-        lineage_same_family(named, dataset_meant(plan)))
+        family_same(named, dataset_meant(plan)))
         return 0;
 
     ops_fail(error, OPS_EUSAGE,
@@ -551,8 +551,7 @@ static int check_namesake(const struct restore_plan *plan, struct ops_error *err
     const struct point *point = &plan->items[0].chain.point;
     uint64_t named = ledger_dataset_of(plan->remote.connection, options->name);
     if (strcmp(options->name, options->collection) != 0 || named == 0 ||
-        lineage_same_family(named, point->dataset) ||
-        lineage_same_family(named, dataset_meant(plan)))
+        family_same(named, point->dataset) || family_same(named, dataset_meant(plan)))
         return 0;
 
     /* A collection without any point may have been created only to be replaced. */
@@ -733,7 +732,7 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
     item->settings.dataset = is_copy ? 0 : dataset;
     /* A copy stays within reach of its original's erasures, unless its name has a data set. */
     if (is_copy && ledger_dataset_of(plan->remote.connection, options->name) == 0)
-        item->settings.dataset = lineage_copy_id(dataset, remote_random_id());
+        item->settings.dataset = family_copy_id(dataset, remote_random_id());
 
     if (listed != NULL)
         item_want(plan, item, head == target_head(plan) || inventory->signed_by != NULL);
@@ -763,7 +762,7 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
         policy_copy_grants(&plan->wanted, item->filled, &head->policy, listed->name);
     for (size_t i = 0; adopts && rc == 0 && i < head->policy.collection_count; i++) {
         const struct kho_collection_info *one = &head->policy.collections[i];
-        if (lineage_same_line(one->dataset, dataset) && one->kind == KHO_COLLECTION_HOLD &&
+        if (family_same_line(one->dataset, dataset) && one->kind == KHO_COLLECTION_HOLD &&
             collection_in_use(one))
             rc = plan_listed(plan, head, one, NULL, error);
     }

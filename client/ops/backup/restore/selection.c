@@ -9,7 +9,7 @@
  * point's number is never ambiguous, so the admin can always go on with --point. */
 #include "client/ops/backup/restore/selection.h"
 
-#include <internal/base/lineage.h>
+#include <internal/base/family.h>
 
 #include "client/ops/base/escape.h"
 #include "client/ops/base/text.h"
@@ -119,17 +119,18 @@ static int refuse_missing(const struct inventory *inventory, const char *name, u
 /* --- Times ------------------------------------------------------------------------------------ */
 
 /* Fails if another collection may have had the role of the one in `point` at the time. */
-static int check_rival(const struct inventory *inventory, const struct catalog_entry *point,
-                       enum timeline_role role, uint64_t at_ms, struct ops_error *error)
+static int check_alternative(const struct inventory *inventory, const struct catalog_entry *point,
+                             enum timeline_role role, uint64_t at_ms, struct ops_error *error)
 {
     const struct sighting sighting = inventory_sighting(inventory, point);
-    const struct sighting *rival = timeline_rival(&inventory->timeline, &sighting, role, at_ms);
-    if (rival == NULL)
+    const struct sighting *alternative =
+        timeline_alternative(&inventory->timeline, &sighting, role, at_ms);
+    if (alternative == NULL)
         return 0;
 
     return refuse_time(inventory, point,
-                       point_of(inventory, rival->collection, sighting.until_ms, false), at_ms,
-                       "replaced by another collection", error);
+                       point_of(inventory, alternative->collection, sighting.until_ms, false),
+                       at_ms, "replaced by another collection", error);
 }
 
 static int chain_at(const struct inventory *inventory, const struct catalog_entry *base,
@@ -138,7 +139,7 @@ static int chain_at(const struct inventory *inventory, const struct catalog_entr
     struct point_chain chain;
     int rc = catalog_chain_at(&inventory->catalog, base, at_ms, &chain, error);
     if (rc == 0)
-        rc = check_rival(inventory, base, TIMELINE_DATASET, at_ms, error);
+        rc = check_alternative(inventory, base, TIMELINE_DATASET, at_ms, error);
     if (rc != 0)
         return rc;
 
@@ -194,11 +195,11 @@ static int name_at(const struct inventory *inventory, const char *name, uint64_t
     struct point_chain chain;
     int rc = chain_at(inventory, base, at_ms, &chain, error);
 
-    /* An unrelated collection may have got the name by then. A successor is no such rival. */
+    /* An unrelated collection may have got the name by then. A successor does not count. */
     if (rc == 0 && named != NULL &&
         (base == named || timeline_displaced(&inventory->timeline,
                                              header_of(inventory, named)->dataset, name) != NULL))
-        rc = check_rival(inventory, named, TIMELINE_NAME, at_ms, error);
+        rc = check_alternative(inventory, named, TIMELINE_NAME, at_ms, error);
 
     if (rc == 0)
         *ret_chain = chain;
@@ -215,19 +216,20 @@ static uint64_t relative_named(const struct inventory *inventory, uint64_t datas
     if (holder == NULL)
         return 0;
 
-    const uint64_t own = inventory_current(inventory, timeline_heir(timeline, dataset));
-    const uint64_t named = inventory_current(inventory, timeline_heir(timeline, holder->dataset));
-    return named != own && lineage_same_family(named, own) ? named : 0;
+    const uint64_t own = inventory_current(inventory, timeline_last_successor(timeline, dataset));
+    const uint64_t named =
+        inventory_current(inventory, timeline_last_successor(timeline, holder->dataset));
+    return named != own && family_same(named, own) ? named : 0;
 }
 
 /* Returns the last point of a collection that has taken over from the one in `last`, and has had no
  * backup since. Without such a collection, it returns `last`. */
-static const struct catalog_entry *point_of_newcomer(const struct inventory *inventory,
-                                                     const struct catalog_entry *last)
+static const struct catalog_entry *point_of_replacement(const struct inventory *inventory,
+                                                        const struct catalog_entry *last)
 {
     const struct sighting saved = inventory_sighting(inventory, last);
-    const struct sighting *newcomer = timeline_newcomer(&inventory->timeline, &saved);
-    return newcomer != NULL ? point_of(inventory, newcomer->collection, 0, true) : last;
+    const struct sighting *replacement = timeline_replacement(&inventory->timeline, &saved);
+    return replacement != NULL ? point_of(inventory, replacement->collection, 0, true) : last;
 }
 
 /* Returns the latest point of the collection that has the name of `named`, which is the last point
@@ -245,7 +247,7 @@ static const struct catalog_entry *latest_of_name(const struct inventory *invent
     if (last == NULL)
         return named;
 
-    const struct catalog_entry *own = point_of_newcomer(inventory, last);
+    const struct catalog_entry *own = point_of_replacement(inventory, last);
     if (own != last)
         ops_warn(inventory->observer,
                  "warning: %s has taken over the name %s, so its point %u is used; for the "
@@ -276,7 +278,7 @@ int selection_of_name(const struct inventory *inventory, const char *name, uint3
         last = latest_of_name(inventory, last);
     } else if (number == 0 && last == NULL) {
         last = point_of_holder(inventory, name, 0);
-        last = last != NULL ? point_of_newcomer(inventory, last) : NULL;
+        last = last != NULL ? point_of_replacement(inventory, last) : NULL;
     }
 
     return last != NULL ? catalog_chain(&inventory->catalog, last, ret_chain, error)
@@ -295,10 +297,11 @@ static const struct catalog_entry *latest_of_listed(const struct inventory *inve
     const struct catalog_entry *last = inventory_latest(inventory, listed->dataset);
     const struct catalog_entry *own = point_of(inventory, identity, 0, true);
     if (last == NULL) {
-        uint64_t heir =
-            own != NULL ? timeline_heir(&inventory->timeline, header_of(inventory, own)->dataset)
-                        : 0;
-        return lineage_same_line(heir, listed->dataset) ? own : NULL;
+        uint64_t successor =
+            own != NULL
+                ? timeline_last_successor(&inventory->timeline, header_of(inventory, own)->dataset)
+                : 0;
+        return family_same_line(successor, listed->dataset) ? own : NULL;
     }
 
     const struct sighting saved = inventory_sighting(inventory, last);
@@ -307,7 +310,7 @@ static const struct catalog_entry *latest_of_listed(const struct inventory *inve
         !identity_equal(present->collection, identity))
         return last;
 
-    return own != NULL ? own : point_of_newcomer(inventory, last);
+    return own != NULL ? own : point_of_replacement(inventory, last);
 }
 
 /* Works like selection_of_listed() for an ordinary collection, without a time. */
@@ -360,6 +363,7 @@ uint64_t selection_dataset(const struct inventory *inventory, const struct point
 {
     const uint64_t saved = chain->point.dataset;
     const uint64_t named = strcmp(name, new_name) == 0 ? relative_named(inventory, saved, name) : 0;
-    return named != 0 ? named
-                      : inventory_current(inventory, timeline_heir(&inventory->timeline, saved));
+    return named != 0
+               ? named
+               : inventory_current(inventory, timeline_last_successor(&inventory->timeline, saved));
 }

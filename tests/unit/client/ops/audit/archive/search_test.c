@@ -6,7 +6,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <internal/base/lineage.h>
+#include <internal/base/family.h>
 #include <internal/program/signals.h>
 #include <internal/proto/audit_directory.h>
 #include <internal/proto/wire.h>
@@ -512,7 +512,7 @@ static void copies_and_renamed_collections_keep_their_own_names(void **state)
 {
     (void)state;
     site.collections[0].dataset = 0x700000001;
-    site.collections[1].dataset = lineage_copy_id(site.collections[0].dataset, 2);
+    site.collections[1].dataset = family_copy_id(site.collections[0].dataset, 2);
 
     /* A running collector first sees the copy while the restore is filling it. */
     site.collections[1].state = KHO_COLLECTION_FILLING;
@@ -542,7 +542,7 @@ static void a_copy_that_was_gone_before_the_period_is_not_searched(void **state)
 {
     (void)state;
     site.collections[0].dataset = 0x700000001;
-    site.collections[1].dataset = lineage_copy_id(site.collections[0].dataset, 2);
+    site.collections[1].dataset = family_copy_id(site.collections[0].dataset, 2);
     site_map(&site);
     site.collections[1] = site.collections[2];
     site.collections[2] = (struct map_collection){.name = "boats", .id = SITE_COLLECTIONS + 1};

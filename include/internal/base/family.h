@@ -1,4 +1,4 @@
-/* lineage.h: the ids of data sets that began as a *copy* of another, their *original* (R14.13).
+/* family.h: the ids of data sets that began as a *copy* of another, their *original* (R14.13).
  *
  * The id itself names the original, so the relation survives every backup, restore and mirror.
  *
@@ -12,13 +12,13 @@
  * A restore that distrusts erasures begins a data set that *supersedes* the present one (R14.15).
  * Its id differs only in bits 63-48, which count upward and wrap around. Such data sets form a
  * *line*. They are of different families, so no erasure of one applies to another. */
-#ifndef KHO_INTERNAL_BASE_LINEAGE_H
-#define KHO_INTERNAL_BASE_LINEAGE_H
+#ifndef KHO_INTERNAL_BASE_FAMILY_H
+#define KHO_INTERNAL_BASE_FAMILY_H
 
 #include <internal/base/base.h>
 
 /* Returns an id for a copy of `original`. Bits 15-1 of `random` choose the tag. */
-static inline uint64_t lineage_copy_id(uint64_t original, uint64_t random)
+static inline uint64_t family_copy_id(uint64_t original, uint64_t random)
 {
     uint16_t own = (uint16_t)original, parent = (uint16_t)(original >> 16);
     uint16_t tag = (uint16_t)(random & 0xFFFE);
@@ -27,60 +27,59 @@ static inline uint64_t lineage_copy_id(uint64_t original, uint64_t random)
     return (original >> 32 << 32) | (uint64_t)own << 16 | tag;
 }
 
-static inline bool lineage_is_root(uint64_t dataset)
+static inline bool family_is_root(uint64_t dataset)
 {
     return dataset % 2 == 1;
 }
 
-static inline bool lineage_same_family(uint64_t a, uint64_t b)
+static inline bool family_same(uint64_t a, uint64_t b)
 {
     return a >> 32 == b >> 32;
 }
 
 /* Returns true if `dataset` is a copy of `original`. All copies in a family count for its root. */
-static inline bool lineage_is_copy(uint64_t dataset, uint64_t original)
+static inline bool family_is_copy(uint64_t dataset, uint64_t original)
 {
-    return dataset != original && !lineage_is_root(dataset) &&
-           lineage_same_family(dataset, original) &&
-           (lineage_is_root(original) || (uint16_t)(dataset >> 16) == (uint16_t)original);
+    return dataset != original && !family_is_root(dataset) && family_same(dataset, original) &&
+           (family_is_root(original) || (uint16_t)(dataset >> 16) == (uint16_t)original);
 }
 
 /* A copy's id lacks some bits of its root's. If a cluster has nothing of the root, the family's
  * erasures go to the ledger of the *default root*. That data set never has a collection. */
-static inline uint64_t lineage_default_root(uint64_t dataset)
+static inline uint64_t family_default_root(uint64_t dataset)
 {
     return dataset | UINT32_MAX;
 }
 
-/* Works like lineage_is_copy(), but the default root does not count as an original. */
-static inline bool lineage_has_original(uint64_t dataset, uint64_t original)
+/* Works like family_is_copy(), but the default root does not count as an original. */
+static inline bool family_has_original(uint64_t dataset, uint64_t original)
 {
-    return lineage_is_copy(dataset, original) && original != lineage_default_root(dataset);
+    return family_is_copy(dataset, original) && original != family_default_root(dataset);
 }
 
 /* Returns true if the erasures of the data set `erased` apply to `dataset`. */
-static inline bool lineage_reaches(uint64_t erased, uint64_t dataset)
+static inline bool family_reaches(uint64_t erased, uint64_t dataset)
 {
-    return dataset == erased || lineage_is_copy(dataset, erased) ||
-           erased == lineage_default_root(dataset);
+    return dataset == erased || family_is_copy(dataset, erased) ||
+           erased == family_default_root(dataset);
 }
 
-#define LINEAGE_STEP (UINT64_C(1) << 48) /* the distance between two successive ids of a line */
+#define FAMILY_STEP (UINT64_C(1) << 48) /* the distance between two successive ids of a line */
 
 /* Returns the bits that all data sets of a line share. */
-static inline uint64_t lineage_line(uint64_t dataset)
+static inline uint64_t family_line(uint64_t dataset)
 {
-    return dataset % LINEAGE_STEP;
+    return dataset % FAMILY_STEP;
 }
 
-static inline bool lineage_same_line(uint64_t a, uint64_t b)
+static inline bool family_same_line(uint64_t a, uint64_t b)
 {
-    return lineage_line(a) == lineage_line(b);
+    return family_line(a) == family_line(b);
 }
 
-static inline bool lineage_supersedes(uint64_t later, uint64_t earlier)
+static inline bool family_supersedes(uint64_t later, uint64_t earlier)
 {
-    return lineage_same_line(later, earlier) && later != earlier && later - earlier <= INT64_MAX;
+    return family_same_line(later, earlier) && later != earlier && later - earlier <= INT64_MAX;
 }
 
 #endif
