@@ -225,7 +225,7 @@ static bool ledger_records_name(const struct map_collection *ledger)
 
 /* If the collection `deleted` was the last of its data set, this names the ledgers after it.
  * They keep its quarantine for its successor. A copy with an original has no successor, so its
- * ledgers keep the name from ledgers_keep_name(). */
+ * ledgers keep the name from ledger_keep_name(). */
 static void ledgers_mark(struct map_update_parts *parts, const struct map_collection *deleted)
 {
     if (deleted->kind != KHO_COLLECTION_ORDINARY || deleted->state == KHO_COLLECTION_FILLING ||
@@ -247,19 +247,26 @@ static void ledgers_mark(struct map_update_parts *parts, const struct map_collec
 
 /* Call this before a copy gives up its name. Releases up to 0.4.0 could erase in a copy under its
  * original's name, and the earlier points of that name must still get those erasures (R14.13). A
- * map keeps no former names, so the copy's ledger is named as after a drop. */
-static void ledgers_keep_name(struct map_update_parts *parts, const struct map_collection *copy)
+ * map keeps no former names, so the copy's ledger is named as after a drop. Returns that ledger, or
+ * NULL if there is none. */
+static struct map_collection *ledger_keep_name(struct map_update_parts *parts,
+                                               const struct map_collection *copy)
 {
     if (!map_collection_is_current(copy) || !dataset_has_original(parts, copy->dataset) ||
         strncmp(copy->name, "kho.", strlen("kho.")) == 0)
-        return;
+        return NULL;
 
     for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
         struct map_collection *ledger = &parts->collections[i];
-        if (ledger->kind == KHO_COLLECTION_LEDGER && ledger->dataset == copy->dataset &&
-            !ledger_records_name(ledger))
+        if (ledger->kind != KHO_COLLECTION_LEDGER || ledger->dataset != copy->dataset ||
+            name_marker_is(ledger->name))
+            continue;
+
+        if (!ledger_records_name(ledger))
             ledger_orphan_name(ledger->id, copy->name, ledger->name);
+        return ledger;
     }
+    return NULL;
 }
 
 /* The circumstances of a rename. */
@@ -322,7 +329,8 @@ void dataset_rename(struct map_update_parts *parts, struct map_collection *colle
                     const char *name, const struct map_collection *holder, bool take_over)
 {
     const struct map_collection *previous = holder != NULL ? holder : predecessor_find(parts, name);
-    ledgers_keep_name(parts, collection);
+    struct map_collection *named_ledger = ledger_keep_name(parts, collection);
+    const uint64_t dataset = collection->dataset;
 
     bool comes_into_use = collection->state == KHO_COLLECTION_TRASHED ||
                           (collection->state == KHO_COLLECTION_FILLING && take_over);
@@ -330,6 +338,11 @@ void dataset_rename(struct map_update_parts *parts, struct map_collection *colle
         .name = name, .holder = holder, .previous = previous, .comes_into_use = comes_into_use};
     if (collection->kind == KHO_COLLECTION_ORDINARY)
         dataset_follow_name(parts, collection, &renaming);
+
+    /* That name means something only in the copy's family. If the copy leaves that, the ledger
+     * stays, and the caller stores its entries for the new data set too. */
+    if (named_ledger != NULL && !family_same(named_ledger->dataset, dataset))
+        named_ledger->dataset = dataset;
 
     /* Only a promotion opens a mirror's copy to writers, unless it returns under another name. */
     bool is_mirrored =
