@@ -66,6 +66,9 @@ static void note_cb(struct kho *client, const struct kho_result *record, size_t 
 static bool note_matches(struct connection *connection, uint32_t id, const char *from,
                          const char *to, const char *suffix)
 {
+    if (connection_collection(connection, HEALTH_COLLECTION) == NULL)
+        return false;
+
     char key[HEALTH_KEY_SIZE];
     const struct kho_item item = reserved_item(health_key(HEALTH_PREFIX_RENAMED, to, key), NULL);
     char *expected = ops_format("%u %s%s", id, from, suffix);

@@ -126,8 +126,7 @@ const struct sighting *timeline_alternative(const struct timeline *timeline,
 
 enum relation {
     RELATION_NONE,
-    RELATION_MEMBER, /* the collection itself, a predecessor, a successor, or a hold of one of them
-                      */
+    RELATION_MEMBER, /* the collection, a predecessor, a successor, or a hold of one of them */
     RELATION_COPY    /* a copy of one of those, or a hold of such a copy */
 };
 /* Says what the collection in `other` is to a data set. It considers collections of all kinds and
