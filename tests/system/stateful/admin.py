@@ -136,7 +136,8 @@ class Admin:
         elif self.does("escapes", 0.3):
             command = command.plus("--literal")
 
-        if not (takes_list and self.does("lists", 0.6)):
+        # A list refuses a key with a space, unless that is escaped.
+        if not (takes_list and self.does("lists", 0.6)) or any(" " in key for key in keys):
             return replace(command, arguments=[*command.arguments, *keys])
         return self._with_list(command, keys)
 
