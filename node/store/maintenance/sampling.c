@@ -183,6 +183,11 @@ static double live_share(const struct sampling *sampling, const struct segment *
         margin = 1.0 / 6; /* two standard deviations of `seen` */
     }
 
+    /* If the spots have found nothing dead, for example because the dead blocks are corrupt, the
+     * live records are measured by themselves. */
+    if (dead->stored_bytes == 0)
+        return extrapolate(live, s->live_logical_bytes) / (double)s->stored;
+
     /* The spots may miss records that compress so well that they take little space. The share that
      * they have seen is less exact, but does not depend on those. */
     double seen = (double)live->stored_bytes / (double)(live->stored_bytes + dead->stored_bytes);
