@@ -26,7 +26,6 @@ add_dependencies(kho_object kho_streams)
 target_link_libraries(kho_agent PUBLIC kho_backup_core)
 target_link_libraries(kho_ops PUBLIC PkgConfig::SQLITE PkgConfig::ZLIB PkgConfig::ZSTD)
 target_link_libraries(kho_http PUBLIC PkgConfig::MICROHTTPD PkgConfig::GNUTLS)
-target_include_directories(kho_object SYSTEM PUBLIC ${GNUTLS_INCLUDE_DIRS}) # All layers have the same include path.
 target_sources(kho_ops PRIVATE ${PROJECT_SOURCE_DIR}/include/internal/proto/map_changes.c
   ${PROJECT_SOURCE_DIR}/include/internal/base/release.c)
 
