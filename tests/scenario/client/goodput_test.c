@@ -223,7 +223,7 @@ static void test_many_feeds(void **state)
 static void test_admins_get_through(void **state)
 {
     (void)state;
-    for (enum bottleneck bottleneck = 0; bottleneck < BOTTLENECKS; bottleneck++) {
+    for (enum bottleneck bottleneck = 0; bottleneck <= BOTTLENECK_CPU; bottleneck++) {
         struct trial *t = begin(bottleneck, LOAD_GET, 20, SHORT_MS);
         struct sim_client *admin = t->admin;
         struct call_result call = {0};

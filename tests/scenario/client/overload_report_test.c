@@ -110,7 +110,7 @@ static void test_bystander_is_not_named(void **state)
 static void test_ordinary_work(void **state)
 {
     (void)state;
-    for (enum bottleneck bottleneck = 0; bottleneck < BOTTLENECKS; bottleneck++) {
+    for (enum bottleneck bottleneck = 0; bottleneck <= BOTTLENECK_CPU; bottleneck++) {
         struct trial *t = begin(bottleneck, LOAD_PUT, 2, LONG_MS);
         trial_offer(t, 60, LASTING_S);
         assert_int_equal(reported(t), NONE);

@@ -1,33 +1,46 @@
 /* trial.c: owns the cluster of a trial, and derives its bottleneck from the capacity (trial.h). */
 #include "tests/sim/load/trial.h"
 
+#include "client/lib/feed/feed.h"
+
 enum {
     NODES = 3,
     SMALL_VALUE_LEN = 100,
-    /* With larger values, a disk's bandwidth goes to them rather than to padding and audit. */
-    DISK_VALUE_LEN = LOAD_VALUE_MAX - 512,
+    /* With larger values, a bandwidth goes to them rather than to headers, padding and audit. */
+    RECORD_OVERHEAD = 512,
+    LARGE_VALUE_LEN = (16 << 10) - RECORD_OVERHEAD,
     NORMAL_PERCENT = 60,
     NORMAL_SECONDS = 5
 };
 static const uint64_t NORMAL_CALL_NS = 250 * SIM_MS;
 
-/* What one call costs on all nodes together. A get asks two nodes, and a put asks all three twice.
- * The same two nodes list every group, so the third counts as if it did too. Each reads 16 entries,
- * which are mostly neighbours on the disk. An update transfers a large value seven times: its get
- * reads it, and each node writes it, and later reads it again to compact the segment. */
+/* What one record of a call costs on all nodes together. A get asks two nodes, and a put asks all
+ * three twice. The same two nodes list every group, so the third counts as if it did too. Each
+ * reads 16 entries, which are mostly neighbours on the disk. An update transfers a large value
+ * seven times: its get reads it, and each node writes it, and later reads it again to compact the
+ * segment. */
 static const struct {
     uint32_t operations, entries, disk_reads, disk_values;
 } call_costs[LOAD_KINDS] = {
-    [LOAD_GET] = {2, 2, 1, 0},
-    [LOAD_PUT] = {6, 6, 0, 3},
-    [LOAD_UPDATE] = {8, 8, 1, 7},
-    [LOAD_LIST] = {3 * (1 + 16), 3, 4, 0},
+    [LOAD_GET] = {2, 2, 1, 0},    [LOAD_PUT] = {6, 6, 0, 3},
+    [LOAD_UPDATE] = {8, 8, 1, 7}, [LOAD_LIST] = {3 * (1 + 16), 3, 4, 0},
+    [LOAD_APPEND] = {3, 3, 0, 3},
 };
 
 static bool writes_to_full_disks(const struct trial_options *options)
 {
-    return options->bottleneck == BOTTLENECK_DISK &&
-           (options->kind == LOAD_PUT || options->kind == LOAD_UPDATE);
+    return options->bottleneck == BOTTLENECK_DISK && call_costs[options->kind].disk_values != 0;
+}
+
+/* Replaces the zeros of a shape with their meanings. */
+static struct trial_shape shape_complete(const struct trial_options *options,
+                                         struct trial_shape shape)
+{
+    bool needs_bandwidth = writes_to_full_disks(options) || options->bottleneck == BOTTLENECK_LINK;
+    if (shape.value_len == 0)
+        shape.value_len = needs_bandwidth ? LARGE_VALUE_LEN : SMALL_VALUE_LEN;
+    shape.batch = (uint32_t)kho_max(shape.batch, 1);
+    return shape;
 }
 
 static void change_policy(struct trial *trial, const struct kho_security_change *change)
@@ -45,18 +58,32 @@ void trial_set_limit(struct trial *trial, uint64_t operations)
                                                        .limit = {CLUSTER_SERVICE, operations, 0}});
 }
 
-static void narrow_node(struct node *node, const struct trial_options *options)
+static void narrow_node(struct node *node, const struct trial_options *options,
+                        struct trial_shape shape)
 {
     struct vdisk_faults *disk = vdisk_faults(node->disk);
-    uint64_t capacity = options->capacity;
+    uint64_t records = (uint64_t)options->capacity * shape.batch;
+    uint64_t record_bytes = shape.value_len + RECORD_OVERHEAD + node->cluster->options.alignment;
 
     if (options->bottleneck == BOTTLENECK_CPU)
-        node->entry_ns = SIM_S * NODES / (capacity * call_costs[options->kind].entries);
+        node->entry_ns = SIM_S * NODES / (records * call_costs[options->kind].entries);
     else if (writes_to_full_disks(options))
-        disk->bytes_per_s = capacity * (LOAD_VALUE_MAX + node->cluster->options.alignment) *
-                            call_costs[options->kind].disk_values / NODES;
+        disk->bytes_per_s = records * record_bytes * call_costs[options->kind].disk_values / NODES;
     else if (options->bottleneck == BOTTLENECK_DISK)
-        disk->operations_per_s = capacity * call_costs[options->kind].disk_reads / NODES;
+        disk->operations_per_s = records * call_costs[options->kind].disk_reads / NODES;
+}
+
+static void narrow(struct trial *trial, const struct trial_options *options,
+                   struct trial_shape shape)
+{
+    uint64_t records = (uint64_t)options->capacity * shape.batch;
+    if (options->bottleneck == BOTTLENECK_LIMIT)
+        trial_set_limit(trial, records * call_costs[options->kind].operations / NODES);
+    if (options->bottleneck == BOTTLENECK_LINK)
+        vnet_options(trial->cluster->net)->uplink_bytes_per_s =
+            records * (shape.value_len + RECORD_OVERHEAD) * NODES;
+    for (uint32_t i = 0; i < NODES; i++)
+        narrow_node(&trial->cluster->nodes[i], options, shape);
 }
 
 static struct cluster_options cluster_options_of(const struct trial_options *trial_options)
@@ -78,6 +105,12 @@ static struct cluster_options cluster_options_of(const struct trial_options *tri
 
 struct trial *trial_create(const struct trial_options *options)
 {
+    return trial_create_shaped(options, (struct trial_shape){0});
+}
+
+struct trial *trial_create_shaped(const struct trial_options *options, struct trial_shape shape)
+{
+    shape = shape_complete(options, shape);
     struct trial *trial = calloc(1, sizeof *trial);
     KHO_ASSERT(trial != NULL);
     struct cluster_options cluster_options = cluster_options_of(options);
@@ -89,7 +122,7 @@ struct trial *trial_create(const struct trial_options *options)
         return trial;
     trial->admin = &cluster->clients[cluster_client_add(cluster)];
     sim_client_restart_as(trial->admin, &cluster->admin.crypto);
-    if (options->kind != LOAD_PUT)
+    if (options->kind != LOAD_PUT && options->kind != LOAD_APPEND)
         load_fill(trial->admin);
 
     /* A short load makes the clients fetch the map and connect, before the bottleneck narrows. */
@@ -97,17 +130,18 @@ struct trial *trial_create(const struct trial_options *options)
         .kind = options->kind,
         .clients = options->clients,
         .deadline_ms = options->deadline_ms,
-        .value_len = writes_to_full_disks(options) ? DISK_VALUE_LEN : SMALL_VALUE_LEN};
+        .cancel_ms = shape.cancel_ms,
+        .value_len = (uint32_t)kho_min(shape.value_len, LARGE_VALUE_LEN),
+        .keys = shape.keys};
     load_init(&trial->load, cluster, &load_options);
     if (options->bottleneck == BOTTLENECK_LIMIT)
         trial_set_limit(trial, UINT32_MAX);
     load_run(&trial->load, options->clients, 3 * SIM_S);
     load_run(&trial->load, 0, SIM_S);
 
-    if (options->bottleneck == BOTTLENECK_LIMIT)
-        trial_set_limit(trial, options->capacity * call_costs[options->kind].operations / NODES);
-    for (uint32_t i = 0; i < NODES; i++)
-        narrow_node(&cluster->nodes[i], options);
+    trial->load.options.batch = shape.batch;
+    trial->load.options.value_len = shape.value_len;
+    narrow(trial, options, shape);
     trial_recover(trial, 60);
     return trial;
 }
@@ -144,6 +178,32 @@ void trial_add_bystander(struct trial *trial)
     load_set_rate(&trial->bystander_puts, 1);
 }
 
+static void consume_page(struct call_result *page, void *arg)
+{
+    struct trial_consumer *consumer = arg;
+    bool crashed = page->crashed;
+    consumer->records += page->count;
+    call_result_fini(page);
+
+    *page = (struct call_result){.on_done = consume_page, .arg = consumer};
+    if (!crashed && submit_feed(page, consumer->sim_client, consumer->feed, 0) != 0)
+        sim_fail(consumer->sim_client->cluster->sim, "the trial's consumer cannot read its feed");
+}
+
+void trial_add_consumer(struct trial *trial)
+{
+    struct cluster *cluster = trial->cluster;
+    struct trial_consumer *consumer = &trial->consumer;
+    consumer->sim_client = &cluster->clients[cluster_client_add(cluster)];
+    sim_client_restart_as(consumer->sim_client, &cluster->admin.crypto);
+
+    if (client_feed_open(consumer->sim_client->client, "records", NULL,
+                         (struct kho_feed_options){.headers_only = 1}, &consumer->feed) != 0)
+        sim_fail(&trial->sim, "the trial's consumer cannot open its feed");
+    else
+        consume_page(&consumer->page, consumer);
+}
+
 uint32_t trial_offer(struct trial *trial, uint32_t percent, uint32_t seconds)
 {
     struct load_counts counts =
@@ -153,12 +213,13 @@ uint32_t trial_offer(struct trial *trial, uint32_t percent, uint32_t seconds)
 
 uint32_t trial_recover(struct trial *trial, uint32_t seconds_max)
 {
+    uint64_t normal_ns = kho_max(NORMAL_CALL_NS, 4 * SIM_S / trial->capacity);
     uint32_t abnormal_until_s = 0;
     for (uint32_t s = 1; s <= abnormal_until_s + NORMAL_SECONDS && abnormal_until_s < seconds_max;
          s++) {
         trial_offer(trial, NORMAL_PERCENT, 1);
         const struct load_counts *counts = &trial->load.counts;
-        if (counts->failed > 0 || counts->good_ns >= counts->good * NORMAL_CALL_NS)
+        if (counts->failed > 0 || counts->good_ns >= counts->good * normal_ns)
             abnormal_until_s = s;
     }
     return (uint32_t)kho_min(abnormal_until_s, seconds_max);

@@ -49,6 +49,12 @@ void vconn_push(struct flow *flow, const uint8_t *bytes, size_t len, uint64_t no
     flow->sent += len;
 }
 
+/* Returns how many of the flow's bytes can be delivered. */
+static size_t flow_arrived(const struct flow *flow)
+{
+    return flow->len - (size_t)kho_min(flow->on_uplink, flow->len);
+}
+
 void vconn_schedule_delivery(struct vconn *c, int side, uint64_t delay_ns)
 {
     struct flow *flow = &c->flow[side];
@@ -56,6 +62,32 @@ void vconn_schedule_delivery(struct vconn *c, int side, uint64_t delay_ns)
         return;
     flow->delivery_scheduled = true;
     sim_after(c->net->sim, delay_ns, deliver_next, c, (uint64_t)side);
+}
+
+/* --- The clients' uplink ---------------------------------------------------------------------- */
+
+static void uplink_passed(void *owner, uint64_t len)
+{
+    struct vconn *c = owner;
+    c->flow[CLIENT].on_uplink -= (size_t)len;
+    vconn_schedule_delivery(c, CLIENT, 1);
+}
+
+/* Delays the bytes that a client has just sent, until the link has carried them. */
+static void uplink_enter(struct vconn *c, size_t len)
+{
+    struct vnet *net = c->net;
+    net->uplink_bytes += len;
+    net->uplink_busy_until_ns = kho_max(net->uplink_busy_until_ns, net->sim->now_ns) +
+                                len * SIM_S / net->options.uplink_bytes_per_s;
+
+    c->flow[CLIENT].on_uplink += len;
+    sim_at(net->sim, net->uplink_busy_until_ns + net->options.distance_ns, uplink_passed, c, len);
+}
+
+uint64_t vnet_uplink_bytes(const struct vnet *net)
+{
+    return net->uplink_bytes;
 }
 
 /* --- Completions ------------------------------------------------------------------------------ */
@@ -142,7 +174,10 @@ static void send_start(struct vconn *c, int side, void *op, const uint8_t *bytes
     if (side == CLIENT && c->dead && c->net->callbacks.node_listening(c->net->owner, c->node) >= 0)
         vconn_reset_soon(c, vnet_delay(c->net));
     uint64_t node_delay_ns = side == CLIENT ? c->net->options.node_delay_ns[c->node] : 0;
-    vconn_schedule_delivery(c, side, vconn_delay(c) + node_delay_ns);
+    if (side == CLIENT && c->net->options.uplink_bytes_per_s != 0)
+        uplink_enter(c, len);
+    else
+        vconn_schedule_delivery(c, side, vconn_delay(c) + node_delay_ns);
     sim_after(c->net->sim, 1 + rng_below(&c->timing_rng, 20 * SIM_US), complete_sends_event, c,
               (uint64_t)side);
 }
@@ -291,7 +326,7 @@ static size_t bytes_within_cpu_rate(struct vconn *c)
     struct flow *flow = &c->flow[CLIENT];
     uint64_t now_ns = net->sim->now_ns;
     if (c->raw || net->callbacks.node_readable == NULL)
-        return flow->len;
+        return flow_arrived(flow);
 
     if (flow->worked == 0) {
         flow->worked = KHO_HELLO_CLIENT_SIZE;
@@ -305,7 +340,7 @@ static size_t bytes_within_cpu_rate(struct vconn *c)
     /* An infinitely fast CPU takes all frames at once. */
     if (flow->worked == flow->delivered &&
         !net->callbacks.node_readable(net->owner, c->node, c->handle[NODE])) {
-        while (flow->worked < flow->delivered + flow->len)
+        while (flow->worked < flow->delivered + flow_arrived(flow))
             flow->worked += kho_load32(unworked_header(flow));
     }
     return (size_t)kho_min(flow->worked - flow->delivered, flow->len);
@@ -315,7 +350,8 @@ uint64_t vnet_take_turn(struct vnet *net, uint32_t node, int32_t conn, uint64_t 
 {
     struct vconn *c = net->by_handle[node][conn];
     struct flow *flow = c != NULL ? &c->flow[CLIENT] : NULL;
-    if (flow == NULL || !flow->receiving || flow->len == 0 || flow->worked > flow->delivered)
+    if (flow == NULL || !flow->receiving || flow_arrived(flow) == 0 ||
+        flow->worked > flow->delivered)
         return 0;
 
     const uint8_t *header = unworked_header(flow);
@@ -350,8 +386,8 @@ static void deliver_next(void *owner, uint64_t from)
             vconn_notify_end(c, to, 0);
         return;
     }
-    if (!flow->receiving)
-        return; /* OP_RECEIVE restarts the delivery */
+    if (!flow->receiving || flow_arrived(flow) == 0)
+        return; /* OP_RECEIVE or the uplink restarts the delivery */
     if (flow->slow_until > net->sim->now_ns) {
         vconn_schedule_delivery(c, side, flow->slow_until - net->sim->now_ns);
         return;

@@ -63,12 +63,16 @@ struct vnet_options {
     uint64_t window_bytes;       /* a send completes once at most this many bytes are unread */
     /* A constant that is added to the delay of all that is sent to a node. */
     uint64_t node_delay_ns[VNET_NODES_MAX];
+    /* Unless this is 0, the sends of all clients share a link of this rate, in their order. */
+    uint64_t uplink_bytes_per_s;
 };
 
 struct vnet *vnet_create(struct sim *sim, const struct vnet_options *options,
                          const struct vnet_callbacks *callbacks, void *owner);
 void vnet_destroy(struct vnet *net);
 struct vnet_options *vnet_options(struct vnet *net);
+/* Returns how many bytes the clients have sent while their link had a finite rate. */
+uint64_t vnet_uplink_bytes(const struct vnet *net);
 
 /* These start an operation of a core. */
 void vnet_client_op(struct vnet *net, uint32_t client, struct client_op *op);

@@ -25,6 +25,7 @@ struct flow {
     uint8_t *bytes; /* sent but not yet delivered */
     size_t start, len, capacity;
     uint64_t sent, delivered; /* total bytes */
+    size_t on_uplink;         /* the last bytes of `len`, which have yet to pass the uplink */
     uint64_t worked;          /* the end of the last frame whose work on the CPU has begun */
     uint64_t worked_ns;       /* when that work is done */
     uint64_t pushed_ns;       /* when the oldest bytes in flight were sent */
@@ -68,6 +69,7 @@ struct vnet {
     size_t conn_count, conn_capacity;
     size_t first_live; /* all connections before this index have ended */
     struct vconn **by_handle[VNET_NODES_MAX];
+    uint64_t uplink_bytes, uplink_busy_until_ns;
     /* Indexed by client, node and sending side. The last client index is for raw connections. */
     bool blocked[VNET_CLIENTS_MAX + 1][VNET_NODES_MAX][2];
     /* The send time of the newest bytes that have arrived, indexed like `blocked`. It is used to
