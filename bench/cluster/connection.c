@@ -23,6 +23,7 @@ int connection_open_with_etcd(struct connection **ret_connection, const char *se
                                   .certs = certs,
                                   .etcd = *etcd,
                                   .deadline_ms = CONNECT_DEADLINE_MS,
+                                  .is_service = true,
                                   .lingers = true};
     struct ops_error error;
     char message[ADDRESS_MESSAGE_SIZE];

@@ -75,8 +75,8 @@ int crowd_run(const struct crowd_plan *plan, struct crowd_figures *ret_figures)
 
     /* These clients stand for programs on other machines, so they get only idle CPU time. */
     (void)sched_setscheduler(0, SCHED_IDLE, &(struct sched_param){0});
-    int error = target_options(&(struct target){.seeds = plan->seeds, .certs = plan->certs},
-                               &options, NULL);
+    const struct target target = {.seeds = plan->seeds, .certs = plan->certs, .is_service = true};
+    int error = target_options(&target, &options, NULL);
     if (error != 0)
         return error;
 

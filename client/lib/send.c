@@ -343,7 +343,7 @@ static int send_key_op_frame(struct client *client, struct session *session,
         session->inflight_bytes >= SESSION_BYTES_MAX ||
         session->inflight_count == SESSION_INFLIGHT_MAX)
         return 0;
-    if (kind != REPLICA_OP_WRITE && congestion_window_of(session, kind)->retry_ns != 0)
+    if (kind != REPLICA_OP_WRITE && congestion_pauses(session, kind))
         return 0;
     if (kind == REPLICA_OP_WRITE &&
         (send_has_compression_batch(client, block) || send_defer_writes(client, session, now)))
@@ -390,7 +390,7 @@ static int send_key_op_frame(struct client *client, struct session *session,
 
     /* The frame mixes key ops of several calls, and each call has its own deadline. */
     frame->request.deadline_ns = CLIENT_NEVER;
-    frame->request.timing = key_op_timing(first->key_op);
+    frame->request.attempt = congestion_attempt(client, first, now);
     frame->request.frame = request_frame_response;
     frame->request.end = request_frame_end;
 
@@ -399,7 +399,6 @@ static int send_key_op_frame(struct client *client, struct session *session,
                         ? write_block_pack(session, frame, max, to, capacity, &block->raw_bytes)
                         : send_entries(client, session, frame, blocks_attempted, max, to, capacity);
     KHO_ASSERT(frame->count > 0);
-    congestion_window_of(session, kind)->sent += frame->count;
 
     struct inflight *inflight =
         request_inflight_assign(session, &frame->request, KHO_FRAME_HEADER + used, true, now);

@@ -22,6 +22,7 @@
 
 #include <errno.h>
 #include <internal/base/clock.h>
+#include <internal/base/queue_times.h>
 #include <internal/proto/wire_codec.h>
 #include <poll.h>
 #include <sys/socket.h>
@@ -30,10 +31,6 @@
 #include "node/base/env.h"
 
 #define SECOND_NS ((uint64_t)1000000000)
-
-/* A step reads no further socket after this time. A request of a light client, and each disk
- * operation, may have to wait for that long. */
-static const uint64_t RECEIVING_MAX_NS = SECOND_NS / 40;
 
 enum {
     BUFFER_BYTES = KHO_FRAME_MAX,
@@ -562,7 +559,9 @@ bool sockets_receive(struct sockets *sockets)
         if (sock->receiving && !sock->disconnected && sock->close_op == NULL)
             socket_receive(sock);
 
-        if (--reads_left == 0 || sockets->now.mono_ns >= sockets->step_began_ns + RECEIVING_MAX_NS)
+        /* A light client's request, and each disk operation, may have to wait for the whole step.
+         */
+        if (--reads_left == 0 || sockets->now.mono_ns >= sockets->step_began_ns + KHO_CPU_WAIT_NS)
             return true;
     }
     return false;

@@ -47,6 +47,7 @@ struct service_load {
  * busy shard equally, so a bulk job cannot starve its own service, even without certificates. */
 struct tenant {
     uint64_t write_bytes;       /* its writes that wait for a commit (write_queue.h) */
+    uint32_t write_waiters;     /* its connections that wait for a turn at that queue */
     uint32_t record_bytes;      /* the mean size of the records in its latest write */
     uint64_t promised_until_ns; /* when the disk will have written the puts that it has begun */
     uint64_t long_wait_ns;      /* when it was last seen to wait long for the CPU (crowding.h) */

@@ -20,6 +20,8 @@ enum frame_result backpressure_wait(struct conn *conn, enum conn_wait why)
         server_of(conn)->store_waiters++;
     if (why == CONN_WAIT_RATE)
         conn->account->waiters++;
+    if (why == CONN_WAIT_WRITES)
+        conn_tenant(conn)->write_waiters++;
     return FRAME_WAIT;
 }
 

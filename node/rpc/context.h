@@ -122,9 +122,10 @@ struct cpu_queue {
 /* The writes that wait for a commit (write_queue.h). */
 struct write_queue {
     uint64_t bytes;
-    uint64_t limited_until_ns; /* the queue has a limit until this time */
-    uint64_t latency_ns;       /* how long a write takes without a queue */
-    uint64_t last_late_ns;     /* when the latest group of late writes was done, or 0 */
+    uint64_t limited_until_ns;  /* the queue has a limit until this time */
+    uint64_t latency_ns;        /* how long a write takes without a queue */
+    uint64_t latency_before_ns; /* that estimate before the latest commit */
+    uint64_t last_late_ns;      /* when the latest group of late writes was done, or 0 */
     uint64_t last_done_ns;
     bool has_shed; /* a put has been shed since then */
     struct {

@@ -4,10 +4,11 @@
 #include "node/rpc/fair_queue.h"
 
 #include <internal/base/mutation.h>
+#include <internal/base/queue_times.h>
 
-/* A connection is crowded if this many others have gone before it, and that has taken this long. */
+/* A connection is crowded if this many others have gone before it, and that has taken
+ * KHO_CPU_WAIT_NS. */
 enum { CROWD_MIN = 8 };
-static const uint64_t CROWD_NS = UINT64_C(25000000);
 
 void crowding_enqueue(struct conn *conn)
 {
@@ -34,7 +35,7 @@ struct conn *crowding_dequeue(struct server *server)
 
     struct conn *conn = KHO_CONTAINER_OF(link, struct conn, readable_link);
     conn->is_crowded = queue->turns - conn->readable_since_turn >= CROWD_MIN &&
-                       server->shared.now.mono_ns >= conn->readable_since_ns + CROWD_NS &&
+                       server->shared.now.mono_ns >= conn->readable_since_ns + KHO_CPU_WAIT_NS &&
                        !KHO_MUTATION(busy_cpu_unmarked);
     if (conn->is_crowded)
         queue->crowded_ns = server->shared.now.mono_ns;
@@ -54,7 +55,7 @@ void crowding_note_starved(struct conn *conn, uint32_t ahead)
 {
     /* All connections wait for the audit log together, and fewer would wait just as long. */
     conn->is_crowded |= ahead >= CROWD_MIN && !conn->awaits_audit &&
-                        conn->shared->now.mono_ns >= conn->received_ns + CROWD_NS &&
+                        conn->shared->now.mono_ns >= conn->received_ns + KHO_CPU_WAIT_NS &&
                         !KHO_MUTATION(starved_unmarked);
 }
 

@@ -5,13 +5,10 @@
 #include "node/rpc/overload.h"
 
 #include <internal/base/mutation.h>
+#include <internal/base/queue_times.h>
 
-#define MS_NS     UINT64_C(1000000)
-#define SECOND_NS (1000 * MS_NS)
+#define SECOND_NS UINT64_C(1000000000)
 
-/* Shorter waits are those of a busy shard that keeps up. */
-static const uint64_t LONG_CPU_WAIT_NS = 25 * MS_NS;
-static const uint64_t LONG_DISK_WAIT_NS = 100 * MS_NS;
 /* The rest of a longer step is a pause of the process or of its machine. */
 static const uint64_t STEP_MAX_NS = 5 * SECOND_NS;
 
@@ -47,13 +44,13 @@ void overload_note_disk(const struct conn *conn, uint32_t records, uint64_t byte
     conn->account->load.disk_work += work;
 
     tally->disk_waits += records;
-    if (conn->shared->now.mono_ns - since_ns >= LONG_DISK_WAIT_NS)
+    if (conn->shared->now.mono_ns - since_ns >= KHO_SHORT_QUEUE_NS)
         tally->long_disk_waits += records;
 }
 
 void overload_note_cpu(struct server *server, uint64_t worked_ns, uint64_t waited_ns)
 {
-    if (waited_ns >= LONG_CPU_WAIT_NS)
+    if (waited_ns >= KHO_CPU_WAIT_NS)
         server->overload.tally.backlog_ns += kho_min(worked_ns, STEP_MAX_NS);
 }
 

@@ -1,8 +1,8 @@
 /* shedding.c: measures a principal's queues, and decides which requests to shed (shedding.h).
  *
  * Frames wait for the principal's rate limit, and READ requests wait for the disk. Each of these
- * queues may hold the work of about QUEUE_NS. write_queue.h measures the writes. A refusal would
- * not relieve a busy CPU, so only the clients limit that queue (crowding.h).
+ * queues may hold the work of about KHO_SHORT_QUEUE_NS. write_queue.h measures the writes. A
+ * refusal would not relieve a busy CPU, so only the clients limit that queue (crowding.h).
  *
  * Nothing here can fail. */
 #include "node/rpc/shedding.h"
@@ -12,14 +12,9 @@
 #include "node/rpc/write_queue.h"
 
 #include <internal/base/mutation.h>
+#include <internal/base/queue_times.h>
 
-#define MS_NS UINT64_C(1000000)
-
-static const uint64_t QUEUE_NS = 100 * MS_NS;
-/* A connection waits with one frame at a time. The frames behind that one may get this old. */
-static const uint64_t BUFFERED_NS = 250 * MS_NS;
-static const uint64_t OVERLOAD_KEPT_NS = 5000 * MS_NS;
-static const uint64_t LOG_INTERVAL_NS = 60000 * MS_NS;
+static const uint64_t LOG_INTERVAL_NS = UINT64_C(60000000000);
 
 enum {
     /* The size of a response is not known in advance, so a limit on bytes queues at most this many
@@ -29,8 +24,9 @@ enum {
     DISK_REQUESTS_MIN = 8,
     /* A batch counts as at most this many reads, because the cache may have most of its keys. */
     BATCH_READS_MAX = 16,
-    /* The limit on a connection's shed frames per QUEUE_NS. They cost no tokens, so a client could
-     * otherwise keep the shard busy beyond its rate limit. libkho has fewer in flight. */
+    /* The limit on a connection's shed frames per KHO_SHORT_QUEUE_NS. They cost no tokens, so a
+     * client could otherwise keep the shard busy beyond its rate limit. libkho has fewer in flight.
+     */
     CONN_SHED_MAX = 128
 };
 
@@ -70,22 +66,26 @@ void shedding_note_queued(struct conn *conn, const struct wire_header *header)
     struct account *account = conn->account;
     KHO_ASSERT(conn->wait_reason == CONN_WAIT_RATE && conn->queued_ns == 0);
 
-    conn->queued_ns =
-        account_cost_ns(&conn->shared->accounts, account, header->count, header->length);
+    /* The connections take turns, and a client can shrink its batches. If those counted in full,
+     * the first to wait would get all others shed. */
+    uint32_t count = KHO_MUTATION(batch_fills_limit_queue) ? header->count : 1;
+    conn->queued_ns = account_cost_ns(&conn->shared->accounts, account, count,
+                                      header->length / kho_max(header->count, 1));
     if (account->bytes.rate != 0)
-        conn->queued_ns = kho_max(conn->queued_ns, QUEUE_NS / BYTE_LIMITED_FRAMES_MAX);
+        conn->queued_ns = kho_max(conn->queued_ns, KHO_SHORT_QUEUE_NS / BYTE_LIMITED_FRAMES_MAX);
     conn->queued_put = header->type == WIRE_PREPARE;
     account->queued_ns[conn->queued_put] += conn->queued_ns;
 }
 
 /* Gets and puts have half of the queue each, so that neither can crowd the other out. Other
- * requests do not count at all, because they could then keep it full for ever. */
+ * requests do not count at all, because they could then keep it full for ever. A connection waits
+ * with one frame at a time, and the frames behind that one must not get old either. */
 static bool limit_queue_is_full(const struct conn *conn, const struct wire_header *header)
 {
     if (!conn_must_await_limit(conn) || KHO_MUTATION(limit_queue_unbounded))
         return false;
-    return conn->account->queued_ns[header->type == WIRE_PREPARE] >= QUEUE_NS / 2 ||
-           conn->shared->now.mono_ns - conn->received_ns >= BUFFERED_NS;
+    return conn->account->queued_ns[header->type == WIRE_PREPARE] >= KHO_SHORT_QUEUE_NS / 2 ||
+           conn->shared->now.mono_ns - conn->received_ns >= KHO_LONG_QUEUE_NS;
 }
 
 /* --- The queue for the disk ------------------------------------------------------------------- */
@@ -93,7 +93,7 @@ static bool limit_queue_is_full(const struct conn *conn, const struct wire_heade
 /* Moves the count of completed reads on to the period that includes `now_ns`. */
 static void disk_queue_advance(struct disk_queue *queue, uint64_t now_ns)
 {
-    uint64_t period = now_ns / QUEUE_NS;
+    uint64_t period = now_ns / KHO_SHORT_QUEUE_NS;
     if (period == queue->period)
         return;
     queue->reads_before = period == queue->period + 1 ? queue->reads : 0;
@@ -145,9 +145,10 @@ void shedding_note_read_ended(struct request *request, bool used_disk)
     shedding_note_disk_wait(request, request->reads_in_flight > 0);
 }
 
-/* The queue may hold as many reads as the disk has lately completed in QUEUE_NS. A burst
- * may exceed that for QUEUE_NS, because an idle disk has not shown how fast it is. Shortly after an
- * overload it may not, or the waiting clients would flood the disk whenever the queue got short. */
+/* The queue may hold as many reads as the disk has lately completed in KHO_SHORT_QUEUE_NS. A burst
+ * may exceed that for KHO_SHORT_QUEUE_NS, because an idle disk has not shown how fast it is.
+ * Shortly after an overload it may not, or the waiting clients would flood the disk whenever the
+ * queue got short. */
 static bool disk_queue_is_full(struct disk_queue *queue, uint64_t now_ns)
 {
     if (queue->requests < DISK_REQUESTS_MIN || KHO_MUTATION(disk_queue_unbounded))
@@ -157,8 +158,8 @@ static bool disk_queue_is_full(struct disk_queue *queue, uint64_t now_ns)
     if (queue->awaited_reads < DISK_REQUESTS_MIN + kho_max(queue->reads, queue->reads_before))
         return false;
 
-    if (now_ns - queue->long_since_ns >= QUEUE_NS)
-        queue->overloaded_until_ns = now_ns + OVERLOAD_KEPT_NS;
+    if (now_ns - queue->long_since_ns >= KHO_SHORT_QUEUE_NS)
+        queue->overloaded_until_ns = now_ns + KHO_OVERLOAD_KEPT_NS;
     return now_ns < queue->overloaded_until_ns;
 }
 
@@ -176,8 +177,7 @@ static bool disk_is_busy(struct conn *conn, const struct wire_header *header)
         return false;
 
     if (header->type == WIRE_PREPARE)
-        return !conn->is_tool && !write_queue_admits(conn, header->count) &&
-               !KHO_MUTATION(puts_never_shed);
+        return !conn->is_tool && !write_queue_admits(conn) && !KHO_MUTATION(puts_never_shed);
     return header->type == WIRE_READ &&
            disk_queue_is_full(&conn->account->disk_queue, conn->shared->now.mono_ns);
 }
@@ -219,7 +219,7 @@ bool shedding_refuses(struct conn *conn, const struct wire_header *header)
     else
         return false;
 
-    if (now_ns - conn->shed_since_ns >= QUEUE_NS) {
+    if (now_ns - conn->shed_since_ns >= KHO_SHORT_QUEUE_NS) {
         conn->shed_since_ns = now_ns;
         conn->shed_count = 0;
     }

@@ -5,20 +5,16 @@
 #include "node/rpc/crowding.h"
 
 #include <internal/base/mutation.h>
+#include <internal/base/queue_times.h>
 
 #define MS_NS UINT64_C(1000000)
 
-/* The target for a write's delay exceeds twice the disk's latency by this much, so the disk is
- * never left idle. */
-static const uint64_t TARGET_NS = 100 * MS_NS;
-/* The limit ends if it has held nothing back for this long. */
-static const uint64_t LIMIT_KEPT_NS = 5000 * MS_NS;
 /* The store saves bandwidth for this much longer, or its zeros would bring the queue back. */
 static const uint64_t SHORTAGE_KEPT_NS = 300000 * MS_NS;
 /* The measurements of the disk's rate lose half of their weight in this time. */
 static const uint64_t HALF_LIFE_NS = 500 * MS_NS;
 
-/* The lowest limit, and what each tenant may always have in the queue. */
+/* The lowest limit. A tenant or a connection with less in the queue has no real part in it. */
 enum { SHORT_QUEUE_BYTES = 64 << 10 };
 /* A queue of this size can get a limit even while the CPU is short. */
 enum { LONG_QUEUE_BYTES = 1 << 20 };
@@ -29,9 +25,11 @@ static uint32_t bytes_of(const struct request *request)
     return (uint32_t)kho_max(request->frame_bytes, request->body_len);
 }
 
+/* The target for a write's delay exceeds twice the disk's latency, so the disk is never left idle.
+ */
 static uint64_t target_ns(const struct write_queue *queue)
 {
-    return TARGET_NS + 2 * queue->latency_ns;
+    return KHO_SHORT_QUEUE_NS + 2 * queue->latency_ns;
 }
 
 static uint64_t bytes_per_ms(const struct write_queue *queue)
@@ -60,6 +58,22 @@ void write_queue_add(struct request *request)
     tenant->write_bytes += bytes_of(request);
     tenant->record_bytes = bytes_of(request) / (uint32_t)kho_max(request->count, 1);
     request->in_short_queue = queue->bytes <= SHORT_QUEUE_BYTES;
+}
+
+/* Only a short queue shows the disk's latency. The estimate rises gradually, and once per commit,
+ * so that a stall does not count as latency. */
+static void measure_latency(struct write_queue *queue, const struct request *request,
+                            uint64_t now_ns)
+{
+    if (now_ns != queue->last_done_ns) {
+        queue->latency_before_ns = queue->latency_ns;
+        if (request->in_short_queue)
+            queue->latency_ns =
+                kho_min(now_ns - request->accepted_ns, queue->latency_ns * 5 / 4 + 5 * MS_NS);
+    } else if (!request->in_short_queue) {
+        /* A long queue has joined the same commit, whose time therefore says nothing. */
+        queue->latency_ns = kho_min(queue->latency_ns, queue->latency_before_ns);
+    }
 }
 
 static void measure_rate(struct write_queue *queue, const struct request *request, uint64_t now_ns)
@@ -101,7 +115,7 @@ static void update_limit(const struct request *request, uint64_t now_ns)
         is_standing(queue, request, now_ns) && (!cpu_is_short || queue->bytes >= LONG_QUEUE_BYTES);
     bool reached = queue->bytes >= limit_bytes(queue) || (queue->has_shed && !cpu_is_short);
     if ((begins || has_limit) && reached)
-        queue->limited_until_ns = now_ns + LIMIT_KEPT_NS;
+        queue->limited_until_ns = now_ns + KHO_OVERLOAD_KEPT_NS;
     queue->has_shed = false;
 }
 
@@ -114,11 +128,7 @@ void write_queue_remove(const struct request *request)
     if (!request->in_write_queue)
         return;
 
-    /* Only a short queue shows the disk's latency. The estimate rises gradually, and once per
-     * commit, so that a stall does not count as latency. */
-    if (request->in_short_queue && now_ns != queue->last_done_ns)
-        queue->latency_ns =
-            kho_min(now_ns - request->accepted_ns, queue->latency_ns * 5 / 4 + 5 * MS_NS);
+    measure_latency(queue, request, now_ns);
     measure_rate(queue, request, now_ns);
 
     update_limit(request, now_ns);
@@ -133,39 +143,43 @@ void write_queue_remove(const struct request *request)
 
 /* --- Limiting --------------------------------------------------------------------------------- */
 
-/* Returns true if the queue has this multiple of its limit, and the tenant a real part in that. */
-static bool queue_reaches(const struct conn *conn, uint64_t limits)
+bool write_queue_is_full(const struct conn *conn)
 {
     const struct write_queue *queue = &server_of(conn)->write_queue;
     return conn->shared->now.mono_ns < queue->limited_until_ns &&
-           queue->bytes >= limits * limit_bytes(queue) &&
+           queue->bytes >= limit_bytes(queue) && !KHO_MUTATION(bulk_writes_fill_queue) &&
            (conn_tenant(conn)->write_bytes >= SHORT_QUEUE_BYTES ||
             KHO_MUTATION(light_writer_waits));
 }
 
-bool write_queue_admits(const struct conn *conn, uint32_t count)
+/* Returns true if a connection that finds the queue full may still begin a put, and wait for its
+ * turn. If it were shed for the writes of others, those that have the disk would keep it. Its
+ * client can shrink a batch, but not a record, so the turns must be short with one record each. */
+static bool may_await_turn(const struct conn *conn)
+{
+    const struct tenant *tenant = conn_tenant(conn);
+    return conn->request_bytes < SHORT_QUEUE_BYTES && !KHO_MUTATION(idle_writer_shed) &&
+           (uint64_t)tenant->write_waiters * tenant->record_bytes <
+               limit_bytes(&server_of(conn)->write_queue);
+}
+
+bool write_queue_admits(const struct conn *conn)
 {
     struct write_queue *queue = &server_of(conn)->write_queue;
     struct tenant *tenant = conn_tenant(conn);
     uint64_t now_ns = conn->shared->now.mono_ns;
     if (now_ns >= queue->limited_until_ns)
         return true;
-    if (queue_reaches(conn, 1) || tenant->promised_until_ns >= now_ns + TARGET_NS) {
+    if ((write_queue_is_full(conn) && !may_await_turn(conn)) ||
+        tenant->promised_until_ns >= now_ns + KHO_SHORT_QUEUE_NS) {
         queue->has_shed = true;
         return false;
     }
 
     /* A write follows only once its put has a quorum of promises. All waiting clients could get one
-     * meanwhile, and would then flood the disk. So puts begin little faster than it writes them. */
-    uint64_t writes_ns = (uint64_t)count * tenant->record_bytes * MS_NS / bytes_per_ms(queue);
-
-    /* The size of a batch is only a guess, so it must not block its tenant for long. */
-    tenant->promised_until_ns =
-        kho_max(tenant->promised_until_ns, now_ns) + kho_min(writes_ns * 7 / 8, 2 * TARGET_NS);
+     * meanwhile, and would then flood the disk. So turns begin little faster than it can write one
+     * record for each. */
+    uint64_t record_ns = tenant->record_bytes * MS_NS / bytes_per_ms(queue);
+    tenant->promised_until_ns = kho_max(tenant->promised_until_ns, now_ns) + record_ns * 7 / 8;
     return true;
-}
-
-bool write_queue_is_full(const struct conn *conn)
-{
-    return queue_reaches(conn, conn->is_tool ? 1 : 2) && !KHO_MUTATION(bulk_writes_fill_queue);
 }

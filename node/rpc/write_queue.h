@@ -5,10 +5,10 @@
  * services, the reads, the audit log and a new map.
  *
  * If the writes have a standing queue, it therefore gets a *limit*, which is what the disk writes
- * in a fraction of a second. The first round of a put is then shed (shedding.h) if the queue is at
- * the limit, or if the puts that have begun will fill it. At twice the limit, even their writes
- * wait in their connections. A tool is not shed, and waits at the limit itself. None of this
- * applies to a tenant (account_limits.h) that writes little. */
+ * in a fraction of a second. Further writes wait in their connections, which take turns. The first
+ * round of a put is then shed (shedding.h) if its own connection has writes in the queue, or if so
+ * many connections wait that even one record from each would fill it again. None of this applies
+ * to a tenant (account_limits.h) that writes little. */
 #ifndef KHO_NODE_RPC_WRITE_QUEUE_H
 #define KHO_NODE_RPC_WRITE_QUEUE_H
 
@@ -19,8 +19,8 @@ void write_queue_add(struct request *request);
 /* Stops counting a request whose commit has ended. Pass them in the order of that queue. */
 void write_queue_remove(const struct request *request);
 
-/* Returns true if `count` new puts may begin, and then expects their writes. */
-bool write_queue_admits(const struct conn *conn, uint32_t count);
+/* Returns true if the connection may begin new puts, and then expects their writes. */
+bool write_queue_admits(const struct conn *conn);
 /* Returns true if the connection's writes must wait for a commit to complete. */
 bool write_queue_is_full(const struct conn *conn);
 

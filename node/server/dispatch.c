@@ -83,9 +83,10 @@ void dispatch_resume(struct server *server)
         if (conn->phase == CONN_OPEN && conn->wait_reason == CONN_WAIT_NOTHING && !server->stopping)
             conn_want_receive(conn, true);
 
-        /* If the connection has had its turn and now waits for the signature limit or its rate
-         * limit, move it behind the connections that have had no turn. */
-        if (conn->wait_reason == CONN_WAIT_SIGNATURES || conn->wait_reason == CONN_WAIT_RATE) {
+        /* If the connection has had its turn and now waits for the signature limit, its rate limit
+         * or the disk, move it behind the connections that have had no turn. */
+        if (conn->wait_reason == CONN_WAIT_SIGNATURES || conn->wait_reason == CONN_WAIT_RATE ||
+            conn->wait_reason == CONN_WAIT_WRITES) {
             queue_remove(&conn->paused_link);
             queue_push(&served, &conn->paused_link);
             server->more_work |= conn->wait_reason == CONN_WAIT_SIGNATURES;

@@ -312,12 +312,25 @@
     X(bulk_writes_fill_queue, "writes that are not shed may queue for any time")                   \
     X(reads_fill_queue, "listings may queue any number of reads for a slow disk")                  \
     X(starved_unmarked, "a shard does not tell its clients that their listings crowd its disk")    \
-    X(shed_burst_reversed, "the calls of a burst that was shed start again from the newest")       \
     X(burst_hedged, "a burst of reads is hedged although it waits at every replica")               \
     X(busy_cpu_sheds, "a shard spends its short CPU time on refusals")                             \
     X(compaction_fills_queue, "compaction queues several MiB for a disk that is too slow")         \
     X(light_writer_waits, "a light service's puts are shed for the queue of another")              \
-    X(busy_key_hopeless, "a late write is held although others of its key wait for it")            \
+    X(window_ignores_loss, "a loss does not shrink a congestion window")                           \
+    X(stall_closes_window, "each request that one stall has delayed halves the window")            \
+    X(unused_window_grows, "a window grows beyond any load that has tested it")                    \
+    X(window_never_cautious, "a window grows fast although the shard has refused a request")       \
+    X(fence_is_no_loss, "a writer keeps a queue in which a feed refuses its ballots")              \
+    X(ballots_never_lead, "each write that is too slow for a feed is sent twice")                  \
+    X(lead_stays, "ballots stay ahead of the clock although writes are fast again")                \
+    X(cancellation_ignored, "a client learns nothing from calls that are cancelled late")          \
+    X(one_cancellation_counts, "one cancellation shortens the time of all other calls")            \
+    X(late_write_takes_turn, "each write of a busy key starts just before its deadline")           \
+    X(idle_writer_shed, "a worker is shed for the writes of the other workers")                    \
+    X(batch_fills_limit_queue, "one worker's batch gets the others shed at a rate limit")          \
+    X(late_key_contends, "the writers of an overloaded key spend its capacity on lost ballots")    \
+    X(window_outgrows_lead, "a window grows until a known fence refuses its writes again")         \
+    X(late_success_is_loss, "a worker gives up its share although all calls fit")                  \
     X(overload_blames_tools, "the bulk job of a tool is reported as an overload")                  \
     X(overload_reported_at_once, "a short surge is reported as a lasting overload")                \
     X(overload_blames_bystander, "every service is named as the cause of an overload")             \

@@ -1,86 +1,248 @@
 /* congestion_window.c: the arithmetic of a congestion window (congestion_window.h).
  *
- * All times are judged against the call's own timeout, so no option is needed. */
+ * Delays are judged against the fastest recent attempt and the call's own timeout, so no option is
+ * needed. Nothing here can fail. */
 #include "client/lib/base/congestion_window.h"
 
 #include <internal/base/mutation.h>
+#include <internal/proto/wire.h>
 
-/* A limit counts in fractions of a request. It changes by these amounts per call. */
-enum { UNIT = 32, GROWTH_SLOW = 1, GROWTH_FAST = 16, SHRINKAGE_LATE = 16, LIMIT_MAX = UNIT << 20 };
+#define MS_NS UINT64_C(1000000)
+
+#define FASTEST_KEPT_NS (60000 * MS_NS)
+#define FENCE_LAG_NS    (KHO_FEED_LAG_MS * MS_NS)
+#define BACKOFF_MIN_NS  (10 * MS_NS)
+#define BACKOFF_MAX_NS  (1000 * MS_NS)
+/* The limit on the mean pause of a paced window. The longest is half as long again, so every client
+ * notices the end of an overload within ten seconds. */
+#define PAUSE_MAX_NS (6000 * MS_NS)
+
+enum {
+    QUEUE_REQUESTS_MIN = 4, /* fewer unanswered requests cannot be the cause of a delay */
+    CAUTIOUS_DIVISOR = 32,  /* slow growth adds this part of itself per round trip */
+    RETRY_DIVISOR = 32,     /* a call that has begun pauses for this part of the backoff */
+    URGENT_DIVISOR = 16     /* the backoff is at most this part of the time that is left */
+};
+
+/* A delay is suspect or late once it exceeds these parts of the timeout. A pace aims in between. */
+enum { SUSPECT_DIVISOR = 8, PACED_DIVISOR = 4, LATE_DIVISOR = 2 };
 
 /* A pace counts in sixteenths. It starts high, because the clients of a crowd make few calls from
  * which to learn. */
 enum { PACE_UNIT = 16, PACE_FIRST = 12 * PACE_UNIT, PACE_MAX = 32 * PACE_UNIT };
 
-#define SECOND_NS       UINT64_C(1000000000)
-#define LIMIT_LASTS_NS  (5 * SECOND_NS)
-#define FASTEST_KEPT_NS (60 * SECOND_NS)
-/* A window grows only slowly for this long after the pause for a shed request. */
-#define CAUTION_NS SECOND_NS
-/* The limit on the mean pause of a paced window. The longest is half as long again, so every client
- * notices the end of an overload within ten seconds. */
-#define PAUSE_MAX_NS (6 * SECOND_NS)
-
-bool congestion_suspected(struct congestion_baseline *baseline, uint64_t took_ns,
-                          uint64_t timeout_ns, uint64_t now_ns)
+static uint64_t took_ns(struct window_attempt attempt, uint64_t now_ns)
 {
-    if (took_ns <= baseline->fastest_ns || now_ns >= baseline->kept_until_ns)
-        *baseline = (struct congestion_baseline){took_ns, now_ns + FASTEST_KEPT_NS};
-    return took_ns > timeout_ns / 8 && took_ns > 4 * baseline->fastest_ns &&
-           !KHO_MUTATION(window_only_after_loss);
+    return now_ns - kho_min(attempt.started_ns, now_ns);
 }
 
-bool congestion_window_full(const struct congestion_window *window, uint64_t load, uint64_t now_ns)
+static bool has_few_requests(const struct congestion_window *window, struct window_attempt attempt)
 {
-    if (now_ns >= window->limited_until_ns || KHO_MUTATION(window_ignored))
+    return window->load < (uint64_t)QUEUE_REQUESTS_MIN * attempt.bytes;
+}
+
+/* Returns true if a queue has delayed the attempt, which has taken over this part of its timeout.
+ * A single slow request must not limit an open window. */
+static bool is_delayed(const struct congestion_window *window, struct window_attempt attempt,
+                       uint32_t divisor, uint64_t now_ns)
+{
+    uint64_t delay_ns = took_ns(attempt, now_ns);
+    if (delay_ns <= window->fastest_ns + WINDOW_STEP_NS || delay_ns <= attempt.timeout_ns / divisor)
         return false;
-    return now_ns < window->reopen_ns || load >= window->limit / UNIT;
+    return congestion_window_mode(window, now_ns) != WINDOW_OPEN ||
+           !has_few_requests(window, attempt);
 }
 
-void congestion_window_prolong(struct congestion_window *window, uint64_t now_ns)
+/* --- The limit -------------------------------------------------------------------------------- */
+
+static void prolong(struct congestion_window *window, uint64_t now_ns)
 {
-    window->limited_until_ns = kho_max(window->reopen_ns, now_ns) + LIMIT_LASTS_NS;
+    window->limited_until_ns = kho_max(window->reopen_ns, now_ns) + KHO_OVERLOAD_KEPT_NS;
 }
 
-void congestion_window_impose(struct congestion_window *window, uint64_t load, uint64_t now_ns)
+/* Limits an open window to its recent load. The present one may be far lower, because a batch has
+ * just been answered, and the client would then get less of the shard than the others. */
+static void leave_open_mode(struct congestion_window *window, uint64_t now_ns)
 {
-    if (now_ns < window->limited_until_ns)
+    if (congestion_window_mode(window, now_ns) != WINDOW_OPEN)
         return;
-    window->limit = (uint32_t)kho_min(kho_max(load, 1) * UNIT, LIMIT_MAX);
+    window->limit = kho_min(congestion_window_limit(window, now_ns), window->peak_load);
     window->backoff_ns = 0;
     window->pace = 0;
-    congestion_window_prolong(window, now_ns);
+    prolong(window, now_ns);
 }
 
-/* A limit far above the load has no effect, so it first drops to that. The window keeps room for
- * one request, so that the client notices when the overload has ended. */
-static void window_reduce(struct congestion_window *window, uint64_t load, uint32_t amount)
+/* One stall delays all requests in flight, and must count as one loss. */
+static void note_loss(struct congestion_window *window, uint64_t started_ns, uint64_t now_ns)
 {
-    uint64_t limit = kho_min((load + 1) * UNIT, window->limit);
-    window->limit = (uint32_t)kho_max(limit, UNIT + amount) - amount;
-}
-
-void congestion_window_note_loss(struct congestion_window *window, uint64_t load, uint64_t now_ns)
-{
-    congestion_window_impose(window, load, now_ns);
-    window_reduce(window, load, UNIT);
-    congestion_window_prolong(window, now_ns);
-}
-
-void congestion_window_note_success(struct congestion_window *window, uint64_t load,
-                                    uint64_t took_ns, uint64_t timeout_ns, uint64_t now_ns)
-{
-    if (now_ns >= window->limited_until_ns)
+    leave_open_mode(window, now_ns);
+    prolong(window, now_ns);
+    if ((started_ns < window->halved_ns && !KHO_MUTATION(stall_closes_window)) ||
+        KHO_MUTATION(window_ignores_loss))
         return;
+
+    /* A limit above the load has no effect, so it first drops to that. */
+    window->limit = kho_min(window->limit, window->load) / 2;
+    window->halved_ns = now_ns;
+}
+
+/* A shard that refuses requests gives no earlier sign, so the limit must approach that slowly. */
+static void become_cautious(struct congestion_window *window, uint64_t now_ns)
+{
+    leave_open_mode(window, now_ns);
+    prolong(window, now_ns);
+    if (!KHO_MUTATION(window_never_cautious))
+        window->cautious_until_ns = now_ns + KHO_OVERLOAD_KEPT_NS;
+}
+
+/* All successes of a round trip together add the work of `step_ns`. That includes the time without
+ * a queue, so the window of a long link doubles. */
+static void grow(struct congestion_window *window, struct window_attempt attempt, uint64_t now_ns)
+{
+    enum window_mode mode = congestion_window_mode(window, now_ns);
+    if (mode == WINDOW_PACED || KHO_MUTATION(window_stays))
+        return;
+    bool slowly = mode == WINDOW_CAUTIOUS || is_delayed(window, attempt, SUSPECT_DIVISOR, now_ns);
+
+    /* A link may let a small burst pass faster than its rate, so a short delay proves little. */
+    uint64_t delay_ns = took_ns(attempt, now_ns) + 1;
+    uint64_t step_ns =
+        slowly ? delay_ns / CAUTIOUS_DIVISOR
+               : kho_min(window->fastest_ns + WINDOW_STEP_NS, WINDOW_GROWTH_MAX * delay_ns);
+    double growth = (double)step_ns / (double)delay_ns;
+
+    /* A limit that the load does not reach has not been tested, and would let a burst through. */
+    uint64_t limit = congestion_window_limit(window, now_ns);
+    if ((double)limit < (double)(window->load + attempt.bytes) * (1 + growth) ||
+        KHO_MUTATION(unused_window_grows))
+        window->limit = limit + (uint64_t)(attempt.bytes * growth + 0.5);
+}
+
+void congestion_window_note_held(struct congestion_window *window, uint64_t now_ns)
+{
+    if (congestion_window_mode(window, now_ns) != WINDOW_OPEN)
+        prolong(window, now_ns);
+}
+
+/* The responses would come too late to show the queue, because all calls until then would have
+ * joined it. */
+void congestion_window_note_warning(struct congestion_window *window, struct window_attempt waiting,
+                                    uint64_t now_ns)
+{
+    if (took_ns(waiting, now_ns) >= waiting.timeout_ns / SUSPECT_DIVISOR &&
+        !KHO_MUTATION(warning_limits_nothing))
+        leave_open_mode(window, now_ns);
+}
+
+/* --- The lead --------------------------------------------------------------------------------- */
+
+/* Returns how long the attempt would have taken behind one more write of its size. */
+static uint64_t next_delay_ns(const struct congestion_window *window, struct window_attempt attempt,
+                              uint64_t now_ns)
+{
+    uint64_t delay_ns = took_ns(attempt, now_ns);
+    return delay_ns + delay_ns / kho_max(window->load / attempt.bytes, 1);
+}
+
+/* Returns the lead with which the attempt would pass a fence, even behind one more write or with
+ * one more round trip. It is 0 for short delays, so appends then need no promises (R8.10). */
+static uint64_t lead_for(const struct congestion_window *window, struct window_attempt attempt,
+                         uint64_t now_ns)
+{
+    uint64_t delay_ns = kho_max(next_delay_ns(window, attempt, now_ns),
+                                took_ns(attempt, now_ns) + window->fastest_ns);
+    return kho_max(delay_ns, FENCE_LAG_NS / 2) - FENCE_LAG_NS / 2;
+}
+
+/* Returns true if a fence is known to refuse the writes of a larger window. */
+static bool lead_is_used_up(const struct congestion_window *window, struct window_attempt attempt,
+                            uint64_t now_ns)
+{
+    return now_ns < window->lead_until_ns && !KHO_MUTATION(window_outgrows_lead) &&
+           next_delay_ns(window, attempt, now_ns) > window->lead_ns + FENCE_LAG_NS;
+}
+
+static void set_lead(struct congestion_window *window, uint64_t lead_ns, uint64_t now_ns)
+{
+    window->lead_ns = lead_ns;
+    window->lead_until_ns = lead_ns != 0 ? now_ns + KHO_OVERLOAD_KEPT_NS : 0;
+}
+
+/* --- Outcomes --------------------------------------------------------------------------------- */
+
+void congestion_window_note_success(struct congestion_window *window, struct window_attempt attempt,
+                                    bool failing, uint64_t now_ns)
+{
+    /* A link may have become slower, but a standing queue of our own must not pass for that. */
+    uint64_t delay_ns = took_ns(attempt, now_ns);
+    bool outdated = now_ns >= window->fastest_until_ns && has_few_requests(window, attempt);
+    if (delay_ns <= window->fastest_ns || window->fastest_until_ns == 0 || outdated) {
+        window->fastest_ns = delay_ns;
+        window->fastest_until_ns = now_ns + FASTEST_KEPT_NS;
+    }
+
+    /* A ballot dates its record, so the lead shrinks as soon as the writes are faster. */
+    if (now_ns < window->lead_until_ns && !KHO_MUTATION(lead_stays))
+        set_lead(window, kho_min(window->lead_ns, lead_for(window, attempt, now_ns)), now_ns);
     window->backoff_ns /= 2;
 
-    if (took_ns > timeout_ns / 2) {
-        window_reduce(window, load, SHRINKAGE_LATE);
-    } else if (!KHO_MUTATION(window_stays)) {
-        bool prompt = took_ns < timeout_ns / 8 && now_ns >= window->reopen_ns + CAUTION_NS;
-        window->limit =
-            (uint32_t)kho_min(window->limit + (prompt ? GROWTH_FAST : GROWTH_SLOW), LIMIT_MAX);
+    if (is_delayed(window, attempt, SUSPECT_DIVISOR, now_ns) &&
+        !KHO_MUTATION(window_only_after_loss))
+        leave_open_mode(window, now_ns);
+
+    if (is_delayed(window, attempt, LATE_DIVISOR, now_ns)) {
+        if (failing || KHO_MUTATION(late_success_is_loss))
+            note_loss(window, attempt.started_ns, now_ns);
+    } else if (!lead_is_used_up(window, attempt, now_ns)) {
+        grow(window, attempt, now_ns);
     }
+}
+
+void congestion_window_note_timeout(struct congestion_window *window, struct window_attempt attempt,
+                                    uint64_t now_ns)
+{
+    if (is_delayed(window, attempt, LATE_DIVISOR, now_ns))
+        note_loss(window, attempt.started_ns, now_ns);
+}
+
+void congestion_window_note_overtaken(struct congestion_window *window,
+                                      struct window_attempt attempt, bool sets_lead,
+                                      uint64_t now_ns)
+{
+    /* A young ballot has lost to another writer, and not to a fence. */
+    uint64_t age_ns = took_ns(attempt, now_ns);
+    if (age_ns < FENCE_LAG_NS / 2)
+        return;
+
+    if (sets_lead && !KHO_MUTATION(ballots_never_lead))
+        set_lead(window, lead_for(window, attempt, now_ns), now_ns);
+    if (age_ns > window->fastest_ns + WINDOW_STEP_NS && !KHO_MUTATION(fence_is_no_loss)) {
+        become_cautious(window, now_ns);
+        note_loss(window, attempt.started_ns, now_ns);
+    }
+}
+
+void congestion_window_note_shed(struct congestion_window *window, struct window_attempt attempt,
+                                 bool failing, uint64_t left_ns, struct kho_random *random,
+                                 uint64_t now_ns)
+{
+    become_cautious(window, now_ns);
+    if (failing)
+        note_loss(window, attempt.started_ns, now_ns);
+    if (window->retry_ns != 0)
+        return;
+
+    /* Refusals must stay cheap however many clients there are, so the pause doubles. While all
+     * calls may still fit, those that have waited longest try most often. The random part spreads
+     * the clients out. */
+    window->backoff_ns = kho_min(kho_max(2 * window->backoff_ns, BACKOFF_MIN_NS), BACKOFF_MAX_NS);
+    uint64_t pause_ns = window->backoff_ns;
+    if (!failing)
+        pause_ns = kho_min(pause_ns, BACKOFF_MIN_NS + left_ns / URGENT_DIVISOR);
+    pause_ns -= kho_random_below(random, pause_ns / 2);
+
+    window->reopen_ns = kho_max(window->reopen_ns, now_ns + pause_ns);
+    window->retry_ns = now_ns + kho_max(pause_ns / RETRY_DIVISOR, BACKOFF_MIN_NS / 2);
 }
 
 /* --- Pacing ----------------------------------------------------------------------------------- */
@@ -91,61 +253,39 @@ static void pace_increase(struct congestion_window *window)
         window->pace = (uint32_t)kho_min(kho_max(UINT64_C(2) * window->pace, PACE_FIRST), PACE_MAX);
 }
 
-void congestion_window_note_crowding(struct congestion_window *window)
+void congestion_window_note_waste(struct congestion_window *window, bool crowded, uint64_t now_ns)
 {
-    if (window->limit < 2 * UNIT)
+    if (congestion_window_mode(window, now_ns) == WINDOW_OPEN)
+        return;
+    if (crowded && window->limit <= WINDOW_REQUEST_BYTES)
         pace_increase(window);
+    become_cautious(window, now_ns);
+    note_loss(window, now_ns, now_ns);
 }
 
-void congestion_window_note_response(struct congestion_window *window, struct call_timing call,
-                                     bool crowded, struct kho_random *random, uint64_t now_ns)
+void congestion_window_note_response(struct congestion_window *window,
+                                     struct window_attempt attempt, bool crowded,
+                                     struct kho_random *random, uint64_t now_ns)
 {
-    if (now_ns >= window->limited_until_ns)
+    if (congestion_window_mode(window, now_ns) == WINDOW_OPEN)
         window->pace = 0;
     crowded = crowded || KHO_MUTATION(paced_without_mark);
 
     /* Only a call that has failed anyway starts the pauses, and a client with a queue of its own
-     * first shortens that. The pace then settles where calls take a quarter of their timeout. */
-    uint64_t took_ns = now_ns - kho_min(call.started_ns, now_ns);
-    if (crowded && took_ns > call.timeout_ns && window->sent < CONGESTION_QUEUE_MIN)
+     * first shortens that. */
+    uint64_t delay_ns = took_ns(attempt, now_ns);
+    if (crowded && delay_ns > attempt.timeout_ns && has_few_requests(window, attempt))
         pace_increase(window);
     else if (!crowded)
         window->pace = window->pace * 3 / 4;
-    else if (took_ns < call.timeout_ns / 4)
+    else if (delay_ns < attempt.timeout_ns / PACED_DIVISOR)
         window->pace = window->pace * 7 / 8;
     if (window->pace == 0)
         return;
 
     /* The random part keeps the clients from returning together. */
-    uint64_t mean_ns = kho_min(took_ns * window->pace / PACE_UNIT, PAUSE_MAX_NS);
+    uint64_t mean_ns = kho_min(delay_ns * window->pace / PACE_UNIT, PAUSE_MAX_NS);
     window->reopen_ns = now_ns + mean_ns / 2 + kho_random_below(random, mean_ns + 1);
-    window->limit = UNIT;
-    congestion_window_prolong(window, now_ns);
-}
-
-/* --- Waiting calls ---------------------------------------------------------------------------- */
-
-bool held_is_stale(uint64_t deadline_ns, uint64_t timeout_ns, uint64_t now_ns)
-{
-    return now_ns + timeout_ns / 4 * 3 > deadline_ns && !KHO_MUTATION(oldest_first);
-}
-
-bool held_is_hopeless(uint64_t deadline_ns, uint64_t timeout_ns, uint64_t now_ns)
-{
-    return now_ns + timeout_ns / 2 > deadline_ns && !KHO_MUTATION(hopeless_calls_start);
-}
-
-struct queue *held_queue_next(struct held_queue *queue, bool failing,
-                              bool (*is_stale)(struct queue *link, uint64_t now_ns),
-                              uint64_t now_ns)
-{
-    failing = failing || KHO_MUTATION(fresh_always_first);
-    while (failing && !queue_empty(&queue->fresh) && is_stale(queue->fresh.next, now_ns))
-        queue_push(&queue->stale, queue_pop(&queue->fresh));
-
-    if (!failing && !queue_empty(&queue->stale))
-        return queue->stale.next;
-    if (!queue_empty(&queue->fresh))
-        return queue->fresh.next;
-    return queue_empty(&queue->stale) ? NULL : queue->stale.prev;
+    window->limit = 0;
+    prolong(window, now_ns);
 }

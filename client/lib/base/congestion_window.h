@@ -1,148 +1,169 @@
-/* congestion_window.h: limits how much a client asks of overloaded shards at a time (R18).
+/* congestion_window.h: limits how much a client asks of a shard at a time (R18).
  *
- * A request that has been sent costs the shard work, even if its caller has given up. A call that
- * waits in the client costs nothing. A *window* therefore limits the unanswered requests, and the
- * calls that find it full are *held*. kv/replica/congestion.h applies that to gets and puts, and
- * scan/list_window.h to the listings of groups.
+ * A request that has been sent costs the shard work, even if its caller has given up. The ballot of
+ * a write also ages in every queue, until a feed's fence refuses it (R9). A call that waits in the
+ * client has neither problem. A *window* therefore limits the *load*, which is the bytes of the
+ * unanswered requests, and the calls that find it full are held (held_queue.h).
+ * kv/replica/congestion.h applies that to gets and puts, and scan/list_window.h to listings.
  *
- * Normally a window has no limit, because a distant or slow shard may well have room for more. It
- * gets one if a request is shed, if a call times out, or if calls have become much slower and use
- * up a good part of their timeout. The limit shrinks with each loss and each late success, and
- * grows with the other successes. It ends a few seconds after it has last held a call back.
+ * Two rules change the limit. While it is in use, it grows by a part of a short queue per round
+ * trip, so it soon fits any link, and a burst cannot flood a slow one. A *loss* halves it, at most
+ * once per round trip. A loss is a request that has waited in a queue until a fence refused it, or
+ * until its caller gave up. While calls fail, so is one that is shed or takes half of its timeout.
+ * Before that, a smaller window would only give this client's share of the shard to the others.
+ *
+ *              a queue takes an eighth            a shard sheds or
+ *              of a timeout                       refuses a request
+ *       OPEN ---------------------------> LIMITED ------------------> CAUTIOUS
+ *            <---------------------------    ^    <------------------
+ *              nothing is held for 5 s       |      none for 5 s
+ *                                            v
+ *                                          PACED    while a crowded shard answers too late
  *
  * One request per client is still too much if hundreds of clients share a slow shard. A window is
- * therefore *paced* if a shard that marks itself as crowded (KHO_FRAME_CROWDED) answers such a
+ * therefore paced if a shard that marks itself as crowded (KHO_FRAME_CROWDED) answers such a
  * request only after its call has timed out. A pause then follows each response, and is a
  * multiple of the response's delay. All clients see the same delay, so together they keep the queue
  * short, and the pauses end with it. Kumar et al. describe such windows in "Swift: Delay is Simple
  * and Effective for Congestion Control in the Datacenter" (SIGCOMM 2020).
  *
- * Held calls start in the order of their arrival, so a burst that fits within its deadline fails no
- * call. Once calls do time out, that order would start each of them just too late. Those that have
- * most of their time left then go first. */
+ * No limit helps a write that is too slow for a fence even without a queue, as on a long link. The
+ * window then has a *lead*, by which ballots are drawn ahead of the clock, and grows only as far as
+ * that lead allows. */
 #ifndef KHO_CLIENT_LIB_BASE_CONGESTION_WINDOW_H
 #define KHO_CLIENT_LIB_BASE_CONGESTION_WINDOW_H
 
 #include <internal/base/base.h>
+#include <internal/base/queue_times.h>
 
-/* How fast calls of one kind are without a queue. A zeroed struct knows nothing yet. */
-struct congestion_baseline {
-    uint64_t fastest_ns, kept_until_ns;
+/* A shorter delay beyond the fastest attempt's is no queue. A round trip adds this much at most. */
+#define WINDOW_STEP_NS (KHO_SHORT_QUEUE_NS / 2)
+
+enum {
+    WINDOW_GROWTH_MAX = 3, /* a window grows by at most this multiple of itself per round trip */
+    WINDOW_REQUEST_BYTES = 64, /* the load of a request, apart from the value that it writes */
+    WINDOW_OPEN_BYTES = 512 << 10
 };
 
-/* Notes the duration of a successful call, and returns true if it suggests a growing queue. */
-bool congestion_suspected(struct congestion_baseline *baseline, uint64_t took_ns,
-                          uint64_t timeout_ns, uint64_t now_ns);
-
-/* Fewer unanswered requests than this are no queue, and cannot be the cause of a delay. */
-enum { CONGESTION_QUEUE_MIN = 4 };
-
-/* When a call was let through, and its timeout. A zeroed struct stands for no call. */
-struct call_timing {
-    uint64_t started_ns, timeout_ns;
+enum window_mode {
+    WINDOW_OPEN,     /* there is no sign of a queue, and the limit is at least WINDOW_OPEN_BYTES */
+    WINDOW_LIMITED,  /* the limit may be as low as one request */
+    WINDOW_CAUTIOUS, /* it also grows slowly, because the shard accepts only a short queue */
+    WINDOW_PACED     /* the window has room for one request, and pauses after each */
 };
 
-/* A zeroed window limits nothing. The functions take its present `load`, which includes `sent`. */
+/* One attempt of a call at one shard. A zeroed struct stands for none. */
+struct window_attempt {
+    uint64_t started_ns; /* when it was let through */
+    uint64_t timeout_ns; /* how long its caller waits in all */
+    uint32_t bytes;      /* its part of the load */
+};
+
+/* A zeroed window is open. Its owner subtracts from `load`, and clears `retry_ns` once that has
+ * passed. */
 struct congestion_window {
-    uint32_t sent;             /* the unanswered requests, which the window's owner counts */
-    uint32_t limit;            /* in fractions of a request */
-    uint32_t pace;             /* the pause, in sixteenths of the delay; 0 unless it is paced */
-    uint64_t limited_until_ns; /* `limit` and `pace` apply only before this time */
+    uint64_t load, limit;
+    uint64_t peak_load, peak_until_ns;            /* the highest recent load */
+    uint64_t limited_until_ns, cautious_until_ns; /* when these modes end */
+    uint64_t halved_ns;                           /* earlier attempts cause no further loss */
+    uint64_t fastest_ns, fastest_until_ns;        /* how long an attempt takes without a queue */
+    uint64_t lead_ns, lead_until_ns;
     /* No call starts before `reopen_ns`. If a request was shed, those that have begun repeat their
-     * first round at `retry_ns`, which is earlier, and is 0 once it has passed. */
+     * first round at `retry_ns`, which is earlier. */
     uint64_t reopen_ns, retry_ns;
     uint64_t backoff_ns; /* the latest pause for a shed request, which each success halves */
+    uint32_t pace;       /* the pause, in sixteenths of the delay; 0 unless it is paced */
 };
+
+static inline enum window_mode congestion_window_mode(const struct congestion_window *window,
+                                                      uint64_t now_ns)
+{
+    if (now_ns >= window->limited_until_ns)
+        return WINDOW_OPEN;
+    if (window->pace != 0)
+        return WINDOW_PACED;
+    return now_ns < window->cautious_until_ns ? WINDOW_CAUTIOUS : WINDOW_LIMITED;
+}
+
+/* Returns the limit in force. It is never 0, so an idle window has room for one call of any size.
+ */
+static inline uint64_t congestion_window_limit(const struct congestion_window *window,
+                                               uint64_t now_ns)
+{
+    bool open = congestion_window_mode(window, now_ns) == WINDOW_OPEN;
+    return kho_max(window->limit, open ? WINDOW_OPEN_BYTES : 1);
+}
 
 /* Returns true if the window has no room for another call. */
-bool congestion_window_full(const struct congestion_window *window, uint64_t load, uint64_t now_ns);
-/* Limits the window to its present load, unless it has a limit already. */
-void congestion_window_impose(struct congestion_window *window, uint64_t load, uint64_t now_ns);
-/* Keeps the limit in force, because it has held a call back. */
-void congestion_window_prolong(struct congestion_window *window, uint64_t now_ns);
-/* Notes a request that was shed, or that let its call time out. */
-void congestion_window_note_loss(struct congestion_window *window, uint64_t load, uint64_t now_ns);
-/* Notes a call that has succeeded `took_ns` after it was let through. */
-void congestion_window_note_success(struct congestion_window *window, uint64_t load,
-                                    uint64_t took_ns, uint64_t timeout_ns, uint64_t now_ns);
-
-/* Notes that the calls of this window get a crowded shard's time, but are of no use. If the limit
- * cannot shrink any further, the window is paced, or its pauses become longer. */
-void congestion_window_note_crowding(struct congestion_window *window);
-/* Notes a successful response, even if its call has ended. `crowded` says
- * whether the shard has marked it. The request must still count in `sent`. */
-void congestion_window_note_response(struct congestion_window *window, struct call_timing call,
-                                     bool crowded, struct kho_random *random, uint64_t now_ns);
-
-/* --- Waiting calls ---------------------------------------------------------------------------- */
-
-/* The calls that wait for the same windows. They join `fresh`. Both lists have the oldest first. */
-struct held_queue {
-    struct queue fresh, stale;
-};
-
-static inline void held_queue_init(struct held_queue *queue)
+static inline bool congestion_window_full(const struct congestion_window *window, uint64_t now_ns)
 {
-    queue_init(&queue->fresh);
-    queue_init(&queue->stale);
+    return now_ns < window->reopen_ns || window->load >= congestion_window_limit(window, now_ns);
 }
 
-/* Returns true if a held call has less than three quarters of its timeout left. */
-bool held_is_stale(uint64_t deadline_ns, uint64_t timeout_ns, uint64_t now_ns);
-/* Returns true if a held call has less than half of its timeout left. While calls time out, it
- * would most likely just waste a shard's work. */
-bool held_is_hopeless(uint64_t deadline_ns, uint64_t timeout_ns, uint64_t now_ns);
-/* Returns the link of the call that is next, without removing it, or NULL. That is the oldest,
- * unless calls are `failing`. Then it is the oldest that is not stale, and otherwise the newest. */
-struct queue *held_queue_next(struct held_queue *queue, bool failing,
-                              bool (*is_stale)(struct queue *link, uint64_t now_ns),
-                              uint64_t now_ns);
-
-/* --- A client's state ------------------------------------------------------------------------- */
-
-/* A session has separate windows for these, so that writes that wait for a disk block no read. */
-enum traffic { TRAFFIC_READS, TRAFFIC_WRITES, TRAFFIC_KINDS };
-
-enum { HELD_SETS = 32, HELD_QUEUES = HELD_SETS * TRAFFIC_KINDS };
-
-/* The held key ops. Those with the same replicas and the same kind of traffic share a queue, so
- * only its next one has to be examined. */
-struct held_key_ops {
-    struct held_queue queues[HELD_QUEUES];
-    struct congestion_baseline baselines[TRAFFIC_KINDS];
-    uint64_t used_queues;      /* a bit for each queue that may have key ops */
-    uint32_t last_queue;       /* the queue that had the last turn */
-    uint64_t limited_until_ns; /* no session's window has a limit after this time */
-    uint64_t failing_until_ns; /* until this time, the client expects that not all calls fit */
-    uint64_t check_ns;         /* when to examine the queues again if nothing else happens */
-};
-
-static inline void held_key_ops_init(struct held_key_ops *held)
+/* Adds a request to the load. */
+static inline void congestion_window_add(struct congestion_window *window, uint64_t bytes,
+                                         uint64_t now_ns)
 {
-    *held = (struct held_key_ops){0};
-    for (size_t i = 0; i < HELD_QUEUES; i++)
-        held_queue_init(&held->queues[i]);
+    window->load += bytes;
+    if (window->load >= window->peak_load || now_ns >= window->peak_until_ns) {
+        window->peak_load = window->load;
+        window->peak_until_ns = now_ns + KHO_OVERLOAD_KEPT_NS;
+    }
 }
 
-/* Updates `limited_until_ns` after a change to a session's window. */
-static inline void held_key_ops_note_limit(struct held_key_ops *held,
-                                           const struct congestion_window *window)
+/* Returns how far ahead of the clock the ballot of a write should be. */
+static inline uint64_t congestion_window_lead_ns(const struct congestion_window *window,
+                                                 uint64_t now_ns)
 {
-    held->limited_until_ns = kho_max(held->limited_until_ns, window->limited_until_ns);
+    return now_ns < window->lead_until_ns ? window->lead_ns : 0;
 }
 
-/* Returns when the held key ops must be examined, or UINT64_MAX if there are none. */
-static inline uint64_t held_key_ops_deadline(const struct held_key_ops *held)
+/* Notes that the window has held a call back, which keeps it from opening. */
+void congestion_window_note_held(struct congestion_window *window, uint64_t now_ns);
+/* Notes that the shard has warned of a long queue. The window's present requests have had no
+ * response since their `started_ns`. */
+void congestion_window_note_warning(struct congestion_window *window, struct window_attempt waiting,
+                                    uint64_t now_ns);
+
+/* --- The outcomes of attempts, which should still count in the load --------------------------- */
+
+/* Returns true if the window is open and mostly unused, and the attempt was neither its fastest
+ * nor slow. The success can then change nothing, which is the usual case and must cost little. */
+static inline bool congestion_window_is_at_ease(const struct congestion_window *window,
+                                                struct window_attempt attempt, uint64_t now_ns)
 {
-    return held->used_queues != 0 ? held->check_ns : UINT64_MAX;
+    uint64_t unqueued_ns = attempt.started_ns + window->fastest_ns;
+    return now_ns > unqueued_ns && now_ns <= unqueued_ns + WINDOW_STEP_NS &&
+           now_ns < window->fastest_until_ns && now_ns >= window->lead_until_ns &&
+           congestion_window_mode(window, now_ns) == WINDOW_OPEN &&
+           congestion_window_limit(window, now_ns) >=
+               (1 + WINDOW_GROWTH_MAX) * (window->load + attempt.bytes);
 }
 
-/* The one window of all listings of groups. Its `sent` counts those that run. */
-struct list_window {
-    struct congestion_window window;
-    struct congestion_baseline baseline;
-    struct held_queue held;
-    uint64_t failing_until_ns;
-};
+/* Here and below, `failing` says whether callers have lately given up on other calls. */
+void congestion_window_note_success(struct congestion_window *window, struct window_attempt attempt,
+                                    bool failing, uint64_t now_ns);
+/* Notes that the caller has given up before the shard has answered. */
+void congestion_window_note_timeout(struct congestion_window *window, struct window_attempt attempt,
+                                    uint64_t now_ns);
+/* Notes that the shard has found a write's ballot too low. `sets_lead` is false if the write has
+ * succeeded anyway, so that one lagging replica puts no ballot ahead. */
+void congestion_window_note_overtaken(struct congestion_window *window,
+                                      struct window_attempt attempt, bool sets_lead,
+                                      uint64_t now_ns);
+/* Notes that the shard has shed a request, and pauses. `left_ns` is the time that its call has
+ * left. */
+void congestion_window_note_shed(struct congestion_window *window, struct window_attempt attempt,
+                                 bool failing, uint64_t left_ns, struct kho_random *random,
+                                 uint64_t now_ns);
+/* Notes that a success was of no use, because the call that followed it has timed out. That is a
+ * loss unless the window is open. If it cannot shrink any further at a `crowded` shard, it is
+ * paced, or its pauses become longer. */
+void congestion_window_note_waste(struct congestion_window *window, bool crowded, uint64_t now_ns);
+/* Notes a successful response, even if its call has ended. `crowded` says whether the shard has
+ * marked it. */
+void congestion_window_note_response(struct congestion_window *window,
+                                     struct window_attempt attempt, bool crowded,
+                                     struct kho_random *random, uint64_t now_ns);
 
 #endif

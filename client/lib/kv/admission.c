@@ -1,12 +1,13 @@
 /* admission.c: decides when a queued key op starts.
  *
  * A write waits for the earlier writes of its key (key_queue.h), and then for room in the client's
- * write window (write_window.h). Reads and writes then start at once, unless their replicas are
- * overloaded (congestion.h). Nothing here can fail. */
+ * write window (write_window.h). Reads and writes then start if their replicas have room
+ * (congestion.h). A write draws its ballot only after all of these waits. Nothing here can fail. */
 #include "client/lib/kv/admission.h"
 
 #include "client/lib/kv/key_op.h"
 #include "client/lib/kv/replica/congestion.h"
+#include "client/lib/kv/state/key_queue.h"
 
 enum { GROUPED_CALL_MIN = 256 }; /* the writes of smaller calls are not grouped */
 
@@ -40,6 +41,13 @@ void admission_enter(struct client *client, struct key_op *key_op, struct kho_no
     /* A large call waits at least for the end of the step if its writes have several groups. */
     bool large = call->count >= GROUPED_CALL_MIN, scatters = large && window->node_shards > 1;
     KHO_ASSERT(key_op->state == KEY_OP_QUEUED);
+
+    /* The writes of a key cannot overtake each other. One that is too late for its turn therefore
+     * never starts. It stays in no queue, and ends when its caller gives up. */
+    if (key_op->key_is_late && congestion_must_give_way(client, key_op, now)) {
+        key_queue_leave(client, key_op);
+        return;
+    }
 
     /* A write starts at once only if it overtakes none that waits. Those of a large call are
      * grouped by shard, so that the writes of one turn can share frames and blocks. */

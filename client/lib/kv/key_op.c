@@ -766,6 +766,8 @@ void key_op_on_ack(struct client *client, struct replica_op *replica_op, int sta
     struct key_op *key_op = replica_op->key_op;
     KHO_ASSERT(key_op->state == KEY_OP_PROPOSING || key_op->state == KEY_OP_RETAINED);
     doubt_note_response(replica_op, status);
+    if (status == KHO_EPROMISED)
+        congestion_note_overtaken(client, replica_op, now);
     ballot_note_write_response(client, replica_op, status, now);
     key_op_advance(client, key_op, now);
 }

@@ -715,14 +715,14 @@ static void kv_call_timer(struct client *client, struct call *base, struct kho_n
         return;
     }
 
-    for (uint32_t i = 0; i < call->count; i++)
-        congestion_note_timeout(client, &call->key_ops[i], now);
+    congestion_note_failure(client, call, false, now);
     kv_call_abort(client, call, KHO_EDEADLINE);
     kv_call_drop_retained(client, call);
 }
 
 static void kv_call_cancel(struct client *client, struct call *base, struct kho_now now)
 {
-    (void)now;
-    kv_call_abort(client, KHO_CONTAINER_OF(base, struct kv_call, call), KHO_ECANCELED);
+    struct kv_call *call = KHO_CONTAINER_OF(base, struct kv_call, call);
+    congestion_note_failure(client, call, true, now);
+    kv_call_abort(client, call, KHO_ECANCELED);
 }

@@ -91,9 +91,8 @@ void request_frame_end(struct client *client, struct request *request, int statu
 
     /* The frame has counted until now, so that a window that shrinks starts from the full load. */
     struct session *session = frame->session;
-    struct congestion_window *window = congestion_window_of(session, frame->kind);
-    KHO_ASSERT(window->sent >= frame->count);
-    window->sent -= frame->count;
+    for (enum traffic traffic = 0; traffic < TRAFFIC_KINDS; traffic++)
+        congestion_unload(session, traffic, frame->loads[traffic]);
     client_release(client, frame);
 
     /* A successful response that leaves some entries unanswered is a protocol error. */
@@ -565,6 +564,7 @@ void response_move_reads(struct client *client, struct session *session, struct 
 
     while ((link = queue_pop(&moved)) != NULL) {
         struct replica_op *replica_op = KHO_CONTAINER_OF(link, struct replica_op, link);
+        congestion_unload(session, congestion_traffic(replica_op), replica_op->load);
         replica_op->stage = REPLICA_OP_IDLE;
         if (replica_op->kind == REPLICA_OP_READ) {
             key_op_on_unanswered(client, replica_op, KHO_EUNAVAILABLE, now);

@@ -653,7 +653,7 @@ static void merge_send(struct client *client, struct merge *merge, uint32_t inde
         .body_len = WIRE_LIST_REQUEST + suffix_len,
         .deadline_ns = merge->deadline_ns,
         .stall_ns = merge->stall_ns,
-        .timing = merge->timing,
+        .attempt = merge->attempt,
         .frame = merge_frame,
         .end = merge_ended,
         .owner = replica,

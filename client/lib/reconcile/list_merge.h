@@ -113,7 +113,7 @@ struct merge {
     /* How long a response may make no progress (struct request). If it is not 0, a response that
      * keeps arriving can outlast deadline_ns, so the owner must enforce its own deadline. */
     uint64_t stall_ns;
-    struct call_timing timing; /* as in struct request */
+    struct window_attempt attempt; /* as in struct request */
     merge_end_fn end;
     const struct label *label; /* borrowed; NULL for none */
     void *owner;

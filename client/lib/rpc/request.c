@@ -89,7 +89,7 @@ struct inflight *request_inflight_assign(struct session *session, struct request
         .request = request,
         .id = ++session->request_serial * SESSION_INFLIGHT_MAX + at,
         .sent_ns = now.mono_ns,
-        .timing = request->timing,
+        .attempt = request->attempt,
         .bytes = bytes,
         .type = request->type,
         .used = true,
@@ -112,6 +112,7 @@ static void request_inflight_free(struct session *session, struct inflight *infl
     session->inflight_count--;
     session->key_op_frame_count -= inflight->is_key_op_frame;
     session->inflight_bytes -= inflight->bytes;
+    session->windows[TRAFFIC_WRITES].load -= inflight->dropped_load;
     *inflight = (struct inflight){0};
 }
 

@@ -67,7 +67,7 @@ struct request {
     uint64_t stall_ns;
     bool strict; /* no extra time for a slow node, so that the owner has time to try another */
     /* If set, the response may pace the session's congestion window (congestion_window.h). */
-    struct call_timing timing;
+    struct window_attempt attempt;
     request_frame_fn frame; /* if NULL, response frames are ignored */
     request_end_fn end;
     void *owner;        /* private to the owner */
@@ -152,8 +152,9 @@ struct inflight {
     struct request *request;
     uint64_t id;
     uint64_t sent_ns;
-    struct call_timing timing; /* the request's */
+    struct window_attempt attempt; /* the request's */
     uint32_t bytes;
+    uint32_t dropped_load; /* what a dropped large write still adds to the window of writes */
     uint8_t type;
     bool used;
     bool answered; /* a frame of the response has arrived */

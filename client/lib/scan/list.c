@@ -840,7 +840,7 @@ static void list_start_range(struct client *client, struct list *list, struct kh
     merge->stall_ns = REQUEST_TIMEOUT_NS << list->timeouts;
     merge->deadline_ns = now.mono_ns + merge->stall_ns;
     if (list->ticket.state == TICKET_RUNNING)
-        merge->timing = (struct call_timing){list->ticket.started_ns, call_timeout_ns(&list->call)};
+        merge->attempt = list_window_attempt(client, &list->ticket, now);
     merge->end = list_merged;
     merge->owner = list;
 

@@ -12,24 +12,32 @@ static struct list_ticket *ticket_at(struct queue *link)
     return KHO_CONTAINER_OF(link, struct list_ticket, link);
 }
 
-static bool ticket_is_stale(struct queue *link, uint64_t now_ns)
+static const struct call *call_at(struct queue *link)
 {
-    const struct call *call = ticket_at(link)->call;
-    return held_is_stale(call->deadline_ns, call_timeout_ns(call), now_ns);
+    return ticket_at(link)->call;
 }
 
 static bool is_full(const struct list_window *listings, struct kho_now now)
 {
-    return congestion_window_full(&listings->window, listings->window.sent, now.mono_ns) &&
+    return congestion_window_full(&listings->window, now.mono_ns) &&
            !KHO_MUTATION(listings_unlimited);
 }
 
 static void ticket_start(struct list_window *listings, struct list_ticket *ticket,
                          struct kho_now now)
 {
-    listings->window.sent++;
+    congestion_window_add(&listings->window, WINDOW_REQUEST_BYTES, now.mono_ns);
     ticket->state = TICKET_RUNNING;
     ticket->started_ns = now.mono_ns;
+}
+
+struct window_attempt list_window_attempt(const struct client *client,
+                                          const struct list_ticket *ticket, struct kho_now now)
+{
+    return (struct window_attempt){
+        .started_ns = ticket->started_ns,
+        .timeout_ns = patience_timeout_ns(&client->patience, ticket->call, now.mono_ns),
+        .bytes = WINDOW_REQUEST_BYTES};
 }
 
 bool list_window_enter(struct client *client, struct list_ticket *ticket, struct call *call,
@@ -39,7 +47,7 @@ bool list_window_enter(struct client *client, struct list_ticket *ticket, struct
     ticket->call = call;
 
     if (ticket->state == TICKET_NONE && is_full(listings, now)) {
-        congestion_window_prolong(&listings->window, now.mono_ns);
+        congestion_window_note_held(&listings->window, now.mono_ns);
         queue_push(&listings->held.fresh, &ticket->link);
         ticket->state = TICKET_HELD;
         client->observed.held++;
@@ -57,10 +65,10 @@ bool list_window_enter(struct client *client, struct list_ticket *ticket, struct
 static uint64_t session_reopen_ns(const struct session *session, struct kho_now now)
 {
     const struct congestion_window *window = &session->windows[TRAFFIC_READS];
-    if (window->pace == 0 || now.mono_ns >= window->limited_until_ns)
+    if (congestion_window_mode(window, now.mono_ns) != WINDOW_PACED)
         return 0;
     return kho_max(window->reopen_ns,
-                   session->inflight_count > 0 ? now.mono_ns + 100 * CLIENT_MS_NS : 0);
+                   session->inflight_count > 0 ? now.mono_ns + KHO_SHORT_QUEUE_NS : 0);
 }
 
 /* Returns the first time at which a quorum of the partition's shards is not pausing. */
@@ -103,35 +111,30 @@ bool list_window_pauses(struct client *client, struct list_ticket *ticket, uint3
     list_window_leave(client, ticket, KHO_EBUSY, now);
     client->observed.held++;
 
-    bool hopeless = held_is_hopeless(call->deadline_ns, call_timeout_ns(call), end_ns);
+    bool hopeless = patience_is_hopeless(&client->patience, call, end_ns);
     call_timer_set(client, call, hopeless ? call->deadline_ns : end_ns);
     return true;
 }
 
-/* Adjusts the window to how a running listing has ended. */
-static void note_end(struct list_window *listings, const struct list_ticket *ticket, int status,
+/* Tells the window and the callers' patience how a listing has ended. */
+static void note_end(struct client *client, const struct list_ticket *ticket, int status,
                      struct kho_now now)
 {
-    struct congestion_window *window = &listings->window;
-    uint64_t took_ns = now.mono_ns - kho_min(ticket->started_ns, now.mono_ns);
-    uint64_t timeout_ns = call_timeout_ns(ticket->call);
-
-    /* A single listing that is slow or hangs must not hold back those of other groups. */
-    if (window->sent < CONGESTION_QUEUE_MIN && now.mono_ns >= window->limited_until_ns) {
-        if (status == 0)
-            (void)congestion_suspected(&listings->baseline, took_ns, timeout_ns, now.mono_ns);
+    bool cancelled = status == KHO_ECANCELED;
+    bool failed = (cancelled || status == KHO_EDEADLINE) &&
+                  patience_note_failure(&client->patience, ticket->call, cancelled, now.mono_ns);
+    if (ticket->state != TICKET_RUNNING)
         return;
+
+    struct window_attempt attempt = list_window_attempt(client, ticket, now);
+    if (failed) {
+        attempt.timeout_ns = now.mono_ns - ticket->call->started_ns;
+        congestion_window_note_timeout(&client->listings.window, attempt, now.mono_ns);
+    } else if (status == 0) {
+        congestion_window_note_success(&client->listings.window, attempt,
+                                       patience_is_failing(&client->patience, now.mono_ns),
+                                       now.mono_ns);
     }
-
-    /* A listing that has started late says nothing about the shards. */
-    if (status == KHO_EDEADLINE && took_ns >= timeout_ns / 2)
-        congestion_window_note_loss(window, window->sent, now.mono_ns);
-    if (status != 0)
-        return;
-
-    if (congestion_suspected(&listings->baseline, took_ns, timeout_ns, now.mono_ns))
-        congestion_window_impose(window, window->sent, now.mono_ns);
-    congestion_window_note_success(window, window->sent, took_ns, timeout_ns, now.mono_ns);
 }
 
 void list_window_leave(struct client *client, struct list_ticket *ticket, int status,
@@ -141,21 +144,19 @@ void list_window_leave(struct client *client, struct list_ticket *ticket, int st
     if (ticket->state == TICKET_NONE)
         return;
 
-    if (status == KHO_EDEADLINE)
-        listings->failing_until_ns = now.mono_ns + 2 * call_timeout_ns(ticket->call);
-    if (ticket->state == TICKET_HELD) {
+    note_end(client, ticket, status, now);
+    if (ticket->state == TICKET_HELD)
         queue_remove(&ticket->link);
-    } else {
-        note_end(listings, ticket, status, now);
-        listings->window.sent--;
-    }
+    else
+        listings->window.load -= WINDOW_REQUEST_BYTES;
     ticket->state = TICKET_NONE;
 
-    bool failing = now.mono_ns < listings->failing_until_ns;
-    struct queue *link;
-    while (!is_full(listings, now) &&
-           (link = held_queue_next(&listings->held, failing, ticket_is_stale, now.mono_ns)) !=
-               NULL) {
+    while (!is_full(listings, now)) {
+        struct queue *link =
+            held_queue_next(&listings->held, &client->patience, call_at, now.mono_ns);
+        if (link == NULL)
+            break;
+
         queue_remove(link);
         ticket_start(listings, ticket_at(link), now);
         call_timer_set(client, ticket_at(link)->call, now.mono_ns);

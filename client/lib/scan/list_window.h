@@ -26,6 +26,9 @@ bool list_window_enter(struct client *client, struct list_ticket *ticket, struct
  * again, or at its deadline. `replicas` is the collection's number of replicas. */
 bool list_window_pauses(struct client *client, struct list_ticket *ticket, uint32_t partition,
                         uint32_t replicas, struct kho_now now);
+/* Returns the attempt of a listing that runs, for its requests. */
+struct window_attempt list_window_attempt(const struct client *client,
+                                          const struct list_ticket *ticket, struct kho_now now);
 /* Gives up the ticket's place, if it has one, because its call ends with `status`. */
 void list_window_leave(struct client *client, struct list_ticket *ticket, int status,
                        struct kho_now now);

@@ -83,7 +83,7 @@ int target_options(const struct target *target, struct kho_options **ret_options
                  (unsigned)kho_min(target->deadline_ms, KHO_DEADLINE_MAX_MS));
         kho_options_set(options, "deadline_ms", text);
     }
-    kho_options_set_tool(options, true);
+    kho_options_set_tool(options, !target->is_service);
     if (target->needs_all_nodes)
         kho_options_need_all_nodes(options);
 

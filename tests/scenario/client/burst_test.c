@@ -4,30 +4,6 @@
 
 /* --- Recovery and hedging --------------------------------------------------------------------- */
 
-/* A loss leaves a window room for one request. Each prompt success then adds half of one, and the
- * limit ends after five seconds in which it has held nothing back. */
-static void test_window_reopens(void **state)
-{
-    (void)state;
-    struct congestion_window window = {0};
-    congestion_window_note_loss(&window, 1, 10 * SIM_S);
-    assert_true(congestion_window_full(&window, 1, 10 * SIM_S));
-
-    for (int i = 0; i < 20; i++)
-        congestion_window_note_success(&window, 1, SIM_MS, SIM_S, 11 * SIM_S);
-    assert_false(congestion_window_full(&window, 10, 11 * SIM_S));
-    assert_true(congestion_window_full(&window, 11, 11 * SIM_S));
-    assert_false(congestion_window_full(&window, 1000, 15 * SIM_S));
-}
-
-/* Once calls time out, a held one needs half of its time to start. */
-static void test_hopeless_calls(void **state)
-{
-    (void)state;
-    assert_false(held_is_hopeless(10 * SIM_S, 10 * SIM_S, 5 * SIM_S));
-    assert_true(held_is_hopeless(10 * SIM_S, 10 * SIM_S, 5 * SIM_S + 1));
-}
-
 /* A client writes one key ten times per second, so a surge leaves a queue of late writes for that
  * key. The queue drains afterwards, although each write has little time left when its turn comes.
  */
@@ -195,8 +171,6 @@ static void test_bulk_job_completes(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_window_reopens),
-        cmocka_unit_test(test_hopeless_calls),
         cmocka_unit_test(test_busy_key_recovers),
         cmocka_unit_test(test_recovery_from_stalls),
         cmocka_unit_test(test_short_stalls_shed_nothing),

@@ -564,6 +564,21 @@ static uint64_t ballot_pause_ns(const struct key_op *key_op, struct kho_now now)
     return kho_max(kho_min(measured_ns, halving_ns), least_ns);
 }
 
+/* Returns the least pause of a write whose key has a backlog while calls fail, and otherwise 0.
+ * Each lost ballot takes as much of a rate limit or a CPU as half a write, so the losers must leave
+ * the key to the winner's queue for a while (R18). */
+static uint64_t ballot_late_pause_ns(struct client *client, const struct key_op *key_op,
+                                     struct kho_now now)
+{
+    bool has_backlog = key_op->key_is_late || !queue_empty(&key_op->waiters);
+    if (!has_backlog || !patience_is_failing(&client->patience, now.mono_ns) ||
+        KHO_MUTATION(late_key_contends))
+        return 0;
+
+    uint64_t timeout_ns = patience_timeout_ns(&client->patience, &key_op->call->call, now.mono_ns);
+    return kho_random_below(&client->random, timeout_ns);
+}
+
 uint64_t ballot_give_up(struct client *client, struct key_op *key_op, bool release,
                         struct kho_now now)
 {
@@ -590,6 +605,7 @@ uint64_t ballot_give_up(struct client *client, struct key_op *key_op, bool relea
     uint64_t pause_ns = ballot->position != 0 && ballot->kind == BALLOT_WRITE
                             ? ballot_queued_pause_ns(client, key_op, now)
                             : kho_random_below(&client->random, 2 * ballot_pause_ns(key_op, now));
+    pause_ns = kho_max(pause_ns, ballot_late_pause_ns(client, key_op, now));
     if (ballot->losses < BALLOT_LOSSES_MAX)
         ballot->losses++;
 

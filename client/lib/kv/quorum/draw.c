@@ -5,6 +5,7 @@
  * nodes' time as it can. Nothing here can fail. */
 #include "client/lib/kv/quorum/draw.h"
 
+#include "client/lib/kv/replica/congestion.h"
 #include "client/lib/kv/replica/proof.h"
 #include "client/lib/rpc/clock_relay.h"
 #include "client/lib/rpc/clock_skew.h"
@@ -175,7 +176,10 @@ void draw_ballot(struct client *client, struct key_op *key_op, uint64_t wall_ms,
     struct ballot *ballot = ballot_of(key_op);
     uint64_t time_ms = clock_relay_time(client, wall_ms, now);
     uint64_t floor = draw_floor(client, key_op, time_ms);
-    ballot->version = draw_unique(client, floor, time_ms + ballot->ahead_ms);
+
+    /* If writes have lately been too slow for a fence, this one need not find that out again. */
+    uint64_t lead_ms = kho_min(congestion_lead_ns(key_op, now) / CLIENT_MS_NS, DRAW_AHEAD_MAX_MS);
+    ballot->version = draw_unique(client, floor, time_ms + kho_max(ballot->ahead_ms, lead_ms));
     ballot->version.writer =
         ballot->version.writer << 1 | (ballot->kind == BALLOT_REWRITE ? BALLOT_WRITER_REWRITE : 0);
 

@@ -96,7 +96,7 @@ static uint64_t hedge_lag_ns(const struct session *session, struct kho_now now)
 
     /* The shard's warning of a long queue counts until a response time has been noted after it. */
     bool warned = session->queued_until_ns >
-                  kho_max(now.mono_ns, session->lag_noted_ns + KHO_QUEUE_WARNING_NS);
+                  kho_max(now.mono_ns, session->lag_noted_ns + KHO_OVERLOAD_KEPT_NS);
     return warned ? kho_max(lag_ns, 2 * KHO_LONG_QUEUE_NS) : lag_ns;
 }
 

@@ -50,6 +50,7 @@ void replica_op_sent(struct replica_op *replica_op, struct request_frame *frame)
     KHO_ASSERT(replica_op->stage == REPLICA_OP_WAITING);
     queue_remove(&replica_op->link);
     replica_op->session->waiting_count[replica_op->kind]--;
+    frame->loads[congestion_traffic(replica_op)] += replica_op->load;
     replica_op->frame = frame;
     replica_op->index = frame->count++;
     frame->replica_ops[replica_op->index] = replica_op;
@@ -86,24 +87,29 @@ static bool replica_op_submit_large(struct client *client, struct replica_op *re
     /* The request waits even for an unreachable node. The call's deadline withdraws it. */
     large->request.carries_key_ops = true;
     large->request.deadline_ns = CLIENT_NEVER;
-    large->request.timing = key_op_timing(key_op);
+    large->request.attempt = congestion_attempt(client, replica_op, now);
 
     /* response_expect_large() sets the real callbacks when the request is sent. Until then, only a
      * new map could end the request, and that withdraws it first. */
     large->request.end = request_ignore_end;
 
     replica_op->large = large;
-    replica_op->session->windows[TRAFFIC_WRITES].sent++;
     request_send_on(client, &large->request, replica_op->session, now);
     return true;
 }
 
 void replica_op_release_large(struct client *client, struct replica_op *replica_op)
 {
-    struct congestion_window *window = &replica_op->session->windows[TRAFFIC_WRITES];
-    KHO_ASSERT(replica_op->large != NULL && window->sent > 0);
-    window->sent--;
-    request_drop(client, &replica_op->large->request);
+    KHO_ASSERT(replica_op->large != NULL);
+    struct request *request = &replica_op->large->request;
+
+    /* A value that has been sent occupies the link and the shard until its response arrives. */
+    if (request->sent)
+        replica_op->session->inflights[request->inflight_index].dropped_load = replica_op->load;
+    else
+        congestion_unload(replica_op->session, TRAFFIC_WRITES, replica_op->load);
+
+    request_drop(client, request);
     client_release(client, replica_op->large);
     replica_op->large = NULL;
     replica_op->stage = REPLICA_OP_IDLE;
@@ -118,6 +124,7 @@ void replica_op_detach(struct client *client, struct replica_op *replica_op)
     } else if (replica_op->stage == REPLICA_OP_WAITING) {
         queue_remove(&replica_op->link);
         replica_op->session->waiting_count[replica_op->kind]--;
+        congestion_unload(replica_op->session, congestion_traffic(replica_op), replica_op->load);
     } else if (replica_op->stage == REPLICA_OP_DEFERRED) {
         queue_remove(&replica_op->link);
     } else if (replica_op->stage == REPLICA_OP_SENT) {
@@ -144,6 +151,7 @@ void replica_op_submit(struct client *client, struct replica_op *replica_op,
     replica_op->kind = (uint8_t)kind;
     replica_op->attested = replica_op->key_op->attested && kind != REPLICA_OP_PROBE;
     replica_op->stage = REPLICA_OP_WAITING;
+    congestion_load(client, replica_op, now);
 
     if (kind != REPLICA_OP_WRITE ||
         replica_op_record_size(replica_op) <= REPLICA_OP_VALUE_FRAME_MAX) {
@@ -152,6 +160,7 @@ void replica_op_submit(struct client *client, struct replica_op *replica_op,
         activity_note(client, replica_op->session);
     } else if (!replica_op_submit_large(client, replica_op, now)) {
         /* The client is out of memory and sent nothing. Treat it as a refusal by this replica. */
+        congestion_unload(replica_op->session, TRAFFIC_WRITES, replica_op->load);
         replica_op->stage = REPLICA_OP_IDLE;
         replica_op->proposal = PROPOSAL_REFUSED;
         replica_op->key_op->error = -ENOMEM;

@@ -154,6 +154,8 @@ void key_queue_leave(struct client *client, struct key_op *key_op)
             write->highest_version, version_max(key_op->highest_version, key_op->record.version));
     else if (write != NULL)
         next = write;
+    if (write != NULL && key_op->key_is_late)
+        write->key_is_late = true;
 
     /* The successor takes this key op's place in the hash chain, and inherits the other waiters. */
     queue_remove(&next->link);

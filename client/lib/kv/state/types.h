@@ -45,7 +45,10 @@ struct replica_op {
     struct session *session;
     struct request_frame *frame; /* while SENT: the frame that carries the op, as entry `index` */
     struct large_write *large; /* while WAITING or SENT: the op's own request, for a large value */
-    uint32_t index;
+    union {
+        uint32_t index; /* while it is in a frame */
+        uint32_t load;  /* while it waits, or is a large write: its part of a load */
+    };
     uint8_t kind;        /* enum replica_op_kind */
     uint8_t stage;       /* enum replica_op_stage */
     bool attested;       /* the request needs a frame with KHO_FRAME_ATTESTED */
@@ -121,6 +124,7 @@ struct key_op {
     bool standalone : 1;  /* write: the record is not sent in a write block */
     bool attested : 1;    /* the record is read and written with attestations (proof.h) */
     bool held : 1;        /* it is queued in client->held (congestion.h) */
+    bool key_is_late : 1; /* its caller, or that of a write before it in the key queue, gave up */
     int error; /* the status if the read or the ballot fails; 0 stands for KHO_EUNAVAILABLE */
     /* A hash of the set of replicas: the sum of their sessions' `id_hash`. Records with equal
      * hashes may share a write block. A collision is harmless, because a session that needs only
@@ -225,8 +229,9 @@ struct request_frame {
     uint64_t sent_ns;
     uint32_t hedged; /* READ, PROBE: entries that were hedged or need no hedge */
     uint32_t count;
-    uint32_t label_bytes; /* the sum of its entries' label_size() */
-    uint32_t responded;   /* entries answered so far; only a READ's may come out of order */
+    uint64_t loads[TRAFFIC_KINDS]; /* what its entries add to the session's windows */
+    uint32_t label_bytes;          /* the sum of its entries' label_size() */
+    uint32_t responded; /* entries answered so far; only a READ's may come out of order */
     /* READ: the large value being received. It is discarded if `large_replica_op` is NULL. */
     bool large_in_progress;
     struct replica_op *large_replica_op;

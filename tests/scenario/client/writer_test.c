@@ -1,0 +1,162 @@
+/* writer_test.c: writers keep their rate beside a consumer, beside each other, on one key, and if
+ * their callers cancel (R18). All times are virtual. */
+#include "tests/scenario/lib/overload.h"
+
+enum { PACK_LEN = 32 << 10, LARGE_LEN = 1 << 20 };
+
+static struct trial *begin_shaped(struct trial_options options, struct trial_shape shape)
+{
+    struct trial *t = trial_create_shaped(&options, shape);
+    if (t->sim.failed)
+        fail_msg("%s", t->sim.failure);
+    return t;
+}
+
+/* --- Beside a consumer ------------------------------------------------------------------------ */
+
+/* A writer saturates its link for `seconds` while a consumer follows it. It gets nine tenths of the
+ * capacity, and sends at most a tenth more than three copies of each value. */
+static void expect_consumer_to_be_free(struct trial *t, uint32_t workers, uint32_t seconds)
+{
+    trial_add_consumer(t);
+    load_run(&t->load, 0, SIM_S);
+    uint64_t sent = vnet_uplink_bytes(t->cluster->net);
+
+    load_set_workers(&t->load, workers);
+    assert_in_range(trial_offer(t, 0, seconds), 90, 110);
+    load_set_workers(&t->load, 0);
+    cluster_run(t->cluster, 10 * SIM_S);
+
+    uint64_t needed = t->load.counts.good * 3 * t->load.options.value_len;
+    assert_int_equal(t->load.counts.failed, 0);
+    assert_in_range(vnet_uplink_bytes(t->cluster->net) - sent, needed, needed * 11 / 10);
+    assert_true(t->consumer.records >= t->load.counts.good);
+    end(t);
+}
+
+static void test_appends_beside_a_consumer(void **state)
+{
+    (void)state;
+    const struct trial_options options = {BOTTLENECK_LINK, LOAD_APPEND, 1, LONG_MS, 100, 1};
+    expect_consumer_to_be_free(begin_shaped(options, (struct trial_shape){.value_len = PACK_LEN}),
+                               256, 12);
+}
+
+/* Each value needs half a second, which is too long for the fence even without a queue. */
+static void test_large_puts_beside_a_consumer(void **state)
+{
+    (void)state;
+    const struct trial_options options = {BOTTLENECK_LINK, LOAD_PUT, 1, LONG_MS, 2, 1};
+    expect_consumer_to_be_free(begin_shaped(options, (struct trial_shape){.value_len = LARGE_LEN}),
+                               8, 30);
+}
+
+/* So are the two round trips of a put on a long link. */
+static void test_long_link_beside_a_consumer(void **state)
+{
+    (void)state;
+    struct trial *t = begin(BOTTLENECK_LINK, LOAD_PUT, 1, LONG_MS);
+    vnet_options(t->cluster->net)->distance_ns = 80 * SIM_MS;
+    load_run(&t->load, 1, 65 * SIM_S); /* the client forgets how short the link was */
+    expect_consumer_to_be_free(t, 256, 30);
+}
+
+/* At 70 % of the link, the source pauses for 1.5 s, and then delivers what it has held back. */
+static void test_backlog_drains_beside_a_consumer(void **state)
+{
+    (void)state;
+    struct trial *t = begin(BOTTLENECK_LINK, LOAD_APPEND, 1, LONG_MS);
+    trial_add_consumer(t);
+    trial_offer(t, 70, 2);
+    load_run(&t->load, 0, 1500 * SIM_MS);
+
+    load_burst(&t->load, CAPACITY * 70 / 100 * 3 / 2);
+    trial_offer(t, 70, 6);
+    assert_int_equal(t->load.counts.failed, 0);
+    assert_in_range(t->load.in_flight, 0, 10);
+    end(t);
+}
+
+/* --- Beside each other ------------------------------------------------------------------------ */
+
+/* Twelve clients keep three calls in flight each. The bottleneck allows `capacity` per second. */
+static void expect_bulk_load_to_fit(enum bottleneck bottleneck, uint32_t capacity,
+                                    struct trial_shape shape)
+{
+    struct trial *t =
+        begin_shaped((struct trial_options){bottleneck, LOAD_PUT, 12, LONG_MS, capacity, 1}, shape);
+    load_set_workers(&t->load, 3);
+    assert_in_range(trial_offer(t, 0, 25), 80, 130);
+    assert_int_equal(t->load.counts.failed, 0);
+    end(t);
+}
+
+static void test_bulk_load_on_slow_disks(void **state)
+{
+    (void)state;
+    expect_bulk_load_to_fit(BOTTLENECK_DISK, 6,
+                            (struct trial_shape){.batch = 32, .value_len = 8000});
+}
+
+static void test_bulk_load_under_a_limit(void **state)
+{
+    (void)state;
+    expect_bulk_load_to_fit(BOTTLENECK_LIMIT, 9, (struct trial_shape){.batch = 256});
+}
+
+/* --- When callers leave ----------------------------------------------------------------------- */
+
+static void expect_goodput_with_cancellation(enum bottleneck bottleneck, enum load_kind kind)
+{
+    struct trial *t = begin_shaped((struct trial_options){bottleneck, kind, 4, LONG_MS, 50, 1},
+                                   (struct trial_shape){.cancel_ms = SHORT_MS});
+    trial_offer(t, 500, 10);
+    assert_in_range(trial_offer(t, 500, 6), 80, 110);
+    expect_recovery(t);
+    end(t);
+}
+
+static void test_callers_cancel(void **state)
+{
+    (void)state;
+    expect_goodput_with_cancellation(BOTTLENECK_LIMIT, LOAD_PUT);
+    expect_goodput_with_cancellation(BOTTLENECK_CPU, LOAD_GET);
+    expect_goodput_with_cancellation(BOTTLENECK_LIMIT, LOAD_LIST);
+}
+
+/* --- On one key ------------------------------------------------------------------------------- */
+
+static void expect_goodput_on_one_key(enum bottleneck bottleneck, uint32_t clients,
+                                      uint32_t deadline_ms, uint32_t cancel_ms)
+{
+    struct trial *t =
+        begin_shaped((struct trial_options){bottleneck, LOAD_PUT, clients, deadline_ms, 50, 1},
+                     (struct trial_shape){.keys = 1, .cancel_ms = cancel_ms});
+    expect_goodput(t, 200, 60);
+    expect_goodput(t, 500, 60);
+    end(t);
+}
+
+static void test_surge_on_one_key(void **state)
+{
+    (void)state;
+    expect_goodput_on_one_key(BOTTLENECK_LIMIT, 1, SHORT_MS, 0);
+    expect_goodput_on_one_key(BOTTLENECK_LIMIT, 4, SHORT_MS, 0);
+    expect_goodput_on_one_key(BOTTLENECK_CPU, 1, SHORT_MS, 0);
+    expect_goodput_on_one_key(BOTTLENECK_LIMIT, 1, LONG_MS, SHORT_MS);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_appends_beside_a_consumer),
+        cmocka_unit_test(test_large_puts_beside_a_consumer),
+        cmocka_unit_test(test_long_link_beside_a_consumer),
+        cmocka_unit_test(test_backlog_drains_beside_a_consumer),
+        cmocka_unit_test(test_bulk_load_on_slow_disks),
+        cmocka_unit_test(test_bulk_load_under_a_limit),
+        cmocka_unit_test(test_callers_cancel),
+        cmocka_unit_test(test_surge_on_one_key),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,306 @@
+/* congestion_window_test.c: a window changes its mode, its limit and its lead as its header says.
+ */
+#include "client/lib/base/congestion_window.h"
+#include "tests/lib/unit.h"
+
+#define MS UINT64_C(1000000)
+
+enum { BYTES = 32 << 10, TIMEOUT_MS = 8000 };
+
+struct rig {
+    struct congestion_window window;
+    struct kho_random random;
+    uint64_t now_ns;
+    bool failing;
+};
+
+/* Lets `ms` pass, and returns an attempt that has taken that long. */
+static struct window_attempt after(struct rig *rig, uint64_t ms)
+{
+    struct window_attempt attempt = {rig->now_ns, TIMEOUT_MS * MS, BYTES};
+    rig->now_ns += ms * MS;
+    return attempt;
+}
+
+static void set_load(struct rig *rig, uint32_t count)
+{
+    rig->window.load = 0;
+    congestion_window_add(&rig->window, (uint64_t)count * BYTES, rig->now_ns);
+}
+
+/* Lets `count` requests succeed together, after `ms`. */
+static void round_trip(struct rig *rig, uint32_t count, uint64_t ms)
+{
+    struct window_attempt attempt = after(rig, ms);
+    set_load(rig, count);
+    for (uint32_t i = 0; i < count; i++)
+        congestion_window_note_success(&rig->window, attempt, rig->failing, rig->now_ns);
+}
+
+/* Returns an open window that has seen one request take `fastest_ms`. */
+static struct rig begin(uint64_t fastest_ms)
+{
+    struct rig rig = {.now_ns = 1000 * MS};
+    kho_random_init(&rig.random, 1);
+    round_trip(&rig, 1, fastest_ms);
+    return rig;
+}
+
+static enum window_mode mode(const struct rig *rig)
+{
+    return congestion_window_mode(&rig->window, rig->now_ns);
+}
+
+/* Returns the limit in whole requests. */
+static uint32_t limit(const struct rig *rig)
+{
+    return (uint32_t)(congestion_window_limit(&rig->window, rig->now_ns) / BYTES);
+}
+
+static uint64_t lead_ms(const struct rig *rig)
+{
+    return congestion_window_lead_ns(&rig->window, rig->now_ns) / MS;
+}
+
+static void overtake(struct rig *rig, uint32_t count, uint64_t ms)
+{
+    struct window_attempt attempt = after(rig, ms);
+    set_load(rig, count);
+    congestion_window_note_overtaken(&rig->window, attempt, true, rig->now_ns);
+}
+
+/* --- The limit -------------------------------------------------------------------------------- */
+
+static void test_new_window_limits_bytes(void **state)
+{
+    (void)state;
+    struct congestion_window window = {.load = WINDOW_OPEN_BYTES - 1};
+    assert_int_equal(congestion_window_mode(&window, MS), WINDOW_OPEN);
+    assert_false(congestion_window_full(&window, MS));
+    window.load++;
+    assert_true(congestion_window_full(&window, MS));
+}
+
+/* Without a queue, the limit more than doubles per round trip, however long that is. */
+static void test_long_link_fills_soon(void **state)
+{
+    (void)state;
+    struct rig rig = begin(200);
+    for (int i = 0; i < 6; i++)
+        round_trip(&rig, limit(&rig), 200);
+    assert_true(limit(&rig) >= 16 << 6);
+    assert_int_equal(mode(&rig), WINDOW_OPEN);
+}
+
+/* On a link that needs 10 ms per request, a round trip adds only 60 ms to the queue. */
+static void test_queue_grows_in_steps(void **state)
+{
+    (void)state;
+    struct rig rig = begin(10);
+    round_trip(&rig, 16, 160);
+    assert_int_equal(limit(&rig), 22);
+}
+
+static void test_unused_limit_stays(void **state)
+{
+    (void)state;
+    struct rig rig = begin(10);
+    for (int i = 0; i < 100; i++)
+        round_trip(&rig, 1, 10);
+    assert_int_equal(limit(&rig), 16);
+}
+
+/* A stall makes all requests in flight late. That halves the limit once, and a later one again. */
+static void test_one_loss_per_round_trip(void **state)
+{
+    (void)state;
+    struct rig rig = begin(10);
+    rig.failing = true;
+    round_trip(&rig, 16, TIMEOUT_MS / 2 + 1);
+    assert_int_equal(mode(&rig), WINDOW_LIMITED);
+    assert_int_equal(limit(&rig), 8);
+
+    struct window_attempt attempt = after(&rig, TIMEOUT_MS);
+    congestion_window_note_held(&rig.window, attempt.started_ns + 4000 * MS);
+    congestion_window_note_timeout(&rig.window, attempt, rig.now_ns);
+    assert_int_equal(limit(&rig), 4);
+}
+
+static void test_late_success_only_stops_growth(void **state)
+{
+    (void)state;
+    struct rig rig = begin(10);
+    round_trip(&rig, 16, TIMEOUT_MS / 2 + 1);
+    assert_int_equal(rig.window.limit, 16 * BYTES);
+}
+
+/* --- Modes ------------------------------------------------------------------------------------ */
+
+static void test_slow_request_is_no_queue(void **state)
+{
+    (void)state;
+    struct rig rig = begin(10);
+    round_trip(&rig, 3, TIMEOUT_MS - 1);
+    assert_int_equal(mode(&rig), WINDOW_OPEN);
+
+    rig = begin(TIMEOUT_MS - 1);
+    round_trip(&rig, 16, TIMEOUT_MS - 1);
+    assert_int_equal(mode(&rig), WINDOW_OPEN);
+}
+
+/* A suspect delay limits the window to its recent load, until it has held nothing back for five
+ * seconds.
+ */
+static void test_limited_while_needed(void **state)
+{
+    (void)state;
+    struct rig rig = begin(10);
+    round_trip(&rig, 6, TIMEOUT_MS / 8);
+    assert_int_equal(mode(&rig), WINDOW_OPEN);
+    round_trip(&rig, 4, TIMEOUT_MS / 8 + 1);
+    assert_int_equal(mode(&rig), WINDOW_LIMITED);
+    assert_int_equal(limit(&rig), 6);
+
+    after(&rig, 4000);
+    congestion_window_note_held(&rig.window, rig.now_ns);
+    after(&rig, 4999);
+    assert_int_equal(mode(&rig), WINDOW_LIMITED);
+    after(&rig, 1);
+    assert_int_equal(mode(&rig), WINDOW_OPEN);
+    assert_int_equal(limit(&rig), 16);
+}
+
+/* While calls fail, a shed request halves the limit. The window pauses, and then grows slowly. */
+static void test_cautious_after_shedding(void **state)
+{
+    (void)state;
+    struct rig rig = begin(10);
+    struct window_attempt attempt = after(&rig, 1);
+    set_load(&rig, 16);
+    congestion_window_note_shed(&rig.window, attempt, true, 0, &rig.random, rig.now_ns);
+    assert_int_equal(mode(&rig), WINDOW_CAUTIOUS);
+    rig.window.load = 0;
+    assert_true(congestion_window_full(&rig.window, rig.now_ns));
+    assert_false(congestion_window_full(&rig.window, rig.now_ns + 10 * MS));
+
+    round_trip(&rig, 8, 10);
+    assert_int_equal(rig.window.limit, 8 * BYTES + 8 * BYTES / 32);
+
+    congestion_window_note_held(&rig.window, rig.now_ns + 4000 * MS);
+    after(&rig, 5000);
+    assert_int_equal(mode(&rig), WINDOW_LIMITED);
+    round_trip(&rig, 8, 10);
+    assert_true(limit(&rig) > 24);
+}
+
+/* Only a marked response after the timeout begins the pauses, and unmarked ones end them. */
+static void test_paced_by_a_crowd(void **state)
+{
+    (void)state;
+    struct rig rig = begin(10);
+    struct window_attempt late = after(&rig, TIMEOUT_MS + 1);
+    congestion_window_note_response(&rig.window, late, false, &rig.random, rig.now_ns);
+    assert_int_equal(mode(&rig), WINDOW_OPEN);
+
+    congestion_window_note_response(&rig.window, late, true, &rig.random, rig.now_ns);
+    assert_int_equal(mode(&rig), WINDOW_PACED);
+    assert_in_range(rig.window.reopen_ns - rig.now_ns, 3000 * MS, 9000 * MS);
+    round_trip(&rig, 1, 10);
+    assert_int_equal(congestion_window_limit(&rig.window, rig.now_ns), 1);
+
+    for (int i = 0; i < 20; i++) {
+        struct window_attempt prompt = after(&rig, 1);
+        congestion_window_note_response(&rig.window, prompt, false, &rig.random, rig.now_ns);
+    }
+    assert_int_equal(mode(&rig), WINDOW_LIMITED);
+}
+
+/* --- Fences ----------------------------------------------------------------------------------- */
+
+static void test_contention_is_no_loss(void **state)
+{
+    (void)state;
+    struct rig rig = begin(10);
+    overtake(&rig, 16, 99);
+    assert_int_equal(mode(&rig), WINDOW_OPEN);
+    assert_int_equal(lead_ms(&rig), 0);
+}
+
+/* If a queue has made the ballot too old, the lead lasts only until that queue is gone. */
+static void test_fence_shortens_a_queue(void **state)
+{
+    (void)state;
+    struct rig rig = begin(10);
+    overtake(&rig, 16, 250);
+    assert_int_equal(mode(&rig), WINDOW_CAUTIOUS);
+    assert_int_equal(limit(&rig), 8);
+    assert_int_equal(lead_ms(&rig), 165);
+
+    round_trip(&rig, 8, 80);
+    assert_int_equal(lead_ms(&rig), 0);
+}
+
+/* If every write is too slow, the limit stays, and so does the lead while writes keep coming. */
+static void test_long_link_gets_a_lead(void **state)
+{
+    (void)state;
+    struct rig rig = begin(300);
+    overtake(&rig, 16, 300);
+    for (int i = 0; i < 100; i++)
+        round_trip(&rig, 1, 300);
+    assert_int_equal(mode(&rig), WINDOW_OPEN);
+    assert_int_equal(lead_ms(&rig), 500);
+
+    after(&rig, 5000);
+    assert_int_equal(lead_ms(&rig), 0);
+}
+
+/* Each write needs 500 ms of the link. The lead covers two of them, so no third is let through. */
+static void test_limit_stays_within_the_lead(void **state)
+{
+    (void)state;
+    struct rig rig = begin(1);
+    overtake(&rig, 1, 500);
+    for (int i = 0; i < 200; i++) {
+        uint32_t admitted = limit(&rig) + 1;
+        round_trip(&rig, admitted, UINT64_C(500) * admitted);
+        congestion_window_note_held(&rig.window, rig.now_ns);
+    }
+    assert_int_equal(lead_ms(&rig), 900);
+    assert_int_equal(limit(&rig) + 1, 2);
+}
+
+/* A standing queue never passes for the link's own delay, but a slower link does after a minute. */
+static void test_fastest_follows_the_link(void **state)
+{
+    (void)state;
+    struct rig rig = begin(10);
+    for (int i = 0; i < 1000; i++)
+        round_trip(&rig, 16, 160);
+    assert_int_equal(rig.window.fastest_ns, 10 * MS);
+
+    round_trip(&rig, 1, 160);
+    assert_int_equal(rig.window.fastest_ns, 160 * MS);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_new_window_limits_bytes),
+        cmocka_unit_test(test_long_link_fills_soon),
+        cmocka_unit_test(test_queue_grows_in_steps),
+        cmocka_unit_test(test_unused_limit_stays),
+        cmocka_unit_test(test_one_loss_per_round_trip),
+        cmocka_unit_test(test_late_success_only_stops_growth),
+        cmocka_unit_test(test_slow_request_is_no_queue),
+        cmocka_unit_test(test_limited_while_needed),
+        cmocka_unit_test(test_cautious_after_shedding),
+        cmocka_unit_test(test_paced_by_a_crowd),
+        cmocka_unit_test(test_contention_is_no_loss),
+        cmocka_unit_test(test_fence_shortens_a_queue),
+        cmocka_unit_test(test_long_link_gets_a_lead),
+        cmocka_unit_test(test_limit_stays_within_the_lead),
+        cmocka_unit_test(test_fastest_follows_the_link),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
