@@ -341,7 +341,7 @@ static int check_write(struct store *store, const struct incoming_write *write,
 
     /* Disk space is checked last, because a covered record needs none. */
     if (state_disk_low(shared))
-        error = room_check(&store->room, class_of(shared, record, write->copy));
+        error = room_check_write(&store->room, class_of(shared, record, write->copy));
     return error != 0 ? error : VERDICT_APPEND;
 }
 
@@ -506,7 +506,7 @@ int store_copy_refusal_error(const struct store *store)
 {
     const struct store_state *shared = &store->shared;
     int error = write_refusal_error(store);
-    int space = room_check(&store->room, ROOM_COPY);
+    int space = room_check_write(&store->room, ROOM_COPY);
     if (error == 0 && space != KHO_EBUSY && (space != 0 || shared->no_space))
         error = KHO_ENOSPACE;
     if (error == 0 && !keys_reserve(store, 1))

@@ -77,7 +77,7 @@ bool room_must_wait(const struct room *room, enum room_class class)
     return space_is_exhausted(shared) || (space_is_short(room) && !has_allowance);
 }
 
-int room_check(const struct room *room, enum room_class class)
+int room_check_write(const struct room *room, enum room_class class)
 {
     const struct store_state *shared = room->shared;
     if (!state_compaction_will_free(shared, floor_bytes(shared, class)))

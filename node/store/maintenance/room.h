@@ -39,7 +39,7 @@ void room_step(struct room *room);
 /* Returns 0 if the disk's space allows a write, KHO_EBUSY if it will after some compaction, or
  * KHO_ENOSPACE. The log may still lack a segment for it. A copy is not paced here, because repairs
  * do not repeat their writes: ask room_must_wait() before its request is read. */
-int room_check(const struct room *room, enum room_class class);
+int room_check_write(const struct room *room, enum room_class class);
 /* Returns true if a write should wait for compaction, which will make room for it. */
 bool room_must_wait(const struct room *room, enum room_class class);
 /* Takes the bytes of an accepted write from its allowance. */
