@@ -212,3 +212,16 @@ def test_the_restore_of_a_cluster_omits_no_collection_of_the_backup_silently(mai
     assert spare.restore() == {"cases": "copy", "cars": "copy"}
     assert values(spare, "cases") == values(spare, "cars") == BOTH
     assert (spare.reads("cases", "p1"), spare.reads("cases", "p1", "service/dpo")) == (0, DENIED)
+
+
+def test_an_idle_site_gets_the_holds_of_the_collections_that_it_has_dropped(main, new):
+    spare = new()
+    mirror(main, spare)
+    spare.kho("mirror", "promote", "--accept-grants", "--yes")
+    spare.kho("collection", "drop", "cases", "--yes")
+    main.kho("hold", "add", "appeal", "cases", "p1")
+    back_up(main)
+
+    spare.restore()
+    assert "case 'appeal'" in erase(spare, "cases", expect=6)
+    assert values(spare, "cases") == BOTH

@@ -235,6 +235,9 @@ REGRESSIONS = {
         "mirror; erase dpo people 1; erase dpo orders 2/a; promote; hold case people 1/a; mirror; promote",
     "a restore of the cluster fails or brings back what was dropped":
         "back_up; mirror; promote; revoke_grant tax people; drop people; restore_cluster; drop orders; restore_cluster",
+    "an idle site gets the holds of the collections that it has dropped":
+        "hold appeal orders 2; mirror; hold case people 1; back_up; promote; release appeal; drop people; drop orders;"
+        "restore_cluster; erase dpo people 1; erase dpo orders 2",
     "a wider grant is no withdrawal": "stop main b; grant tax people write",
     "a mirror narrows a narrowed grant and keeps a widened one":
         "mirror; promote; mirror; grant tax people list; grant registry people list; mirror",

@@ -248,13 +248,16 @@ class Recovery:
                   if is_idle and main.ruler(dataset).name == newest.collections[dataset].name)]
 
     def _restore_dropped(self, dataset, time):
-        """The collection gets the backup's settings, and the grants of its entry in the trash."""
+        """The collection gets the backup's settings and holds, and the grants of its entry in the trash."""
         saved, dropped = self.backups.policy.collections[dataset], self.main.ruler(dataset)
         grants = dict(dropped.grants)
         self._restore(dataset, time)
         restored = self.main.collections[dataset]
         restored.settings, restored.has_groups, dropped.grants = dict(saved.settings), saved.has_groups, grants
         self.main.quarantined |= self.backups.policy.quarantined & {dataset}
+        for case, hold in self.backups.policy.holds.items():
+            if hold.dataset == dataset and case not in self.main.holds:
+                self.main.holds[case] = deepcopy(hold)
 
     def restore_cluster(self, time="latest"):
         lacking = self.lacking()

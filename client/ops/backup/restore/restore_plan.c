@@ -296,6 +296,20 @@ static int plan_listed(struct restore_plan *plan, const struct inventory_head *h
     return rc;
 }
 
+/* Plans the holds that a head's policy has on the data set. */
+static int plan_holds(struct restore_plan *plan, const struct inventory_head *head,
+                      uint64_t dataset, struct ops_error *error)
+{
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < head->policy.collection_count; i++) {
+        const struct kho_collection_info *one = &head->policy.collections[i];
+        if (family_same_line(one->dataset, dataset) && one->kind == KHO_COLLECTION_HOLD &&
+            collection_in_use(one))
+            rc = plan_listed(plan, head, one, NULL, error);
+    }
+    return rc;
+}
+
 /* --- The cluster-wide part -------------------------------------------------------------------- */
 
 /* Wants the limits, the auditors, and the reserved collections with their grants, unless the target
@@ -395,6 +409,10 @@ static int plan_dropped_since(struct restore_plan *plan, struct ops_error *error
                      "warning: %s gets the grants that it had when this cluster dropped it",
                      one->name);
             rc = plan_listed(plan, &inventory->heads[1], one, dropped.name, error);
+
+            /* The target has missed the holds that were added since its drop. */
+            if (rc == 0)
+                rc = plan_holds(plan, &inventory->heads[1], one->dataset, error);
             continue;
         }
 
@@ -760,12 +778,8 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
      * newest one that knows the data set. */
     if (adopts && existing == NULL && listed != NULL && collection_in_use(listed))
         policy_copy_grants(&plan->wanted, item->filled, &head->policy, listed->name);
-    for (size_t i = 0; adopts && rc == 0 && i < head->policy.collection_count; i++) {
-        const struct kho_collection_info *one = &head->policy.collections[i];
-        if (family_same_line(one->dataset, dataset) && one->kind == KHO_COLLECTION_HOLD &&
-            collection_in_use(one))
-            rc = plan_listed(plan, head, one, NULL, error);
-    }
+    if (adopts && rc == 0)
+        rc = plan_holds(plan, head, dataset, error);
     if (adopts)
         want_cluster_wide(plan);
     return rc;
