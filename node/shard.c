@@ -188,14 +188,22 @@ void shard_disconnected(struct shard *shard, int32_t conn, struct kho_now now)
     server_disconnected(&shard->server, conn);
 }
 
+/* Returns the free space that decides the audit log's limit (R13.6). Space that compaction takes
+ * for a moment must not limit that log. But compaction needs a free segment to make progress, and
+ * even a limited log may still grow to an eighth of the reserve. */
+static uint64_t audit_free_bytes(const struct shard *shard, const struct op *space)
+{
+    uint64_t needed_bytes = shard->options.segment_bytes + shard->options.reserve_bytes / 8;
+    return space->offset + (space->offset >= needed_bytes ? space->reclaimable_bytes : 0);
+}
+
 void shard_completed(struct shard *shard, struct op *op, struct kho_now now)
 {
     shard->server.shared.now = now;
 
-    /* Only the store queries the disk space, but the audit log needs it too (R13.6). Space that
-     * compaction takes for a moment must not limit that log. */
+    /* Only the store queries the disk space, but the audit log needs it too. */
     if (op->kind == OP_SPACE && op->result >= 0 && shard->audit != NULL)
-        audit_log_set_disk_free(shard->audit, op->offset + op->reclaimable_bytes);
+        audit_log_set_disk_free(shard->audit, audit_free_bytes(shard, op));
 
     if (op->owner == OP_OWNER_STORE) {
         health_op_completed(op);

@@ -203,6 +203,22 @@ static void a_repair_waits_for_compaction(void **state)
     story_end(s);
 }
 
+/* Dead data lifts the limit of the audit log, but only while compaction can get a segment. */
+static void audit_log_leaves_a_segment_free(void **state)
+{
+    (void)state;
+    struct story *s = begin_aged(small_options(1), 2);
+    uint64_t limit_bytes = node_stat(&s->nodes[0], STAT_audit_limit_bytes);
+    delay_reads(s, 0, 8000);
+    leave_free(s, 0, RESERVE_BYTES / 4 * 3 - MIB / 4);
+    assert_int_equal(node_stat(&s->nodes[0], STAT_audit_limit_bytes), limit_bytes);
+
+    leave_free(s, 0, SEGMENT_BYTES + MIB / 4);
+    assert_true(node_stat(&s->nodes[0], STAT_reclaimable_bytes) > RESERVE_BYTES);
+    assert_in_range(node_stat(&s->nodes[0], STAT_audit_limit_bytes), 1, RESERVE_BYTES / 8);
+    story_end(s);
+}
+
 /* Many shards start to compact earlier, because each may take a segment first. A cramped disk
  * cannot afford that, since less dead data means more copying. */
 static void headroom_grows_with_the_shards(void **state)
@@ -350,6 +366,7 @@ int main(void)
         cmocka_unit_test(puts_go_on_while_a_segment_is_compacted),
         cmocka_unit_test(nothing_waits_behind_a_put),
         cmocka_unit_test(a_repair_waits_for_compaction),
+        cmocka_unit_test(audit_log_leaves_a_segment_free),
         cmocka_unit_test(headroom_grows_with_the_shards),
         cmocka_unit_test(too_little_dead_data),
         cmocka_unit_test(thinly_spread_dead_data),
