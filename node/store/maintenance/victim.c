@@ -93,6 +93,15 @@ static bool is_worth_copying(const struct segment *s)
     return s->open && reclaimable_bytes(s) >= s->size / 100 * LOW_SPACE_DEAD_PERCENT;
 }
 
+/* Returns the room that compacting a segment with live records is sure to make. An unused end that
+ * is too short for its mean record is no room, because the copies would leave such an end too. */
+static uint64_t room_bytes(const struct segment *s)
+{
+    uint64_t gain_bytes = net_gain_bytes(s), end_bytes = shrinkable_bytes(s) - s->end;
+    bool end_is_usable = end_bytes >= usage_live_bytes(s) / s->live_records;
+    return end_is_usable ? gain_bytes : gain_bytes - kho_min(end_bytes, gain_bytes);
+}
+
 uint64_t victim_reclaimable_bytes(const struct store_state *shared, struct kho_now now)
 {
     const struct segment *s;
@@ -104,7 +113,7 @@ uint64_t victim_reclaimable_bytes(const struct store_state *shared, struct kho_n
         if (s->live_records == 0)
             bytes += s->size;
         else if (is_worth_copying(s) || KHO_MUTATION(scraps_are_room))
-            bytes += net_gain_bytes(s);
+            bytes += room_bytes(s);
     }
     return bytes;
 }

@@ -265,6 +265,28 @@ static void thinly_spread_dead_data(void **state)
     story_end(s);
 }
 
+/* So it is if large values leave the end of each segment unused, because their copies would too. */
+static void unused_ends_are_no_room(void **state)
+{
+    (void)state;
+    static uint8_t value[SEGMENT_BYTES / 8 * 3];
+    struct cluster_options options = small_options(1);
+    struct story *s = story_begin(&options, 1);
+    for (uint32_t i = 0; i < 16; i++) {
+        const struct kho_item item = {
+            .key = &i, .key_len = sizeof i, .value = value, .value_len = sizeof value};
+        randomise(value, sizeof value);
+        assert_int_equal(put_items(s, &item, 1), 0);
+    }
+
+    story_run_ms(s, 2000);
+    assert_true(node_stat(&s->nodes[0], STAT_dead_bytes) > SEGMENT_BYTES);
+    assert_in_range(node_stat(&s->nodes[0], STAT_reclaimable_bytes), 0, MIB / 4);
+    leave_free(s, 0, RESERVE_BYTES - MIB);
+    expect_refused_at_once(s);
+    story_end(s);
+}
+
 /* So it is if a segment is refused despite ample free space, which makes no other shard compact. */
 static void shortage_has_another_cause(void **state)
 {
@@ -370,6 +392,7 @@ int main(void)
         cmocka_unit_test(headroom_grows_with_the_shards),
         cmocka_unit_test(too_little_dead_data),
         cmocka_unit_test(thinly_spread_dead_data),
+        cmocka_unit_test(unused_ends_are_no_room),
         cmocka_unit_test(shortage_has_another_cause),
         cmocka_unit_test(compaction_cannot_work),
         cmocka_unit_test(incompressible_dead_data_is_seen),
