@@ -34,6 +34,38 @@ static void admission_start_or_hold(struct client *client, struct key_op *key_op
         admission_start(client, key_op, now);
 }
 
+/* Returns true if some shard has deferred a write for lack of space during the last period. */
+static bool writes_are_deferred(const struct client *client, struct kho_now now)
+{
+    for (uint32_t i = 0; i < client->endpoint_count; i++) {
+        for (uint32_t shard = 0; shard < client->endpoints[i]->shards; shard++) {
+            const struct session *session = client->endpoints[i]->sessions[shard];
+            if (session != NULL && session->deferred_until_ns != 0 &&
+                now.mono_ns < session->deferred_until_ns + WRITE_WINDOW_PERIOD_NS)
+                return true;
+        }
+    }
+    return false;
+}
+
+/* Returns true if a write may pass the queue of the write window, because that is full of puts that
+ * wait for compaction (R4). Only deletes and ledger entries may, and only a few at a time. */
+static bool passes_deferred_puts(const struct client *client, const struct key_op *key_op,
+                                 struct kho_now now)
+{
+    const struct write_window *window = &client->write_window;
+    uint32_t running_max = window->limit_max + window->turn_max + WRITE_WINDOW_MIN;
+    if (window->running[0] + window->running[1] >= running_max)
+        return false;
+
+    struct map_collection collection;
+    bool uses_reserve =
+        key_op->call->verb == CLIENT_DEL ||
+        (map_find_collection(&client->map, key_op->record.collection, &collection) &&
+         collection.kind == KHO_COLLECTION_LEDGER);
+    return uses_reserve && writes_are_deferred(client, now);
+}
+
 void admission_enter(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct kv_call *call = key_op->call;
@@ -52,7 +84,8 @@ void admission_enter(struct client *client, struct key_op *key_op, struct kho_no
     /* A write starts at once only if it overtakes none that waits. Those of a large call are
      * grouped by shard, so that the writes of one turn can share frames and blocks. */
     if (!kv_call_stores(call) ||
-        (!scatters && !write_window_full(window) && !write_window_has_waiters(window))) {
+        (!scatters && !write_window_full(window) && !write_window_has_waiters(window)) ||
+        (!large && passes_deferred_puts(client, key_op, now))) {
         admission_start_or_hold(client, key_op, now);
     } else if (large) {
         uint32_t group = key_op->partition % window->node_shards % WRITE_WINDOW_GROUPS;

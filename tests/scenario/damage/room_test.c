@@ -2,7 +2,7 @@
 #include "node/store/state/state.h"
 #include "tests/scenario/lib/story.h"
 
-enum { MIB = 1 << 20, VALUE_BYTES = 20000, BATCH = 16 };
+enum { MIB = 1 << 20, VALUE_BYTES = 20000, BATCH = 16, SMALL_PUTS_MAX = 20000 };
 enum { SEGMENT_BYTES = 4 * MIB, RESERVE_BYTES = 8 * MIB, RECORDS = 1600 };
 
 static struct kho_random generator;
@@ -184,6 +184,59 @@ static void nothing_waits_behind_a_put(void **state)
         story_put(s, "new", "2");
         story_end(s);
     }
+}
+
+/* Returns a node whose compaction is too slow to make room for any put. */
+static struct story *begin_stalled(void)
+{
+    struct cluster_options options = small_options(1);
+    options.has_service = false;
+    struct story *s = begin_aged(options, 2);
+    delay_reads(s, 0, 60000);
+    leave_free(s, 0, RESERVE_BYTES - MIB);
+    return s;
+}
+
+/* Starts a put of `count` small records, with the keys from `first` upward. */
+static void submit_small_puts(struct story *s, struct call_result *call, uint32_t first,
+                              uint32_t count, uint32_t deadline_ms)
+{
+    static uint32_t numbers[SMALL_PUTS_MAX];
+    static struct kho_item items[SMALL_PUTS_MAX];
+    for (uint32_t i = first; i < first + count; i++) {
+        numbers[i] = RECORDS + i;
+        items[i] = (struct kho_item){
+            .key = &numbers[i], .key_len = sizeof *numbers, .value = "1", .value_len = 1};
+    }
+    assert_int_equal(
+        submit_records(call, s->client, CLIENT_PUT, "records", items + first, count, deadline_ms),
+        0);
+}
+
+/* Deletes and erasures do not wait if their client has more waiting puts than the write window
+ * holds. */
+static void deletes_pass_a_backlog_of_puts(void **state)
+{
+    (void)state;
+    enum { CALLS = 100, COUNT = SMALL_PUTS_MAX / CALLS };
+    struct story *s = begin_stalled();
+    struct call_result puts[CALLS] = {0};
+    for (uint32_t i = 0; i < CALLS; i++)
+        submit_small_puts(s, &puts[i], i * COUNT, COUNT, 3000);
+    story_run_ms(s, 100);
+
+    struct outcome deleted = story_call(s, CLIENT_DEL, "absent", NULL);
+    assert_int_equal(deleted.status, 0);
+    assert_in_range(deleted.took_ms, 0, 100);
+
+    struct call_result erased = {0};
+    const struct kho_item item = {.key = "other", .key_len = 5};
+    const struct kho_erasure erasure = {"records", &item, 1, .flags = 0};
+    assert_int_equal(story_finish(s, &erased, submit_erase(&erased, s->client, &erasure, 200)), 0);
+
+    for (uint32_t i = 0; i < CALLS; i++)
+        story_finish(s, &puts[i], 0);
+    story_end(s);
 }
 
 /* A repair fills an aged node in one run, at the speed of its compaction. */
@@ -387,6 +440,7 @@ int main(void)
         cmocka_unit_test(overwrites_wait_for_compaction),
         cmocka_unit_test(puts_go_on_while_a_segment_is_compacted),
         cmocka_unit_test(nothing_waits_behind_a_put),
+        cmocka_unit_test(deletes_pass_a_backlog_of_puts),
         cmocka_unit_test(a_repair_waits_for_compaction),
         cmocka_unit_test(audit_log_leaves_a_segment_free),
         cmocka_unit_test(headroom_grows_with_the_shards),
