@@ -2,6 +2,8 @@
 #include "node/store/state/state.h"
 #include "tests/scenario/lib/story.h"
 
+#include <stdio.h>
+
 enum { MIB = 1 << 20, VALUE_BYTES = 20000, BATCH = 16, SMALL_PUTS_MAX = 20000 };
 enum { SEGMENT_BYTES = 4 * MIB, RESERVE_BYTES = 8 * MIB, RECORDS = 1600 };
 
@@ -239,6 +241,32 @@ static void deletes_pass_a_backlog_of_puts(void **state)
     story_end(s);
 }
 
+/* Puts that time out for lack of space do not make their client hold back its deletes. */
+static void deferred_puts_are_no_congestion(void **state)
+{
+    (void)state;
+    enum { CALLS = 1500, COUNT = 4, DELETES = 200 };
+    static struct call_result puts[CALLS];
+    struct story *s = begin_stalled();
+    for (uint32_t i = 0; i < CALLS; i++) {
+        submit_small_puts(s, &puts[i], i * COUNT, COUNT, 500);
+        story_run_ms(s, 1);
+    }
+    for (uint32_t i = 0; i < CALLS; i++)
+        story_finish(s, &puts[i], 0);
+
+    static struct call_result deletes[DELETES];
+    static char keys[DELETES][16];
+    for (uint32_t i = 0; i < DELETES; i++) {
+        snprintf(keys[i], sizeof keys[i], "absent%u", i);
+        story_submit(s, &deletes[i], CLIENT_DEL, keys[i], NULL, 0);
+    }
+    for (uint32_t i = 0; i < DELETES; i++)
+        assert_int_equal(story_outcome(s, &deletes[i]).status, 0);
+    assert_int_equal(story_counter(s->client, "overload.held"), 0);
+    story_end(s);
+}
+
 /* A repair fills an aged node in one run, at the speed of its compaction. */
 static void a_repair_waits_for_compaction(void **state)
 {
@@ -441,6 +469,7 @@ int main(void)
         cmocka_unit_test(puts_go_on_while_a_segment_is_compacted),
         cmocka_unit_test(nothing_waits_behind_a_put),
         cmocka_unit_test(deletes_pass_a_backlog_of_puts),
+        cmocka_unit_test(deferred_puts_are_no_congestion),
         cmocka_unit_test(a_repair_waits_for_compaction),
         cmocka_unit_test(audit_log_leaves_a_segment_free),
         cmocka_unit_test(headroom_grows_with_the_shards),

@@ -258,6 +258,15 @@ struct key_op *congestion_next(struct client *client, uint64_t *skipped_queues, 
 
 /* --- Feedback --------------------------------------------------------------------------------- */
 
+/* Returns true if the shard has deferred writes since this put began. The put's delay then shows a
+ * lack of space, and must not shrink the window that deletes share with it (R4). */
+static bool awaited_space(const struct replica_op *replica_op)
+{
+    const struct kv_call *call = replica_op->key_op->call;
+    return kv_call_is_write(call) && call->verb != CLIENT_DEL &&
+           replica_op->session->deferred_until_ns > call->call.started_ns;
+}
+
 void congestion_note_success(struct client *client, const struct key_op *key_op, struct kho_now now)
 {
     enum traffic traffic = traffic_of(key_op);
@@ -270,7 +279,7 @@ void congestion_note_success(struct client *client, const struct key_op *key_op,
         if (r->report == REPORT_NONE && r->proposal == PROPOSAL_OPEN && r->stage == REPLICA_OP_IDLE)
             continue;
         struct congestion_window *window = &r->session->windows[traffic];
-        if (congestion_window_is_at_ease(window, attempt, now.mono_ns))
+        if (congestion_window_is_at_ease(window, attempt, now.mono_ns) || awaited_space(r))
             continue;
         congestion_window_note_success(window, attempt, failing, now.mono_ns);
         held_key_ops_note_window(&client->held, window, now.mono_ns);
@@ -305,7 +314,8 @@ static void note_unanswered(struct client *client, const struct key_op *key_op, 
      * report that. Each response brings the node's time. */
     REPLICA_FOREACH (r, key_op) {
         struct session *session = r->session;
-        if (r->stage == REPLICA_OP_IDLE || session->wall_received_ns <= attempt.started_ns)
+        if (r->stage == REPLICA_OP_IDLE || session->wall_received_ns <= attempt.started_ns ||
+            awaited_space(r))
             continue;
         congestion_window_note_timeout(&session->windows[traffic], attempt, now.mono_ns);
         held_key_ops_note_window(&client->held, &session->windows[traffic], now.mono_ns);
@@ -338,6 +348,9 @@ void congestion_note_overtaken(struct client *client, const struct replica_op *r
 {
     const struct key_op *key_op = replica_op->key_op;
     struct congestion_window *window = &replica_op->session->windows[TRAFFIC_WRITES];
+    if (awaited_space(replica_op))
+        return;
+
     congestion_window_note_overtaken(window, attempt_of(client, key_op, TRAFFIC_WRITES, now),
                                      key_op_is_running(key_op), now.mono_ns);
     held_key_ops_note_window(&client->held, window, now.mono_ns);
