@@ -52,7 +52,8 @@ bool backpressure_check_store(struct conn *conn, uint64_t bytes, uint32_t record
         return false;
     }
 
-    /* A repair does not repeat a refused write. Its wait holds up no other connection. */
+    /* A repair does not repeat a refused write. Its wait holds up no other connection, but all
+     * later requests on its own (R4). */
     if (is_repair && store_copies_await_room(server->store)) {
         backpressure_wait(conn, CONN_WAIT_ROOM);
         return false;

@@ -12,7 +12,8 @@
  * of the reserve, or if there is no space for a segment, both wait until a segment has been freed.
  *
  * A put does not wait in the node, where it would block its connection. It gets KHO_EBUSY, and its
- * client repeats it until the deadline. Deletes and ledger entries are not paced. */
+ * client repeats it until the deadline. Deletes and ledger entries are not paced, but R4 lists the
+ * cases in which they wait nevertheless. */
 #ifndef KHO_NODE_STORE_MAINTENANCE_ROOM_H
 #define KHO_NODE_STORE_MAINTENANCE_ROOM_H
 
