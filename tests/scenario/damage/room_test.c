@@ -461,6 +461,39 @@ static void compressed_dead_data_is_no_room(void **state)
     story_end(s);
 }
 
+/* A sample skips corrupt blocks. If all dead ones are corrupt, they must not pass for live. */
+static void corrupt_dead_data_is_seen(void **state)
+{
+    (void)state;
+    enum { COUNT = 150, DEAD = 48, RANDOM_BYTES = 8000 };
+    static uint8_t values[COUNT][2 * RANDOM_BYTES];
+    struct cluster_options options = small_options(1);
+    options.segment_bytes = MIB;
+    options.compact_dead_percent = 90;
+    struct story *s = story_begin(&options, 1);
+    for (uint32_t i = 0; i < COUNT; i++) {
+        const struct kho_item item = {
+            .key = &i, .key_len = sizeof i, .value = values[i], .value_len = sizeof values[i]};
+        randomise(values[i], RANDOM_BYTES);
+        assert_int_equal(put_items(s, &item, 1), 0);
+    }
+    story_run_ms(s, 2000);
+    uint64_t dead_bytes = node_stat(&s->nodes[0], STAT_dead_bytes);
+
+    for (uint32_t i = 0; i < DEAD; i++)
+        assert_true(story_corrupt(s, s->nodes[0].disk, values[i], sizeof values[i]));
+    for (uint32_t i = 0; i < DEAD; i++) {
+        const struct kho_item item = {.key = &i, .key_len = sizeof i, .value = "1", .value_len = 1};
+        assert_int_equal(put_items(s, &item, 1), 0);
+    }
+
+    story_run_ms(s, 3000);
+    assert_in_range(node_stat(&s->nodes[0], STAT_dead_bytes),
+                    dead_bytes + DEAD * RANDOM_BYTES / 4 * 3,
+                    dead_bytes + DEAD * RANDOM_BYTES / 4 * 5);
+    story_end(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -480,6 +513,7 @@ int main(void)
         cmocka_unit_test(compaction_cannot_work),
         cmocka_unit_test(incompressible_dead_data_is_seen),
         cmocka_unit_test(compressed_dead_data_is_no_room),
+        cmocka_unit_test(corrupt_dead_data_is_seen),
     };
     kho_random_init(&generator, 1);
     return cmocka_run_group_tests(tests, NULL, NULL);
