@@ -41,6 +41,7 @@
 #define BALLOT_BACKOFF_HALVING_NS  (1000 * CLIENT_MS_NS)
 /* The nodes forget a contender after 2 s. */
 #define BALLOT_QUEUED_PAUSE_MAX_NS (800 * CLIENT_MS_NS)
+#define BALLOT_LATE_PAUSE_MAX_NS   (1500 * CLIENT_MS_NS)
 /* A write whose condition seems false has little to wait for, so this limits its position. */
 #define BALLOT_READING_POSITION_MAX 16u
 /* After a replica has refused a proposal, the extra time to wait for replicas that promised. */
@@ -564,19 +565,31 @@ static uint64_t ballot_pause_ns(const struct key_op *key_op, struct kho_now now)
     return kho_max(kho_min(measured_ns, halving_ns), least_ns);
 }
 
-/* Returns the least pause of a write whose key has a backlog while calls fail, and otherwise 0.
+/* Returns the least pause of a write whose key is overloaded while calls fail, and otherwise 0.
  * Each lost ballot takes as much of a rate limit or a CPU as half a write, so the losers must leave
  * the key to the winner's queue for a while (R18). */
 static uint64_t ballot_late_pause_ns(struct client *client, const struct key_op *key_op,
                                      struct kho_now now)
 {
-    bool has_backlog = key_op->key_is_late || !queue_empty(&key_op->waiters);
-    if (!has_backlog || !patience_is_failing(&client->patience, now.mono_ns) ||
+    /* A rewrite, or a write whose condition seems false, does not compete for the next version. */
+    const struct ballot *ballot = ballot_of(key_op);
+    if (ballot->kind != BALLOT_WRITE || writer_of(key_op)->must_read)
+        return 0;
+
+    /* The calls that fail may be those of other keys, so this key must show an overload too. */
+    bool is_overloaded =
+        key_op->key_is_late || (ballot->position != 0 && !queue_empty(&key_op->waiters));
+    if (!is_overloaded || !patience_is_failing(&client->patience, now.mono_ns) ||
         KHO_MUTATION(late_key_contends))
         return 0;
 
-    uint64_t timeout_ns = patience_timeout_ns(&client->patience, &key_op->call->call, now.mono_ns);
-    return kho_random_below(&client->random, timeout_ns);
+    /* The write blocks its key queue meanwhile, and needs time for another ballot. */
+    const struct call *call = &key_op->call->call;
+    uint64_t left_ns = kho_max(call->deadline_ns, now.mono_ns) - now.mono_ns;
+    uint64_t timeout_ns = patience_timeout_ns(&client->patience, call, now.mono_ns);
+    uint64_t pause_ns =
+        kho_random_below(&client->random, kho_min(timeout_ns, BALLOT_LATE_PAUSE_MAX_NS));
+    return kho_min(pause_ns, left_ns / 2);
 }
 
 uint64_t ballot_give_up(struct client *client, struct key_op *key_op, bool release,
