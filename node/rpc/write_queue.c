@@ -180,6 +180,10 @@ bool write_queue_admits(const struct conn *conn)
      * meanwhile, and would then flood the disk. So turns begin little faster than it can write one
      * record for each. */
     uint64_t record_ns = tenant->record_bytes * MS_NS / bytes_per_ms(queue);
-    tenant->promised_until_ns = kho_max(tenant->promised_until_ns, now_ns) + record_ns * 7 / 8;
+
+    /* The record's size and the disk's rate are guesses, so they must not block a tenant for long.
+     */
+    tenant->promised_until_ns = kho_max(tenant->promised_until_ns, now_ns) +
+                                kho_min(record_ns * 7 / 8, 2 * KHO_SHORT_QUEUE_NS);
     return true;
 }
