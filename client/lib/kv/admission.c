@@ -7,7 +7,6 @@
 
 #include "client/lib/kv/key_op.h"
 #include "client/lib/kv/replica/congestion.h"
-#include "client/lib/kv/state/key_queue.h"
 
 enum { GROUPED_CALL_MIN = 256 }; /* the writes of smaller calls are not grouped */
 
@@ -75,9 +74,9 @@ void admission_enter(struct client *client, struct key_op *key_op, struct kho_no
     KHO_ASSERT(key_op->state == KEY_OP_QUEUED);
 
     /* The writes of a key cannot overtake each other. One that is too late for its turn therefore
-     * never starts. It stays in no queue, and ends when its caller gives up. */
+     * never starts. */
     if (key_op->key_is_late && congestion_must_give_way(client, key_op, now)) {
-        key_queue_leave(client, key_op);
+        key_op_skip(client, key_op, now);
         return;
     }
 

@@ -188,6 +188,9 @@ const char *key_op_detail(struct client *client, const struct key_op *key_op, in
     if (status == KHO_EDENIED)
         return detail_denial(client, key_op->call);
 
+    if (key_op->skipped && status == KHO_EUNAVAILABLE)
+        return "the key had too many writes, so the client skipped this one; repeat it";
+
     /* If the service has a rate limit, that may have caused the wait. */
     if (waited && own_limit(client, &limit))
         culprits.limit = &limit;

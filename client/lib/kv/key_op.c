@@ -127,7 +127,21 @@ void key_op_dequeue(struct key_op *key_op)
 {
     KHO_ASSERT(key_op->state == KEY_OP_QUEUED);
     queue_remove(&key_op->link);
-    key_op->held = false;
+    key_op->held = key_op->skipped = false;
+}
+
+void key_op_skip(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    const struct call *call = &key_op->call->call;
+    KHO_ASSERT(key_op->state == KEY_OP_QUEUED && kv_call_is_write(key_op->call));
+    key_queue_leave(client, key_op);
+    key_op->skipped = true;
+
+    /* The write does not end at once, because only a caller that gives up shows the client that
+     * the overload lasts, and how patient its callers are. */
+    proposer_of(key_op)->wake_ns =
+        call->started_ns + 2 * patience_timeout_ns(&client->patience, call, now.mono_ns);
+    kv_call_wake_by(client, key_op->call, proposer_of(key_op)->wake_ns);
 }
 
 /* Begins an attempt. The replica ops must be idle, and must have forgotten all responses. */
@@ -715,6 +729,9 @@ void key_op_on_timer(struct client *client, struct key_op *key_op, struct kho_no
     proposer_of(key_op)->wake_ns = 0;
 
     switch (key_op->state) {
+    case KEY_OP_QUEUED: /* the write was skipped, and its caller is more patient than the others */
+        key_op_abort(client, key_op, KHO_EUNAVAILABLE);
+        break;
     case KEY_OP_READING:
         on_disagreement_timer(client, key_op, now);
         break;

@@ -11,6 +11,9 @@
 void key_op_enqueue(struct client *client, struct key_op *key_op);
 /* Takes a queued key op out of the queue that it waits in. */
 void key_op_dequeue(struct key_op *key_op);
+/* Takes a write whose turn has come out of its key queue, so that it never starts. If its caller
+ * does not give up when expected, it ends soon afterwards with KHO_EUNAVAILABLE. */
+void key_op_skip(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Starts a queued key op. A write must be at the front of its key queue. */
 void key_op_start(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Ends a key op with an error, such as a missed deadline, a cancellation or the lack of a quorum. A
@@ -31,7 +34,7 @@ void key_op_restart(struct client *client, struct key_op *key_op, struct kho_now
 
 /* Examines the responses of a running or RETAINED key op again, as after a replica has failed. */
 void key_op_advance(struct client *client, struct key_op *key_op, struct kho_now now);
-/* Continues a running key op whose `wake_ns` (proposer.h) has come. */
+/* Continues a running or skipped key op whose `wake_ns` (proposer.h) has come. */
 void key_op_on_timer(struct client *client, struct key_op *key_op, struct kho_now now);
 
 /* Each request that is not withdrawn ends in one of the following events. Its replica op is idle by

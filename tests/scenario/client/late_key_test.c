@@ -49,11 +49,43 @@ static void test_one_lost_ballot_blocks_no_key(void **state)
     story_end(s);
 }
 
+/* Callers keep cancelling after 200 ms, so a patient write is taken for one of theirs, and loses
+ * its turn. It ends soon, and is never applied. */
+static void test_skipped_write_ends_soon(void **state)
+{
+    (void)state;
+    struct call_result impatient, patient, last;
+    begin();
+    mute(ALL_NODES);
+    story_submit(s, &impatient, CLIENT_GET, "other", NULL, PATIENT_MS);
+    story_run_ms(s, 200);
+    story_cancel(s, &impatient);
+    assert_int_equal(story_outcome(s, &impatient).status, KHO_ECANCELED);
+
+    story_submit(s, &impatient, CLIENT_PUT, "k", "impatient", PATIENT_MS);
+    story_submit(s, &patient, CLIENT_PUT, "k", "patient", PATIENT_MS);
+    story_submit(s, &last, CLIENT_PUT, "k", "last", PATIENT_MS);
+    story_run_ms(s, 200);
+    story_cancel(s, &impatient);
+    assert_int_equal(story_outcome(s, &impatient).status, KHO_ECANCELED);
+    heal();
+
+    struct outcome skipped = story_outcome(s, &patient);
+    assert_in_range(skipped.took_ms, 200, 400);
+    assert_int_equal(skipped.status, KHO_EUNAVAILABLE);
+    assert_int_equal(skipped.outcome, KHO_NOT_APPLIED);
+    assert_non_null(strstr(skipped.detail, "skipped"));
+    assert_int_equal(story_outcome(s, &last).status, 0);
+    story_expect(s, "k", "last");
+    story_end(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_false_condition_blocks_no_key),
         cmocka_unit_test(test_one_lost_ballot_blocks_no_key),
+        cmocka_unit_test(test_skipped_write_ends_soon),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

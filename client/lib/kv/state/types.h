@@ -125,6 +125,7 @@ struct key_op {
     bool attested : 1;    /* the record is read and written with attestations (proof.h) */
     bool held : 1;        /* it is queued in client->held (congestion.h) */
     bool key_is_late : 1; /* its caller, or that of a write before it in the key queue, gave up */
+    bool skipped : 1;     /* write: it has lost its turn, and waits in no queue for its end */
     int error; /* the status if the read or the ballot fails; 0 stands for KHO_EUNAVAILABLE */
     /* A hash of the set of replicas: the sum of their sessions' `id_hash`. Records with equal
      * hashes may share a write block. A collision is harmless, because a session that needs only
