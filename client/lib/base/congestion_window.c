@@ -168,6 +168,16 @@ static void set_lead(struct congestion_window *window, uint64_t lead_ns, uint64_
     window->lead_until_ns = lead_ns != 0 ? now_ns + KHO_OVERLOAD_KEPT_NS : 0;
 }
 
+/* A ballot dates its record, so the lead shrinks as soon as the writes are faster. The lead itself
+ * costs an append a round trip, so only a success that a fence would have refused prolongs it. */
+static void review_lead(struct congestion_window *window, struct window_attempt attempt,
+                        uint64_t now_ns)
+{
+    window->lead_ns = kho_min(window->lead_ns, lead_for(window, attempt, now_ns));
+    if (window->lead_ns == 0 || took_ns(attempt, now_ns) > FENCE_LAG_NS)
+        set_lead(window, window->lead_ns, now_ns);
+}
+
 /* --- Outcomes --------------------------------------------------------------------------------- */
 
 void congestion_window_note_success(struct congestion_window *window, struct window_attempt attempt,
@@ -181,9 +191,8 @@ void congestion_window_note_success(struct congestion_window *window, struct win
         window->fastest_until_ns = now_ns + FASTEST_KEPT_NS;
     }
 
-    /* A ballot dates its record, so the lead shrinks as soon as the writes are faster. */
     if (now_ns < window->lead_until_ns && !KHO_MUTATION(lead_stays))
-        set_lead(window, kho_min(window->lead_ns, lead_for(window, attempt, now_ns)), now_ns);
+        review_lead(window, attempt, now_ns);
     window->backoff_ns /= 2;
 
     if (is_delayed(window, attempt, SUSPECT_DIVISOR, now_ns) &&

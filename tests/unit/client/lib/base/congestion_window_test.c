@@ -255,6 +255,22 @@ static void test_long_link_gets_a_lead(void **state)
     assert_int_equal(lead_ms(&rig), 0);
 }
 
+/* A hiccup leaves a lead, with which appends need two round trips of 40 ms. No fence would refuse
+ * those, so they do not prolong it. */
+static void test_lead_does_not_sustain_itself(void **state)
+{
+    (void)state;
+    struct rig rig = begin(40);
+    overtake(&rig, 1, 250);
+    overtake(&rig, 1, 250);
+    round_trip(&rig, 1, 80);
+    assert_int_equal(lead_ms(&rig), 60);
+
+    for (int i = 0; i < 5000 / 80; i++)
+        round_trip(&rig, 1, 80);
+    assert_int_equal(lead_ms(&rig), 0);
+}
+
 /* Each write needs 500 ms of the link. The lead covers two of them, so no third is let through. */
 static void test_limit_stays_within_the_lead(void **state)
 {
@@ -299,6 +315,7 @@ int main(void)
         cmocka_unit_test(test_contention_is_no_loss),
         cmocka_unit_test(test_fence_shortens_a_queue),
         cmocka_unit_test(test_long_link_gets_a_lead),
+        cmocka_unit_test(test_lead_does_not_sustain_itself),
         cmocka_unit_test(test_limit_stays_within_the_lead),
         cmocka_unit_test(test_fastest_follows_the_link),
     };
