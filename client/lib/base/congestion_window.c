@@ -10,6 +10,7 @@
 #define MS_NS UINT64_C(1000000)
 
 #define FASTEST_KEPT_NS (60000 * MS_NS)
+#define REFUSAL_KEPT_NS (60000 * MS_NS) /* a halved window may be slow to meet the fence again */
 #define FENCE_LAG_NS    (KHO_FEED_LAG_MS * MS_NS)
 #define BACKOFF_MIN_NS  (10 * MS_NS)
 #define BACKOFF_MAX_NS  (1000 * MS_NS)
@@ -144,6 +145,11 @@ static uint64_t next_delay_ns(const struct congestion_window *window, struct win
     return delay_ns + delay_ns / kho_max(window->load / attempt.bytes, 1);
 }
 
+static uint64_t lead_for_delay(uint64_t delay_ns)
+{
+    return kho_max(delay_ns, FENCE_LAG_NS / 2) - FENCE_LAG_NS / 2;
+}
+
 /* Returns the lead with which the attempt would pass a fence, even behind one more write or with
  * one more round trip. It is 0 for short delays, so appends then need no promises (R8.10). */
 static uint64_t lead_for(const struct congestion_window *window, struct window_attempt attempt,
@@ -151,7 +157,7 @@ static uint64_t lead_for(const struct congestion_window *window, struct window_a
 {
     uint64_t delay_ns = kho_max(next_delay_ns(window, attempt, now_ns),
                                 took_ns(attempt, now_ns) + window->fastest_ns);
-    return kho_max(delay_ns, FENCE_LAG_NS / 2) - FENCE_LAG_NS / 2;
+    return lead_for_delay(delay_ns);
 }
 
 /* Returns true if a fence is known to refuse the writes of a larger window. */
@@ -166,6 +172,26 @@ static void set_lead(struct congestion_window *window, uint64_t lead_ns, uint64_
 {
     window->lead_ns = lead_ns;
     window->lead_until_ns = lead_ns != 0 ? now_ns + KHO_OVERLOAD_KEPT_NS : 0;
+}
+
+/* One pause of the client makes all its writes in flight too old. A first refusal therefore sets
+ * only the lead that even the fastest write needs. More takes a second one, of an attempt that
+ * began after the first, and the lead is then the smaller of what the two call for. */
+static void note_refusal(struct congestion_window *window, struct window_attempt attempt,
+                         uint64_t now_ns)
+{
+    if (attempt.started_ns < window->refused_ns)
+        return;
+
+    bool is_second =
+        window->refused_ns != 0 && attempt.started_ns < window->refused_ns + REFUSAL_KEPT_NS;
+    uint64_t bound_ns =
+        is_second ? window->refused_lead_ns : lead_for_delay(2 * window->fastest_ns);
+    window->refused_ns = now_ns;
+    window->refused_lead_ns = lead_for(window, attempt, now_ns);
+
+    uint64_t lead_ns = kho_min(window->refused_lead_ns, bound_ns);
+    set_lead(window, kho_max(lead_ns, congestion_window_lead_ns(window, now_ns)), now_ns);
 }
 
 /* A ballot dates its record, so the lead shrinks as soon as the writes are faster. The lead itself
@@ -193,6 +219,10 @@ void congestion_window_note_success(struct congestion_window *window, struct win
 
     if (now_ns < window->lead_until_ns && !KHO_MUTATION(lead_stays))
         review_lead(window, attempt, now_ns);
+
+    /* A fast write shows that the latest refusal was an exception. */
+    if (attempt.started_ns >= window->refused_ns && delay_ns < FENCE_LAG_NS / 2)
+        window->refused_ns = 0;
     window->backoff_ns /= 2;
 
     if (is_delayed(window, attempt, SUSPECT_DIVISOR, now_ns) &&
@@ -224,7 +254,7 @@ void congestion_window_note_overtaken(struct congestion_window *window,
         return;
 
     if (sets_lead && !KHO_MUTATION(ballots_never_lead))
-        set_lead(window, lead_for(window, attempt, now_ns), now_ns);
+        note_refusal(window, attempt, now_ns);
     if (age_ns > window->fastest_ns + WINDOW_STEP_NS && !KHO_MUTATION(fence_is_no_loss)) {
         become_cautious(window, now_ns);
         note_loss(window, attempt.started_ns, now_ns);

@@ -29,7 +29,8 @@
  *
  * No limit helps a write that is too slow for a fence even without a queue, as on a long link. The
  * window then has a *lead*, by which ballots are drawn ahead of the clock, and grows only as far as
- * that lead allows. */
+ * that lead allows. A lead beyond what the fastest write needs takes two refusals in a row, because
+ * one may be due to a pause of the client. */
 #ifndef KHO_CLIENT_LIB_BASE_CONGESTION_WINDOW_H
 #define KHO_CLIENT_LIB_BASE_CONGESTION_WINDOW_H
 
@@ -68,6 +69,7 @@ struct congestion_window {
     uint64_t halved_ns;                           /* earlier attempts cause no further loss */
     uint64_t fastest_ns, fastest_until_ns;        /* how long an attempt takes without a queue */
     uint64_t lead_ns, lead_until_ns;
+    uint64_t refused_ns, refused_lead_ns; /* a fence's latest refusal, and the lead it called for */
     /* No call starts before `reopen_ns`. If a request was shed, those that have begun repeat their
      * first round at `retry_ns`, which is earlier. */
     uint64_t reopen_ns, retry_ns;

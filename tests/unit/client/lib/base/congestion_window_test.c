@@ -234,6 +234,7 @@ static void test_fence_shortens_a_queue(void **state)
     overtake(&rig, 16, 250);
     assert_int_equal(mode(&rig), WINDOW_CAUTIOUS);
     assert_int_equal(limit(&rig), 8);
+    overtake(&rig, 16, 250);
     assert_int_equal(lead_ms(&rig), 165);
 
     round_trip(&rig, 8, 80);
@@ -271,11 +272,38 @@ static void test_lead_does_not_sustain_itself(void **state)
     assert_int_equal(lead_ms(&rig), 0);
 }
 
+/* A pause of the client makes all writes in flight too old, and says nothing about the next ones.
+ */
+static void test_pause_sets_no_lead(void **state)
+{
+    (void)state;
+    struct rig rig = begin(10);
+    struct window_attempt paused = after(&rig, 5000);
+    for (int i = 0; i < 16; i++)
+        congestion_window_note_overtaken(&rig.window, paused, true, rig.now_ns);
+    assert_int_equal(lead_ms(&rig), 0);
+
+    /* Nor does it add to the lead of writes that really are slow, before or after it. */
+    overtake(&rig, 1, 300);
+    assert_int_equal(lead_ms(&rig), 500);
+    overtake(&rig, 1, 4000);
+    assert_int_equal(lead_ms(&rig), 500);
+
+    /* A refusal is forgotten after a fast write, or after a minute. */
+    round_trip(&rig, 1, 10);
+    overtake(&rig, 1, 5000);
+    assert_int_equal(lead_ms(&rig), 0);
+    after(&rig, 60000);
+    overtake(&rig, 1, 5000);
+    assert_int_equal(lead_ms(&rig), 0);
+}
+
 /* Each write needs 500 ms of the link. The lead covers two of them, so no third is let through. */
 static void test_limit_stays_within_the_lead(void **state)
 {
     (void)state;
     struct rig rig = begin(1);
+    overtake(&rig, 1, 500);
     overtake(&rig, 1, 500);
     for (int i = 0; i < 200; i++) {
         uint32_t admitted = limit(&rig) + 1;
@@ -316,6 +344,7 @@ int main(void)
         cmocka_unit_test(test_fence_shortens_a_queue),
         cmocka_unit_test(test_long_link_gets_a_lead),
         cmocka_unit_test(test_lead_does_not_sustain_itself),
+        cmocka_unit_test(test_pause_sets_no_lead),
         cmocka_unit_test(test_limit_stays_within_the_lead),
         cmocka_unit_test(test_fastest_follows_the_link),
     };
