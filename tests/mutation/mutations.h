@@ -315,6 +315,7 @@
     X(burst_hedged, "a burst of reads is hedged although it waits at every replica")               \
     X(busy_cpu_sheds, "a shard spends its short CPU time on refusals")                             \
     X(compaction_fills_queue, "compaction queues several MiB for a disk that is too slow")         \
+    X(busy_key_hopeless, "a late write is held although others of its key wait for it")            \
     X(light_writer_waits, "a light service's puts are shed for the queue of another")              \
     X(window_ignores_loss, "a loss does not shrink a congestion window")                           \
     X(stall_closes_window, "each request that one stall has delayed halves the window")            \

@@ -251,6 +251,7 @@ static const struct known_scenario {
     {MUTATION_burst_hedged, "burst_test"},
     {MUTATION_busy_cpu_sheds, "crowd_test"},
     {MUTATION_compaction_fills_queue, "bystander_test"},
+    {MUTATION_busy_key_hopeless, "late_key_test"},
     {MUTATION_light_writer_waits, "bystander_test"},
     {MUTATION_window_ignores_loss, "congestion_window_test"},
     {MUTATION_stall_closes_window, "congestion_window_test"},

@@ -2,6 +2,8 @@
  * of their client give up (R18). All times are virtual. */
 #include "tests/scenario/client/client_story.h"
 
+#include "client/lib/kv/state/types.h"
+
 enum { PROMPT_MS = 100, PATIENT_MS = 10000 };
 
 /* Lets a get of another key time out. The client then expects failures for two seconds. */
@@ -80,12 +82,48 @@ static void test_skipped_write_ends_soon(void **state)
     story_end(s);
 }
 
+/* Limits the windows of writes for five seconds, as a queue at each shard would. */
+static void limit_windows(void)
+{
+    struct client *client = s->client->client;
+    uint64_t now_ns = sim_client_now(s->client).mono_ns;
+    FOR_NODES (node, ALL_NODES) {
+        struct congestion_window *window =
+            &client->endpoints[node]->sessions[0]->windows[TRAFFIC_WRITES];
+        window->limit = WINDOW_OPEN_BYTES;
+        window->limited_until_ns = now_ns + KHO_OVERLOAD_KEPT_NS;
+        held_key_ops_note_window(&client->held, window, now_ns);
+    }
+}
+
+/* A write gets its turn with less than half of its time left. It starts at once, because holding it
+ * would block the next write of its key too. */
+static void test_late_write_blocks_no_key(void **state)
+{
+    (void)state;
+    struct call_result slow, late, next;
+    begin_failing();
+    mute(ALL_NODES);
+    story_submit(s, &slow, CLIENT_PUT, "k", "slow", PATIENT_MS);
+    story_submit(s, &late, CLIENT_PUT, "k", "late", 1000);
+    story_submit(s, &next, CLIENT_PUT, "k", "next", PATIENT_MS);
+    story_run_ms(s, 600);
+    limit_windows();
+    heal();
+
+    assert_int_equal(story_outcome(s, &slow).status, 0);
+    assert_int_equal(story_outcome(s, &late).status, 0);
+    assert_in_range(story_outcome(s, &next).took_ms, 600, 600 + PROMPT_MS);
+    story_end(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_false_condition_blocks_no_key),
         cmocka_unit_test(test_one_lost_ballot_blocks_no_key),
         cmocka_unit_test(test_skipped_write_ends_soon),
+        cmocka_unit_test(test_late_write_blocks_no_key),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

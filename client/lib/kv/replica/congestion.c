@@ -65,7 +65,8 @@ static bool is_hopeless(const struct client *client, const struct key_op *key_op
 static bool should_stand_back(const struct client *client, const struct key_op *key_op,
                               struct kho_now now)
 {
-    return is_hopeless(client, key_op, now) && queue_empty(&key_op->waiters);
+    return is_hopeless(client, key_op, now) &&
+           (queue_empty(&key_op->waiters) || KHO_MUTATION(busy_key_hopeless));
 }
 
 bool congestion_must_give_way(const struct client *client, const struct key_op *key_op,
