@@ -77,7 +77,6 @@ static int rename_collection(const struct args *args, struct connection *connect
                                   .to = to,
                                   .take_over = args_flag(args, "take-over"),
                                   .accept_erasures = args_flag(args, "accept-erasures"),
-                                  .accept_other_values = args_flag(args, "yes"),
                                   .observer = &terminal_observer};
     struct ops_error error;
 

@@ -12,7 +12,6 @@ struct rename {
     bool take_over;       /* move a collection that is named `to` to the trash */
     bool accept_erasures; /* see rename_run() */
     const struct ops_observer *observer;
-    bool accept_other_values; /* see revival_check(), which rename_run() calls */
 };
 
 /* Checks whether the rename is possible, and changes nothing. Returns 0, -EALREADY if it has been

@@ -159,14 +159,15 @@ static int check_consent(const struct search *search, const struct rename *renam
         return name_candidates(search, OWN_NONE, error);
     }
 
-    /* These cannot be erased, because the entry would also suppress the new registration. */
+    /* These cannot be erased, because the entry would also suppress the new registration. No
+     * option overrides the refusal, because a script would pass it without knowing the values. */
     count = count_candidates(search, OWN_OTHER_VALUE);
-    if (count > 0 && !rename->accept_other_values) {
+    if (count > 0) {
         ops_fail(error, OPS_EUSAGE,
                  "'%s' has other values for %s key%s that '%s' has erased and stored again, and "
-                 "those may be the erased values; copy these records again, or add --yes if you "
-                 "have converted the new values",
-                 rename->from, human_count(count, &text), plural(count), rename->to);
+                 "those may be the erased values; copy these records again unchanged, or delete "
+                 "them from '%s', and store any converted values after the rename",
+                 rename->from, human_count(count, &text), plural(count), rename->to, rename->from);
         return name_candidates(search, OWN_OTHER_VALUE, error);
     }
     return 0;

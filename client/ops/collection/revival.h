@@ -16,8 +16,7 @@
  *
  * - If that collection lacks such a key, the call fails unless `accept_erasures` is set. It then
  *   adds an entry to `ledger` that suppresses the record.
- * - If it has another value, the call fails unless `accept_other_values` is set. The values of
- *   objects are not compared.
+ * - If it has another value, the call fails. The values of objects are not compared.
  *
  * It lists all keys of rename->from, unless that is a relative or the name has no erasures. */
 int revival_check(struct connection *connection, const struct rename *rename, struct ledger *ledger,

@@ -135,7 +135,8 @@ def test_a_copy_does_not_replace_a_new_registration_with_the_erased_value(main):
     copy_with_erasures(main)
     main.kho("put", "citizens", "2/name", "marker-new")
     take_over = "collection", "rename", "next", "citizens", "--take-over", "--accept-erasures"
-    assert "other values for 1 key" in main.kho(*take_over, expect=2).text
+    for consent in (), ("--yes",):
+        assert "other values for 1 key" in main.kho(*take_over, *consent, expect=2).text
 
     main.kho("put", "next", "2/name", "marker-new")
     assert "removed 2 records" in main.kho(*take_over).text
