@@ -437,9 +437,10 @@ static int survey_ended(const struct client *client, struct erasure_call *call)
     /* The map is judged only now, because a client without responses has an old one. */
     if (!call->conditional && !call->has_deleted && erasure_check_family(&client->map, call) != 0)
         return KHO_EDENIED;
+    bool is_admin = client->crypto->self.role == KHO_ROLE_ADMIN;
     if (call->request.ledger != 0)
-        return ERASE_LIST;
-    if (client->crypto->self.role == KHO_ROLE_ADMIN || call->conditional)
+        return is_admin ? ERASE_LIST : ERASE_RIGHTS;
+    if (is_admin || call->conditional)
         return ERASE_LEDGER;
 
     /* The nodes have confirmed the right, so the map is from a release up to 0.4.0, or is full. */
@@ -562,6 +563,8 @@ static int step_next(struct client *client, struct erasure_call *call, struct kh
         return status != 0 ? status : ERASE_SURVEY;
     case ERASE_SURVEY:
         return survey_ended(client, call);
+    case ERASE_RIGHTS:
+        return ERASE_LIST;
     case ERASE_LIST:
         return listing_ended(client, call);
     case ERASE_HOLDS:
@@ -729,8 +732,8 @@ static void step_send(struct client *client, struct erasure_call *call, struct k
  */
 static bool step_uses_quorum(enum erasure_step step)
 {
-    return step == ERASE_AUTHORISE || step == ERASE_DELETE || step == ERASE_RECORD ||
-           step == ERASE_RENEW || step == ERASE_CATCH_UP;
+    return step == ERASE_RIGHTS || step == ERASE_AUTHORISE || step == ERASE_DELETE ||
+           step == ERASE_RECORD || step == ERASE_RENEW || step == ERASE_CATCH_UP;
 }
 
 /* Starts the next step, or ends the attempt. */

@@ -227,3 +227,24 @@ def test_two_copies_that_have_outlived_their_original_do_not_block_each_other(si
     site.erase("one", "p1", who="service/dpo")
     site.restore("cases")
     assert [site.keys(name) for name in ("one", "two", "cases")] == [["p2", "p3"]] * 3
+
+
+@pytest.mark.parametrize("may_list", (False, True))
+def test_a_service_deletes_nothing_if_the_nodes_of_the_release_would_deny_its_entries(site, may_list):
+    site.let_erase("cases")
+    site.restore("cases", "--as", "one")
+    site.let_erase("one")
+    if may_list:
+        site.kho("grant", "add", "dpo", "one", "list", "--purpose", "reports", "--until", "1y")
+    site.kho("collection", "drop", "cases", "--permanent", "--yes")
+
+    site.programs = BIN
+    assert "upgrade the nodes" in " ".join(site.erase("one", "p1", who="service/dpo", expect=10).text.split())
+    assert site.keys("one") == ["p1", "p2", "p3"]
+
+    say("both remedies work")
+    site.erase("one", "p1")
+    site.upgrade()
+    site.erase("one", "p2", who="service/dpo")
+    site.restore("cases", "--as", "look")
+    assert site.keys("one") == site.keys("look") == ["p3"]
