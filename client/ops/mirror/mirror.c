@@ -23,14 +23,6 @@ enum { IDLE_MS = 100, PAUSE_MS = 250, PAUSES_MAX = 12, ONCE_PATIENCE_S = 30 };
 
 /* --- Selecting the data sets ------------------------------------------------------------------ */
 
-static struct track *track_find(const struct mirror *mirror, uint64_t dataset)
-{
-    for (size_t i = 0; i < mirror->track_count; i++)
-        if (family_same_line(mirror->tracks[i]->claim.dataset, dataset))
-            return mirror->tracks[i];
-    return NULL;
-}
-
 static void track_add(struct mirror *mirror, struct mirror_claim claim, const char *name)
 {
     struct track *track = abort_if_null(calloc(1, sizeof *track));
@@ -51,7 +43,7 @@ static int select_copies(struct mirror *mirror)
         /* A data set that is LIVE in the target is the target's own, or has been promoted. */
         if (one->kind == KHO_COLLECTION_LEDGER ||
             (current != NULL && current->state == KHO_COLLECTION_LIVE) ||
-            track_find(mirror, one->dataset) != NULL)
+            session_find_track(mirror, one->dataset) != NULL)
             continue;
 
         int rc = mirror_claim_load(&claim);
@@ -76,7 +68,7 @@ static bool needs_track(const struct mirror *mirror, const struct kho_collection
                      policy_current(&mirror->target.policy, one->dataset) == NULL;
     bool stands_for_dataset = is_orphan || (one == current && !collection_is_reserved(one->name));
     if (!stands_for_dataset || !collection_names_select(names, one->name) ||
-        track_find(mirror, one->dataset) != NULL)
+        session_find_track(mirror, one->dataset) != NULL)
         return false;
     if (names[0] != NULL)
         return true;

@@ -9,6 +9,7 @@
 
 #include <internal/base/clock.h>
 #include <internal/base/family.h>
+#include <internal/base/name_marker.h>
 
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/collection.h"
@@ -503,6 +504,87 @@ static int store_entries(struct track *track, struct ledger *entries)
     return rc == 0 ? ledger_store(entries, session_target(mirror), dataset, mirror->error) : rc;
 }
 
+/* Erases what the entries of `original` suppress in the target's collections that they reach. The
+ * collections of this mirror's tracks are left to those tracks. */
+static int erase_in_relatives(struct mirror *mirror, struct ledger *entries, uint64_t original)
+{
+    struct connection *connection = session_target(mirror);
+    struct kho_policy policy = policy_of_cluster(connection);
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < policy.collection_count; i++) {
+        const struct kho_collection_info *one = &policy.collections[i];
+        if (one->kind == KHO_COLLECTION_ORDINARY && one->state != KHO_COLLECTION_FILLING &&
+            family_reaches(original, one->dataset) &&
+            session_find_track(mirror, one->dataset) == NULL &&
+            connection_has_collection(connection, one->name))
+            rc = ledger_apply(entries, connection, one->name, NULL, NULL, mirror->error);
+    }
+    policy_fini(&policy);
+    return rc;
+}
+
+/* Stores the entries that `original` has got in the source since `since_ms` for that same data set
+ * in the target, and applies them to the track's relatives. */
+static int copy_original_ledger(struct mirror *mirror, uint64_t original, uint64_t since_ms)
+{
+    struct connection *source = mirror->source.remote.connection;
+    struct ledger_mark mark = {.identity = ledger_identity(source, original), .until_ms = since_ms};
+    struct ledger entries = {0};
+    const struct walk walk = {
+        .visit = entry_visit, .arg = &entries, .proceed = session_proceeds, .proceed_arg = mirror};
+
+    uv_update_time(&source->loop);
+    int rc = ledger_walk_since(walk, source, original, &mark, NULL);
+    session_fail(mirror, &mirror->source, rc);
+
+    if (policy_current(&mirror->source.policy, original) == NULL)
+        ledger_name_after(&entries, mirror->source.map, mirror->source.map_len, original);
+    if (rc == 0 && entries.count > 0)
+        rc = ledger_store(with_heartbeat(&entries, mirror), session_target(mirror), original,
+                          mirror->error);
+    if (rc == 0 && entries.count > 0)
+        rc = erase_in_relatives(mirror, &entries, original);
+
+    ledger_fini(&entries);
+    return rc;
+}
+
+/* Returns true if the source's ledger is that of an original without a track. The track of the copy
+ * then passes its entries on, because they also concern the relatives in the target (R14.13). */
+static bool passes_on(const struct track *track, const struct kho_collection_info *ledger)
+{
+    return family_is_copy(track->claim.dataset, ledger->dataset) && !name_marker_is(ledger->name) &&
+           session_find_track(track->mirror, ledger->dataset) == NULL;
+}
+
+bool protection_reaches(const struct track *track, uint64_t dataset)
+{
+    const struct connection *source = track->mirror->source.remote.connection;
+    const struct kho_collection_info *ledger;
+    for (size_t i = 0; (ledger = ledger_find(source, track->claim.dataset, i)) != NULL; i++)
+        if (passes_on(track, ledger) && family_reaches(ledger->dataset, dataset) &&
+            session_find_track(track->mirror, dataset) == NULL)
+            return true;
+    return family_reaches(track->claim.dataset, dataset);
+}
+
+/* `since` is the track's mark in the source. It advances only afterwards, so an interrupted call is
+ * repeated. */
+static int copy_inherited_ledgers(struct track *track, struct ledger_mark since)
+{
+    const struct connection *source = track->mirror->source.remote.connection;
+    const uint64_t dataset = track->claim.dataset;
+    const uint64_t since_ms =
+        since.identity == ledger_identity(source, dataset) ? since.until_ms : 0;
+    const struct kho_collection_info *ledger;
+    int rc = 0;
+
+    for (size_t i = 0; rc == 0 && (ledger = ledger_find(source, dataset, i)) != NULL; i++)
+        if (passes_on(track, ledger))
+            rc = copy_original_ledger(track->mirror, ledger->dataset, since_ms);
+    return rc;
+}
+
 int protection_copy_ledgers(struct track *track)
 {
     struct mirror *mirror = track->mirror;
@@ -516,6 +598,7 @@ int protection_copy_ledgers(struct track *track)
     uint64_t identity = ledger_identity(mirror->target.remote.connection, track->claim.dataset);
     struct ledger_mark mark =
         state->stored_in == identity ? state->stored : (struct ledger_mark){0};
+    const struct ledger_mark since = mark;
 
     /* libuv caches the time while its loop is idle, and new timers would count from that. */
     uv_update_time(&mirror->source.remote.connection->loop);
@@ -529,6 +612,8 @@ int protection_copy_ledgers(struct track *track)
                      "an erasure in the source is dated in the future; check this machine's clock");
     if (rc == 0 && entries.count > 0)
         rc = store_entries(track, with_heartbeat(&entries, mirror));
+    if (rc == 0 && entries.count > 0)
+        rc = copy_inherited_ledgers(track, since);
 
     /* The entries may have been made under a name that the mirror has never seen. */
     if (rc == 0 && entries.count > 0)

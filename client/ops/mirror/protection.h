@@ -28,8 +28,11 @@ int protection_load_unapplied(struct track *track);
 void protection_forget_ledgers(struct track *track);
 /* Writes a page of the collection to its copy, without the records that any entry suppresses. */
 int protection_write_page(struct track *track, const struct page *page);
-/* Adds the new entries of the source's ledgers to track->ledger, and stores them in the target. */
+/* Adds the new entries of the source's ledgers to track->ledger, and stores them in the target.
+ * Those of an original without a track are also stored for it, and applied to its other copies. */
 int protection_copy_ledgers(struct track *track);
+/* Returns true if the erasures that the track copies apply to this data set in the target. */
+bool protection_reaches(const struct track *track, uint64_t dataset);
 /* Erases what track->ledger suppresses in the target's collection `name`, and in the trash. Call it
  * at the end of a round of the feed that began after protection_copy_ledgers(). */
 int protection_erase(struct track *track, const char *name);

@@ -9,6 +9,7 @@
 
 #include <internal/base/base.h>
 #include <internal/base/clock.h>
+#include <internal/base/family.h>
 
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/collection.h"
@@ -457,4 +458,12 @@ int stream_write(struct mirror *mirror, const struct stream *stream, const struc
     session_count(page, &mirror->progress);
     ops_progress(mirror->options->observer, &mirror->progress);
     return stream_check(mirror, stream);
+}
+
+struct track *session_find_track(const struct mirror *mirror, uint64_t dataset)
+{
+    for (size_t i = 0; i < mirror->track_count; i++)
+        if (family_same_line(mirror->tracks[i]->claim.dataset, dataset))
+            return mirror->tracks[i];
+    return NULL;
 }

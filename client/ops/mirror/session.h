@@ -173,4 +173,7 @@ int stream_read(struct track *track, struct stream *stream,
 int stream_write(struct mirror *mirror, const struct stream *stream, const struct page *page,
                  const struct ledger *ledger);
 
+/* Returns the track of the data set's line (family.h), or NULL. */
+struct track *session_find_track(const struct mirror *mirror, uint64_t dataset);
+
 #endif

@@ -122,7 +122,7 @@ static const struct kho_collection_info *find_restored_copy(const struct track *
     for (size_t i = 0; i < target->collection_count; i++) {
         const struct kho_collection_info *one = &target->collections[i];
         if (one->kind == KHO_COLLECTION_ORDINARY && one->state == KHO_COLLECTION_LIVE &&
-            !one->fenced && family_reaches(track->claim.dataset, one->dataset))
+            !one->fenced && protection_reaches(track, one->dataset))
             return one;
     }
     return NULL;
@@ -144,10 +144,10 @@ static int check_restored_copies(const struct track *track, const struct view *v
     if (rc <= 0)
         return rc;
     return ops_fail(track->mirror->error, KHO_ECOLLECTIONEXISTS,
-                    "the source's erasures would reach the target's restored copy %s, which may be "
+                    "the source's erasures would reach the target's %s %s, which may be "
                     "in service; check --cluster and --to, and if they are right, first drop or "
-                    "fence that copy",
-                    copy->name);
+                    "fence it",
+                    family_is_root(copy->dataset) ? "collection" : "restored copy", copy->name);
 }
 
 /* Fails unless the mirror may write to or replace the target's collections in `view`. If the

@@ -111,6 +111,36 @@ def test_an_erasure_is_refused_while_a_mirror_maintains_a_relative(main, new):
     assert values(spare, "cases") == values(spare, "may") == ONLY_SECOND
 
 
+@pytest.mark.parametrize("original", ("in use", "dropped", "unknown"))
+def test_the_mirror_of_a_copy_passes_an_erasure_on_to_the_whole_family(main, new, original):
+    source, spare = new() if original == "unknown" else main, new()
+    source.restore("cases", "--as", "people")
+    if original == "dropped":
+        source.kho("collection", "drop", "cases", "--yes")
+    spare.restore("cases", "--as", "trial")
+    mirror(source, spare, "people")
+
+    erase(source, "cases" if original == "in use" else "people")
+    mirror(source, spare, "people")
+    assert values(spare, "people") == values(spare, "trial") == ONLY_SECOND
+
+    spare.kho("mirror", "promote", "--accept-grants", "--yes")
+    spare.restore("cases")
+    assert values(spare, "cases") == ONLY_SECOND
+
+
+def test_the_mirror_of_a_copy_does_not_begin_to_erase_in_an_original_that_may_be_in_service(main, new):
+    trial = new()
+    trial.restore("cases", "--as", "people")
+    erase(trial, "people")
+    assert "would reach the target's collection cases" in " ".join(mirror(trial, main, "people", expect=6).text.split())
+    assert values(main, "cases") == BOTH
+
+    main.kho("cluster", "fence", "cases", "--yes")
+    mirror(trial, main, "people")
+    assert values(main, "cases") == ONLY_SECOND
+
+
 def test_a_copy_gets_the_name_of_its_original_only_by_a_take_over(main):
     main.restore("cases", "--as", "trial")
     main.restore("cases", "--take-over")
