@@ -248,3 +248,15 @@ def test_a_service_deletes_nothing_if_the_nodes_of_the_release_would_deny_its_en
     site.erase("one", "p2", who="service/dpo")
     site.restore("cases", "--as", "look")
     assert site.keys("one") == site.keys("look") == ["p3"]
+
+
+def test_the_release_obeys_an_erasure_among_copies_once_their_original_has_arrived(site, new):
+    other = new(OLD)
+    other.programs = BIN
+    other.restore("cases", "--as", "people")
+    other.erase("people", "p1")
+    other.restore("cases")
+
+    other.programs = OLD
+    other.restore("cases", "--take-over", "--point", "1")
+    assert other.keys("cases") == ["p2", "p3"]
