@@ -407,6 +407,22 @@ int protection_load_ledgers(struct track *track, uint64_t dataset)
     return rc;
 }
 
+int protection_adopt_default_root(struct track *track)
+{
+    struct mirror *mirror = track->mirror;
+    const uint64_t dataset = track->claim.dataset;
+    struct ledger entries = {0};
+    if (!family_is_root(dataset))
+        return 0;
+
+    int rc = ledger_load(with_heartbeat(&entries, mirror), session_target(mirror),
+                         family_default_root(dataset), mirror->error);
+    if (rc == 0)
+        rc = ledger_store(&entries, session_target(mirror), dataset, mirror->error);
+    ledger_fini(&entries);
+    return rc;
+}
+
 int protection_load_unapplied(struct track *track)
 {
     struct mirror *mirror = track->mirror;

@@ -24,6 +24,9 @@ int protection_source_adds_erasures(const struct track *track);
 int protection_load_ledgers(struct track *track, uint64_t dataset);
 /* Does the same with only the entries that an earlier process has left unapplied. */
 int protection_load_unapplied(struct track *track);
+/* If the track's data set is a root, stores for it what the target has erased among its copies
+ * before it arrived. Releases up to 0.4.0 would not apply those entries to it. */
+int protection_adopt_default_root(struct track *track);
 /* Frees the track's entries, which the target has stored. */
 void protection_forget_ledgers(struct track *track);
 /* Writes a page of the collection to its copy, without the records that any entry suppresses. */

@@ -250,12 +250,19 @@ def test_a_service_deletes_nothing_if_the_nodes_of_the_release_would_deny_its_en
     assert site.keys("one") == site.keys("look") == ["p3"]
 
 
-def test_the_release_obeys_an_erasure_among_copies_once_their_original_has_arrived(site, new):
+@pytest.mark.parametrize("way", ("mirror", "restore"))
+def test_the_release_obeys_an_erasure_among_copies_once_their_original_has_arrived(site, new, way):
     other = new(OLD)
     other.programs = BIN
     other.restore("cases", "--as", "people")
     other.erase("people", "p1")
-    other.restore("cases")
+    if way == "mirror":
+        site.programs = BIN
+        site.kho("del", "cases", "p1")
+        site.kho("mirror", "sync", "--to", other.node.address, "--to-certs", other.ca.dir + "/admin/lan")
+        other.kho("mirror", "promote", "--accept-grants", "--yes")
+    else:
+        other.restore("cases")
 
     other.programs = OLD
     other.restore("cases", "--take-over", "--point", "1")
