@@ -47,9 +47,31 @@ static bool dataset_has_original(const struct map_update_parts *parts, uint64_t 
     return false;
 }
 
+/* Returns true if another data set of the family has a collection in use. */
+static bool dataset_has_relative_in_use(const struct map_update_parts *parts, uint64_t dataset)
+{
+    for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
+        const struct map_collection *other = &parts->collections[i];
+        if (other->dataset != dataset && family_same(other->dataset, dataset) &&
+            map_collection_is_current(other))
+            return true;
+    }
+    return false;
+}
+
+/* Returns true if a dropped data set passes on with its name. An erasure covers a whole family, so
+ * the name of a spare copy must not bring unrelated records into one (R14.13).
+ * identity_dataset_of() decides in the same way. */
+static bool dataset_stays_with_name(const struct map_update_parts *parts, uint64_t dataset)
+{
+    if (family_is_root(dataset))
+        return true;
+    return !dataset_has_relative_in_use(parts, dataset) && !dataset_has_original(parts, dataset);
+}
+
 /* Returns the collection that was last dropped under this name, or else a ledger that has outlived
- * it, or NULL. It does not count if its data set continues under another name. Nor does a copy,
- * because the erasures of its original must not reach unrelated records that get its name. */
+ * it, or NULL. It does not count if its data set continues under another name, or does not stay
+ * with the name. */
 static const struct map_collection *predecessor_find(const struct map_update_parts *parts,
                                                      const char *name)
 {
@@ -65,7 +87,7 @@ static const struct map_collection *predecessor_find(const struct map_update_par
 
     if (newest == NULL || dataset_has_other_current(parts, newest))
         newest = ledger;
-    return newest != NULL && !dataset_has_original(parts, newest->dataset) ? newest : NULL;
+    return newest != NULL && dataset_stays_with_name(parts, newest->dataset) ? newest : NULL;
 }
 
 /* Merges the data set `from` into `to`. The copies of `from` become copies of `to`. */

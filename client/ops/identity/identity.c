@@ -78,8 +78,9 @@ bool identity_last_dropped(const struct kho_map *map, uint64_t dataset,
 
 /* What a map has of a data set. */
 struct presence {
-    bool in_use, in_trash; /* it has such an ordinary collection */
-    bool has_original;     /* the data set is a copy of another one in the map */
+    bool in_use, in_trash;    /* it has such an ordinary collection */
+    bool has_original;        /* the data set is a copy of another one in the map */
+    bool has_relative_in_use; /* another data set of its family has a collection in use */
 };
 
 static struct presence presence_of(const struct kho_map *map, uint64_t dataset)
@@ -92,8 +93,19 @@ static struct presence presence_of(const struct kho_map *map, uint64_t dataset)
         presence.in_use |= is_member && one.state != KHO_COLLECTION_TRASHED;
         presence.in_trash |= is_member && one.state == KHO_COLLECTION_TRASHED;
         presence.has_original |= family_has_original(dataset, one.dataset);
+        presence.has_relative_in_use |=
+            one.dataset != dataset && family_same(one.dataset, dataset) &&
+            is_complete(one.kind, one.state) && one.state != KHO_COLLECTION_TRASHED;
     }
     return presence;
+}
+
+/* Returns true if a dropped data set passes on with its name, as in dataset_stays_with_name(). */
+static bool stays_with_name(uint64_t dataset, struct presence presence)
+{
+    if (family_is_root(dataset))
+        return true;
+    return !presence.has_relative_in_use && !presence.has_original;
 }
 
 uint64_t identity_dataset_of(const struct kho_map *map, const char *name)
@@ -108,10 +120,10 @@ uint64_t identity_dataset_of(const struct kho_map *map, const char *name)
     }
 
     /* A dropped collection passes its data set on with its name, unless another one continues it.
-     * The name of a copy starts afresh while its original's data set is in the map. */
+     */
     struct presence presence = presence_of(map, dropped.dataset);
     if (dropped.id != 0 && !presence.in_use)
-        return presence.has_original ? 0 : dropped.dataset;
+        return stays_with_name(dropped.dataset, presence) ? dropped.dataset : 0;
 
     /* Once a collection has left the trash, only its ledger has the name. */
     for (uint32_t i = map->collection_count; i-- > 0;) {
@@ -121,7 +133,7 @@ uint64_t identity_dataset_of(const struct kho_map *map, const char *name)
 
         presence = presence_of(map, one.dataset);
         if (!presence.in_use && !presence.in_trash)
-            return presence.has_original ? 0 : one.dataset;
+            return stays_with_name(one.dataset, presence) ? one.dataset : 0;
     }
     return 0;
 }

@@ -76,6 +76,20 @@ def test_the_name_of_a_copy_without_an_original_keeps_its_erasures(main, new):
     assert values(other, "people") == ["", "p2,Lan"]
 
 
+@pytest.mark.parametrize("flags", ((), ("--permanent",)), ids=("trashed", "deleted"))
+def test_the_name_of_a_dropped_copy_starts_afresh_while_a_relative_is_in_use(main, new, flags):
+    other = new()
+    for name in "people", "scratch":
+        other.restore("cases", "--as", name)
+    other.grant("dpo", "scratch", "erase")
+    other.kho("collection", "drop", "scratch", "--yes", *flags)
+
+    fill(other, "scratch", "test")
+    erase(other, "scratch")
+    erase(other, "people", "p2")
+    assert (values(other, "people"), values(other, "scratch")) == (["real", ""], ["", "test"])
+
+
 @pytest.mark.parametrize("secure", (True, False), ids=("admin", "insecure"))
 def test_a_mirrors_copy_takes_no_direct_write(new, ca, secure):
     main, spare = (new(ca if secure else None) for _ in range(2))
