@@ -151,7 +151,8 @@ typedef void (*kho_receipt_cb)(struct kho *client, int status, const struct kho_
  *
  * The erasure covers the collection's whole family: its original, its restored copies, and their
  * predecessors in the trash (R14.13). The call ends with KHO_EDENIED if the collection is a copy
- * whose original is in use, or if a mirror maintains a relative. kho_denial then gives the remedy.
+ * whose original is in use, if it is a dropped copy and any relative is in use, or if a mirror
+ * maintains a relative. kho_denial then gives the remedy.
  *
  * If a legal hold of the family has one of the keys, or a record of one of the groups, the call
  * ends with KHO_EHELD, and kho_denial names the case. None of this is checked for items with

@@ -355,17 +355,19 @@ static uint32_t rights_in_reach(const struct conn *conn, const struct map *map, 
 }
 
 /* Returns KHO_RIGHT_ERASE if a service may erase in a relative whose erasures cover the data set,
- * else 0. Those are its originals, and each relative that has no original in use (R14.13). */
+ * else 0. Those are its originals, and each copy in which an erasure may begin (R14.13). The grants
+ * of a dropped copy thus give nothing in a relative that is in use, unless that is a copy of it. */
 static uint32_t rights_from_family(const struct conn *conn, const struct map *map, uint64_t dataset,
                                    uint64_t now_s)
 {
     MAP_FOREACH_CANDIDATE (i, map, MAP_COLLECTIONS_BY_FAMILY, map_family_hash(dataset)) {
-        struct map_collection other, original;
+        struct map_collection other, preferred;
         map_collection(map, i, &other);
         bool is_original = family_is_copy(dataset, other.dataset);
         bool is_other_copy = other.dataset != dataset && !family_is_root(other.dataset) &&
                              family_same(other.dataset, dataset);
-        if (!is_original && !(is_other_copy && !map_find_original(map, other.dataset, &original)))
+        if (!is_original &&
+            !(is_other_copy && !map_find_preferred_relative(map, other.dataset, &preferred)))
             continue;
 
         if ((rights_on_dataset(conn, map, other.dataset, conn->purpose, now_s) & KHO_RIGHT_ERASE) !=

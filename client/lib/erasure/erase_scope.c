@@ -5,7 +5,8 @@
  * what it covers. The entries go to the ledger of the family's root, which every relative obeys.
  *
  * An erasure is refused if it begins in a copy whose original is in use, because the caller may
- * take the copy for a scratch pad. It is also refused if a mirror maintains a relative (R14.13).
+ * take the copy for a scratch pad. The same holds for a dropped copy while any relative is in use.
+ * It is also refused if a mirror maintains a relative (R14.13).
  *
  * A copy with another separator spreads a group's keys over all partitions, where an eraser may not
  * search. The erasure of a group is then refused, because its receipt would promise too much.
@@ -188,15 +189,23 @@ int erasure_check_family(const struct map *map, struct erasure_call *call)
         return KHO_EDENIED;
     }
 
-    if (!map_find_original(map, named.dataset, &other))
+    if (!map_find_preferred_relative(map, named.dataset, &other))
         return 0;
+
+    call->base.call.done.refusal = call->refusal;
+    if (!family_is_copy(named.dataset, other.dataset)) {
+        snprintf(call->refusal, sizeof call->refusal,
+                 "nothing was deleted, because the copy '%s' is out of use, and the erasure would "
+                 "reach its relative '%s'; erase in '%s', which reaches both",
+                 call->request.name, other.name, other.name);
+        return KHO_EDENIED;
+    }
 
     snprintf(call->refusal, sizeof call->refusal,
              "nothing was deleted, because '%s' is a copy of '%s', which would keep the records; "
              "erase in '%s', which reaches both, or ask an admin to drop '%s' if it is out of "
              "service",
              call->request.name, other.name, other.name, other.name);
-    call->base.call.done.refusal = call->refusal;
     return KHO_EDENIED;
 }
 

@@ -90,6 +90,25 @@ def test_the_name_of_a_dropped_copy_starts_afresh_while_a_relative_is_in_use(mai
     assert (values(other, "people"), values(other, "scratch")) == (["real", ""], ["", "test"])
 
 
+def test_a_dropped_copy_gives_no_way_into_a_relative_in_use(main):
+    main.restore("cases", "--as", "people")
+    main.kho("collection", "drop", "cases", "--permanent", "--yes")
+    main.restore("cases", "--as", "trial")
+    main.grant("dpo", "trial", "erase")
+    main.kho("collection", "drop", "trial", "--yes")
+
+    main.kho("del", "people", "p1", who="service/dpo", expect=DENIED)
+    for who in "admin/lan", "service/dpo":
+        assert "erase in 'people', which reaches both" in erase(main, "trial", who=who, expect=DENIED)
+    assert values(main, "people") == BOTH
+
+    say("the grant counts again once the whole family is in the trash")
+    main.kho("collection", "drop", "people", "--yes")
+    erase(main, "trial", who="service/dpo")
+    main.kho("collection", "undrop", "people")
+    assert values(main, "people") == ONLY_SECOND
+
+
 @pytest.mark.parametrize("secure", (True, False), ids=("admin", "insecure"))
 def test_a_mirrors_copy_takes_no_direct_write(new, ca, secure):
     main, spare = (new(ca if secure else None) for _ in range(2))

@@ -238,6 +238,9 @@ REGRESSIONS = {
     "an idle site gets the holds of the collections that it has dropped":
         "hold appeal orders 2; mirror; hold case people 1; back_up; promote; release appeal; drop people; drop orders;"
         "restore_cluster; erase dpo people 1; erase dpo orders 2",
+    "a dropped copy gives no way into a relative in use":
+        "back_up; copy people 1 one; copy people 1 two; grant tax people~3 erase; drop people; drop people~3;"
+        "erase tax people~3 1; erase lan people~3 1; erase tax people~2 1; drop people~2; erase tax people~3 1",
     "a wider grant is no withdrawal": "stop main b; grant tax people write",
     "a mirror narrows a narrowed grant and keeps a widened one":
         "mirror; promote; mirror; grant tax people list; grant registry people list; mirror",

@@ -98,7 +98,7 @@ class Model(Recovery, Failover):
         return "OK"
 
     def erase(self, party, dataset, subjects):
-        """The right on an original, or on a copy that has none in use, extends to the family."""
+        """The right on an original, or on a copy in which an erasure may begin, extends to the family."""
         main = self.main
         givers = [dataset, *(other for other in self.history.turns if main.has_had(other) and self.gives_erase(other, dataset))]
         refusals = [self._refusal(party, main.ruler(giver), "erase") for giver in givers]

@@ -167,12 +167,15 @@ class Site:
         return self.ruler(dataset) is not None
 
     def refuses_erasure(self, dataset):
-        """Tells whether the data set is a copy whose original is in use."""
-        return dataset != original(dataset) and original(dataset) in self.collections
+        """Tells whether the data set is a copy whose original is in use, or a dropped copy with any relative in use."""
+        return self.way_to_erase(dataset) != dataset
 
     def way_to_erase(self, dataset):
         """Returns the data set in which an officer erases the records of this one."""
-        return original(dataset) if self.refuses_erasure(dataset) else dataset
+        if dataset == original(dataset):
+            return dataset
+        ways = original(dataset), dataset, *self.collections
+        return next((way for way in ways if way in self.collections and related(way, dataset)), dataset)
 
     def is_held(self, dataset, subjects):
         """Tells whether an erasure that is recorded for the data set would concern a hold."""
