@@ -83,11 +83,12 @@ static bool note_matches(struct connection *connection, uint32_t id, const char 
     return matches;
 }
 
-/* Returns true if the collection with this id has got its name by this very rename. */
-static bool was_renamed(struct connection *connection, uint32_t id, const struct rename *rename)
+/* Returns true if the collection with this id has got the name `to` by a rename from `from`. */
+static bool was_renamed(struct connection *connection, uint32_t id, const char *from,
+                        const char *to)
 {
-    return note_matches(connection, id, rename->from, rename->to, "") ||
-           note_matches(connection, id, rename->from, rename->to, NOTE_MOVED_ASIDE);
+    return note_matches(connection, id, from, to, "") ||
+           note_matches(connection, id, from, to, NOTE_MOVED_ASIDE);
 }
 
 /* If this fails, a repetition of the command is refused, and a copy may get the old name. */
@@ -136,7 +137,7 @@ static int describe_missing(struct connection *connection, const struct rename *
     int status = connection_final_status(connection, KHO_ENOCOLLECTION);
     const struct kho_collection_info *holder = connection_collection(connection, rename->to);
     bool may_be_done = status == KHO_ENOCOLLECTION && holder != NULL;
-    if (may_be_done && was_renamed(connection, holder->id, rename))
+    if (may_be_done && was_renamed(connection, holder->id, rename->from, rename->to))
         return ops_fail(error, -EALREADY, "collection '%s' was already renamed to '%s'",
                         rename->from, rename->to);
 
@@ -290,13 +291,18 @@ static int check_merge(struct ledger *ledger, struct connection *connection,
                        const uint64_t datasets[2], const struct rename *rename,
                        struct ops_error *error)
 {
-    /* In a take-over among relatives, the name's erasures concern the same people. */
+    /* If a collection takes its own name back from a relative, the erasures under that name were
+     * meant for it. Those of any other relative may have been a trial. */
     bool is_related = datasets[TO] != 0 && family_same(datasets[FROM], datasets[TO]);
-    bool is_take_over = is_related && connection_has_collection(connection, rename->to);
+    bool takes_name_back =
+        is_related && connection_has_collection(connection, rename->to) &&
+        was_renamed(connection, connection_collection_id(connection, rename->from), rename->to,
+                    rename->from);
+
     struct ledger own = {.count = 0};
     uint64_t at_stake = 0;
     int rc = ledger_load(ledger, connection, datasets[TO], error);
-    if (rc == 0 && !is_take_over && !rename->accept_erasures)
+    if (rc == 0 && !takes_name_back && !rename->accept_erasures)
         rc = ledger_count_at_stake(ledger, connection, datasets[FROM], &at_stake, error);
 
     /* A hold may have records of its own data set's erasures, so only new entries count. */

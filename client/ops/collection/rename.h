@@ -35,8 +35,9 @@ int rename_check_copy_name(struct connection *connection, uint64_t dataset, uint
  *
  * The collection brings its ledgers along. Any entry may be forged, so if one covers a record that
  * its data set still has, the call fails with OPS_EUSAGE unless `accept_erasures` is set. The same
- * holds if the new name has erasures that cover its records, except in a take-over among relatives.
- * If they cover a record of a legal hold, the call fails with KHO_EHELD in any case. */
+ * holds if the new name has erasures that cover its records, unless it takes over from a relative
+ * the name that its last rename has given up. If they cover a record of a legal hold, the call
+ * fails with KHO_EHELD in any case. */
 int rename_run(struct connection *connection, const struct rename *rename, struct ops_error *error);
 
 #endif

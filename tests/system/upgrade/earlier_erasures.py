@@ -94,7 +94,9 @@ def test_an_erasure_in_a_copy_alone_never_reaches_the_original(site, new):
 
     site.restore("cases", "--point", "1", "--take-over")
     assert site.keys("cases") == ["p1", "p3"]
-    assert "--accept-erasures" in site.rename("trial", "cases", "--take-over", expect=2).text
+    for names in ("trial", "cases"), ("cases", "trial"):
+        assert "--accept-erasures" in site.rename(*names, "--take-over", expect=2).text
+    assert site.keys("cases") == ["p1", "p3"]
 
     say("nor does it once the copy is the only one in use")
     site.kho("collection", "drop", "cases", "--permanent", "--yes")
