@@ -59,14 +59,26 @@ static bool dataset_has_relative_in_use(const struct map_update_parts *parts, ui
     return false;
 }
 
+/* Returns true if the data set has a ledger of its own. */
+static bool dataset_has_ledger(const struct map_update_parts *parts, uint64_t dataset)
+{
+    for (uint32_t i = 0; i < parts->parts.collection_count; i++)
+        if (parts->collections[i].kind == KHO_COLLECTION_LEDGER &&
+            parts->collections[i].dataset == dataset)
+            return true;
+    return false;
+}
+
 /* Returns true if a dropped data set passes on with its name. An erasure covers a whole family, so
- * the name of a spare copy must not bring unrelated records into one (R14.13).
+ * the name of a spare copy must not bring unrelated records into one (R14.13). Beside a dropped
+ * original, only a ledger shows that a copy was in service, as erasures_preserve() ensures.
  * identity_dataset_of() decides in the same way. */
 static bool dataset_stays_with_name(const struct map_update_parts *parts, uint64_t dataset)
 {
     if (family_is_root(dataset))
         return true;
-    return !dataset_has_relative_in_use(parts, dataset) && !dataset_has_original(parts, dataset);
+    return !dataset_has_relative_in_use(parts, dataset) &&
+           (!dataset_has_original(parts, dataset) || dataset_has_ledger(parts, dataset));
 }
 
 /* Returns the collection that was last dropped under this name, or else a ledger that has outlived
@@ -238,6 +250,24 @@ static void quarantine_preserve(struct map_update_parts *parts,
         (void)map_draft_add_ledger(parts, leaving->id);
 }
 
+/* Call this before a collection is dropped. If it is a copy and the last of its family in use, its
+ * name must keep the family's erasures, for which it needs a ledger of its own. A full map has no
+ * room for one, but must still allow a drop. */
+static void erasures_preserve(struct map_update_parts *parts, const struct map_collection *leaving)
+{
+    if (family_is_root(leaving->dataset) || !map_collection_is_current(leaving) ||
+        dataset_has_other_current(parts, leaving) ||
+        dataset_has_relative_in_use(parts, leaving->dataset))
+        return;
+
+    bool obeys_ledger = false;
+    for (uint32_t i = 0; i < parts->parts.collection_count; i++)
+        obeys_ledger |= parts->collections[i].kind == KHO_COLLECTION_LEDGER &&
+                        family_reaches(parts->collections[i].dataset, leaving->dataset);
+    if (obeys_ledger)
+        (void)map_draft_add_ledger(parts, leaving->id);
+}
+
 /* Returns true if the ledger is named after a collection. Only such names have a third dot. */
 static bool ledger_records_name(const struct map_collection *ledger)
 {
@@ -246,8 +276,8 @@ static bool ledger_records_name(const struct map_collection *ledger)
 }
 
 /* If the collection `deleted` was the last of its data set, this names the ledgers after it.
- * They keep its quarantine for its successor. A copy with an original has no successor, so its
- * ledgers keep the name from ledger_keep_name(). */
+ * They keep its quarantine for its successor. The ledgers of a copy with an original keep the
+ * name from ledger_keep_name() instead, because earlier erasures depend on it. */
 static void ledgers_mark(struct map_update_parts *parts, const struct map_collection *deleted)
 {
     if (deleted->kind != KHO_COLLECTION_ORDINARY || deleted->state == KHO_COLLECTION_FILLING ||
@@ -459,6 +489,8 @@ void dataset_end_mirroring(struct map_update_parts *parts)
 void dataset_drop(struct client *client, struct map_update *change, struct map_update_parts *parts,
                   struct map_collection *collection, bool permanently)
 {
+    erasures_preserve(parts, collection);
+
     /* A filling collection is an incomplete copy, so it is not kept in the trash. */
     if (permanently || collection->state == KHO_COLLECTION_FILLING ||
         collection->state == KHO_COLLECTION_TRASHED) {

@@ -80,6 +80,7 @@ bool identity_last_dropped(const struct kho_map *map, uint64_t dataset,
 struct presence {
     bool in_use, in_trash;    /* it has such an ordinary collection */
     bool has_original;        /* the data set is a copy of another one in the map */
+    bool has_ledger;          /* it has a ledger of its own */
     bool has_relative_in_use; /* another data set of its family has a collection in use */
 };
 
@@ -92,6 +93,7 @@ static struct presence presence_of(const struct kho_map *map, uint64_t dataset)
         bool is_member = one.dataset == dataset && is_complete(one.kind, one.state);
         presence.in_use |= is_member && one.state != KHO_COLLECTION_TRASHED;
         presence.in_trash |= is_member && one.state == KHO_COLLECTION_TRASHED;
+        presence.has_ledger |= one.dataset == dataset && one.kind == KHO_COLLECTION_LEDGER;
         presence.has_original |= family_has_original(dataset, one.dataset);
         presence.has_relative_in_use |=
             one.dataset != dataset && family_same(one.dataset, dataset) &&
@@ -105,7 +107,7 @@ static bool stays_with_name(uint64_t dataset, struct presence presence)
 {
     if (family_is_root(dataset))
         return true;
-    return !presence.has_relative_in_use && !presence.has_original;
+    return !presence.has_relative_in_use && (!presence.has_original || presence.has_ledger);
 }
 
 uint64_t identity_dataset_of(const struct kho_map *map, const char *name)

@@ -109,6 +109,21 @@ def test_a_dropped_copy_gives_no_way_into_a_relative_in_use(main):
     assert values(main, "people") == ONLY_SECOND
 
 
+@pytest.mark.parametrize("flags", ((), ("--permanent",)), ids=("trashed", "deleted"))
+def test_only_the_name_of_the_copy_in_service_keeps_the_erasures_of_a_dropped_family(main, flags):
+    main.grant("dpo", "cases", "erase")
+    for name in "people", "scratch":
+        main.restore("cases", "--as", name)
+    for name in "scratch", "cases":
+        main.kho("collection", "drop", name, "--yes", *flags)
+    erase(main, "people")
+    main.kho("collection", "drop", "people", "--yes", *flags)
+
+    for name in "scratch", "people":
+        main.kho("import", name, "-", "--format", "csv", "--key", "id", "--create", stdin=b"id,name\np1,An\np2,Lan\n")
+    assert (values(main, "scratch"), values(main, "people")) == (["p1,An", "p2,Lan"], ["", "p2,Lan"])
+
+
 @pytest.mark.parametrize("secure", (True, False), ids=("admin", "insecure"))
 def test_a_mirrors_copy_takes_no_direct_write(new, ca, secure):
     main, spare = (new(ca if secure else None) for _ in range(2))

@@ -107,6 +107,21 @@ def test_an_erasure_in_a_copy_alone_never_reaches_the_original(site, new):
     assert (site.keys("cases"), rebuilt.keys("cases"), rebuilt.keys("trial")) == (["p1"], ["p1", "p3"], ["p3"])
 
 
+@pytest.mark.parametrize("fate", ((), ("--permanent",)), ids=("trashed", "deleted"))
+def test_a_restore_under_the_name_of_a_dropped_copy_does_not_pass_its_erasures_to_the_original(site, fate):
+    site.restore("cases", "--as", "trial")
+    site.erase("trial", "p1")
+    site.upgrade()
+    site.kho("collection", "drop", "cases", "--yes")
+    site.kho("collection", "drop", "trial", "--yes", *fate)
+
+    site.restore("cases", "--as", "trial")
+    site.kho("collection", "undrop", "cases")
+    assert site.keys("cases") == ["p1", "p2", "p3"]
+    site.restore("cases", "--take-over")
+    assert site.keys("cases") == ["p1", "p2", "p3"]
+
+
 FATES = {
     "kept": (),
     "renamed": ("collection rename cases attempt", "collection rename attempt attempt-2"),
