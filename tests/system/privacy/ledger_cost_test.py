@@ -61,11 +61,17 @@ def few_reads(*clusters):
     assert reads() - before < ERASED
 
 
-def forge(cluster, key, group=False):
+def delete_decoy(cluster, group):
+    """Returns the version of a deletion, with which a forged entry of the group seems to have been applied."""
+    with raw_objects.connect(cluster, cluster.admin) as client:
+        return client.delete("people", group + "/decoy").version
+
+
+def forge(cluster, key, group=False, decoy=None):
     with raw_objects.connect(cluster, cluster.admin) as client:
         if not group:
             return forge_entry(client, "people", key, client.stat("people", key).version)
-        version = client.delete("people", key + "/decoy").version  # The entry seems to have its deletion.
+        version = decoy or delete_decoy(cluster, key)
         ledger, = next(info.ledgers for info in client.collections() if info.name == "people")
         subject = hashlib.sha256(b"kho erased/\0" + key.encode()).digest()
         client.put(ledger, subject + b"/\0" + struct.pack("<QI", version.counter, 0), b"")
@@ -336,11 +342,12 @@ def test_a_mirror_and_a_failover_apply_only_new_erasures(cluster, clusters):
 
     spare.stop("c")  # The entries stay new while a node has not accepted the recompaction.
     erase(cluster, 2, "empty")
+    decoy = delete_decoy(cluster, "3")  # A mirror's copy takes no deletion of its own.
     cluster.kho("mirror", "sync", *to)
     spare.start("c")
     await_replicas(spare)
     assert state()["erasing"]
-    forge(spare, "3", group=True)  # as if the deletions had not all arrived
+    forge(spare, "3", group=True, decoy=decoy)  # as if the deletions had not all arrived
     with few_reads(spare):
         spare.kho("mirror", "promote", "--no-rules", "--yes")
     assert {key for key in records(spare, "people") if key[0].isdigit()} == {"4/a", "4/b"}

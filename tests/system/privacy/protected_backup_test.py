@@ -173,7 +173,7 @@ def test_ledger_keeps_erased_records_out_of_old_and_new_chains(cluster, chain):
     cluster.kho("del", "people", "citizen2/b")  # The backups still have it.
     cluster.kho("erase", "people", "citizen1/a", "citizen3/a", "--receipt", RECEIPTS)
     cluster.kho("erase", "people", "citizen2", "--group", "--receipt", RECEIPTS)
-    cluster.kho("erase", "restored", "citizen4/a", "--receipt", RECEIPTS)
+    cluster.kho("erase", "restored", "citizen4/a", "--receipt", RECEIPTS, expect=10)  # A refusal adds no entry.
     cluster.kho("put", "people", "citizen3/a", "registered again")
     cluster.kho("backup", "create", DIR, *KEY)
     result = cluster.kho("restore", DIR, "people", "--point", "3", "--as", "old", "--json", *KEY)
