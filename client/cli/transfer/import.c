@@ -18,6 +18,7 @@
 #include "client/ops/cluster/topology.h"
 #include "client/ops/copy/collection_name.h"
 #include "client/ops/format/format_reader.h"
+#include "client/ops/identity/identity.h"
 #include "client/ops/transfer/import.h"
 #include "client/program/key_options.h"
 
@@ -215,8 +216,13 @@ static int check_writable(const struct args *args, struct connection *connection
     /* connection_collection_id() has refreshed the map, because the collection is missing. */
     int rc =
         collection_name_valid(name, strlen(name)) ? connection->refresh_error : KHO_ECOLLECTIONNAME;
+
+    /* A plan creates nothing, so it must predict this refusal. */
+    struct kho_map map;
+    if (rc == 0 && topology_map(connection->client, &map) && identity_is_name_of_copy(&map, name))
+        rc = -ENOTUNIQ;
     if (rc != 0)
-        return ops_fail(error, rc, "collection %s: %s", name, kho_strerror(rc));
+        return ops_fail(error, rc, "collection %s: %s", name, ops_strerror(rc));
     return role_check(args, "certs", ROLES_ADMIN, error);
 }
 

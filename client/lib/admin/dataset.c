@@ -7,7 +7,7 @@
 
 #include <stdlib.h>
 
-#include <internal/base/family.h>
+#include <internal/base/family_name.h>
 #include <internal/base/name_marker.h>
 #include <internal/proto/erasure.h>
 
@@ -26,59 +26,21 @@ bool dataset_has_other_current(const struct map_update_parts *parts,
     return false;
 }
 
+static struct family_presence presence_of(const struct map_update_parts *parts, uint64_t dataset)
+{
+    struct family_presence presence = {.dataset = dataset};
+    for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
+        const struct map_collection *one = &parts->collections[i];
+        family_presence_add(&presence, one->dataset, one->kind, one->state);
+    }
+    return presence;
+}
+
 /* Returns true if the data set has no complete ordinary collection, not even in the trash. */
 static bool dataset_is_orphaned(const struct map_update_parts *parts, uint64_t dataset)
 {
-    for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
-        const struct map_collection *other = &parts->collections[i];
-        if (other->dataset == dataset && other->kind == KHO_COLLECTION_ORDINARY &&
-            other->state != KHO_COLLECTION_FILLING)
-            return false;
-    }
-    return true;
-}
-
-/* Returns true if the data set is a copy of another one in the map. */
-static bool dataset_has_original(const struct map_update_parts *parts, uint64_t dataset)
-{
-    for (uint32_t i = 0; i < parts->parts.collection_count; i++)
-        if (family_has_original(dataset, parts->collections[i].dataset))
-            return true;
-    return false;
-}
-
-/* Returns true if another data set of the family has a collection in use. */
-static bool dataset_has_relative_in_use(const struct map_update_parts *parts, uint64_t dataset)
-{
-    for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
-        const struct map_collection *other = &parts->collections[i];
-        if (other->dataset != dataset && family_same(other->dataset, dataset) &&
-            map_collection_is_current(other))
-            return true;
-    }
-    return false;
-}
-
-/* Returns true if the data set has a ledger of its own. */
-static bool dataset_has_ledger(const struct map_update_parts *parts, uint64_t dataset)
-{
-    for (uint32_t i = 0; i < parts->parts.collection_count; i++)
-        if (parts->collections[i].kind == KHO_COLLECTION_LEDGER &&
-            parts->collections[i].dataset == dataset)
-            return true;
-    return false;
-}
-
-/* Returns true if a dropped data set passes on with its name. An erasure covers a whole family, so
- * the name of a spare copy must not bring unrelated records into one (R14.13). Beside a dropped
- * original, only a ledger shows that a copy was in service, as erasures_preserve() ensures.
- * identity_dataset_of() decides in the same way. */
-static bool dataset_stays_with_name(const struct map_update_parts *parts, uint64_t dataset)
-{
-    if (family_is_root(dataset))
-        return true;
-    return !dataset_has_relative_in_use(parts, dataset) &&
-           (!dataset_has_original(parts, dataset) || dataset_has_ledger(parts, dataset));
+    const struct family_presence presence = presence_of(parts, dataset);
+    return !presence.in_use && !presence.in_trash;
 }
 
 /* Returns the collection that was last dropped under this name, or else a ledger that has outlived
@@ -99,7 +61,11 @@ static const struct map_collection *predecessor_find(const struct map_update_par
 
     if (newest == NULL || dataset_has_other_current(parts, newest))
         newest = ledger;
-    return newest != NULL && dataset_stays_with_name(parts, newest->dataset) ? newest : NULL;
+    if (newest == NULL)
+        return NULL;
+
+    const struct family_presence presence = presence_of(parts, newest->dataset);
+    return family_stays_with_name(&presence) ? newest : NULL;
 }
 
 /* Merges the data set `from` into `to`. The copies of `from` become copies of `to`. */
@@ -177,6 +143,12 @@ int dataset_add(struct map_update_parts *parts, const struct map_collection *set
     if (predecessor == NULL)
         return 0;
     collection->quarantined |= predecessor->quarantined;
+
+    /* Nothing says whether a new collection under a copy's name is for the same people. In the
+     * family, its erasures could delete unrelated records, and outside it, erased ones could
+     * return. */
+    if (settings->dataset == 0 && !family_is_root(predecessor->dataset))
+        return -ENOTUNIQ;
 
     /* If the caller has chosen a data set, as a restore does, the predecessor's is merged into
      * it. */
@@ -257,7 +229,7 @@ static void erasures_preserve(struct map_update_parts *parts, const struct map_c
 {
     if (family_is_root(leaving->dataset) || !map_collection_is_current(leaving) ||
         dataset_has_other_current(parts, leaving) ||
-        dataset_has_relative_in_use(parts, leaving->dataset))
+        presence_of(parts, leaving->dataset).has_relative_in_use)
         return;
 
     bool obeys_ledger = false;
@@ -290,7 +262,7 @@ static void ledgers_mark(struct map_update_parts *parts, const struct map_collec
             continue;
 
         bool keeps_name =
-            ledger_records_name(ledger) && dataset_has_original(parts, ledger->dataset);
+            ledger_records_name(ledger) && presence_of(parts, ledger->dataset).has_original;
         if (!keeps_name && !name_marker_is(ledger->name))
             ledger_orphan_name(ledger->id, name, ledger->name);
         ledger->quarantined = deleted->quarantined;
@@ -304,7 +276,7 @@ static void ledgers_mark(struct map_update_parts *parts, const struct map_collec
 static struct map_collection *ledger_keep_name(struct map_update_parts *parts,
                                                const struct map_collection *copy)
 {
-    if (!map_collection_is_current(copy) || !dataset_has_original(parts, copy->dataset) ||
+    if (!map_collection_is_current(copy) || !presence_of(parts, copy->dataset).has_original ||
         strncmp(copy->name, "kho.", strlen("kho.")) == 0)
         return NULL;
 

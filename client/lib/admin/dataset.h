@@ -16,7 +16,8 @@ bool dataset_has_other_current(const struct map_update_parts *parts,
 void dataset_extend_fence(const struct map_update_parts *parts, struct map_collection *collection);
 /* Creates a collection, which continues the data set of its name's predecessors and their ledgers.
  * Returns 0, an error of map_draft_add_collection(), KHO_ETOOLARGE if the map would have too many
- * holds, or KHO_ECOLLECTIONEXISTS if the data set would have two current collections. */
+ * holds, KHO_ECOLLECTIONEXISTS if the data set would have two current collections, or -ENOTUNIQ if
+ * the name keeps the data set of a copy, and `settings` chooses none. */
 int dataset_add(struct map_update_parts *parts, const struct map_collection *settings);
 /* Gives a collection the name `name`, and what belongs to that name. `holder` is the collection
  * that has the name now, or NULL. The caller drops it afterwards. */

@@ -127,6 +127,28 @@ int rename_check_copy_name(struct connection *connection, uint64_t dataset, uint
     return rc;
 }
 
+/* Finds the collection with a ledger whose last rename has given up the name. It may be in the
+ * trash. Returns its present name, which the caller frees, or NULL. */
+static char *find_moved_aside(struct connection *connection, const char *name)
+{
+    struct kho_policy policy = policy_of_cluster(connection);
+    char *found = NULL;
+    for (size_t i = 0; found == NULL && i < policy.collection_count; i++) {
+        const struct kho_collection_info *one = &policy.collections[i];
+        if (one->kind != KHO_COLLECTION_ORDINARY ||
+            ledger_find(connection, one->dataset, 0) == NULL)
+            continue;
+
+        struct kho_map_collection entry;
+        bool is_trashed =
+            one->state == KHO_COLLECTION_TRASHED && trash_find(connection, one->name, &entry);
+        if (was_renamed(connection, one->id, name, is_trashed ? entry.former_name : one->name))
+            found = ops_format("%s", one->name);
+    }
+    policy_fini(&policy);
+    return found;
+}
+
 /* --- Checks ----------------------------------------------------------------------------------- */
 
 /* Explains that the collection to rename is missing. Returns -EALREADY if this is the repetition of
@@ -187,6 +209,24 @@ static int check_leaves_no_hold(const struct connection *connection,
                     from->name, to, id);
 }
 
+/* Fails without consent if an original would join the family of a dropped copy by getting its name.
+ * A copy often has a name such as "trial", which says nothing about the people in it. */
+static int check_joins_no_copy(const struct connection *connection,
+                               const struct kho_collection_info *from, const struct rename *rename,
+                               struct ops_error *error)
+{
+    const uint64_t joined = ledger_dataset_of(connection, rename->to);
+    if (joined == 0 || family_is_root(joined) || family_same(joined, from->dataset) ||
+        rename->accept_erasures)
+        return 0;
+
+    return ops_fail(error, OPS_EUSAGE,
+                    "a dropped copy has had the name '%s', so the erasures of '%s' and of that "
+                    "copy's family would reach each other for ever; choose another name, or add "
+                    "--accept-erasures if the records are of the same people",
+                    rename->to, rename->from);
+}
+
 /* Works like rename_check_copy_name() for a copy, or for an entry of the trash. */
 static int check_free_name(struct connection *connection, const struct kho_collection_info *from,
                            const char *to, struct ops_error *error)
@@ -226,6 +266,8 @@ int rename_check(struct connection *connection, const struct rename *rename,
         return rc;
 
     rc = check_leaves_no_hold(connection, from, rename->to, error);
+    if (rc == 0 && holder == NULL && family_is_root(from->dataset))
+        rc = check_joins_no_copy(connection, from, rename, error);
     if (rc != 0 || (from->state != KHO_COLLECTION_TRASHED && family_is_root(from->dataset)))
         return rc;
 
@@ -254,6 +296,24 @@ static int load_former_holders(struct ledger *ledger, struct connection *connect
     for (size_t i = 0; rc == 0 && i < holders.count; i++)
         rc = ledger_load(ledger, connection, holders.ids[i], error);
     free(holders.ids);
+    return rc;
+}
+
+/* Runs revival_check() against the collection that services know under the new name. If two renames
+ * replace a collection, that one has another name already. */
+static int check_revival(struct ledger *ledger, struct connection *connection,
+                         const uint64_t datasets[2], const struct rename *rename,
+                         struct ops_error *error)
+{
+    char *moved = datasets[TO] == 0 ? find_moved_aside(connection, rename->to) : NULL;
+    int rc = revival_check(connection, rename, moved != NULL ? moved : rename->to, ledger, error);
+    if (rc == 0 && moved != NULL &&
+        !family_same(ledger_dataset_of(connection, moved), datasets[FROM]))
+        ops_warn(rename->observer,
+                 "warning: erasures in '%s' will not reach '%s', which has had that name; only a "
+                 "take-over makes two collections relatives",
+                 rename->to, moved);
+    free(moved);
     return rc;
 }
 
@@ -445,6 +505,8 @@ int rename_run(struct connection *connection, const struct rename *rename, struc
     const uint32_t id = from->id, replaced_id = connection_collection_id(connection, rename->to);
     struct ledger ledger = {.count = 0}, merged = {.count = 0};
     int rc = load_former_holders(&merged, connection, datasets[FROM], rename->to, error);
+    if (rc == 0)
+        rc = check_revival(&merged, connection, datasets, rename, error);
 
     /* The ledgers matter only if the collection comes from the trash or succeeds another. */
     const bool merges = merged.count > 0 || (datasets[TO] != 0 && datasets[TO] != datasets[FROM]);
@@ -455,8 +517,6 @@ int rename_run(struct connection *connection, const struct rename *rename, struc
 
     if (rc == 0)
         rc = check_erasures(&ledger, connection, datasets, rename, error);
-    if (rc == 0)
-        rc = revival_check(connection, rename, &merged, error);
     if (rc == 0 && merges)
         rc = check_merge(&merged, connection, datasets, rename, error);
     ledger_add_all(&ledger, &merged);

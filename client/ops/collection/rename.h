@@ -18,7 +18,8 @@ struct rename {
  * done already, KHO_ENOCOLLECTION, KHO_ECOLLECTIONEXISTS, or OPS_EUSAGE for a collection that
  * is incomplete, a hold or a ledger. -EMEDIUMTYPE means that objects would replace records, or the
  * reverse, and KHO_EHELD that the collection would leave a family with a legal hold. For a copy, it
- * also returns like rename_check_copy_name() and ledger_check_name(). */
+ * also returns like rename_check_copy_name() and ledger_check_name(). An original gets the name of
+ * an unrelated, dropped copy only with `accept_erasures`, and otherwise OPS_EUSAGE. */
 int rename_check(struct connection *connection, const struct rename *rename,
                  struct ops_error *error);
 /* Checks that a copy of the data set's records may get a name that no collection has. `id` is that

@@ -1,7 +1,7 @@
 /* revival.c: see revival.h.
  *
  * An entry has only the hash of its key, so the check lists the incoming collection. It keeps the
- * records under erased keys in memory, and looks them up in the name's own collection. A record
+ * records under erased keys in memory, and looks them up in the owner's collection. A record
  * that cannot be read fails the check. */
 #include "client/ops/collection/revival.h"
 
@@ -14,7 +14,7 @@
 
 enum { NAMED_MAX = 10 };
 
-/* What the name's own collection has under a key. */
+/* What the owner's collection has under a key. */
 enum own_record { OWN_NONE, OWN_OTHER_VALUE, OWN_SAME_VALUE };
 
 /* An incoming record that is newer than an erasure of its key. */
@@ -27,7 +27,8 @@ struct candidate {
 };
 
 struct search {
-    struct ledger erased; /* the entries of the name's data set */
+    const char *owner;    /* the name of the collection whose erasures count */
+    struct ledger erased; /* the entries of its data set */
     bool objects;         /* the collections hold objects */
     struct candidate *candidates;
     size_t count;
@@ -80,11 +81,11 @@ static void own_record_visit(void *arg, const struct kho_result *record)
 }
 
 /* Sets `own` in all candidates, of which there is at least one. */
-static int look_up_own_records(struct search *search, struct connection *connection,
-                               const char *name)
+static int look_up_own_records(struct search *search, struct connection *connection)
 {
     qsort(search->candidates, search->count, sizeof *search->candidates, candidate_compare);
 
+    const char *name = search->owner;
     struct kho_map_collection dropped;
     if (!connection_has_collection(connection, name)) {
         if (!trash_find(connection, name, &dropped))
@@ -115,9 +116,9 @@ static int find_candidates(struct search *search, struct connection *connection,
     if (rc != 0)
         return ops_fail(error, rc, "cannot list '%s': %s", rename->from, ops_strerror(rc));
 
-    rc = search->count > 0 ? look_up_own_records(search, connection, rename->to) : 0;
+    rc = search->count > 0 ? look_up_own_records(search, connection) : 0;
     if (rc != 0)
-        return ops_fail(error, rc, "cannot read '%s': %s", rename->to, ops_strerror(rc));
+        return ops_fail(error, rc, "cannot read '%s': %s", search->owner, ops_strerror(rc));
     return 0;
 }
 
@@ -155,7 +156,7 @@ static int check_consent(const struct search *search, const struct rename *renam
                  "--accept-erasures to erase each such copy permanently; to keep one that is a new "
                  "registration, first store it in '%s' too",
                  rename->from, human_count(count, &text), search->objects ? "object" : "record",
-                 count == 1 ? " that was" : "s that were", rename->to, rename->to);
+                 count == 1 ? " that was" : "s that were", search->owner, search->owner);
         return name_candidates(search, OWN_NONE, error);
     }
 
@@ -167,7 +168,8 @@ static int check_consent(const struct search *search, const struct rename *renam
                  "'%s' has other values for %s key%s that '%s' has erased and stored again, and "
                  "those may be the erased values; copy these records again unchanged, or delete "
                  "them from '%s', and store any converted values after the rename",
-                 rename->from, human_count(count, &text), plural(count), rename->to, rename->from);
+                 rename->from, human_count(count, &text), plural(count), search->owner,
+                 rename->from);
         return name_candidates(search, OWN_OTHER_VALUE, error);
     }
     return 0;
@@ -181,11 +183,11 @@ static void suppress(struct ledger *ledger, const struct candidate *candidate, b
                            ledger_entry_of(separator, candidate->key, candidate->key_len, above));
 }
 
-int revival_check(struct connection *connection, const struct rename *rename, struct ledger *ledger,
-                  struct ops_error *error)
+int revival_check(struct connection *connection, const struct rename *rename, const char *owner,
+                  struct ledger *ledger, struct ops_error *error)
 {
     const struct kho_collection_info *from = connection_collection(connection, rename->from);
-    const uint64_t dataset = ledger_dataset_of(connection, rename->to);
+    const uint64_t dataset = ledger_dataset_of(connection, owner);
     if (from == NULL)
         return ops_no_collection(error, rename->from);
 
@@ -193,7 +195,7 @@ int revival_check(struct connection *connection, const struct rename *rename, st
     if (dataset == 0 || family_same(from->dataset, dataset))
         return 0;
 
-    struct search search = {.objects = from->objects};
+    struct search search = {.owner = owner, .objects = from->objects};
     int rc = ledger_load(&search.erased, connection, dataset, error);
     if (rc == 0 && search.erased.count > 0)
         rc = find_candidates(&search, connection, rename, error);

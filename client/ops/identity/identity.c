@@ -9,7 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include <internal/base/family.h>
+#include <internal/base/family_name.h>
 #include <internal/base/name_marker.h>
 #include <internal/proto/erasure.h>
 
@@ -76,38 +76,15 @@ bool identity_last_dropped(const struct kho_map *map, uint64_t dataset,
     return found;
 }
 
-/* What a map has of a data set. */
-struct presence {
-    bool in_use, in_trash;    /* it has such an ordinary collection */
-    bool has_original;        /* the data set is a copy of another one in the map */
-    bool has_ledger;          /* it has a ledger of its own */
-    bool has_relative_in_use; /* another data set of its family has a collection in use */
-};
-
-static struct presence presence_of(const struct kho_map *map, uint64_t dataset)
+static struct family_presence presence_of(const struct kho_map *map, uint64_t dataset)
 {
-    struct presence presence = {.in_use = false};
+    struct family_presence presence = {.dataset = dataset};
     for (uint32_t i = 0; i < map->collection_count; i++) {
         struct kho_map_collection one;
         kho_map_collection(map, i, &one);
-        bool is_member = one.dataset == dataset && is_complete(one.kind, one.state);
-        presence.in_use |= is_member && one.state != KHO_COLLECTION_TRASHED;
-        presence.in_trash |= is_member && one.state == KHO_COLLECTION_TRASHED;
-        presence.has_ledger |= one.dataset == dataset && one.kind == KHO_COLLECTION_LEDGER;
-        presence.has_original |= family_has_original(dataset, one.dataset);
-        presence.has_relative_in_use |=
-            one.dataset != dataset && family_same(one.dataset, dataset) &&
-            is_complete(one.kind, one.state) && one.state != KHO_COLLECTION_TRASHED;
+        family_presence_add(&presence, one.dataset, one.kind, one.state);
     }
     return presence;
-}
-
-/* Returns true if a dropped data set passes on with its name, as in dataset_stays_with_name(). */
-static bool stays_with_name(uint64_t dataset, struct presence presence)
-{
-    if (family_is_root(dataset))
-        return true;
-    return !presence.has_relative_in_use && (!presence.has_original || presence.has_ledger);
 }
 
 uint64_t identity_dataset_of(const struct kho_map *map, const char *name)
@@ -123,9 +100,9 @@ uint64_t identity_dataset_of(const struct kho_map *map, const char *name)
 
     /* A dropped collection passes its data set on with its name, unless another one continues it.
      */
-    struct presence presence = presence_of(map, dropped.dataset);
+    struct family_presence presence = presence_of(map, dropped.dataset);
     if (dropped.id != 0 && !presence.in_use)
-        return stays_with_name(dropped.dataset, presence) ? dropped.dataset : 0;
+        return family_stays_with_name(&presence) ? dropped.dataset : 0;
 
     /* Once a collection has left the trash, only its ledger has the name. */
     for (uint32_t i = map->collection_count; i-- > 0;) {
@@ -135,9 +112,15 @@ uint64_t identity_dataset_of(const struct kho_map *map, const char *name)
 
         presence = presence_of(map, one.dataset);
         if (!presence.in_use && !presence.in_trash)
-            return stays_with_name(one.dataset, presence) ? one.dataset : 0;
+            return family_stays_with_name(&presence) ? one.dataset : 0;
     }
     return 0;
+}
+
+bool identity_is_name_of_copy(const struct kho_map *map, const char *name)
+{
+    const uint64_t dataset = identity_dataset_of(map, name);
+    return dataset != 0 && !family_is_root(dataset);
 }
 
 /* Returns true if the map shows that the ledger's data set has had the name. */

@@ -35,6 +35,9 @@ bool identity_last_dropped(const struct kho_map *map, uint64_t dataset,
                            struct kho_map_collection *ret_entry);
 /* Returns the data set that has the name, or that a collection would continue under it, or 0. */
 uint64_t identity_dataset_of(const struct kho_map *map, const char *name);
+/* Returns true if the name belongs to the data set of a copy. If no collection has that name, a new
+ * one cannot get it (R14.13). */
+bool identity_is_name_of_copy(const struct kho_map *map, const char *name);
 
 struct datasets {
     uint64_t *ids; /* distinct; the caller frees them */

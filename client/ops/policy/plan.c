@@ -11,6 +11,7 @@
 
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"
+#include "client/ops/identity/identity.h"
 #include "client/ops/policy/fit.h"
 #include "client/ops/policy/revocation.h"
 
@@ -24,8 +25,9 @@ static int refuse_setting(struct policy_plan *plan, const char *collection, cons
 }
 
 static int merge_collection(struct policy_plan *plan, struct kho_collection_info wanted,
-                            unsigned default_replicas, struct ops_error *error)
+                            const struct kho_map *map, struct ops_error *error)
 {
+    const unsigned default_replicas = map->replicas;
     struct kho_collection_info *existing = policy_collection(&plan->result, wanted.name);
 
     /* A plan copies no records, so it can create neither a complete hold nor an entry of the
@@ -44,6 +46,8 @@ static int merge_collection(struct policy_plan *plan, struct kho_collection_info
     if (wanted.replicas == default_replicas)
         wanted.replicas = 0;
 
+    if (existing == NULL && wanted.dataset == 0 && identity_is_name_of_copy(map, wanted.name))
+        return ops_fail(error, -ENOTUNIQ, "%s: %s", wanted.name, ops_strerror(-ENOTUNIQ));
     if (existing == NULL) {
         policy_add_collection(&plan->result, &wanted);
         return 0;
@@ -282,7 +286,7 @@ int policy_plan_init(struct policy_plan *plan, struct connection *connection,
             "the policy has grants, limits, auditors or revocations, but " POLICY_NOT_SECURED);
 
     for (size_t i = 0; rc == 0 && i < wanted->collection_count; i++)
-        rc = merge_collection(plan, wanted->collections[i], map.replicas, error);
+        rc = merge_collection(plan, wanted->collections[i], &map, error);
     if (rc != 0)
         return rc;
     merge_grants(plan);

@@ -847,7 +847,7 @@ int import_run(struct connection *connection, const struct import_options *optio
     if (error->status == 0 && usable && options->create) {
         int rc = connection_create_collection(connection, options->collection);
         if (rc != 0)
-            ops_fail(error, rc, "collection %s: %s", options->collection, kho_strerror(rc));
+            ops_fail(error, rc, "collection %s: %s", options->collection, ops_strerror(rc));
     }
 
     /* A file with errors and no valid record gets no collection, but is read again to report

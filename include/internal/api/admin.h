@@ -308,7 +308,7 @@ KHO_API int kho_health(struct kho *client, const struct kho_health_options *opti
  * trash is deleted instead, as by kho_collection_delete. The call ends when a majority of the nodes
  * has the new map. From then on, reads and writes of the name fail with KHO_ENOCOLLECTION. A
  * collection that is created later with the same name continues the data set, but has no grants.
- * R14.13 says when the name of a copy starts afresh instead.
+ * The name of a copy starts afresh instead, or is refused for a new collection (R14.13).
  *
  * Ends with KHO_ENOCOLLECTION if no collection has this name, and with -EPERM if it is a hold or a
  * ledger that is not FILLING. After KHO_EUNAVAILABLE, KHO_EDEADLINE, KHO_EAUTHORITYUNREACHABLE or

@@ -9,6 +9,7 @@ from identity_test import back_up, fill, ledgers, mirror, refusal, values
 from restore_test import KEY, ca, new  # noqa: F401 (fixtures)
 
 DENIED = 10
+KEPT = "a dropped copy has had this name"
 BOTH, ONLY_SECOND = ["real", "real"], ["", "real"]
 
 
@@ -67,27 +68,96 @@ def test_an_erasure_in_a_cluster_with_only_copies_reaches_a_later_restore_of_the
     assert values(other, "cases") == ONLY_SECOND
 
 
-def test_the_name_of_a_copy_without_an_original_keeps_its_erasures(main, new):
-    other = new()
-    other.restore("cases", "--as", "people")
-    erase(other, "people")
-    other.kho("collection", "drop", "people", "--permanent", "--yes")
-    other.kho("import", "people", "-", "--format", "csv", "--key", "id", "--create", stdin=b"id,name\np1,An\np2,Lan\n")
-    assert values(other, "people") == ["", "p2,Lan"]
+def import_people(cluster, name, *flags, **options):
+    words = "import", name, "-", "--format", "csv", "--key", "id", "--create", *flags
+    return " ".join(cluster.kho(*words, stdin=b"id,name\np1,An\np2,Lan\n", **options).text.split())
 
 
 @pytest.mark.parametrize("flags", ((), ("--permanent",)), ids=("trashed", "deleted"))
-def test_the_name_of_a_dropped_copy_starts_afresh_while_a_relative_is_in_use(main, new, flags):
+def test_the_name_of_a_copy_without_an_original_goes_to_new_records_only_with_consent(main, new, flags):
+    other = new()
+    other.restore("cases", "--as", "people")
+    erase(other, "people")
+    other.kho("collection", "drop", "people", "--yes", *flags)
+
+    for plan in (), ("--plan",):
+        assert KEPT in import_people(other, "people", *plan, expect=6)
+    assert KEPT in " ".join(other.kho("collection", "create", "people", expect=6).text.split())
+    other.kho("collection", "create", "empty")
+    assert "would reach each other for ever" in rename(other, "empty", "people", expect=2)
+
+    say("the remedy keeps the erasure, and later ones reach the family")
+    import_people(other, "people-new")
+    rename(other, "people-new", "people", "--accept-erasures")
+    assert values(other, "people") == ["", "p2,Lan"]
+    erase(other, "people", "p2")
+    other.restore("cases")
+    assert values(other, "cases") == ["", ""]
+
+
+def test_a_policy_file_creates_no_collection_under_a_name_that_a_copy_keeps(main, new):
+    other = new()
+    other.restore("cases", "--as", "people")
+    policy = other.kho("policy", "export").out
+    other.kho("collection", "drop", "people", "--yes")
+    assert "people: " + KEPT in " ".join(other.kho("policy", "apply", "-", "--yes", stdin=policy, expect=6).text.split())
+    assert "people" not in collections(other)
+
+
+@pytest.mark.parametrize("flags", ((), ("--permanent",)), ids=("trashed", "deleted"))
+@pytest.mark.parametrize("original", ("dropped", "unknown"))
+def test_the_name_of_a_spare_copy_starts_afresh_while_a_relative_is_in_use(main, new, original, flags):
+    cluster = new() if original == "unknown" else main
+    for name in "people", "scratch":
+        cluster.restore("cases", "--as", name)
+    if original == "dropped":
+        cluster.grant("dpo", "scratch", "erase")
+        cluster.kho("collection", "drop", "cases", "--yes")
+    cluster.kho("collection", "drop", "scratch", "--yes", *flags)
+
+    fill(cluster, "scratch", "test")
+    erase(cluster, "scratch")
+    erase(cluster, "people", "p2")
+    assert (values(cluster, "people"), values(cluster, "scratch")) == (["real", ""], ["", "test"])
+
+
+def test_a_copy_with_a_ledger_keeps_its_name_beside_another_copy(main, new):
     other = new()
     for name in "people", "scratch":
         other.restore("cases", "--as", name)
     other.grant("dpo", "scratch", "erase")
-    other.kho("collection", "drop", "scratch", "--yes", *flags)
+    other.kho("collection", "drop", "scratch", "--yes")
+    assert KEPT in import_people(other, "scratch", expect=6)
 
-    fill(other, "scratch", "test")
-    erase(other, "scratch")
-    erase(other, "people", "p2")
-    assert (values(other, "people"), values(other, "scratch")) == (["real", ""], ["", "test"])
+    other.restore("cases", "--as", "scratch")
+    assert values(other, "scratch") == BOTH
+
+
+@pytest.mark.parametrize("aside", ("in use", "dropped"))
+def test_a_replacement_by_two_renames_brings_back_no_erased_record(main, aside):
+    main.kho("export", "cases", "cases.kho")
+    erase(main, "cases")
+    main.kho("import", "cases-new", "cases.kho", "--create")
+    rename(main, "cases", "cases-old")
+    if aside == "dropped":
+        main.kho("collection", "drop", "cases-old", "--yes")
+
+    assert "would bring back 1 record" in rename(main, "cases-new", "cases", expect=2)
+    assert "erasures in 'cases' will not reach" in rename(main, "cases-new", "cases", "--accept-erasures")
+    assert values(main, "cases") == ONLY_SECOND
+
+
+def test_a_distrust_does_not_separate_two_copies(main, new):
+    other = new()
+    for name in "people", "spare":
+        other.restore("cases", "--as", name)
+    other.kho("backup", "create", "later", "people", *KEY)
+
+    restore = "restore", "later", "people", *KEY, "--take-over", "--distrust-erasures-after", "1", "--yes"
+    assert "would no longer reach its relative spare" in " ".join(other.kho(*restore, expect=2).text.split())
+    other.kho("collection", "drop", "spare", "--permanent", "--yes")
+    other.kho(*restore)
+    assert values(other, "people") == BOTH
 
 
 def test_a_dropped_copy_gives_no_way_into_a_relative_in_use(main):
@@ -119,9 +189,9 @@ def test_only_the_name_of_the_copy_in_service_keeps_the_erasures_of_a_dropped_fa
     erase(main, "people")
     main.kho("collection", "drop", "people", "--yes", *flags)
 
-    for name in "scratch", "people":
-        main.kho("import", name, "-", "--format", "csv", "--key", "id", "--create", stdin=b"id,name\np1,An\np2,Lan\n")
-    assert (values(main, "scratch"), values(main, "people")) == (["p1,An", "p2,Lan"], ["", "p2,Lan"])
+    import_people(main, "scratch")
+    assert values(main, "scratch") == ["p1,An", "p2,Lan"]
+    assert KEPT in import_people(main, "people", expect=6)
 
 
 @pytest.mark.parametrize("secure", (True, False), ids=("admin", "insecure"))

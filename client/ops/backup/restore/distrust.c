@@ -52,6 +52,36 @@ static int plan_cluster(struct restore_plan *plan, struct ops_error *error)
     return 0;
 }
 
+/* Only a data set and its own copies move to the superseding one. Fails if a relative would stay
+ * behind, because erasures could no longer reach both (R14.13). */
+static int check_family_stays_whole(const struct kho_policy *target,
+                                    const struct restore_item *item, struct ops_error *error)
+{
+    const uint64_t dataset = item->settings.dataset;
+    const struct kho_collection_info *behind = NULL;
+    for (size_t i = 0; i < target->collection_count; i++) {
+        const struct kho_collection_info *one = &target->collections[i];
+        if (one->kind != KHO_COLLECTION_ORDINARY || !family_same(one->dataset, dataset) ||
+            family_reaches(dataset, one->dataset))
+            continue;
+
+        if (family_is_copy(dataset, one->dataset))
+            return ops_fail(error, OPS_EUSAGE,
+                            "%s is a copy of %s, whose erasures must still reach it; restore the "
+                            "original instead, or, to distrust the copy's own erasures, restore it "
+                            "in another cluster",
+                            item->name, one->name);
+        behind = one;
+    }
+    if (behind == NULL)
+        return 0;
+
+    return ops_fail(error, OPS_EUSAGE,
+                    "%s would leave its family, so its erasures would no longer reach its relative "
+                    "%s; drop that one with --permanent, or restore into another cluster",
+                    item->name, behind->name);
+}
+
 /* Finds the trusted point of a single collection, and refuses what could not be restored safely. */
 static int plan_collection(struct restore_plan *plan, struct ops_error *error)
 {
@@ -84,14 +114,8 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
                         "give --distrust-erasures-after a point of the same collection",
                         options->trusted_point, options->collection, item->chain.point.number);
 
-    for (size_t i = 0; i < target->collection_count; i++)
-        if (target->collections[i].kind == KHO_COLLECTION_ORDINARY &&
-            family_is_copy(item->settings.dataset, target->collections[i].dataset))
-            return ops_fail(error, OPS_EUSAGE,
-                            "%s is a copy of %s, whose erasures must still reach it; restore the "
-                            "original instead, or, to distrust the copy's own erasures, restore it "
-                            "in another cluster",
-                            options->name, target->collections[i].name);
+    if (check_family_stays_whole(target, item, error) != 0)
+        return error->status;
 
     /* The rest applies if the target keeps its own settings, which the thief may have changed. */
     if (options->trust_until_ms == 0 ||
