@@ -16,12 +16,13 @@ import pytest
 
 import copies
 from clusters import issue
+from disks import enter_mount_namespace
 from harness import BIN, PROBE, ROOT, moment, path, run, wait_for
 from passing_time import Job
 from preloading import clock_ahead
 from released import is_at_least
 from tour import Tour
-from two_versions import Crowd, Load, Site, Version, certs, refuses, start_jobs
+from two_versions import Crowd, FollowedLoad, Load, Site, SmallSite, Version, certs, refuses, start_jobs
 
 PRESENT = Version(BIN, ROOT)
 RELEASES = os.environ["KHO_RELEASES"].split()
@@ -135,6 +136,33 @@ def test_an_upgrade_and_a_rollback_during_an_overload_fail_no_call_of_other_serv
     load.stop()
     site.repair(site.next)
     site.next("verify", "--deep")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("library", ("old", "new"))
+@pytest.mark.parametrize("release", RELEASES[-1:], indirect=True)
+def test_aged_nodes_are_upgraded_and_rolled_back_beside_a_consumer(clusters, release, library):
+    """Each version compacts the segments that the other has written."""
+    def wait_for_compaction():
+        def has_compacted():
+            return all(node["stats"]["compacted_segments"] > 0 for node in site.status(site.next)["nodes"])
+
+        load.advance(200)
+        wait_for("a compaction on each node", has_compacted, 300)
+
+    enter_mount_namespace()
+    site = SmallSite(clusters, release, PRESENT)
+    load = FollowedLoad(site, release if library == "old" else PRESENT)
+    wait_for_compaction()
+
+    for version in PRESENT, release:
+        for node in site.nodes:
+            site.install(node, version.node, load.advance)
+        wait_for_compaction()
+
+    load.program.stop()
+    site.repair(site.old)
+    site.old("verify", "--deep")
 
 
 @pytest.mark.parametrize("release", [one for one in RELEASES if is_at_least(one, "0.3.0")], indirect=True)

@@ -8,6 +8,7 @@ import sys
 import threading
 
 from certs import CA, ExternalCA, trust
+from disks import disk
 from gateway import Gateway
 from harness import BIN, PROBE, STATUS, Program, add_cleanup, path, run, say, wait_for
 from members import free_ports
@@ -97,6 +98,14 @@ class Site:
             self.install(node, self.newer.node)
 
 
+class SmallSite(Site):
+    """A site whose disks are so small that a few seconds of overwrites age them."""
+
+    def member(self, name):
+        return self.clusters.member(name, shards=2, certs=certs("node", name)[1], program=self.older.node,
+                                    data=os.path.join(disk(name, 800 << 20), "data"), options=(*MODEST, "--audit-max", "8M"))
+
+
 def refuses(tool, *args, code="EFEATURE"):
     result = tool(*args, "--json", expect=None)
     assert result.code > 0 and '"%s"' % code in result.text, str(result)
@@ -153,6 +162,26 @@ class Load:
         self.stopping.set()
         self.gateway.result()
         self.library.stop()
+
+
+class FollowedLoad:
+    """Overwrites through one version's library, with a consumer that must see the last write of each key."""
+
+    def __init__(self, site, version):
+        site.cluster.grant("registry", "people", "list,write")
+        self.progress = pathlib.Path(path("progress"))
+        self.progress.touch()
+        self.program = Program(sys.executable, os.path.join(os.path.dirname(__file__), "followed_load.py"),
+                               site.cluster.seeds(), certs("service", "registry")[1], str(self.progress),
+                               environment={"PYTHONPATH": version.python, "KHO_LIBRARY": version.library})
+
+    def writes(self):
+        assert self.program.running(), str(self.program.wait(None))
+        return self.progress.stat().st_size
+
+    def advance(self, count=20):
+        goal = self.writes() + count
+        wait_for("more writes", lambda: self.writes() >= goal, 300)
 
 
 class Crowd:
