@@ -44,10 +44,10 @@ static bool dataset_is_orphaned(const struct map_update_parts *parts, uint64_t d
 }
 
 /* Returns the collection that was last dropped under this name, or else a ledger that has outlived
- * it, or NULL. It does not count if its data set continues under another name, or does not stay
- * with the name. */
+ * it, or NULL. It does not count if its data set continues under another name, or is a spare copy.
+ * `incoming` is the data set for family_continues(), or 0 if that rule does not apply. */
 static const struct map_collection *predecessor_find(const struct map_update_parts *parts,
-                                                     const char *name)
+                                                     const char *name, uint64_t incoming)
 {
     const struct map_collection *newest = NULL, *ledger = NULL;
     for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
@@ -61,11 +61,9 @@ static const struct map_collection *predecessor_find(const struct map_update_par
 
     if (newest == NULL || dataset_has_other_current(parts, newest))
         newest = ledger;
-    if (newest == NULL)
+    if (newest == NULL || presence_of(parts, newest->dataset).is_spare)
         return NULL;
-
-    const struct family_presence presence = presence_of(parts, newest->dataset);
-    return family_stays_with_name(&presence) ? newest : NULL;
+    return incoming == 0 || family_continues(incoming, newest->dataset) ? newest : NULL;
 }
 
 /* Merges the data set `from` into `to`. The copies of `from` become copies of `to`. */
@@ -118,7 +116,8 @@ int dataset_add(struct map_update_parts *parts, const struct map_collection *set
         return status;
 
     struct map_collection *collection = &parts->collections[parts->parts.collection_count - 1];
-    const struct map_collection *predecessor = predecessor_find(parts, collection->name);
+    const struct map_collection *predecessor =
+        predecessor_find(parts, collection->name, settings->dataset);
     dataset_extend_fence(parts, collection);
 
     /* A collection that does not begin as LIVE is filled with copied records. The flag lets it
@@ -222,14 +221,13 @@ static void quarantine_preserve(struct map_update_parts *parts,
         (void)map_draft_add_ledger(parts, leaving->id);
 }
 
-/* Call this before a collection is dropped. If it is a copy and the last of its family in use, its
+/* Call this before a collection is dropped. If it is a copy whose originals are not in use, its
  * name must keep the family's erasures, for which it needs a ledger of its own. A full map has no
  * room for one, but must still allow a drop. */
 static void erasures_preserve(struct map_update_parts *parts, const struct map_collection *leaving)
 {
     if (family_is_root(leaving->dataset) || !map_collection_is_current(leaving) ||
-        dataset_has_other_current(parts, leaving) ||
-        presence_of(parts, leaving->dataset).has_relative_in_use)
+        dataset_has_other_current(parts, leaving) || presence_of(parts, leaving->dataset).is_spare)
         return;
 
     bool obeys_ledger = false;
@@ -299,7 +297,19 @@ struct renaming {
     const struct map_collection *holder;   /* the collection that has it now, or NULL */
     const struct map_collection *previous; /* the holder, or else the name's predecessor, or NULL */
     bool comes_into_use; /* the collection leaves the trash, or ends its filling */
+    bool is_restored;    /* of collection_is_restored() */
 };
+
+/* A collection that is being loaded has its source's data set, unless the id is its own default.
+ * Backups and mirrors identify the data set by that id, so it must survive a merge. */
+static bool collection_is_restored(const struct map_update_parts *parts,
+                                   const struct map_collection *collection, bool has_holder)
+{
+    bool is_loaded = collection->state == KHO_COLLECTION_FILLING ||
+                     (collection->state == KHO_COLLECTION_MIRRORED && !has_holder);
+    return is_loaded &&
+           collection->dataset != map_default_dataset(&parts->parts.cluster, collection->id);
+}
 
 /* Decides the data set of an ordinary collection that is about to be renamed. */
 static void dataset_follow_name(struct map_update_parts *parts, struct map_collection *collection,
@@ -309,13 +319,6 @@ static void dataset_follow_name(struct map_update_parts *parts, struct map_colle
 
     /* If the data set stays in use under another name, it keeps its holds and its ledgers. */
     bool is_copy = dataset_has_other_current(parts, collection);
-
-    /* A collection that is being loaded has its source's data set, unless the id is its own
-     * default. Backups and mirrors identify the data set by that id, so it must survive a merge. */
-    bool is_loaded = collection->state == KHO_COLLECTION_FILLING ||
-                     (collection->state == KHO_COLLECTION_MIRRORED && renaming->holder == NULL);
-    bool is_restored = is_loaded && collection->dataset !=
-                                        map_default_dataset(&parts->parts.cluster, collection->id);
 
     /* The former name keeps the data set, because a restore may bring the original back. */
     const struct map_collection before = *collection;
@@ -330,7 +333,7 @@ static void dataset_follow_name(struct map_update_parts *parts, struct map_colle
      * in use is not merged, and the collection only leaves it. */
     if (previous != NULL && is_copy)
         collection->dataset = previous->dataset;
-    else if (previous != NULL && is_restored)
+    else if (previous != NULL && renaming->is_restored)
         dataset_relabel(parts, previous->dataset, collection->dataset);
     else if (previous != NULL)
         dataset_relabel(parts, collection->dataset, previous->dataset);
@@ -352,14 +355,20 @@ static void dataset_follow_name(struct map_update_parts *parts, struct map_colle
 void dataset_rename(struct map_update_parts *parts, struct map_collection *collection,
                     const char *name, const struct map_collection *holder, bool take_over)
 {
-    const struct map_collection *previous = holder != NULL ? holder : predecessor_find(parts, name);
-    struct map_collection *named_ledger = ledger_keep_name(parts, collection);
     const uint64_t dataset = collection->dataset;
+    const bool is_restored = collection_is_restored(parts, collection, holder != NULL);
+    const uint64_t incoming = is_restored || !family_is_root(dataset) ? dataset : 0;
+    const struct map_collection *previous =
+        holder != NULL ? holder : predecessor_find(parts, name, incoming);
+    struct map_collection *named_ledger = ledger_keep_name(parts, collection);
 
     bool comes_into_use = collection->state == KHO_COLLECTION_TRASHED ||
                           (collection->state == KHO_COLLECTION_FILLING && take_over);
-    const struct renaming renaming = {
-        .name = name, .holder = holder, .previous = previous, .comes_into_use = comes_into_use};
+    const struct renaming renaming = {.name = name,
+                                      .holder = holder,
+                                      .previous = previous,
+                                      .comes_into_use = comes_into_use,
+                                      .is_restored = is_restored};
     if (collection->kind == KHO_COLLECTION_ORDINARY)
         dataset_follow_name(parts, collection, &renaming);
 

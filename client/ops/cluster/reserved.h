@@ -14,6 +14,7 @@
  *   directory/N  what a directory holds; also an auditor's volumes/NAME; see directory_watch.h
  *   restore/NAME how far the restore of the collection NAME has come; see backup/restore_plan.h
  *   renamed/NAME which collection was last renamed to NAME; see collection/rename.c
+ *   vacated/NAME the data set whose rename has last given up NAME; see collection/rename.c
  *   removed/HASH a node that has left the map; see removed_nodes.h
  *   expiry/NAME/ the schedule of each lane for the collection NAME; see repair/expiry_schedule.h
  *   waived/KEY   the waiver of one of these reports; see health/protection.h
@@ -44,6 +45,7 @@
 #define HEALTH_PREFIX_EXPIRY    "expiry/"
 #define HEALTH_PREFIX_RESTORE   "restore/"
 #define HEALTH_PREFIX_RENAMED   "renamed/"
+#define HEALTH_PREFIX_VACATED   "vacated/"
 #define HEALTH_PREFIX_REMOVED   "removed/"
 #define HEALTH_PREFIX_MIRROR    "mirror/"
 /* One of health_targets follows these. The last says only that a target has found no number. */

@@ -8,6 +8,7 @@
 #include "client/ops/collection/rename.h"
 
 #include <errno.h>
+#include <inttypes.h>
 
 #include <internal/base/family.h>
 
@@ -61,24 +62,30 @@ static void note_cb(struct kho *client, const struct kho_result *record, size_t 
     waited_status_cb(client, record->status, &query->waited);
 }
 
+/* Returns the note about a name, which the caller frees, or NULL. */
+static char *note_load(struct connection *connection, const char *prefix, const char *name)
+{
+    if (connection_collection(connection, HEALTH_COLLECTION) == NULL)
+        return NULL;
+
+    char key[HEALTH_KEY_SIZE];
+    const struct kho_item item = reserved_item(health_key(prefix, name, key), NULL);
+    struct note_query query = {.text = NULL};
+    int rc = kho_get(connection->client, HEALTH_COLLECTION, &item, 1, connection->deadline_ms,
+                     note_cb, &query, NULL);
+    (void)connection_await(connection, rc, &query.waited);
+    return query.text;
+}
+
 /* Returns true if the collection `id` has got the name `to` by a rename from `from`, whose note has
  * the suffix. */
 static bool note_matches(struct connection *connection, uint32_t id, const char *from,
                          const char *to, const char *suffix)
 {
-    if (connection_collection(connection, HEALTH_COLLECTION) == NULL)
-        return false;
-
-    char key[HEALTH_KEY_SIZE];
-    const struct kho_item item = reserved_item(health_key(HEALTH_PREFIX_RENAMED, to, key), NULL);
+    char *text = note_load(connection, HEALTH_PREFIX_RENAMED, to);
     char *expected = ops_format("%u %s%s", id, from, suffix);
-    struct note_query query = {.text = NULL};
-    int rc = kho_get(connection->client, HEALTH_COLLECTION, &item, 1, connection->deadline_ms,
-                     note_cb, &query, NULL);
-    (void)connection_await(connection, rc, &query.waited);
-
-    bool matches = query.text != NULL && strcmp(query.text, expected) == 0;
-    free(query.text);
+    bool matches = text != NULL && strcmp(text, expected) == 0;
+    free(text);
     free(expected);
     return matches;
 }
@@ -127,26 +134,25 @@ int rename_check_copy_name(struct connection *connection, uint64_t dataset, uint
     return rc;
 }
 
-/* Finds the collection with a ledger whose last rename has given up the name. It may be in the
- * trash. Returns its present name, which the caller frees, or NULL. */
-static char *find_moved_aside(struct connection *connection, const char *name)
+/* Notes under the old name which data set has given it up. A take-over gives up only a temporary
+ * name, so its note is 0. */
+static void vacancy_store(struct connection *connection, uint64_t dataset,
+                          const struct rename *rename)
 {
-    struct kho_policy policy = policy_of_cluster(connection);
-    char *found = NULL;
-    for (size_t i = 0; found == NULL && i < policy.collection_count; i++) {
-        const struct kho_collection_info *one = &policy.collections[i];
-        if (one->kind != KHO_COLLECTION_ORDINARY ||
-            ledger_find(connection, one->dataset, 0) == NULL)
-            continue;
+    const bool takes_over = connection_collection(connection, rename->to) != NULL;
+    char key[HEALTH_KEY_SIZE];
+    char *text = ops_format("%" PRIx64, takes_over ? 0 : dataset);
+    (void)reserved_store(connection, health_key(HEALTH_PREFIX_VACATED, rename->from, key), text);
+    free(text);
+}
 
-        struct kho_map_collection entry;
-        bool is_trashed =
-            one->state == KHO_COLLECTION_TRASHED && trash_find(connection, one->name, &entry);
-        if (was_renamed(connection, one->id, name, is_trashed ? entry.former_name : one->name))
-            found = ops_format("%s", one->name);
-    }
-    policy_fini(&policy);
-    return found;
+/* Returns the data set whose rename has last given up the name, or 0. */
+static uint64_t vacancy_load(struct connection *connection, const char *name)
+{
+    char *text = note_load(connection, HEALTH_PREFIX_VACATED, name);
+    uint64_t dataset = text != NULL ? strtoull(text, NULL, 16) : 0;
+    free(text);
+    return dataset;
 }
 
 /* --- Checks ----------------------------------------------------------------------------------- */
@@ -171,13 +177,21 @@ static int describe_missing(struct connection *connection, const struct rename *
     return status;
 }
 
+/* Returns the data set that the collection would join under the name, or 0. */
+static uint64_t dataset_joined(const struct connection *connection,
+                               const struct kho_collection_info *from, const char *name)
+{
+    return family_is_root(from->dataset) ? ledger_dataset_of(connection, name)
+                                         : ledger_dataset_for(connection, name, from->dataset);
+}
+
 /* Fails if the collection would leave a family that has a legal hold. Its records could then be
  * erased although the hold preserves them, and so could those of a relative that stays. */
 static int check_leaves_no_hold(const struct connection *connection,
                                 const struct kho_collection_info *from, const char *to,
                                 struct ops_error *error)
 {
-    const uint64_t joined = ledger_dataset_of(connection, to);
+    const uint64_t joined = dataset_joined(connection, from, to);
     struct kho_cluster_info info = {0};
     if (joined == 0 || family_same(joined, from->dataset))
         return 0;
@@ -299,22 +313,16 @@ static int load_former_holders(struct ledger *ledger, struct connection *connect
     return rc;
 }
 
-/* Runs revival_check() against the collection that services know under the new name. If two renames
- * replace a collection, that one has another name already. */
-static int check_revival(struct ledger *ledger, struct connection *connection,
+/* Runs revival_check() against the data set that services know under the new name. If two renames
+ * replace a collection, that one has given the name up already. */
+static int check_revival(struct ledger *ledger, struct connection *connection, bool is_trashed,
                          const uint64_t datasets[2], const struct rename *rename,
                          struct ops_error *error)
 {
-    char *moved = datasets[TO] == 0 ? find_moved_aside(connection, rename->to) : NULL;
-    int rc = revival_check(connection, rename, moved != NULL ? moved : rename->to, ledger, error);
-    if (rc == 0 && moved != NULL &&
-        !family_same(ledger_dataset_of(connection, moved), datasets[FROM]))
-        ops_warn(rename->observer,
-                 "warning: erasures in '%s' will not reach '%s', which has had that name; only a "
-                 "take-over makes two collections relatives",
-                 rename->to, moved);
-    free(moved);
-    return rc;
+    uint64_t owner = datasets[TO];
+    if (owner == 0 && !is_trashed)
+        owner = vacancy_load(connection, rename->to);
+    return revival_check(connection, rename, owner, ledger, error);
 }
 
 /* Fails if the ledger suppresses a record that a legal hold of either family preserves. */
@@ -434,12 +442,14 @@ static int apply_ledgers(struct ledger *ledger, struct connection *connection,
 
 /* --- The switch ------------------------------------------------------------------------------- */
 
-static int switch_name(struct connection *connection, const struct rename *rename,
-                       struct ops_error *error)
+static int switch_name(struct connection *connection, const uint64_t datasets[2],
+                       const struct rename *rename, struct ops_error *error)
 {
     const struct kho_collection_info *from = connection_collection(connection, rename->from);
-    if (from != NULL && from->state != KHO_COLLECTION_TRASHED)
+    if (from != NULL && from->state != KHO_COLLECTION_TRASHED) {
         note_store(connection, from->id, rename);
+        vacancy_store(connection, datasets[TO] != 0 ? datasets[TO] : datasets[FROM], rename);
+    }
 
     struct waited_status waited = {.done = false};
     int rc = kho_collection_rename(connection->client, rename->from, rename->to, rename->take_over,
@@ -493,7 +503,7 @@ int rename_run(struct connection *connection, const struct rename *rename, struc
         return ops_no_collection(error, rename->from);
 
     /* Check the room for a new ledger now, because no failure takes the switch back. */
-    const uint64_t datasets[2] = {from->dataset, ledger_dataset_of(connection, rename->to)};
+    const uint64_t datasets[2] = {from->dataset, dataset_joined(connection, from, rename->to)};
     const bool is_trashed = from->state == KHO_COLLECTION_TRASHED;
     if (is_trashed && map_is_full(connection) && needs_new_ledger(connection, datasets))
         return ops_fail(
@@ -506,13 +516,13 @@ int rename_run(struct connection *connection, const struct rename *rename, struc
     struct ledger ledger = {.count = 0}, merged = {.count = 0};
     int rc = load_former_holders(&merged, connection, datasets[FROM], rename->to, error);
     if (rc == 0)
-        rc = check_revival(&merged, connection, datasets, rename, error);
+        rc = check_revival(&merged, connection, is_trashed, datasets, rename, error);
 
     /* The ledgers matter only if the collection comes from the trash or succeeds another. */
     const bool merges = merged.count > 0 || (datasets[TO] != 0 && datasets[TO] != datasets[FROM]);
     if (rc == 0 && !merges && !is_trashed && datasets[TO] == 0) {
         ledger_fini(&merged);
-        return switch_name(connection, rename, error);
+        return switch_name(connection, datasets, rename, error);
     }
 
     if (rc == 0)
@@ -527,7 +537,7 @@ int rename_run(struct connection *connection, const struct rename *rename, struc
     if (rc == 0)
         rc = apply_ledgers(&ledger, connection, datasets, rename->from, rename->observer, error);
     if (rc == 0)
-        rc = switch_name(connection, rename, error);
+        rc = switch_name(connection, datasets, rename, error);
 
     const bool has_switched = rc == 0;
     if (has_switched)

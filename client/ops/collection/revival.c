@@ -10,7 +10,9 @@
 #include "client/object/key.h"
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
-#include "client/ops/cluster/trash.h"
+#include "client/ops/base/text.h"
+#include "client/ops/cluster/topology.h"
+#include "client/ops/identity/identity.h"
 
 enum { NAMED_MAX = 10 };
 
@@ -27,9 +29,10 @@ struct candidate {
 };
 
 struct search {
-    const char *owner;    /* the name of the collection whose erasures count */
-    struct ledger erased; /* the entries of its data set */
-    bool objects;         /* the collections hold objects */
+    struct ledger erased;         /* the entries of the owner, which is a data set */
+    char owner[KHO_NAME_MAX + 1]; /* its collection, which may be in the trash; else the new name */
+    bool owner_exists, owner_in_use;
+    bool objects; /* the collections hold objects */
     struct candidate *candidates;
     size_t count;
 };
@@ -85,23 +88,36 @@ static int look_up_own_records(struct search *search, struct connection *connect
 {
     qsort(search->candidates, search->count, sizeof *search->candidates, candidate_compare);
 
-    const char *name = search->owner;
-    struct kho_map_collection dropped;
-    if (!connection_has_collection(connection, name)) {
-        if (!trash_find(connection, name, &dropped))
-            return 0;
-        name = dropped.name;
-    }
-
     struct kho_item *items = abort_if_null(calloc(search->count, sizeof *items));
     for (size_t i = 0; i < search->count; i++)
         items[i] = (struct kho_item){.key = search->candidates[i].key,
                                      .key_len = search->candidates[i].key_len};
 
     const struct walk walk = {.visit = own_record_visit, .arg = search};
-    int rc = walk_keys(walk, connection, name, items, search->count);
+    int rc = walk_keys(walk, connection, search->owner, items, search->count);
     free(items);
     return rc;
+}
+
+/* Finds the data set's collection in use, or else the one that was last dropped. */
+static void find_owner(struct search *search, struct connection *connection, uint64_t dataset,
+                       const char *to)
+{
+    struct kho_cluster_info info = {0};
+    struct kho_map map;
+    struct kho_map_collection dropped;
+    (void)kho_cluster(connection->client, &info);
+    const struct kho_collection_info *current =
+        identity_current(info.collections, info.collection_count, dataset);
+
+    const char *name = current != NULL ? current->name : NULL;
+    if (name == NULL && topology_map(connection->client, &map) &&
+        identity_last_dropped(&map, dataset, &dropped))
+        name = dropped.name;
+
+    search->owner_in_use = current != NULL;
+    search->owner_exists = name != NULL;
+    snprintf(search->owner, sizeof search->owner, "%s", name != NULL ? name : to);
 }
 
 static int find_candidates(struct search *search, struct connection *connection,
@@ -116,7 +132,7 @@ static int find_candidates(struct search *search, struct connection *connection,
     if (rc != 0)
         return ops_fail(error, rc, "cannot list '%s': %s", rename->from, ops_strerror(rc));
 
-    rc = search->count > 0 ? look_up_own_records(search, connection) : 0;
+    rc = search->count > 0 && search->owner_exists ? look_up_own_records(search, connection) : 0;
     if (rc != 0)
         return ops_fail(error, rc, "cannot read '%s': %s", search->owner, ops_strerror(rc));
     return 0;
@@ -151,12 +167,19 @@ static int check_consent(const struct search *search, const struct rename *renam
     struct small_text text;
     size_t count = count_candidates(search, OWN_NONE);
     if (count > 0 && !rename->accept_erasures) {
-        ops_fail(error, OPS_EUSAGE,
-                 "'%s' would bring back %s %s%s erased in '%s'; check the names, and add "
-                 "--accept-erasures to erase each such copy permanently; to keep one that is a new "
-                 "registration, first store it in '%s' too",
-                 rename->from, human_count(count, &text), search->objects ? "object" : "record",
-                 count == 1 ? " that was" : "s that were", search->owner, search->owner);
+        ops_fail(
+            error, OPS_EUSAGE,
+            "'%s' would bring back %s %s%s erased under the name '%s'; check the names, and add "
+            "--accept-erasures to erase each such copy permanently",
+            rename->from, human_count(count, &text), search->objects ? "object" : "record",
+            count == 1 ? " that was" : "s that were", rename->to);
+        if (search->owner_in_use)
+            ops_detail(error, "to keep a new registration, first store it in '%s' too",
+                       search->owner);
+        else
+            ops_detail(
+                error,
+                "to keep a new registration, delete it, and store it again after the rename");
         return name_candidates(search, OWN_NONE, error);
     }
 
@@ -183,20 +206,20 @@ static void suppress(struct ledger *ledger, const struct candidate *candidate, b
                            ledger_entry_of(separator, candidate->key, candidate->key_len, above));
 }
 
-int revival_check(struct connection *connection, const struct rename *rename, const char *owner,
+int revival_check(struct connection *connection, const struct rename *rename, uint64_t owner,
                   struct ledger *ledger, struct ops_error *error)
 {
     const struct kho_collection_info *from = connection_collection(connection, rename->from);
-    const uint64_t dataset = ledger_dataset_of(connection, owner);
     if (from == NULL)
         return ops_no_collection(error, rename->from);
 
     /* A relative has kept the versions of its records, so the ledgers suffice. */
-    if (dataset == 0 || family_same(from->dataset, dataset))
+    if (owner == 0 || family_same(from->dataset, owner))
         return 0;
 
-    struct search search = {.owner = owner, .objects = from->objects};
-    int rc = ledger_load(&search.erased, connection, dataset, error);
+    struct search search = {.objects = from->objects};
+    find_owner(&search, connection, owner, rename->to);
+    int rc = ledger_load(&search.erased, connection, owner, error);
     if (rc == 0 && search.erased.count > 0)
         rc = find_candidates(&search, connection, rename, error);
     if (rc == 0)

@@ -14,7 +14,7 @@
 
 #include <internal/api/feed_cursor.h>
 #include <internal/base/clock.h>
-#include <internal/base/family.h>
+#include <internal/base/family_name.h>
 #include <internal/base/name_marker.h>
 
 #include "client/ops/base/memory.h"
@@ -254,10 +254,19 @@ uint64_t ledger_dataset_of(const struct connection *connection, const char *name
     return topology_map(connection->client, &map) ? identity_dataset_of(&map, name) : 0;
 }
 
+uint64_t ledger_dataset_for(const struct connection *connection, const char *name,
+                            uint64_t incoming)
+{
+    const uint64_t named = ledger_dataset_of(connection, name);
+    return connection_collection(connection, name) != NULL || family_continues(incoming, named)
+               ? named
+               : 0;
+}
+
 int ledger_check_name(const struct connection *connection, uint64_t dataset, const char *name,
                       const struct ops_observer *observer, struct ops_error *error)
 {
-    uint64_t named = ledger_dataset_of(connection, name);
+    uint64_t named = ledger_dataset_for(connection, name, dataset);
     if (named == 0 || family_same(named, dataset))
         return 0;
     if (connection_collection(connection, name) == NULL)

@@ -88,6 +88,10 @@ const struct kho_collection_info *ledger_find(const struct connection *connectio
                                               size_t index);
 /* Returns identity_dataset_of() for the client's map, or 0 if it has none. */
 uint64_t ledger_dataset_of(const struct connection *connection, const char *name);
+/* Works like ledger_dataset_of() for a copy, or for a collection that a restore or a mirror brings,
+ * whose records are those of `incoming`. The result is 0 if the name would start afresh for it. */
+uint64_t ledger_dataset_for(const struct connection *connection, const char *name,
+                            uint64_t incoming);
 /* Checks whether a copy of the data set's records would stay within reach of its erasures under
  * this name. Returns 0 if so. Otherwise the name has an unrelated data set, which the copy would
  * join. If a collection has the name, it then warns and returns 1, and else it fails. */

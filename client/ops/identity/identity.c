@@ -102,7 +102,7 @@ uint64_t identity_dataset_of(const struct kho_map *map, const char *name)
      */
     struct family_presence presence = presence_of(map, dropped.dataset);
     if (dropped.id != 0 && !presence.in_use)
-        return family_stays_with_name(&presence) ? dropped.dataset : 0;
+        return presence.is_spare ? 0 : dropped.dataset;
 
     /* Once a collection has left the trash, only its ledger has the name. */
     for (uint32_t i = map->collection_count; i-- > 0;) {
@@ -112,7 +112,7 @@ uint64_t identity_dataset_of(const struct kho_map *map, const char *name)
 
         presence = presence_of(map, one.dataset);
         if (!presence.in_use && !presence.in_trash)
-            return family_stays_with_name(&presence) ? one.dataset : 0;
+            return presence.is_spare ? 0 : one.dataset;
     }
     return 0;
 }

@@ -581,6 +581,11 @@ bool protection_reaches(const struct track *track, uint64_t dataset)
         if (passes_on(track, ledger) && family_reaches(ledger->dataset, dataset) &&
             session_find_track(track->mirror, dataset) == NULL)
             return true;
+
+    /* The first erasure in the source can create such a ledger at any time. */
+    if (family_is_copy(track->claim.dataset, dataset) &&
+        session_find_track(track->mirror, dataset) == NULL)
+        return true;
     return family_reaches(track->claim.dataset, dataset);
 }
 

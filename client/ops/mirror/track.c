@@ -134,7 +134,11 @@ static int check_restored_copies(const struct track *track, const struct view *v
 {
     const bool has_followed = follows_source(track) && track->claim.state.copy_id == 0;
     const struct kho_collection_info *copy = find_restored_copy(track);
-    if (track->holding || has_followed || copy == NULL ||
+    if (track->holding || has_followed || copy == NULL)
+        return 0;
+
+    /* Trial copies are usual in a target, so they count only once the source has a ledger. */
+    if (!family_is_copy(track->claim.dataset, copy->dataset) &&
         ledger_find(track->mirror->source.remote.connection, track->claim.dataset, 0) == NULL)
         return 0;
 

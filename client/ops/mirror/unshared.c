@@ -42,7 +42,7 @@ static int find_entries(const struct track *track, struct search *search)
         .visit = entry_visit, .arg = search, .proceed = session_proceeds, .proceed_arg = mirror};
 
     /* The new copy also gets the erasures of an unrelated collection that it succeeds. */
-    const uint64_t own = track->claim.dataset, named = ledger_dataset_of(target, track->name);
+    const uint64_t own = track->claim.dataset, named = ledger_dataset_for(target, track->name, own);
     if (ledger_find(target, own, 0) == NULL && ledger_find(target, named, 0) == NULL)
         return 0;
 

@@ -105,59 +105,91 @@ def test_a_policy_file_creates_no_collection_under_a_name_that_a_copy_keeps(main
 
 
 @pytest.mark.parametrize("flags", ((), ("--permanent",)), ids=("trashed", "deleted"))
-@pytest.mark.parametrize("original", ("dropped", "unknown"))
-def test_the_name_of_a_spare_copy_starts_afresh_while_a_relative_is_in_use(main, new, original, flags):
-    cluster = new() if original == "unknown" else main
-    for name in "people", "scratch":
-        cluster.restore("cases", "--as", name)
-    if original == "dropped":
-        cluster.grant("dpo", "scratch", "erase")
-        cluster.kho("collection", "drop", "cases", "--yes")
-    cluster.kho("collection", "drop", "scratch", "--yes", *flags)
+def test_the_name_of_a_dropped_copy_starts_afresh_while_its_original_is_in_use(main, flags):
+    main.restore("cases", "--as", "scratch")
+    main.grant("dpo", "scratch", "erase")
+    main.kho("collection", "drop", "scratch", "--yes", *flags)
 
-    fill(cluster, "scratch", "test")
-    erase(cluster, "scratch")
-    erase(cluster, "people", "p2")
-    assert (values(cluster, "people"), values(cluster, "scratch")) == (["real", ""], ["", "test"])
+    fill(main, "scratch", "test")
+    erase(main, "scratch")
+    erase(main, "cases", "p2")
+    assert (values(main, "cases"), values(main, "scratch")) == (["real", ""], ["", "test"])
 
 
-def test_a_copy_with_a_ledger_keeps_its_name_beside_another_copy(main, new):
-    other = new()
-    for name in "people", "scratch":
-        other.restore("cases", "--as", name)
-    other.grant("dpo", "scratch", "erase")
-    other.kho("collection", "drop", "scratch", "--yes")
-    assert KEPT in import_people(other, "scratch", expect=6)
-
-    other.restore("cases", "--as", "scratch")
-    assert values(other, "scratch") == BOTH
+@pytest.mark.parametrize("flags", ((), ("--permanent",)), ids=("trashed", "deleted"))
+def test_a_trial_copy_does_not_free_the_name_of_the_copy_that_was_in_service(main, flags):
+    for name in "people", "trial":
+        main.restore("cases", "--as", name)
+    main.kho("collection", "drop", "cases", "--yes", *flags)
+    erase(main, "people")
+    main.kho("collection", "drop", "people", "--yes", *flags)
+    assert KEPT in import_people(main, "people", expect=6)
 
 
-@pytest.mark.parametrize("aside", ("in use", "dropped"))
-def test_a_replacement_by_two_renames_brings_back_no_erased_record(main, aside):
-    main.kho("export", "cases", "cases.kho")
-    erase(main, "cases")
-    main.kho("import", "cases-new", "cases.kho", "--create")
-    rename(main, "cases", "cases-old")
-    if aside == "dropped":
-        main.kho("collection", "drop", "cases-old", "--yes")
-
-    assert "would bring back 1 record" in rename(main, "cases-new", "cases", expect=2)
-    assert "erasures in 'cases' will not reach" in rename(main, "cases-new", "cases", "--accept-erasures")
-    assert values(main, "cases") == ONLY_SECOND
-
-
-def test_a_distrust_does_not_separate_two_copies(main, new):
-    other = new()
+@pytest.mark.parametrize("way", ("restore", "cluster", "mirror", "copy"))
+def test_an_unrelated_collection_that_arrives_under_the_name_of_a_dropped_copy_stays_apart(main, new, way):
+    other, unrelated = new(), new()
     for name in "people", "spare":
         other.restore("cases", "--as", name)
-    other.kho("backup", "create", "later", "people", *KEY)
+    erase(other, "people")
+    entry = "kho.trash.%d" % collections(other)["people"]["id"]
+    other.kho("collection", "drop", "people", "--yes")
 
-    restore = "restore", "later", "people", *KEY, "--take-over", "--distrust-erasures-after", "1", "--yes"
-    assert "would no longer reach its relative spare" in " ".join(other.kho(*restore, expect=2).text.split())
-    other.kho("collection", "drop", "spare", "--permanent", "--yes")
-    other.kho(*restore)
-    assert values(other, "people") == BOTH
+    fill(unrelated, "cars" if way == "copy" else "people", "car")
+    unrelated.kho("backup", "create", "unrelated", *KEY)
+    if way == "mirror":
+        mirror(unrelated, other, "people")
+    else:
+        words = {"restore": ("people",), "cluster": (), "copy": ("cars", "--as", "people")}[way]
+        other.kho("restore", "unrelated", *words, *KEY, "--yes")
+
+    erase(other, "spare", "p2")
+    other.kho("collection", "undrop", entry, "--as", "back")
+    assert (values(other, "people"), values(other, "back")) == (["car", "car"], ["", ""])
+
+
+@pytest.mark.parametrize("fate", (None, (), ("--permanent",)), ids=("kept", "trashed", "deleted"))
+def test_a_replacement_by_two_renames_brings_back_no_erased_record(main, fate):
+    for key, old, left in ("p1", "old-1", ONLY_SECOND), ("p2", "old-2", ["", ""]):
+        main.kho("export", "cases", old + ".kho")
+        erase(main, "cases", key)
+        main.kho("import", "cases-new", old + ".kho", "--create")
+        rename(main, "cases", old)
+        if fate is not None:
+            main.kho("collection", "drop", old, "--yes", *fate)
+
+        assert "would bring back 1 record" in rename(main, "cases-new", "cases", expect=2)
+        rename(main, "cases-new", "cases", "--accept-erasures")
+        assert values(main, "cases") == left
+
+
+def test_only_the_last_holder_of_a_name_counts_against_a_rename(main):
+    erase(main, "cases")
+    rename(main, "cases", "cases-2026")
+    fill(main, "cases", "new")
+    for names in ("cases", "slip"), ("slip", "cases"):
+        rename(main, *names)
+    assert values(main, "cases") == ["new", "new"]
+
+
+def test_a_distrust_in_a_copy_leaves_no_relative_and_no_hold_behind(main):
+    for name in "people", "spare":
+        main.restore("cases", "--as", name)
+    main.kho("hold", "add", "appeal", "cases", "p1")
+    main.kho("collection", "drop", "cases", "--permanent", "--yes")
+    main.kho("backup", "create", "later", "people", *KEY)
+    erase(main, "people", "p2")
+
+    def distrust(**options):
+        words = "restore", "later", "people", *KEY, "--take-over", "--distrust-erasures-after", "1", "--yes"
+        return " ".join(main.kho(*words, **options).text.split())
+
+    assert "would leave its family" in distrust(expect=2)
+    main.kho("collection", "drop", "spare", "--permanent", "--yes")
+    assert "wait until that hold is released" in distrust(expect=2)
+    main.kho("hold", "release", "appeal", "--yes")
+    distrust()
+    assert values(main, "people") == BOTH
 
 
 def test_a_dropped_copy_gives_no_way_into_a_relative_in_use(main):
@@ -177,21 +209,6 @@ def test_a_dropped_copy_gives_no_way_into_a_relative_in_use(main):
     erase(main, "trial", who="service/dpo")
     main.kho("collection", "undrop", "people")
     assert values(main, "people") == ONLY_SECOND
-
-
-@pytest.mark.parametrize("flags", ((), ("--permanent",)), ids=("trashed", "deleted"))
-def test_only_the_name_of_the_copy_in_service_keeps_the_erasures_of_a_dropped_family(main, flags):
-    main.grant("dpo", "cases", "erase")
-    for name in "people", "scratch":
-        main.restore("cases", "--as", name)
-    for name in "scratch", "cases":
-        main.kho("collection", "drop", name, "--yes", *flags)
-    erase(main, "people")
-    main.kho("collection", "drop", "people", "--yes", *flags)
-
-    import_people(main, "scratch")
-    assert values(main, "scratch") == ["p1,An", "p2,Lan"]
-    assert KEPT in import_people(main, "people", expect=6)
 
 
 @pytest.mark.parametrize("secure", (True, False), ids=("admin", "insecure"))
@@ -250,6 +267,7 @@ def test_the_mirror_of_a_copy_passes_an_erasure_on_to_the_whole_family(main, new
 def test_the_mirror_of_a_copy_does_not_begin_to_erase_in_an_original_that_may_be_in_service(main, new):
     trial = new()
     trial.restore("cases", "--as", "people")
+    mirror(trial, main, "people", expect=6)
     erase(trial, "people")
     assert "would reach the target's collection cases" in " ".join(mirror(trial, main, "people", expect=6).text.split())
     assert values(main, "cases") == BOTH

@@ -53,7 +53,8 @@ static int plan_cluster(struct restore_plan *plan, struct ops_error *error)
 }
 
 /* Only a data set and its own copies move to the superseding one. Fails if a relative would stay
- * behind, because erasures could no longer reach both (R14.13). */
+ * behind, because erasures could no longer reach both, or if a hold on a relative would (R14.13).
+ */
 static int check_family_stays_whole(const struct kho_policy *target,
                                     const struct restore_item *item, struct ops_error *error)
 {
@@ -61,11 +62,12 @@ static int check_family_stays_whole(const struct kho_policy *target,
     const struct kho_collection_info *behind = NULL;
     for (size_t i = 0; i < target->collection_count; i++) {
         const struct kho_collection_info *one = &target->collections[i];
-        if (one->kind != KHO_COLLECTION_ORDINARY || !family_same(one->dataset, dataset) ||
-            family_reaches(dataset, one->dataset))
+        bool is_held = one->kind == KHO_COLLECTION_HOLD && one->state != KHO_COLLECTION_TRASHED;
+        if ((one->kind != KHO_COLLECTION_ORDINARY && !is_held) ||
+            !family_same(one->dataset, dataset) || family_reaches(dataset, one->dataset))
             continue;
 
-        if (family_is_copy(dataset, one->dataset))
+        if (!is_held && family_is_copy(dataset, one->dataset))
             return ops_fail(error, OPS_EUSAGE,
                             "%s is a copy of %s, whose erasures must still reach it; restore the "
                             "original instead, or, to distrust the copy's own erasures, restore it "
@@ -76,10 +78,14 @@ static int check_family_stays_whole(const struct kho_policy *target,
     if (behind == NULL)
         return 0;
 
+    const char *remedy = behind->kind == KHO_COLLECTION_HOLD ? "wait until that hold is released"
+                         : behind->state == KHO_COLLECTION_TRASHED
+                             ? "delete that one with 'kho trash empty'"
+                             : "drop that one with --permanent";
     return ops_fail(error, OPS_EUSAGE,
-                    "%s would leave its family, so its erasures would no longer reach its relative "
-                    "%s; drop that one with --permanent, or restore into another cluster",
-                    item->name, behind->name);
+                    "%s would leave its family, so its erasures would no longer concern %s; %s, or "
+                    "restore into another cluster",
+                    item->name, behind->name, remedy);
 }
 
 /* Finds the trusted point of a single collection, and refuses what could not be restored safely. */

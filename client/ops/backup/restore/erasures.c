@@ -55,6 +55,16 @@ static void note_successors(const struct restore_plan *plan, const struct restor
         note_all(inventory, timeline_former_holders(timeline, saved.dataset), datasets, count);
 }
 
+/* Returns the data set that the item's name has for it in the target, or 0. An item has no data set
+ * of its own if the plan has already decided that it joins that one. */
+static uint64_t dataset_joined(const struct restore_plan *plan, const struct restore_item *item)
+{
+    const struct connection *connection = plan->remote.connection;
+    const uint64_t own = item->settings.dataset;
+    return own != 0 ? ledger_dataset_for(connection, item->name, own)
+                    : ledger_dataset_of(connection, item->name);
+}
+
 /* Returns true if the item's ledger omits those that the target has for this data set. */
 static bool omits(const struct restore_item *item, uint64_t dataset)
 {
@@ -125,7 +135,7 @@ static int judge_ledger(struct restore_plan *plan, struct restore_item *item,
 
     /* The restored collection joins the data set that its name has in the target. If that is
      * another one, the ledger can erase its records too. */
-    uint64_t named = restore_creates(item) ? ledger_dataset_of(connection, item->name) : 0;
+    uint64_t named = restore_creates(item) ? dataset_joined(plan, item) : 0;
     int rc = own != 0 ? count_at_stake(plan, item, own, error) : 0;
     if (rc == 0 && named != 0 && named != own)
         rc = count_at_stake(plan, item, named, error);
@@ -183,7 +193,7 @@ static int load_ledgers(struct restore_plan *plan, struct restore_item *item, st
     struct connection *connection = plan->remote.connection;
     uint64_t *datasets = NULL;
     size_t count = 0;
-    uint64_t named = ledger_dataset_of(connection, item->name);
+    uint64_t named = dataset_joined(plan, item);
 
     /* Ledgers grow for ever, so those in the target are left out if no collection will be filled,
      * unless erasures are distrusted or the name has another data set. A mere plan needs them too
@@ -264,7 +274,7 @@ static int check_successor(const struct restore_plan *plan, const struct restore
     /* An admin who restores into that collection joins the two on purpose, but may not know that
      * it has had erasures. A restore of single keys names those that it leaves out. */
     const struct connection *connection = plan->remote.connection;
-    const uint64_t named = ledger_dataset_of(connection, item->name);
+    const uint64_t named = dataset_joined(plan, item);
     if (family_same_line(named, timeline_last_successor(timeline, point->dataset)) &&
         (plan->options->keys_only || ledger_find(connection, named, 0) == NULL))
         return 0;

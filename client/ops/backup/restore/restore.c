@@ -196,8 +196,11 @@ static int apply_later_erasures(struct restore_plan *plan, struct restore_item *
         item->settings.kind != KHO_COLLECTION_ORDINARY)
         return 0;
 
+    /* The distrusted entries of a copy stay in the ledger of its former family. */
     remote_refresh(&plan->remote);
-    uint64_t source = inventory_current(&plan->inventory, item->chain.point.dataset);
+    uint64_t source = item->trusted != NULL
+                          ? item->settings.dataset
+                          : inventory_current(&plan->inventory, item->chain.point.dataset);
     int rc = ledger_load(&item->ledger, connection, source, error);
 
     /* A collection that takes over a name joins that name's data set, and gets its erasures. */

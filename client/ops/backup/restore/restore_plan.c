@@ -543,7 +543,8 @@ static int check_displaced(const struct restore_plan *plan, struct ops_error *er
     const struct point_chain *chain = &plan->items[0].chain;
     const struct sighting *renamed =
         timeline_displaced(&plan->inventory.timeline, chain->point.dataset, options->name);
-    uint64_t named = ledger_dataset_of(plan->remote.connection, options->name);
+    uint64_t named =
+        ledger_dataset_for(plan->remote.connection, options->name, dataset_meant(plan));
     if (strcmp(options->name, options->collection) != 0 || renamed == NULL || named == 0 ||
         family_same(named, dataset_meant(plan)))
         return 0;
@@ -567,7 +568,8 @@ static int check_namesake(const struct restore_plan *plan, struct ops_error *err
 {
     const struct restore_options *options = plan->options;
     const struct point *point = &plan->items[0].chain.point;
-    uint64_t named = ledger_dataset_of(plan->remote.connection, options->name);
+    uint64_t named =
+        ledger_dataset_for(plan->remote.connection, options->name, dataset_meant(plan));
     if (strcmp(options->name, options->collection) != 0 || named == 0 ||
         family_same(named, point->dataset) || family_same(named, dataset_meant(plan)))
         return 0;
@@ -749,7 +751,7 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
         item->saved.quarantined |= policy_member(&head->policy, dataset)->quarantined;
     item->settings.dataset = is_copy ? 0 : dataset;
     /* A copy stays within reach of its original's erasures, unless its name has a data set. */
-    if (is_copy && ledger_dataset_of(plan->remote.connection, options->name) == 0)
+    if (is_copy && ledger_dataset_for(plan->remote.connection, options->name, dataset) == 0)
         item->settings.dataset = family_copy_id(dataset, remote_random_id());
 
     if (listed != NULL)
