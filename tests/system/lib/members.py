@@ -20,6 +20,12 @@ _FIRST_PORT = 28000 + int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:]) % 16
 _ports = itertools.cycle(range(_FIRST_PORT, _FIRST_PORT + 250))
 
 
+def share_ports(number, count):
+    """Restricts this process to its share of the ports. `number` counts from 0 among `count` forks of one test."""
+    global _ports
+    _ports = itertools.cycle(range(_FIRST_PORT + number, _FIRST_PORT + 250, count))
+
+
 def free_ports(count):
     """Returns ports that are free now, and that no other test will take."""
     ports = []

@@ -57,10 +57,12 @@ class Admin:
     def __init__(self, seed):
         self.seed, self.random, self.file_count = seed, random.Random("admin %s" % seed), 0
         self.habits = [habit for habit in HABITS if seed is not None and self.random.random() < 0.6]
+        self.is_old = False  # The commands are those of release 0.4.0, which takes a row of a list for a key.
         self.zone = self.random.choice(ZONE_MINUTES) if "zones" in self.habits else 0  # that of the machine
 
-    def begin_step(self, number):
+    def begin_step(self, number, is_old):
         """Makes the choices in a step independent of those before it."""
+        self.is_old = is_old
         self.random.seed("admin %s in step %d" % (self.seed, number))
 
     def does(self, habit, chance=0.5):
@@ -147,7 +149,7 @@ class Admin:
 
         # A command may refuse these lists, but it must not miss a key of theirs.
         slips = [("typos", listing(self._text([form % key for key in keys])), DOES_THE_SAME)
-                 for form in ('"%s"', "%s ", "%s\tAn", "%s,An", "%s An") if not command.has("--escaped")]
+                 for form in ('"%s"', "%s ", "%s\tAn", *("%s,An", "%s An") * (not self.is_old)) if not command.has("--escaped")]
         slips.append(("typos", listing("\n".join(keys).encode("utf-16")), DOES_THE_SAME))
         if len(keys) > 1:
             slips += [("repetitions", listing(*((key + "\n").encode() for key in keys)), DOES_THE_SAME)] * 8

@@ -1,21 +1,24 @@
 """A real secured cluster for the model's steps, and the real keys and values for the model's symbols."""
 
+import copy
 import os
 import re
 import shutil
+import signal
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import raw_objects
 from certs import CA
-from harness import KHO, NODE, ROOT, add_cleanup, check, path, run
+from harness import KHO, NODE, ROOT, Sandbox, add_cleanup, check, enter_network_namespace, path, pause, run
 from members import free_ports
-from state import ADMIN, JOBS, OTHER_ADMIN, SERVICES, has_objects
+from state import ADMIN, JOBS, OFFICER, OTHER_ADMIN, SERVICES, has_objects
 
 sys.path.insert(0, os.path.join(ROOT, "client", "bindings", "python", "src"))
 
 NODES = "a", "b", "c"
-NODE_OPTIONS = "--memory", "128M", "--busy-poll-us", "0"
+NODE_OPTIONS = "--memory", "128M", "--busy-poll-us", "0", "--connections", "64"
 SHAPES = (40000, 2), (20000, 1), (raw_objects.SMALL, 1)  # the size of an object, and its number of parts
 
 # A command could mistake these for escapes or for binary keys.
@@ -47,7 +50,7 @@ class Authority:
     def __init__(self):
         ca = CA()
         self.certs = {name: ca.issue(role, name) for role, names in
-                      (("node", NODES), ("admin", (ADMIN, OTHER_ADMIN)), ("service", SERVICES + JOBS),
+                      (("node", NODES), ("admin", (ADMIN, OTHER_ADMIN)), ("service", (*SERVICES, *JOBS, OFFICER)),
                        ("auditor", ("auditor",)))
                       for name in names}
         self.key_file = path("backup.keys")
@@ -62,6 +65,7 @@ class Cluster:
         self.tool, program = (old + "/kho", old + "/kho-node") if old else (KHO, NODE)
         self.map = self.probed = None  # the latest map, and the circumstances in which the services' rights were tried
         self.ids = {}  # the id for each case, and for each (dataset, identity) of the model
+        self.datasets, self.contents = {}, {}  # per name, the data set and the records, as they were last read
         self.garbage = {}  # per name, the records that no head names
         self.newest_ms = 0  # the time of the newest version that a listing has shown
         self.nodes = {name: clusters.member(label + name, "127.0.0.1:%d" % port, certs=self.certs[name],
@@ -97,9 +101,38 @@ class Cluster:
                                               refuse_objects="off")
         return self.clients[party]
 
-    def disconnect(self):
-        while self.clients:
-            self.clients.popitem()[1].close()
+    def disconnect(self, *parties):
+        """Closes the clients of some parties, or of all."""
+        for party in self.clients.keys() & (parties or self.clients):
+            self.clients.pop(party).close()
+
+    def in_clone(self, function):
+        """Calls `function` with a clone of this cluster, which it may ruin. The clone has the same addresses, so it needs a
+        network namespace, which a thread passes on to what it starts. Does nothing if that is not allowed."""
+        def work():
+            if enter_network_namespace():
+                with Sandbox() as sandbox:
+                    function(self._clone(sandbox))
+
+        with ThreadPoolExecutor(1) as thread:
+            thread.submit(work).result()
+
+    def _clone(self, sandbox):
+        clone = copy.copy(self)
+        clone.clients, clone.garbage = {}, {}
+        clone.nodes = {name: copy.copy(node) for name, node in self.nodes.items() if node.running()}
+        add_cleanup(clone.disconnect, before_processes=True)
+
+        # A copy of a stopped process's files is what a crash would leave.
+        for name, node in clone.nodes.items():
+            pause(node.process.pid)
+            run("cp", "--archive", "--sparse=always", node.data, path(name))
+            node.signal(signal.SIGCONT)
+            node.data, node.log_path = path(name), path(name + ".log")
+            sandbox.nodes.append(node.start(serving=False))
+        for node in clone.nodes.values():
+            node.wait_serving()
+        return clone
 
     def upgrade(self):
         self.disconnect()

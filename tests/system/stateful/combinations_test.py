@@ -4,6 +4,7 @@ are compared with a model.
 
 Settings:
     sequences=50   the number of sequences
+    jobs=8         how many run at once; a sequence mostly waits, and keeps a core busy for a seventh of its time
     steps=30       their length
     seed=N         the seed of the first sequence, from which the others count upward; 0 selects a new one
     old=DIRECTORY  has the programs of release 0.4.0, on which every third sequence then begins, and also a replay
@@ -11,13 +12,18 @@ Settings:
 """
 
 import collections
+import contextlib
+import io
+import multiprocessing
 import random
+from concurrent.futures import ProcessPoolExecutor, as_completed
 
 import pytest
 
 from cluster import Authority
 from comparison import values
 from harness import say
+from members import share_ports
 from steps import KINDS, parse
 from world import play
 
@@ -34,24 +40,46 @@ def authority():
     return Authority()
 
 
+def play_seed(clusters, authority, seed, length, old):
+    """Returns a random sequence's output, its steps with their outcomes, and its failure or None."""
+    taken, failure = [], None
+    with contextlib.redirect_stdout(io.StringIO()) as output:
+        try:
+            play(clusters, authority, seed=seed, length=length, taken=taken, old=old)
+        except AssertionError as error:
+            failure = "the sequence with seed %d: %s" % (seed, error)
+    return output.getvalue() + (failure or "the sequence with seed %d has passed" % seed), taken, failure
+
+
+def in_parallel(function, calls, jobs):
+    """Yields the results as they arrive. Each job is a process, because a sandbox owns its process's environment."""
+    context = multiprocessing.get_context("fork")
+    numbers = context.SimpleQueue()
+    for number in range(jobs):
+        numbers.put(number)
+
+    pool = ProcessPoolExecutor(jobs, context, lambda: share_ports(numbers.get(), jobs))
+    try:
+        yield from (future.result() for future in as_completed([pool.submit(function, *call) for call in calls]))
+    finally:
+        pool.shutdown(cancel_futures=True)
+
+
 @pytest.mark.timeout(0)  # Each command and each call has a deadline of its own.
 @pytest.mark.slow
 def test_random_sequences(clusters, authority, settings):
-    chosen = settings(sequences=50, steps=30, seed=0, replay="", old="")
+    chosen = settings(sequences=50, jobs=8, steps=30, seed=0, replay="", old="")
     if chosen.replay:
         play(clusters, authority, parse(chosen.replay), chosen.seed or None, old=chosen.old)
         return
 
     first = chosen.seed or random.randrange(1, 2**32)
     failures, done, refused = [], collections.Counter(), collections.Counter()
-    for seed in range(first, first + chosen.sequences):
-        taken = []
-        try:
-            play(clusters, authority, seed=seed, length=chosen.steps, taken=taken, old=chosen.old if seed % 3 == 0 else None)
-            say("the sequence with seed %d has passed" % seed)
-        except AssertionError as error:
-            failures.append("the sequence with seed %d: %s" % (seed, error))
-            say(failures[-1])
+    sequences = [(clusters, authority, seed, chosen.steps, chosen.old if seed % 3 == 0 else None)
+                 for seed in range(first, first + chosen.sequences)]
+    for output, taken, failure in in_parallel(play_seed, sequences, chosen.jobs):
+        say(output)
+        failures += [failure] * bool(failure)
         for step, outcome in taken:
             (refused if outcome is None else done)[step[0]] += 1
 

@@ -5,6 +5,7 @@ import os
 import re
 import struct
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 
 from cluster import GROUP_UUID, KEY_UUID, REAL, UPLOAD_KEYS
 from harness import check, path
@@ -53,7 +54,7 @@ def compare_contents(cluster, named):
     """Compares the records and the grants of all collections, holds and entries of the trash."""
     for name, collection in named.items():
         what = "'%s' (%s)" % (name, collection.dataset)
-        same("the records of " + what, sorted(cluster.records(name).items()), sorted(values(collection).items()))
+        same("the records of " + what, sorted(cluster.contents[name].items()), sorted(values(collection).items()))
         same("the grants on " + what,
              sorted((grant["service"], sorted(grant["rights"])) for grant in cluster.map["security"]["grants"]
                     if grant["collection"] == name),
@@ -96,7 +97,7 @@ def erasers(site, collection):
 
 
 def compare_access(cluster, site, named, former_names):
-    for service in (service for service in SERVICES if service not in site.revoked):
+    def compare_service(service):
         for name in sorted(former_names - named.keys()):
             compare_rights(cluster, service, name, set(), (), False)
 
@@ -110,6 +111,10 @@ def compare_access(cluster, site, named, former_names):
                 key = REAL[min(collection.records or KEYS)]
                 check(not cluster.allows(service, name, lambda client: client.get(name, key)),
                       "%s cannot read %s" % (service, name))
+
+    # A client waits for a newer map before it reports a refusal, so the services make their calls side by side.
+    with ThreadPoolExecutor() as threads:
+        list(threads.map(compare_service, set(SERVICES) - site.revoked))
 
     for party in *SERVICES, OTHER_ADMIN:
         outcome = cluster.call(party, lambda client: client.collections())
@@ -132,11 +137,19 @@ def compare_ledgers(cluster, site):
     same("the erasures", found - (covered - expected), expected)
 
 
-def compare(cluster, site, former_names):
-    """`former_names` has all names that any collection has had."""
+def read(cluster, site):
+    """Reads all records into `cluster.contents`, and returns the result of compare_names()."""
     cluster.read_map()
     named = compare_names(cluster, site)
-    compare_settings(cluster, site)  # This also gives the admin's client the newest map.
+    cluster.client(ADMIN).collections()  # This gives the client the newest map.
+    cluster.datasets = {name: collection.dataset for name, collection in named.items()}
+    cluster.contents = {name: cluster.records(name) for name in named}
+    return named
+
+
+def compare(cluster, site, named, former_names):
+    """`named` is the result of read(), and `former_names` has all names that any collection has had."""
+    compare_settings(cluster, site)
     compare_contents(cluster, named)
     compare_ledgers(cluster, site)
 
@@ -151,7 +164,9 @@ def point_files():
     return sorted(file for file in files if re.search(r"\.\d{6}\.(full|incremental)$", file))
 
 
+def last_points():
+    return {file.split(".")[0]: int(file.split(".")[1]) for file in point_files() if not file.startswith("kho.")}
+
+
 def compare_points(backups):
-    same("the last point of each name",
-         {file.split(".")[0]: int(file.split(".")[1]) for file in point_files() if not file.startswith("kho.")},
-         {name: point.number for name, point in backups.last_named.items()})
+    same("the last point of each name", last_points(), {name: point.number for name, point in backups.last_named.items()})

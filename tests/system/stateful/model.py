@@ -29,7 +29,6 @@ class Model(Recovery, Failover):
         self.is_old = is_old  # The programs are those of release 0.4.0, until the step `upgrade`.
         self.now = self.distrusted_at = 0
         self.held, self.forged = set(), set()  # each (dataset, key) that has ever had a hold, or a forged entry
-        self.erasures = set()  # the entries of all erasures that have succeeded in any site
         self.distrusted = set()  # the data sets whose erasures an admin has ever distrusted
         self.ungrouped = set()  # the data sets that have ever had a collection without a separator
         self.main, self.spare, self.backups, self.history = Site(), Site(identity=-1), Backups(), History()
@@ -114,7 +113,6 @@ class Model(Recovery, Failover):
         entries = {(recorded, subject, self.now) for subject in subjects.split(",")}
         main.ledger |= entries
         main.receipts |= entries
-        self.erasures |= entries
         main.apply_ledger(recorded, subjects)
         return "OK"
 

@@ -18,6 +18,7 @@ GROUPS = "1", "2"
 SERVICES = "registry", "tax", "dpo"
 JOBS = "backup", "mirror"  # Each is a service whose grants have its name as their purpose.
 ADMIN, OTHER_ADMIN = "lan", "minh"
+OFFICER = "officer"  # a service that only ever gets the right `erase`, and only in a clone of a cluster
 SETTINGS = {"retention": "off", "quota": "off", "keep-deletes": "1d", "expiry": "off", "audit": "on",
             "compression": "lz4"}
 GRANTS = {"registry": "list,write", "tax": "read", "dpo": "erase", "backup": "list", "mirror": "list"}
@@ -144,7 +145,7 @@ class Site:
     holds: dict = field(default_factory=dict)  # by case
     released: dict = field(default_factory=dict)  # the holds in the trash, by case
     ledger: set = field(default_factory=set)  # of (dataset, subject, step)
-    receipts: set = field(default_factory=set)  # the same, for the erasures that properties.py holds it to
+    receipts: set = field(default_factory=set)  # the same, for the genuine erasures of this site and its mirror's source
     revoked: set = field(default_factory=set)
     generations: dict = field(default_factory=dict)  # per data set, how often its erasures were distrusted
     quarantined: set = field(default_factory=set)  # of data sets

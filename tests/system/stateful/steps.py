@@ -8,7 +8,6 @@ model.Model and a method in world.World.
 import random
 from itertools import combinations, permutations, product
 
-import properties
 from recovery import is_time
 from state import ADMIN, GROUPS, KEYS, OBJECTS, OTHER_ADMIN, SERVICES, SHORT_RETENTION, covers, has_objects, original, related
 
@@ -68,6 +67,12 @@ def erasures(model, known):
         is_preferred = dataset != original(dataset) or any(related(dataset, hold.dataset) for hold in main.holds.values())
         named = [subject for subject in subjects(model, dataset) if not main.down or subject.split(",")[0] in KEYS]
         yield from product(callers(main, ruler, "erase") * (3 if is_preferred else 1), [dataset], named)
+
+
+def erasable_keys(site, dataset):
+    """Returns the keys that have a record in one of the data set's collections, and no hold in its family."""
+    keys = {key for one in (*site.collections.values(), *site.trash) if one.dataset == dataset for key in one.records}
+    return sorted(key for key in keys if not site.is_held(original(dataset), key))
 
 
 def holds(model):
@@ -310,13 +315,14 @@ class Dice:
         self.emphasis |= {kind: 1 for theme in self.themes for kind in THEMES[theme]}
 
     def sequence(self, model, length):
-        """Yields random steps, and then shows that each record without a hold can be erased."""
+        """Yields random steps, and then the erasures of all records without a hold."""
         while model.now < length and (step := self.draw(model)):
             yield step
 
         for dataset in list(model.history.turns):
-            if keys := properties.erasable_keys(model.main, dataset):
-                yield "erase", ADMIN, model.main.way_to_erase(dataset), ",".join(keys)
+            if keys := erasable_keys(model.main, dataset):
+                way = model.main.way_to_erase(dataset)
+                yield "erase", "dpo" if "erase" in model.main.rights("dpo", model.main.ruler(way)) else ADMIN, way, ",".join(keys)
 
     def draw(self, model):
         """Returns the next step, or None if all data is lost."""

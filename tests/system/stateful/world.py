@@ -13,7 +13,7 @@ import properties
 import raw_objects
 from admin import MUST_FAIL, Admin, Command, Name
 from cluster import NODES, REAL, UPLOAD_KEYS, Cluster, parse_row, put
-from comparison import NUMBERS, compare, compare_points, same, values
+from comparison import NUMBERS, compare, compare_points, read, same, values
 from copies import forge_entry
 from harness import BIN, Sandbox, check, say
 from model import HEADER, Model
@@ -24,6 +24,8 @@ from state import (ADMIN, FAILED, FIRST_KEYS, GRANTS, GROUPS, JOBS, NO_COLLECTIO
 from steps import Dice, unparse
 
 UNTIL = "2090-01-01"
+SUCCESSES = "OK", 0, NOT_FOUND, PARTIAL  # the outcomes of a step that may have changed something
+SPARE_KINDS = "mirror", "promote", "write_copy", "expire", "sweep", "stop", "start", "upgrade"  # These concern the spare site too.
 
 
 class Refusal(Exception):
@@ -43,6 +45,7 @@ class World:
         self.old, self.model = old, Model(is_old=bool(old))  # `old` has the programs of 0.4.0 until the upgrade.
         self.key = "--key-file", authority.key_file
         self.runner, self.may_refuse = Runner(admin), False  # The latter is for the current step.
+        self.oracle, self.tried = properties.Oracle(), None  # The latter is the state in which the officer has last erased.
         self.times_ms = {}  # for the numbers of steps, a time just before them
         self.restarts, self.settled_at = 0, 0  # a count of steps, and when no version is ahead any more
         self.main, self.spare = Cluster(clusters, authority, "first-", size, old), None
@@ -58,37 +61,53 @@ class World:
             for number, (key, value) in enumerate(values(collection).items()):
                 put(self.main.client("registry"), collection, key, value, number)
         self.written_at = self.ended_at = time.monotonic()
-        self.compare("main")
+        self.compare("main", self.in_site("main", read))
+        self.oracle.look(self.main)
 
     def take(self, step):
         """Returns the outcome, which is None after a refusal."""
-        self.admin.begin_step(self.model.now + 1)
+        self.admin.begin_step(self.model.now + 1, bool(self.old))
         self.runner.output, self.may_refuse = "", self.model.may_refuse(*step)
         try:
             outcome = getattr(self, step[0])(*step[1:])
         except Refusal:
             outcome = None
         self.ended_at = time.monotonic()
-        before = properties.remember(self.model, step if outcome is not None else ("refused",))
-        expected = self.model.take(before.step)
+        taken = step if outcome is not None else ("refused",)
+        source_of = properties.requested_point(self.model, taken)
+        expected = self.model.take(taken)
         say("%2d %s -> %s" % (self.model.now, " ".join(step), "refused" if outcome is None else outcome))
-
         same("the outcome", outcome, expected)
-        self.compare("main")
-        if self.spare and step[0] in ("mirror", "promote", "write_copy", "expire", "sweep", "stop", "start", "upgrade"):
-            self.compare("spare")
+
+        # The properties come first, because their failure says more than a difference from the model.
+        roles = ["main", *["spare"] * bool(self.spare and step[0] in SPARE_KINDS)]
+        named = {role: self.in_site(role, read) for role in roles}
+        self.oracle.check(taken if outcome in SUCCESSES else ("refused",), self.main, self.spare, source_of)
+        self.try_erasures()
+
+        for role in roles:
+            self.compare(role, named[role])
         compare_points(self.model.backups)
-        properties.check_all(self.model, before)
         if outcome in ("OK", 0, PARTIAL):
             same("the chunks that must be gone", self.leftovers(*step), [])
         return outcome
 
-    def compare(self, role):
-        names = {turn.name for turns in self.model.history.turns.values() for turn in turns}
+    def in_site(self, role, function, *arguments):
         try:
-            compare(getattr(self, role), getattr(self.model, role), names)
+            return function(getattr(self, role), getattr(self.model, role), *arguments)
         except AssertionError as error:
             raise AssertionError("the %s site differs in %s" % (role, error)) from error
+
+    def compare(self, role, named):
+        self.in_site(role, compare, named, {turn.name for turns in self.model.history.turns.values() for turn in turns})
+
+    def try_erasures(self):
+        """Whether the officer has a way depends only on the collections in the map, and on the nodes that run."""
+        state = self.main, self.main.map["collections"], [node.running() for node in self.main.nodes.values()]
+        seen = self.oracle.seen[self.main].values()
+        if not self.old and state != self.tried and any(one.records for one in seen):
+            self.main.in_clone(lambda clone: properties.check_everybody_can_be_erased(clone, seen))
+            self.tried = state
 
     def leftovers(self, kind, *words):
         """Returns the chunks that no head names, in the collections from which this step removes them."""
@@ -164,6 +183,8 @@ class World:
     def write(self, party, dataset, key):
         number, collection = self.model.now + 1, self.model.main.collections[dataset]
         outcome = self.main.call(party, lambda client: put(client, collection, key, "step-%d" % number, number))
+        if outcome == "OK":
+            self.oracle.written.add((dataset, key))
         self.written_at = time.monotonic()
         return outcome
 
@@ -178,6 +199,12 @@ class World:
         return raw_objects.tag_of(result.out) if has_objects(dataset) else parse_row(result.out.decode())[1]
 
     def erase(self, party, dataset, subjects):
+        outcome = self._erase(party, dataset, subjects)
+        if outcome == "OK":
+            self.oracle.note_erasure(self.main, dataset, subjects, bool(self.old))
+        return outcome
+
+    def _erase(self, party, dataset, subjects):
         name, named = self.name(dataset), subjects.split(",")
         if not self.old and (self.admin.seed is None or self.admin.random.random() < 0.25):
             return self.main.call(party, lambda client: (client.erase_groups if named[0] in GROUPS else client.erase)(
@@ -345,7 +372,10 @@ class World:
         if self.model.backup_is_refused():
             same("the backup of an outdated collection", self.execute(command, party=party).code, FAILED)
         is_foreign = self.model.backup_is_refused() or self.model.backup_looks_foreign()
-        return self.run(command.plus(*["--accept-new"] * is_foreign), party=party).code
+        code = self.run(command.plus(*["--accept-new"] * is_foreign), party=party).code
+        if code == 0:
+            self.oracle.note_backup(self.main)
+        return code
 
     def restoring(self, dataset, point, name=None):
         """Returns the command that restores a state of the data set, by default under its present name."""
