@@ -8,6 +8,12 @@
  *   any_tombstone_accepted   a write's condition also accepts the tombstone of an erasure
  *   nothing_taken_back       a new key that an erasure has overtaken stays
  *
+ * tests/system/cli/spare_site_test.py must detect those of a restore from another site's backup:
+ *
+ *   trash_grants_restored    a grant in the trash returns although the other site has withdrawn it
+ *   trash_settings_restored  the collection gets the outdated settings of its entry in the trash
+ *   missed_holds_omitted     a site that has had the collection gets none of the other's holds
+ *
  * tests/system/privacy/audit_pace_test.py must detect those of the audit pacer:
  *
  *   backlog_ignored          a bulk job does not wait for the collector

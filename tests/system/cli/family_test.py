@@ -368,26 +368,12 @@ def test_the_restore_of_a_cluster_omits_no_collection_of_the_backup_silently(mai
     spare.kho("mirror", "promote", "--accept-grants", "--yes")
     spare.kho("grant", "rm", "dpo", "cases")
 
-    say("a site that is in service may have dropped the collection on purpose")
-    for site in main, spare:
-        site.kho("collection", "drop", "cases", "--yes")
-        assert site.restore("--plan", expect=8) == site.restore(expect=8) == {"cases": "dropped", "cars": "exists"}
+    say("a site that has saved the newest policy has dropped the collection on purpose")
+    main.kho("collection", "drop", "cases", "--yes")
+    assert main.restore("--plan", expect=8) == main.restore(expect=8) == {"cases": "dropped", "cars": "exists"}
 
-    say("an idle site gets the collections, without the grant that it has withdrawn")
-    spare.kho("collection", "drop", "cars", "--yes")
-    assert spare.restore() == {"cases": "copy", "cars": "copy"}
-    assert values(spare, "cases") == values(spare, "cars") == BOTH
-    assert (spare.reads("cases", "p1"), spare.reads("cases", "p1", "service/dpo")) == (0, DENIED)
-
-
-def test_an_idle_site_gets_the_holds_of_the_collections_that_it_has_dropped(main, new):
-    spare = new()
-    mirror(main, spare)
-    spare.kho("mirror", "promote", "--accept-grants", "--yes")
+    say("another site gets the collection, without the grant that it has withdrawn")
     spare.kho("collection", "drop", "cases", "--yes")
-    main.kho("hold", "add", "appeal", "cases", "p1")
-    back_up(main)
-
-    spare.restore()
-    assert "case 'appeal'" in erase(spare, "cases", expect=6)
+    assert spare.restore() == {"cases": "copy", "cars": "exists"}
     assert values(spare, "cases") == BOTH
+    assert (spare.reads("cases", "p1"), spare.reads("cases", "p1", "service/dpo")) == (0, DENIED)

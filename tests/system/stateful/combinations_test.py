@@ -266,6 +266,9 @@ REGRESSIONS = {
     "an idle site gets the holds of the collections that it has dropped":
         "hold appeal orders 2; mirror; hold case people 1; back_up; promote; release appeal; drop people; drop orders;"
         "restore_cluster; erase dpo people 1; erase dpo orders 2",
+    "a restore in another site brings its holds, and no grant that either site has withdrawn":
+        "mirror; revoke_grant tax people; set people retention 5y; hold case people 1; hold appeal orders 2; back_up; promote;"
+        "revoke_grant registry people; drop people; restore people latest; take_over orders latest",
     "a dropped copy gives no way into a relative in use":
         "back_up; copy people 1 one; copy people 1 two; grant tax people~3 erase; drop people; drop people~3;"
         "erase tax people~3 1; erase lan people~3 1; erase tax people~2 1; drop people~2; erase tax people~3 1",

@@ -69,7 +69,7 @@ class Recovery:
     def back_up(self):
         for dataset in self.main.collections:
             self._add_point(dataset)
-        self.backups.policy = deepcopy(self.main)
+        self.backups.policy = self.backups.sites[self.main.identity] = deepcopy(self.main)
         for dataset in self.history.turns:
             holds = *self.main.holds.values(), *self.main.released.values()
             if self.main.has_had(dataset) or any(hold.dataset == dataset for hold in holds):
@@ -142,27 +142,43 @@ class Recovery:
         self.main.revoked |= self.backups.revoked
         return is_new
 
-    def _adopt_holds(self, dataset):
+    def _saver(self, dataset):
+        """Returns the policy of the site that has saved the data set's latest point."""
+        return self.backups.sites[self.backups.points[dataset][-1].site]
+
+    def _is_foreign(self, dataset):
+        return self.backups.points[dataset][-1].site != self.main.identity
+
+    def _adopt_holds(self, dataset, policy):
         self._adopt_generation(dataset)
-        for case, hold in self.backups.policies[dataset].holds.items():
+        for case, hold in policy.holds.items():
             if hold.dataset == dataset and case not in self.main.holds and case not in self.main.released:
                 self.main.holds[case] = deepcopy(hold)
 
     def _load(self, dataset, point):
-        """Returns a new collection with the saved records."""
+        """Returns a new collection with the saved records. A dropped one has the settings of the site that saved it last."""
         saved = self.point_of(dataset, point)
-        ruler = self.main.ruler(dataset) or self.backups.policies[dataset].ruler(dataset) or saved
-        return Collection(dataset, ruler.name, dict(self.saved(dataset, point)), dict(ruler.settings), identity=self.now,
+        decider = self.main if self.main.has_had(dataset) else self.backups.policies[dataset]
+        named = ruler = decider.ruler(dataset) or saved
+        if dataset not in decider.collections and self.backups.points[dataset][-1].site != decider.identity:
+            ruler = self._saver(dataset).ruler(dataset)
+        return Collection(dataset, named.name, dict(self.saved(dataset, point)), dict(ruler.settings), identity=self.now,
                           has_groups=ruler.has_groups, has_header=saved.has_header)
 
     def _restore(self, dataset, point, generation=None):
         site, policy, incoming = self.main, self.backups.policies[dataset], self._load(dataset, point)
+        dropped = None if dataset in site.collections else site.ruler(dataset)
         if not site.has_had(dataset):
             incoming.grants = dict(policy.collections[dataset].grants) if dataset in policy.collections else {}
             site.quarantined |= policy.quarantined & {dataset}
-            self._adopt_holds(dataset)
-        elif dataset not in site.collections:
-            dropped = site.ruler(dataset)
+            self._adopt_holds(dataset, policy)
+        elif self._is_foreign(dataset):
+            self._adopt_holds(dataset, self._saver(dataset))
+            if dropped:
+                dropped.repeat_withdrawals(dropped, self._saver(dataset).ruler(dataset))
+                incoming.grants = dict(dropped.grants)
+                site.quarantined |= self._saver(dataset).quarantined & {dataset}
+        elif dropped:
             incoming.grants, dropped.grants = dropped.grants, {}
         if generation:
             site.generations[dataset] = generation
@@ -239,25 +255,12 @@ class Recovery:
                 if self.main.has_had(dataset) and dataset not in self.main.collections]
 
     def lacking(self):
-        """Returns the data sets that a restore of the cluster brings back. An idle site gets those that it has dropped too."""
+        """Returns the data sets that a restore of the cluster brings back. Another site's backup also brings the dropped ones."""
         main, newest = self.main, self.backups.policy
-        is_idle = not main.collections and newest.identity != main.identity
         return [*(dataset for dataset, policy in self.backups.policies.items()
                   if dataset in policy.collections and not main.has_had(dataset)),
                 *(dataset for dataset in self._dropped_since()
-                  if is_idle and main.ruler(dataset).name == newest.collections[dataset].name)]
-
-    def _restore_dropped(self, dataset, time):
-        """The collection gets the backup's settings and holds, and the grants of its entry in the trash."""
-        saved, dropped = self.backups.policy.collections[dataset], self.main.ruler(dataset)
-        grants = dict(dropped.grants)
-        self._restore(dataset, time)
-        restored = self.main.collections[dataset]
-        restored.settings, restored.has_groups, dropped.grants = dict(saved.settings), saved.has_groups, grants
-        self.main.quarantined |= self.backups.policy.quarantined & {dataset}
-        for case, hold in self.backups.policy.holds.items():
-            if hold.dataset == dataset and case not in self.main.holds:
-                self.main.holds[case] = deepcopy(hold)
+                  if self._is_foreign(dataset) and main.ruler(dataset).name == newest.collections[dataset].name)]
 
     def restore_cluster(self, time="latest"):
         lacking = self.lacking()
@@ -270,9 +273,9 @@ class Recovery:
 
         for dataset in self.backups.policies:
             if dataset in lacking:
-                (self._restore_dropped if self.main.has_had(dataset) else self._restore)(dataset, time)
-            elif not self.main.has_had(dataset):
-                self._adopt_holds(dataset)
+                self._restore(dataset, time)
+            elif not self.main.has_had(dataset) or dataset in self.backups.policy.collections and self._is_foreign(dataset):
+                self._adopt_holds(dataset, self.backups.policies[dataset])
         for dataset in self.history.turns:
             if dataset in self.backups.generations:
                 self._adopt_erasures(dataset)

@@ -259,6 +259,7 @@ class Backups:
     last_named: dict = field(default_factory=dict)  # the latest point of each name
     policy: Site = None  # the newest, with the records of its holds
     policies: dict = field(default_factory=dict)  # per data set, the newest whose cluster has had it or its holds
+    sites: dict = field(default_factory=dict)  # the newest policy of each site's identity
     ledgers: dict = field(default_factory=dict)  # the entries per data set and generation
     generations: dict = field(default_factory=dict)  # per data set, that of the newest policy
     revoked: set = field(default_factory=set)

@@ -14,6 +14,7 @@
 #include <internal/base/base.h>
 #include <internal/base/clock.h>
 #include <internal/base/family.h>
+#include <internal/base/mutation.h>
 
 #include "client/ops/backup/create/recovery_point.h"
 #include "client/ops/backup/restore/distrust.h"
@@ -27,6 +28,7 @@
 #include "client/ops/base/text.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/cluster/rules.h"
+#include "client/ops/cluster/trash.h"
 #include "client/ops/cluster/unused_copy.h"
 #include "client/ops/collection/rename.h"
 #include "client/ops/copy/copy.h"
@@ -240,11 +242,66 @@ static enum restore_action action_without_backup(const struct restore_plan *plan
     return unused ? RESTORE_UNUSED : RESTORE_MISSING;
 }
 
-/* Plans a collection or a hold of a policy in the backup, under its own name. It gets the grants of
- * the entry `dropped` of the target's trash instead of its own, unless that is NULL. */
+/* Returns the head of the cluster that has saved the latest point of a data set, or NULL. */
+static const struct inventory_head *saver_of(const struct restore_plan *plan, uint64_t dataset)
+{
+    const struct inventory *inventory = &plan->inventory;
+    const struct catalog_entry *latest = inventory_latest(inventory, dataset);
+    for (size_t h = 0; latest != NULL && h < inventory->head_count; h++)
+        if (memcmp(inventory->heads[h].cluster, inventory_point(inventory, latest)->header.cluster,
+                   sizeof inventory->heads[h].cluster) == 0)
+            return &inventory->heads[h];
+    return NULL;
+}
+
+static bool has_newest_policy(const struct restore_plan *plan, const struct inventory_head *head)
+{
+    return head->source != NULL && head->source == plan->inventory.signed_by;
+}
+
+/* Gives the item's collection the grants of `listed`, which is in another cluster's policy or NULL.
+ * If the target's trash has the data set, either cluster may have withdrawn access since they
+ * parted. Only what both give then remains, also in the trash, because a name inherits from there.
+ */
+static void want_grants(struct restore_plan *plan, const struct restore_item *item,
+                        const struct inventory_head *head, const struct kho_collection_info *listed)
+{
+    const struct kho_policy *target = &target_head(plan)->policy;
+    const struct kho_map map = policy_map(plan->remote.connection);
+    const bool has_rules = plan->inventory.signed_by != NULL && !plan->options->without_rules;
+    struct kho_map_collection dropped;
+    if (item->settings.kind != KHO_COLLECTION_ORDINARY ||
+        !identity_last_dropped(&map, item->settings.dataset, &dropped)) {
+        if (listed != NULL && collection_in_use(listed))
+            policy_copy_grants(&plan->wanted, item->filled, &head->policy, listed->name);
+        return;
+    }
+
+    struct kho_policy common = {0};
+    for (size_t i = 0; i < target->grant_count; i++) {
+        struct kho_policy_grant own = target->grants[i];
+        const struct kho_grant *saved =
+            listed != NULL ? policy_grant(&head->policy, listed->name, &own.grant) : NULL;
+        if (strcmp(own.collection, dropped.name) == 0 &&
+            (!has_rules || KHO_MUTATION(trash_grants_restored) ||
+             policy_grant_restrict(&own.grant, saved)))
+            *ARRAY_PUSH(common.grants, common.grant_count) = own;
+    }
+
+    policy_add_collection(&plan->wanted, policy_collection(target, dropped.name));
+    policy_copy_grants(&plan->wanted, dropped.name, &common, dropped.name);
+    policy_copy_grants(&plan->wanted, item->filled, &common, dropped.name);
+    policy_fini(&common);
+    if (has_rules)
+        ops_warn(plan->options->observer,
+                 "warning: %s gets the backup's settings, and only the grants that both the backup "
+                 "and %s have; check them with 'kho grant ls' afterwards",
+                 item->name, dropped.name);
+}
+
+/* Plans a collection or a hold of a policy in the backup, under its own name. */
 static int plan_listed(struct restore_plan *plan, const struct inventory_head *head,
-                       const struct kho_collection_info *listed, const char *dropped,
-                       struct ops_error *error)
+                       const struct kho_collection_info *listed, struct ops_error *error)
 {
     const struct kho_collection_info *existing = in_target(plan, listed->name);
     bool is_hold = listed->kind == KHO_COLLECTION_HOLD;
@@ -258,6 +315,11 @@ static int plan_listed(struct restore_plan *plan, const struct inventory_head *h
     item->settings = *listed;
     item->settings.dataset = inventory_current(&plan->inventory, listed->dataset);
     item->settings.id = existing != NULL ? existing->id : 0;
+
+    /* The backup must not lift a quarantine that the data set has in the target. */
+    const struct kho_collection_info *own =
+        policy_member(&target_head(plan)->policy, listed->dataset);
+    item->settings.quarantined |= !is_hold && own != NULL && own->quarantined;
 
     /* A collection that has the name is left alone, unless it is an unfinished copy of a hold or of
      * the restore that this one continues. */
@@ -288,24 +350,31 @@ static int plan_listed(struct restore_plan *plan, const struct inventory_head *h
 
     if (rc == 0 && restore_creates(item)) {
         item_want(plan, item, plan->inventory.signed_by != NULL);
-        if (dropped != NULL)
-            policy_copy_grants(&plan->wanted, item->filled, &target_head(plan)->policy, dropped);
-        else
-            policy_copy_grants(&plan->wanted, item->filled, &head->policy, listed->name);
+        want_grants(plan, item, head, listed);
     }
     return rc;
 }
 
-/* Plans the holds that a head's policy has on the data set. */
+/* Plans the holds that a head's policy has on the data set. A target that has had the data set gets
+ * only those that it has missed, and none that its trash shows as released. */
 static int plan_holds(struct restore_plan *plan, const struct inventory_head *head,
                       uint64_t dataset, struct ops_error *error)
 {
+    const bool has_had = inventory_decider(&plan->inventory, dataset) == target_head(plan);
     int rc = 0;
     for (size_t i = 0; rc == 0 && i < head->policy.collection_count; i++) {
         const struct kho_collection_info *one = &head->policy.collections[i];
-        if (family_same_line(one->dataset, dataset) && one->kind == KHO_COLLECTION_HOLD &&
-            collection_in_use(one))
-            rc = plan_listed(plan, head, one, NULL, error);
+        if (!family_same_line(one->dataset, dataset) || one->kind != KHO_COLLECTION_HOLD ||
+            !collection_in_use(one))
+            continue;
+
+        const struct kho_collection_info *own = in_target(plan, one->name);
+        struct kho_map_collection released;
+        const bool is_known = own != NULL
+                                  ? collection_in_use(own)
+                                  : trash_find(plan->remote.connection, one->name, &released);
+        if (!has_had || !(is_known || KHO_MUTATION(missed_holds_omitted)))
+            rc = plan_listed(plan, head, one, error);
     }
     return rc;
 }
@@ -360,18 +429,6 @@ static bool is_users_collection(const struct kho_collection_info *one)
            !collection_is_reserved(one->name);
 }
 
-/* Returns true if the target is out of service, and another cluster has the newest backup. Nothing
- * but the restore of that cluster can then be meant, whatever the target has dropped. */
-static bool target_is_idle(const struct restore_plan *plan)
-{
-    const struct inventory *inventory = &plan->inventory;
-    const struct kho_policy *target = &target_head(plan)->policy;
-    for (size_t i = 0; i < target->collection_count; i++)
-        if (is_users_collection(&target->collections[i]))
-            return false;
-    return inventory->head_count > 1 && inventory->heads[1].source == inventory->signed_by;
-}
-
 /* Returns true if the target has the data set in use, or if an item already stands for it. */
 static bool is_covered(const struct restore_plan *plan, uint64_t dataset)
 {
@@ -383,36 +440,38 @@ static bool is_covered(const struct restore_plan *plan, uint64_t dataset)
     return covered;
 }
 
-/* Plans the collections that the backup's newest policy has, but that the target has dropped. */
-static int plan_dropped_since(struct restore_plan *plan, struct ops_error *error)
+/* Plans what the target lacks of the backup's newest policy, although it has had those data sets.
+ * If that policy is its own, it has dropped them on purpose. Otherwise it may have missed changes,
+ * as a spare site has. */
+static int plan_missed(struct restore_plan *plan, struct ops_error *error)
 {
     const struct inventory *inventory = &plan->inventory;
     const struct kho_map map = policy_map(plan->remote.connection);
     const bool is_verified = inventory->newest.collection_count > 0 || inventory->head_count < 2;
     const struct kho_policy *newest =
         is_verified ? &inventory->newest : &inventory->heads[1].policy;
-    const bool is_idle = target_is_idle(plan);
 
     int rc = 0;
     for (size_t i = 0; rc == 0 && i < newest->collection_count; i++) {
         const struct kho_collection_info *one = &newest->collections[i];
         const bool is_trial =
             !family_is_root(one->dataset) && inventory_latest(inventory, one->dataset) == NULL;
-        if (!is_users_collection(one) || is_trial || is_covered(plan, one->dataset))
+        if (!is_users_collection(one) || is_trial)
             continue;
 
-        /* Only the trash shows which grants the target has withdrawn. */
-        struct kho_map_collection dropped;
-        if (is_idle && identity_last_dropped(&map, one->dataset, &dropped) &&
-            strcmp(dropped.former_name, one->name) == 0) {
-            ops_warn(plan->options->observer,
-                     "warning: %s gets the grants that it had when this cluster dropped it",
-                     one->name);
-            rc = plan_listed(plan, &inventory->heads[1], one, dropped.name, error);
+        const struct inventory_head *saver = saver_of(plan, one->dataset);
+        const bool is_foreign = saver != NULL && has_newest_policy(plan, saver);
+        if (is_foreign && inventory_decider(inventory, one->dataset) == target_head(plan))
+            rc = plan_holds(plan, saver, one->dataset, error);
+        if (rc != 0 || is_covered(plan, one->dataset))
+            continue;
 
-            /* The target has missed the holds that were added since its drop. */
-            if (rc == 0)
-                rc = plan_holds(plan, &inventory->heads[1], one->dataset, error);
+        /* If the two clusters disagree on the name, the admin must choose one. */
+        struct kho_map_collection dropped;
+        const bool is_renamed = identity_last_dropped(&map, one->dataset, &dropped) &&
+                                strcmp(dropped.former_name, one->name) != 0;
+        if (is_foreign && !is_renamed && item_find(plan, one->name) == NULL) {
+            rc = plan_listed(plan, saver, one, error);
             continue;
         }
 
@@ -488,12 +547,12 @@ static int plan_cluster(struct restore_plan *plan, struct ops_error *error)
             const struct inventory_head *decider = inventory_decider(inventory, one->dataset);
             if (collection_in_use(one) && (decider == head || decider == NULL) &&
                 (one->kind == KHO_COLLECTION_HOLD || !collection_is_reserved(one->name)))
-                rc = plan_listed(plan, head, one, NULL, error);
+                rc = plan_listed(plan, head, one, error);
         }
     }
 
     if (rc == 0)
-        rc = plan_dropped_since(plan, error);
+        rc = plan_missed(plan, error);
 
     /* The journal is created with the copies, and marks the restore as unfinished until it is
      * dropped. */
@@ -658,17 +717,15 @@ static int plan_dropped(struct restore_plan *plan, struct restore_item *item,
     return 0;
 }
 
-/* Returns true if an entry of the cluster's trash was dropped before the item's point was saved.
- * The point's own map shows that exactly, but only the clocks can order two clusters. */
+/* Returns true if the map of the item's point shows that an entry was already in the trash. */
 static bool was_dropped_before(const struct restore_plan *plan, const struct restore_item *item,
                                const uint8_t cluster[16], const struct kho_map_collection *dropped)
 {
     const struct policy_source *source = source_of(plan, item->chain.last);
     struct kho_map map;
-    if (kho_map_decode(source->bytes, source->len, &map) != 0)
+    if (kho_map_decode(source->bytes, source->len, &map) != 0 ||
+        memcmp(map.cluster, cluster, sizeof map.cluster) != 0)
         return false;
-    if (memcmp(map.cluster, cluster, sizeof map.cluster) != 0)
-        return dropped->trashed_s < item->chain.point.started_ms / 1000;
 
     for (uint32_t i = 0; i < map.collection_count; i++) {
         struct kho_map_collection one;
@@ -714,6 +771,34 @@ static void warn_of_replaced(const struct restore_plan *plan, const struct inven
                  listed->name, point->number);
 }
 
+/* Plans the grants, the holds and the cluster-wide rules that a single collection brings along. */
+static int plan_rules(struct restore_plan *plan, uint64_t dataset, struct ops_error *error)
+{
+    const struct restore_item *item = &plan->items[0];
+    const struct inventory_head *decider = inventory_decider(&plan->inventory, dataset);
+    const bool has_had = decider == target_head(plan);
+    const struct inventory_head *head = has_had ? saver_of(plan, dataset) : decider;
+    if (head == NULL || head == target_head(plan))
+        return 0;
+
+    /* If the target has had the collection, only its trash can show what it has withdrawn. Without
+     * that, the other cluster's grants count only if the target has saved no later policy. */
+    const bool is_in_use = policy_current(&target_head(plan)->policy, dataset) != NULL;
+    const bool is_free = in_target(plan, item->name) == NULL && !is_in_use;
+    if (is_free && (!has_had || has_newest_policy(plan, head) ||
+                    policy_trashed(&target_head(plan)->policy, dataset) != NULL))
+        want_grants(plan, item, head, ruler_of(plan, head, dataset));
+    else if (!is_free && plan->inventory.signed_by != NULL)
+        ops_warn(plan->options->observer,
+                 "warning: %s keeps the grants that it has in this cluster; %s", item->name,
+                 has_had ? "check them, because the backup's cluster may have withdrawn some"
+                         : "to get those of the backup, drop it before the restore");
+
+    if (!has_had)
+        want_cluster_wide(plan);
+    return plan_holds(plan, head, dataset, error);
+}
+
 /* Plans the restore of a single collection, whose chain find_chain() has put into the first
  * item. */
 static int plan_collection(struct restore_plan *plan, struct ops_error *error)
@@ -729,26 +814,36 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
     }
 
     uint64_t dataset = dataset_meant(plan);
-    const struct inventory_head *head = inventory_decider(inventory, dataset);
+    const struct inventory_head *decider = inventory_decider(inventory, dataset);
+    const struct inventory_head *saver = saver_of(plan, dataset);
+    const struct kho_collection_info *current =
+        decider != NULL ? policy_current(&decider->policy, dataset) : NULL;
+
+    /* A cluster's trash does not show what another cluster has done with the collection since. */
+    const struct inventory_head *head =
+        current == NULL && saver != NULL && !KHO_MUTATION(trash_settings_restored) ? saver
+                                                                                   : decider;
     const struct kho_collection_info *listed = head != NULL ? ruler_of(plan, head, dataset) : NULL;
 
     /* Under the name that it has today, a renamed collection is no copy of itself. */
-    bool is_renamed = listed != NULL && collection_in_use(listed) &&
-                      strcmp(listed->name, options->collection) != 0;
-    bool has_present_name = is_renamed && strcmp(listed->name, options->name) == 0;
+    bool is_renamed = current != NULL && strcmp(current->name, options->collection) != 0;
+    bool has_present_name = is_renamed && strcmp(current->name, options->name) == 0;
     bool is_copy = strcmp(options->name, options->collection) != 0 && !has_present_name;
-    bool adopts = !is_copy && head != NULL && head != target_head(plan);
     int rc = 0;
     remote_staging_name(options->name, item->filled);
     if (existing != NULL)
         snprintf(item->replaced, sizeof item->replaced, KHO_TRASH_PREFIX "%u", existing->id);
 
-    /* If no policy lists the collection, plan_dropped() uses its saved settings. Those must not
-     * lift a quarantine that its data set has now. */
+    /* If no policy lists the collection, plan_dropped() uses its saved settings. Neither must lift
+     * a quarantine that its data set has now. */
+    const struct kho_collection_info *member =
+        decider != NULL ? policy_member(&decider->policy, dataset) : NULL;
     if (listed != NULL)
         item->settings = *listed;
-    else if (head != NULL && policy_member(&head->policy, dataset) != NULL)
-        item->saved.quarantined |= policy_member(&head->policy, dataset)->quarantined;
+    if (current == NULL && member != NULL) {
+        item->settings.quarantined |= member->quarantined;
+        item->saved.quarantined |= member->quarantined;
+    }
     item->settings.dataset = is_copy ? 0 : dataset;
     /* A copy stays within reach of its original's erasures, unless its name has a data set. */
     if (is_copy && ledger_dataset_for(plan->remote.connection, options->name, dataset) == 0)
@@ -769,22 +864,8 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
         warn_of_replaced(plan, head, listed);
     if (is_renamed && !has_present_name)
         ops_warn(options->observer, "warning: %s was renamed to %s, which may have later points",
-                 options->collection, listed->name);
-    if (adopts && existing != NULL && inventory->signed_by != NULL)
-        ops_warn(options->observer,
-                 "warning: %s keeps the grants that it has in this cluster; to get those of the "
-                 "backup, drop it before the restore",
-                 options->name);
-
-    /* The backup's grants, holds and cluster-wide rules are adopted only if its policy is the
-     * newest one that knows the data set. */
-    if (adopts && existing == NULL && listed != NULL && collection_in_use(listed))
-        policy_copy_grants(&plan->wanted, item->filled, &head->policy, listed->name);
-    if (adopts && rc == 0)
-        rc = plan_holds(plan, head, dataset, error);
-    if (adopts)
-        want_cluster_wide(plan);
-    return rc;
+                 options->collection, current->name);
+    return rc == 0 && !is_copy && decider != NULL ? plan_rules(plan, dataset, error) : rc;
 }
 
 /* --- The plan --------------------------------------------------------------------------------- */
@@ -947,9 +1028,9 @@ int restore_plan_init(struct restore_plan *plan, const struct target *target,
                            plan->inventory.newest.revocation_count);
 
     /* A recovery may use the map's reserved space, because the lost cluster may have used it. */
+    const unsigned flags = POLICY_SET_TRASH_GRANTS | (is_recovery(plan) ? POLICY_RECOVER : 0);
     if (rc == 0)
-        rc = policy_plan_init(&plan->policy, plan->remote.connection, &plan->wanted,
-                              is_recovery(plan) ? POLICY_RECOVER : 0, error);
+        rc = policy_plan_init(&plan->policy, plan->remote.connection, &plan->wanted, flags, error);
     if (rc == 0)
         rc = restore_mirror_check(plan, error);
 

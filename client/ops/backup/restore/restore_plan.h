@@ -3,7 +3,9 @@
  *
  * Whichever point is restored, each collection gets the settings, grants and holds of the newest
  * policy that knows its data set (inventory.h). If that is the target's own policy, the backup adds
- * only its revocations. */
+ * only its revocations, unless another cluster has saved the collection last. The target then gets
+ * the holds that it has missed. If it has dropped the collection, that also gets the other
+ * cluster's settings, and no grant that either cluster has withdrawn. */
 #ifndef KHO_CLIENT_OPS_BACKUP_RESTORE_RESTORE_PLAN_H
 #define KHO_CLIENT_OPS_BACKUP_RESTORE_RESTORE_PLAN_H
 

@@ -1,0 +1,114 @@
+"""A site that has had a collection restores it from another site's backup. It gets that site's settings and holds, and no
+grant that either site has withdrawn. Each mutation of these rules (tests/mutation/command_bugs.h) changes the result."""
+
+import pytest
+
+from copies import collections
+from harness import BIN, run
+from identity_test import back_up, fill, mirror, values
+from restore_test import DIR, KEY, ca, holds, new  # noqa: F401 (fixtures)
+
+pytestmark = pytest.mark.unsanitized  # There is no instrumented kho-mutated.
+
+SERVICES = "tax", "police", "court"
+TEN_YEARS = 315576000
+
+
+def drop(site, *options):
+    site.kho("collection", "drop", "cases", "--yes", *options)
+
+
+def readers(site):
+    return [service for service in SERVICES if site.reads("cases", "p1", "service/" + service) == 0]
+
+
+def cases(site):
+    return [name.split(".")[2] for name in holds(site)]
+
+
+def retention(site):
+    return collections(site)["cases"]["retention_s"]
+
+
+@pytest.fixture
+def sites(new, ca):
+    """Returns two sites that have parted after a promotion. Only the main one has a backup."""
+    main, spare = new(), new()
+    fill(main, "cases", "real")
+    fill(main, "cars", "real")
+    for service in SERVICES:
+        ca.issue("service", service)
+        main.grant(service, "cases", "read")
+    main.kho("collection", "set", "cases", "--retention", "1y", "--yes")
+    main.kho("hold", "add", "closed", "cases", "p2")
+    mirror(main, spare)
+    spare.kho("mirror", "promote", "--accept-grants", "--yes")
+
+    spare.kho("grant", "rm", "court", "cases")
+    spare.kho("hold", "release", "closed", "--yes")
+    main.kho("grant", "rm", "police", "cases")
+    main.kho("collection", "set", "cases", "--retention", "10y", "--yes")
+    main.kho("hold", "add", "appeal", "cases", "p1")
+    back_up(main)
+    return main, spare
+
+
+@pytest.mark.parametrize("words", ((), ("cases",)), ids=("cluster", "collection"))
+def test_a_dropped_collection_returns_with_the_rules_of_both_sites(sites, words):
+    _, spare = sites
+    drop(spare)
+    assert spare.restore(*words)["cases"] == "copy"
+    assert (readers(spare), cases(spare), retention(spare)) == (["tax"], ["appeal"], TEN_YEARS)
+    assert values(spare, "cases") == ["real", "real"]
+
+
+@pytest.mark.parametrize("mutation, observe, wrong", (("trash_grants_restored", readers, ["tax", "police"]),
+                                                      ("trash_settings_restored", retention, TEN_YEARS // 10),
+                                                      ("missed_holds_omitted", cases, [])))
+def test_a_mutated_restore_keeps_outdated_rules(sites, mutation, observe, wrong):
+    _, spare = sites
+    drop(spare)
+    run(BIN + "/kho-mutated", *spare.words("restore", DIR, "cases", *KEY, "--yes"), environment={"KHO_MUTATION": mutation})
+    assert observe(spare) == wrong
+
+
+def test_no_grant_returns_from_the_trash_if_the_sites_have_none_in_common(sites):
+    main, spare = sites
+    for service in "tax", "court":
+        main.kho("grant", "rm", service, "cases")
+    back_up(main)
+    drop(spare)
+    spare.restore("cases")
+    assert readers(spare) == []
+
+
+@pytest.mark.parametrize("words", ((), ("cases", "--take-over")), ids=("cluster", "collection"))
+def test_a_collection_in_use_gets_the_holds_that_it_has_missed(sites, words):
+    _, spare = sites
+    spare.restore(*words)
+    assert (readers(spare), cases(spare)) == (["tax", "police"], ["appeal"])
+    assert "case 'appeal'" in " ".join(spare.kho("erase", "cases", "p1", "--receipt", "receipts", expect=6).text.split())
+
+
+def test_the_newest_policy_applies_once_the_trash_has_lost_the_collection(sites):
+    main, spare = sites
+    back_up(spare)
+    drop(spare, "--permanent")
+    main.grant("tax", "cars", "read")
+    back_up(main, "--accept-new")
+
+    spare.restore("cases")
+    assert (readers(spare), retention(spare)) == (["tax", "court"], TEN_YEARS)
+
+
+def test_the_collection_that_a_failback_has_replaced_does_not_decide_the_settings(sites):
+    main, spare = sites
+    spare.kho("collection", "set", "cases", "--retention", "20y", "--yes")
+    back_up(spare)
+    main.kho("cluster", "fence", "--yes")
+    mirror(spare, main, "--take-over")
+    main.kho("mirror", "promote", "--yes")
+    drop(main, "--permanent")
+
+    main.restore("cases")
+    assert retention(main) == 2 * TEN_YEARS
