@@ -214,5 +214,5 @@ def check_everybody_can_be_erased(cluster, seen):
         expected |= {one.name: {key: value for key, value in one.records.items() if key not in keys} for one in relatives}
         for name, records in expected.items():
             found = cluster.records(name)
-            check(found == records, "after the officer's erasure of %s in the family of '%s', '%s' has %s, but it has %s" % (
+            check(found == records, "after the officer's erasure of %s in the family of '%s', '%s' must have %s, but has %s" % (
                 sorted(keys), family, name, sorted(records), sorted(found)))
