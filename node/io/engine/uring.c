@@ -26,6 +26,8 @@
 
 #include <internal/base/clock.h>
 
+#include "node/io/engine/wait_policy.h"
+
 /* liburing 2.3 introduced this flag and the calls that it needs. With an older version, the ring
  * has no optional features. The kernel then posts completions without being entered. */
 #ifdef IORING_SETUP_DEFER_TASKRUN
@@ -46,19 +48,10 @@ struct uring {
     char description[128];
     struct io_area areas[IO_AREAS_MAX]; /* the registered buffers, sorted by address */
     uint32_t area_count;
-    uint64_t busy_poll_ns; /* how long uring_wait() polls before it sleeps; 0 disables polling */
-    /* Predicts whether polling is worthwhile. It rises by one after a wait shorter than
-     * busy_poll_ns and falls by one after a longer wait, within 0 to POLL_SCORE_MAX. uring_wait()
-     * polls only if it is at least POLL_SCORE_MIN. A sleep of POLL_IDLE_NS lowers it more, because
-     * the sends of a lightly loaded shard complete at once, and would keep it high. */
-    uint32_t poll_score;
-    uint64_t poll_overran_ns; /* when a poll last ended more than POLL_OVERRUN_NS late */
-    uint64_t poll_resume_ns;  /* polling pauses until this monotonic time */
+    struct wait_policy policy;
 };
 
-enum { SUBMISSIONS = 1024, COMPLETIONS_MAX = 65536, POLL_SCORE_MAX = 8, POLL_SCORE_MIN = 4 };
-enum { POLL_IDLE_NS = 5000000, POLL_IDLE_PENALTY = 2 };
-enum { POLL_OVERRUN_NS = 1000000, POLL_OVERRUNS_APART_NS = 25000000, POLL_PAUSE_NS = 2000000000 };
+enum { SUBMISSIONS = 1024, COMPLETIONS_MAX = 65536 };
 
 /* --- Creating --------------------------------------------------------------------------------- */
 
@@ -210,7 +203,7 @@ int uring_create(uint32_t tasks_max, uint64_t busy_poll_ns, struct uring **ret_u
         return refusal_explain(code, error) ? -ENOSYS : code;
     }
 
-    uring->busy_poll_ns = busy_poll_ns;
+    wait_policy_init(&uring->policy, busy_poll_ns);
     *ret_uring = uring;
     return 0;
 }
@@ -335,56 +328,27 @@ static int submit_and_idle(struct uring *uring, struct __kernel_timespec *timeou
     return code < 0 ? -errno : 0;
 }
 
-/* Raises the score if the last wait was short enough for polling, and lowers it otherwise. */
-static void busy_poll_record(struct uring *uring, bool short_wait)
+/* Submits, and then polls for a completion for up to `limit_ns`. Returns false if nothing has
+ * completed; the caller must then sleep. Otherwise *ret_code has the result, which is negative if
+ * an io_uring call failed. */
+static bool busy_poll(struct uring *uring, uint64_t limit_ns, int *ret_code)
 {
-    if (short_wait)
-        uring->poll_score = (uint32_t)kho_min(uring->poll_score + 1, POLL_SCORE_MAX);
-    else if (uring->poll_score > 0)
-        uring->poll_score--;
-}
-
-/* Records that busy polling has ended more than POLL_OVERRUN_NS late. If that happens twice within
- * POLL_OVERRUNS_APART_NS, the shard is probably yielding to a task that keeps the CPU for a whole
- * time slice. The kernel preempts that task for a shard that wakes up, but not for one that has
- * yielded. The shard therefore sleeps instead of polling for the next POLL_PAUSE_NS. */
-static void busy_poll_overran(struct uring *uring, uint64_t now_ns)
-{
-    if (now_ns - uring->poll_overran_ns < POLL_OVERRUNS_APART_NS)
-        uring->poll_resume_ns = now_ns + POLL_PAUSE_NS;
-    uring->poll_overran_ns = now_ns;
-}
-
-/* Submits, then polls for a completion without sleeping, because waking a sleeping CPU takes longer
- * than many I/O operations do. It yields the CPU between checks. Returns false if nothing completed
- * or polling was skipped; the caller must then sleep. Otherwise *ret_code has the result, which is
- * negative if an io_uring call failed. */
-static bool busy_poll(struct uring *uring, uint64_t timeout_ns, int *ret_code)
-{
-    if (uring->busy_poll_ns == 0 || uring->poll_score < POLL_SCORE_MIN ||
-        clock_ns() < uring->poll_resume_ns)
-        return false;
-
     *ret_code = io_uring_submit(&uring->ring);
     if (*ret_code < 0)
         return true;
 
-    uint64_t now = clock_ns(), end = now + kho_min(timeout_ns, uring->busy_poll_ns);
-    bool short_wait = has_completions(uring);
-    while (!short_wait && now < end) {
+    uint64_t now = clock_ns(), end = now + limit_ns;
+    bool found = has_completions(uring);
+    while (!found && now < end) {
         sched_yield();
-        short_wait = has_completions(uring);
+        found = has_completions(uring);
         now = clock_ns();
     }
 
-    /* A poll that ends this late has lost the CPU in between, which suggests that others need
-     * it. */
-    if (now > end + POLL_OVERRUN_NS)
-        busy_poll_overran(uring, now);
-    busy_poll_record(uring, short_wait);
-    if (short_wait)
+    wait_policy_note_poll(&uring->policy, found, end, now);
+    if (found)
         *ret_code = submit_and_collect(uring);
-    return short_wait;
+    return found;
 }
 
 static int sleep_until_completion(struct uring *uring, uint64_t timeout_ns)
@@ -396,22 +360,25 @@ static int sleep_until_completion(struct uring *uring, uint64_t timeout_ns)
 
     uint64_t begun = clock_ns();
     int code = is_iowait ? submit_and_sleep(uring, limit) : submit_and_idle(uring, limit);
-    uint64_t slept_ns = clock_ns() - begun;
-
-    if (slept_ns >= POLL_IDLE_NS)
-        uring->poll_score -= (uint32_t)kho_min(uring->poll_score, POLL_IDLE_PENALTY);
-    else if (uring->poll_score < POLL_SCORE_MIN)
-        busy_poll_record(uring, slept_ns < uring->busy_poll_ns);
+    wait_policy_note_sleep(&uring->policy, clock_ns() - begun);
     return code;
+}
+
+static int wait_as_planned(struct uring *uring, uint64_t timeout_ns)
+{
+    struct wait_plan plan = wait_policy_plan(&uring->policy, clock_ns());
+    uint64_t limit_ns = kho_min(timeout_ns, plan.limit_ns);
+    int code;
+
+    if (plan.kind == WAIT_POLL && busy_poll(uring, limit_ns, &code))
+        return code;
+    return sleep_until_completion(uring, timeout_ns);
 }
 
 int uring_wait(struct uring *uring, uint64_t timeout_ns)
 {
-    int code;
-    if (timeout_ns == 0)
-        code = submit_and_collect(uring);
-    else if (!busy_poll(uring, timeout_ns, &code))
-        code = sleep_until_completion(uring, timeout_ns);
+    int code = timeout_ns == 0 ? submit_and_collect(uring) : wait_as_planned(uring, timeout_ns);
+
     /* EAGAIN and EBUSY mean that the kernel is temporarily short of resources. The remaining
      * requests stay queued and are submitted in the next step. */
     if (code >= 0 || code == -ETIME || code == -EINTR || code == -EAGAIN || code == -EBUSY)
