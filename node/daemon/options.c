@@ -177,7 +177,9 @@ static const struct spec run_specs[] = {
      KIND_ENGINE, FILE_AT_START, FIELD(io_engine), IO_ENGINE_AUTO, IO_ENGINE_POSIX},
     {{"busy-poll-us", "N",
       "Poll for up to N microseconds before sleeping, 0 to 1000. This lowers the latency of "
-      "single requests and uses more CPU. Only uring polls. Default: 50, or 0 under a CPU quota."},
+      "single requests and uses more CPU. If other programs need that CPU, a shard with many "
+      "clients serves their requests in groups instead. 0 disables both. Only uring polls. "
+      "Default: 50, or 0 under a CPU quota."},
      KIND_NUMBER, FILE_AT_START, FIELD(busy_poll_us), 0, 1000},
     {{"log-level", "LEVEL", "info, warning or error. Default: info."},
      KIND_LEVEL, FILE_RELOADED, FIELD(log_level), LEVEL_INFO, LEVEL_ERROR},

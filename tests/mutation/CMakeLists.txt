@@ -84,3 +84,6 @@ driver_mutations(tls_handshake node/io/tls_handshake.c one_handshake_thread:test
 target_link_options(mutated_tls_handshake_test PRIVATE LINKER:--wrap=resources_get)
 driver_mutations(net client/lib/io/net.c slow_lookup_awaited:hanging_lookup
   connected_host_waits:hanging_lookup idle_host_hurries:hanging_lookup)
+driver_mutations(wait_policy node/io/engine/wait_policy.c short_yield_counts:test_own_cpu
+  one_stall_is_contention:test_own_cpu contended_for_ever:test_contention_ends
+  idle_stay_active:test_crowd_leaves lone_client_not_polled:test_few_clients disk_coalesced:test_disk)

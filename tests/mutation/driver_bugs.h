@@ -9,7 +9,13 @@
  *   behind_for_ever           a node still reports them long after its start
  *   slow_lookup_awaited       a connection never uses a host's earlier addresses during a lookup
  *   connected_host_waits      a host that is in use waits for its lookup as long as any other
- *   idle_host_hurries         a host that may have moved hardly waits for its lookup */
+ *   idle_host_hurries         a host that may have moved hardly waits for its lookup
+ *   short_yield_counts        a shard takes interrupts for other tasks that need its CPU
+ *   one_stall_is_contention   one stall of the machine makes a shard's CPU count as contended
+ *   contended_for_ever        a shard's CPU still counts as contended long afterwards
+ *   idle_stay_active          connections still count as active after a pause
+ *   lone_client_not_polled    a shard on a contended CPU does not even poll for a single client
+ *   disk_coalesced            a completion of the disk waits for further completions */
 #ifndef KHO_TESTS_MUTATION_DRIVER_BUGS_H
 #define KHO_TESTS_MUTATION_DRIVER_BUGS_H
 

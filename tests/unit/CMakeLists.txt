@@ -32,14 +32,14 @@ target_link_libraries(kho_test_driver PUBLIC kho_client_core kho_security PkgCon
 foreach(name net resolver etcd_json named_options map_view preview_memory)
   target_link_libraries(unit_${name}_test PRIVATE kho_test_driver)
 endforeach()
-foreach(name io_engine disk capacity tls_handshake)
+foreach(name io_engine disk capacity tls_handshake wait_policy)
   target_link_libraries(unit_${name}_test PRIVATE kho_node_driver)
 endforeach()
 target_link_libraries(unit_resources_test PRIVATE kho_program)
 
-# The node's I/O engines are tested on the real kernel. The test can hold up their syncs.
+# The node's I/O engines are tested on the real kernel. The test can hold up their syncs, and dictate a wait.
 target_link_options(unit_io_engine_test PRIVATE LINKER:--wrap=fsync LINKER:--wrap=pwritev2
-  LINKER:--wrap=pthread_create)
+  LINKER:--wrap=pthread_create LINKER:--wrap=wait_policy_plan)
 
 # The backup job's core is compiled again with its deliberate bugs. Simulating years needs optimisation.
 kho_sources(backup_core ${PROJECT_SOURCE_DIR}/client/agent/backup/core)

@@ -17,8 +17,8 @@ enum { IO_ENGINE_ERROR_MAX = 512 };
 struct io_engine_options {
     enum io_engine_kind kind;
     uint32_t tasks_max; /* the most requests that will be in flight */
-    /* With io_uring, io_engine_wait() polls for up to this time before it sleeps. Polling is
-     * suspended while most waits last longer. 0 disables polling. */
+    /* With io_uring, io_engine_wait() polls for up to this time before it sleeps. On a contended
+     * CPU, it may coalesce completions instead (wait_policy.h). 0 disables both. */
     uint64_t busy_poll_ns;
 };
 
@@ -50,8 +50,9 @@ int io_engine_register(struct io_engine *engine, struct io_area *areas, uint32_t
  * request's descriptor, buffer and names, must stay valid until the task's callback runs. */
 void io_engine_start(struct io_engine *engine, struct task *task, struct io_request request);
 /* Starts the queued requests, and waits for a completion, a signal or the timeout. It may return
- * earlier. A timeout of 0 does not wait, and UINT64_MAX waits indefinitely. Returns 0, or -errno if
- * the engine has become unusable. */
+ * earlier, or up to WAIT_COALESCE_NS after a completion that is not for a file. A timeout of 0 does
+ * not wait, and UINT64_MAX waits indefinitely. Returns 0, or -errno if the engine has become
+ * unusable. */
 int io_engine_wait(struct io_engine *engine, uint64_t timeout_ns);
 /* Calls the callback of every completed task. A callback may start further requests. */
 void io_engine_reap(struct io_engine *engine);

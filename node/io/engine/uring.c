@@ -6,6 +6,8 @@
  * of operations. A full submission queue is submitted early. The completion queue is sized for all
  * requests in flight, up to COMPLETIONS_MAX.
  *
+ * wait_policy.h decides whether a wait polls, sleeps or coalesces completions.
+ *
  * Linux counts a thread that sleeps in io_uring as waiting for a disk (iowait), even if it waits
  * only for sockets. Since Linux 6.15, a sleep can opt out of that, which it does here unless a
  * request for a file is in flight.
@@ -311,10 +313,12 @@ static int submit_and_sleep(struct uring *uring, struct __kernel_timespec *timeo
 }
 #endif
 
-/* Like submit_and_sleep(), but the sleep does not count as iowait. Older versions of liburing
- * cannot pass that flag, so the sleep is a system call of its own. A busy shard rarely needs both
- * calls, because its sends complete at once. */
-static int submit_and_idle(struct uring *uring, struct __kernel_timespec *timeout)
+/* Submits, and returns if something has completed. Otherwise it sleeps until there are that many
+ * `completions`. If the kernel allows, the sleep does not count as iowait. Older versions of
+ * liburing cannot pass that flag, so the sleep is a system call of its own. A busy shard rarely
+ * needs both calls, because its sends complete at once. */
+static int submit_and_idle(struct uring *uring, uint32_t completions,
+                           struct __kernel_timespec *timeout)
 {
     if (io_uring_sq_ready(&uring->ring) > 0) {
         int code = submit_and_collect(uring);
@@ -323,8 +327,12 @@ static int submit_and_idle(struct uring *uring, struct __kernel_timespec *timeou
     }
 
     struct io_uring_getevents_arg wait = {.ts = (uintptr_t)timeout};
-    unsigned flags = IORING_ENTER_GETEVENTS | IORING_ENTER_EXT_ARG | IORING_ENTER_NO_IOWAIT;
-    long code = syscall(SYS_io_uring_enter, uring->ring.ring_fd, 0, 1, flags, &wait, sizeof wait);
+    unsigned flags = IORING_ENTER_GETEVENTS | IORING_ENTER_EXT_ARG;
+    if (!uring_idles_in_iowait(uring))
+        flags |= IORING_ENTER_NO_IOWAIT;
+
+    long code =
+        syscall(SYS_io_uring_enter, uring->ring.ring_fd, 0, completions, flags, &wait, sizeof wait);
     return code < 0 ? -errno : 0;
 }
 
@@ -340,9 +348,11 @@ static bool busy_poll(struct uring *uring, uint64_t limit_ns, int *ret_code)
     uint64_t now = clock_ns(), end = now + limit_ns;
     bool found = has_completions(uring);
     while (!found && now < end) {
+        uint64_t yielded = now;
         sched_yield();
         found = has_completions(uring);
         now = clock_ns();
+        wait_policy_note_yield(&uring->policy, yielded, now);
     }
 
     wait_policy_note_poll(&uring->policy, found, end, now);
@@ -351,25 +361,35 @@ static bool busy_poll(struct uring *uring, uint64_t limit_ns, int *ret_code)
     return found;
 }
 
+static struct __kernel_timespec timespec_of(uint64_t time_ns)
+{
+    return (struct __kernel_timespec){.tv_sec = (long long)(time_ns / 1000000000u),
+                                      .tv_nsec = (long long)(time_ns % 1000000000u)};
+}
+
 static int sleep_until_completion(struct uring *uring, uint64_t timeout_ns)
 {
-    struct __kernel_timespec timeout = {.tv_sec = (long long)(timeout_ns / 1000000000u),
-                                        .tv_nsec = (long long)(timeout_ns % 1000000000u)};
+    struct __kernel_timespec timeout = timespec_of(timeout_ns);
     struct __kernel_timespec *limit = timeout_ns == UINT64_MAX ? NULL : &timeout;
     bool is_iowait = uring->file_requests > 0 || uring_idles_in_iowait(uring);
 
     uint64_t begun = clock_ns();
-    int code = is_iowait ? submit_and_sleep(uring, limit) : submit_and_idle(uring, limit);
+    int code = is_iowait ? submit_and_sleep(uring, limit) : submit_and_idle(uring, 1, limit);
     wait_policy_note_sleep(&uring->policy, clock_ns() - begun);
     return code;
 }
 
 static int wait_as_planned(struct uring *uring, uint64_t timeout_ns)
 {
-    struct wait_plan plan = wait_policy_plan(&uring->policy, clock_ns());
+    struct wait_plan plan = wait_policy_plan(&uring->policy, uring->file_requests > 0, clock_ns());
     uint64_t limit_ns = kho_min(timeout_ns, plan.limit_ns);
-    int code;
 
+    if (plan.kind == WAIT_COALESCE) {
+        struct __kernel_timespec limit = timespec_of(limit_ns);
+        return submit_and_idle(uring, plan.completions, &limit);
+    }
+
+    int code;
     if (plan.kind == WAIT_POLL && busy_poll(uring, limit_ns, &code))
         return code;
     return sleep_until_completion(uring, timeout_ns);
@@ -404,6 +424,8 @@ void uring_reap(struct uring *uring)
 
         KHO_ASSERT(task != NULL);
         uring->file_requests -= is_for_file(&task->request);
+        if (task->request.kind == IO_READABLE)
+            wait_policy_note_readable(&uring->policy, task->request.fd);
         task->ended(task, result);
     }
 }
@@ -479,6 +501,6 @@ void uring_start(struct uring *uring, struct task *task)
 
     io_uring_sqe_set_data(sqe, task);
 
-    /* The count decides whether a sleep is reported as iowait. */
+    /* The count decides whether a sleep is reported as iowait, and may coalesce. */
     uring->file_requests += is_for_file(request);
 }

@@ -17,6 +17,8 @@
 
 #include <cmocka.h>
 
+#include "node/io/engine/wait_policy.h"
+
 enum { AREA = 8192, AREAS = 3, FILE_BYTES = 4 * AREA, MS = 1000000 };
 
 static struct io_engine *engine;
@@ -57,6 +59,21 @@ int __wrap_pthread_create(pthread_t *thread, const pthread_attr_t *attributes,
                           void *(*function)(void *), void *argument)
 {
     return threads_refused ? EAGAIN : __real_pthread_create(thread, attributes, function, argument);
+}
+
+/* --- A hook in the waits of io_uring ---------------------------------------------------------- */
+
+static const struct wait_plan *dictated_plan; /* if not NULL, it replaces the policy's plan */
+static bool plan_awaited_disk;
+
+__typeof__(wait_policy_plan) __real_wait_policy_plan, __wrap_wait_policy_plan;
+
+struct wait_plan __wrap_wait_policy_plan(struct wait_policy *policy, bool awaits_disk,
+                                         uint64_t now_ns)
+{
+    plan_awaited_disk = awaits_disk;
+    return dictated_plan != NULL ? *dictated_plan
+                                 : __real_wait_policy_plan(policy, awaits_disk, now_ns);
 }
 
 /* --- Helpers ---------------------------------------------------------------------------------- */
@@ -297,6 +314,54 @@ static void test_thread_limit(void **state)
     close(fd);
 }
 
+/* Makes both ends of a socket pair readable, one well after the other. */
+static void *write_slowly(void *argument)
+{
+    const int *fds = argument;
+    for (int i = 0; i < 2; i++) {
+        usleep(20000);
+        send(fds[i], "x", 1, 0);
+    }
+    return NULL;
+}
+
+/* A wait that coalesces lasts until its number of completions, its limit or its timeout. */
+static void test_coalescing(void **state)
+{
+    static struct wait_plan plan;
+    struct wait waits[2];
+    pthread_t writer;
+    int fds[2];
+    engine_open(state);
+    assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM, 0, fds), 0);
+    for (int i = 0; i < 2; i++)
+        START(&waits[i], IO_READABLE, fds[i]);
+
+    /* Nothing completes yet, so only the limit or the timeout can end these waits. */
+    dictated_plan = &plan;
+    plan = (struct wait_plan){.kind = WAIT_COALESCE, .limit_ns = MS, .completions = 2};
+    step(UINT64_MAX);
+    plan.limit_ns = UINT64_C(3600000) * MS;
+    step(MS);
+
+    assert_int_equal(pthread_create(&writer, NULL, write_slowly, fds), 0);
+    step(UINT64_MAX);
+    dictated_plan = NULL;
+    bool both_ended = waits[0].ended && waits[1].ended;
+    assert_int_equal(pthread_join(writer, NULL), 0);
+    assert_true(both_ended);
+
+    /* The policy learns whether a request for a file is among those that are awaited. */
+    assert_false(plan_awaited_disk);
+    int file = file_make();
+    assert_int_equal(RUN(IO_SYNC, file), 0);
+    assert_true(plan_awaited_disk);
+
+    close(file);
+    close(fds[0]);
+    close(fds[1]);
+}
+
 static struct CMUnitTest test_on(const char *name, CMUnitTestFunction test, void *options)
 {
     return (struct CMUnitTest){name, test, NULL, engine_close, options};
@@ -309,10 +374,10 @@ int main(void)
     static struct io_engine_options uring = {.kind = IO_ENGINE_URING, .tasks_max = 2048};
     static struct io_engine_options posix = {.kind = IO_ENGINE_POSIX, .tasks_max = 2048};
     const struct CMUnitTest tests[] = {
-        ON(uring, test_areas),        ON(posix, test_areas),   ON(uring, test_files),
-        ON(posix, test_files),        ON(uring, test_sockets), ON(posix, test_sockets),
-        ON(uring, test_accept),       ON(posix, test_accept),  ON(posix, test_hung_syncs),
-        ON(posix, test_thread_limit),
+        ON(uring, test_areas),        ON(posix, test_areas),      ON(uring, test_files),
+        ON(posix, test_files),        ON(uring, test_sockets),    ON(posix, test_sockets),
+        ON(uring, test_accept),       ON(posix, test_accept),     ON(posix, test_hung_syncs),
+        ON(posix, test_thread_limit), ON(uring, test_coalescing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
