@@ -55,11 +55,13 @@ static const struct map_collection *predecessor_find(const struct map_update_par
         if (strcmp(other->former_name, name) == 0 &&
             (newest == NULL || other->trashed_s >= newest->trashed_s))
             newest = other;
-        if (ledger_is_orphan_of(other->name, name) && dataset_is_orphaned(parts, other->dataset))
+        if (ledger_is_orphan_of(other->name, name) && dataset_is_orphaned(parts, other->dataset) &&
+            (ledger == NULL || !family_outranks(ledger->dataset, other->dataset)))
             ledger = other;
     }
 
-    if (newest == NULL || dataset_has_other_current(parts, newest))
+    if (newest == NULL || dataset_has_other_current(parts, newest) ||
+        (ledger != NULL && family_outranks(ledger->dataset, newest->dataset)))
         newest = ledger;
     if (newest == NULL || presence_of(parts, newest->dataset).is_spare)
         return NULL;
@@ -71,6 +73,12 @@ static void dataset_relabel(struct map_update_parts *parts, uint64_t from, uint6
 {
     for (uint32_t i = 0; from != to && i < parts->parts.collection_count; i++) {
         uint64_t *dataset = &parts->collections[i].dataset;
+
+        /* The ledger of an original reaches its copy anyway, and must still reach its restores. */
+        if (*dataset == from && parts->collections[i].kind == KHO_COLLECTION_LEDGER &&
+            family_is_copy(to, from))
+            continue;
+
         if (*dataset == from)
             *dataset = to;
         else if (*dataset != to && family_is_copy(*dataset, from))

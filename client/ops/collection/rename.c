@@ -319,10 +319,13 @@ static int check_revival(struct ledger *ledger, struct connection *connection, b
                          const uint64_t datasets[2], const struct rename *rename,
                          struct ops_error *error)
 {
-    uint64_t owner = datasets[TO];
-    if (owner == 0 && !is_trashed)
-        owner = vacancy_load(connection, rename->to);
-    return revival_check(connection, rename, owner, ledger, error);
+    int rc = revival_check(connection, rename, datasets[TO], ledger, error);
+    if (rc != 0 || is_trashed || family_is_root(datasets[TO]) ||
+        connection_collection(connection, rename->to) != NULL)
+        return rc;
+
+    /* A dropped copy may keep the name although another collection has had it since. */
+    return revival_check(connection, rename, vacancy_load(connection, rename->to), ledger, error);
 }
 
 /* Fails if the ledger suppresses a record that a legal hold of either family preserves. */
@@ -367,6 +370,7 @@ static int check_merge(struct ledger *ledger, struct connection *connection,
         was_renamed(connection, connection_collection_id(connection, rename->from), rename->to,
                     rename->from);
 
+    const bool has_former_holders = ledger->count > 0;
     struct ledger own = {.count = 0};
     uint64_t at_stake = 0;
     int rc = ledger_load(ledger, connection, datasets[TO], error);
@@ -376,16 +380,28 @@ static int check_merge(struct ledger *ledger, struct connection *connection,
     /* A hold may have records of its own data set's erasures, so only new entries count. */
     if (rc == 0)
         rc = ledger_load(&own, connection, datasets[FROM], error);
-    bool adds = ledger_count_beyond(ledger, &own) > 0 ||
-                (datasets[TO] != 0 && ledger_count_beyond(&own, ledger) > 0);
+    const size_t gained = ledger_count_beyond(ledger, &own);
+    bool adds = gained > 0 || (datasets[TO] != 0 && ledger_count_beyond(&own, ledger) > 0);
     ledger_add_all(ledger, &own);
     ledger_fini(&own);
     if (rc == 0 && adds)
         rc = check_erases_no_held(ledger, connection, datasets, error);
-    if (rc != 0 || at_stake == 0)
+    if (rc != 0 || takes_name_back || rename->accept_erasures)
         return rc;
 
+    /* The erasures in a copy alone would also reach the records that only the backups still have.
+     */
     struct small_text count;
+    if (at_stake == 0 && gained > 0 && (is_related || has_former_holders))
+        return ops_fail(error, OPS_EUSAGE,
+                        "%s key%s erased only in a copy with the name '%s', and the restores of "
+                        "'%s' would lose "
+                        "those records too; choose another name, or add --accept-erasures",
+                        human_count(gained, &count), gained == 1 ? " was" : "s were", rename->to,
+                        rename->from);
+    if (at_stake == 0)
+        return 0;
+
     return ops_fail(error, OPS_EUSAGE,
                     "'%s' and its copies have %s record%s whose key%s erased under the name '%s', "
                     "and would lose %s permanently; check the names, and add --accept-erasures if "

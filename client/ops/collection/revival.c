@@ -169,7 +169,7 @@ static int check_consent(const struct search *search, const struct rename *renam
     if (count > 0 && !rename->accept_erasures) {
         ops_fail(
             error, OPS_EUSAGE,
-            "'%s' would bring back %s %s%s erased under the name '%s'; check the names, and add "
+            "'%s' would bring back %s %s%s erased under the name '%s'; choose another name, or add "
             "--accept-erasures to erase each such copy permanently",
             rename->from, human_count(count, &text), search->objects ? "object" : "record",
             count == 1 ? " that was" : "s that were", rename->to);

@@ -90,31 +90,27 @@ static struct family_presence presence_of(const struct kho_map *map, uint64_t da
 uint64_t identity_dataset_of(const struct kho_map *map, const char *name)
 {
     struct kho_map_collection one, dropped = {.id = 0};
+    uint64_t orphan = 0;
     for (uint32_t i = 0; i < map->collection_count; i++) {
         kho_map_collection(map, i, &one);
         if (strcmp(one.name, name) == 0)
             return one.dataset;
         if (strcmp(one.former_name, name) == 0 && one.trashed_s >= dropped.trashed_s)
             dropped = one;
-    }
 
-    /* A dropped collection passes its data set on with its name, unless another one continues it.
-     */
-    struct family_presence presence = presence_of(map, dropped.dataset);
-    if (dropped.id != 0 && !presence.in_use)
-        return presence.is_spare ? 0 : dropped.dataset;
-
-    /* Once a collection has left the trash, only its ledger has the name. */
-    for (uint32_t i = map->collection_count; i-- > 0;) {
-        kho_map_collection(map, i, &one);
-        if (!ledger_is_orphan_of(one.name, name))
+        /* Once a collection has left the trash, only its ledger has the name. */
+        if (!ledger_is_orphan_of(one.name, name) || family_outranks(orphan, one.dataset))
             continue;
-
-        presence = presence_of(map, one.dataset);
+        const struct family_presence presence = presence_of(map, one.dataset);
         if (!presence.in_use && !presence.in_trash)
-            return presence.is_spare ? 0 : one.dataset;
+            orphan = one.dataset;
     }
-    return 0;
+
+    /* A dropped collection passes its data set on with its name, unless another continues it. */
+    uint64_t dataset = dropped.dataset;
+    if (dropped.id == 0 || presence_of(map, dataset).in_use || family_outranks(orphan, dataset))
+        dataset = orphan;
+    return dataset == 0 || presence_of(map, dataset).is_spare ? 0 : dataset;
 }
 
 bool identity_is_name_of_copy(const struct kho_map *map, const char *name)

@@ -119,13 +119,15 @@ int track_check_replaced(struct mirror *mirror, uint64_t dataset,
 static const struct kho_collection_info *find_restored_copy(const struct track *track)
 {
     const struct kho_policy *target = &track->mirror->target.policy;
+    const struct kho_collection_info *found = NULL;
     for (size_t i = 0; i < target->collection_count; i++) {
         const struct kho_collection_info *one = &target->collections[i];
         if (one->kind == KHO_COLLECTION_ORDINARY && one->state == KHO_COLLECTION_LIVE &&
-            !one->fenced && protection_reaches(track, one->dataset))
-            return one;
+            !one->fenced && protection_reaches(track, one->dataset) &&
+            (found == NULL || family_is_copy(track->claim.dataset, one->dataset)))
+            found = one;
     }
-    return NULL;
+    return found;
 }
 
 /* Fails if the first erasures from this source would reach a restored copy that may be in service.

@@ -33,6 +33,13 @@ static inline void family_presence_add(struct family_presence *presence, uint64_
     presence->is_spare |= is_original && in_use;
 }
 
+/* Returns true if a name that both dropped data sets have had belongs to `first`, whichever the map
+ * shows later. An original never loses its name to an unrelated copy, so it was the later owner. */
+static inline bool family_outranks(uint64_t first, uint64_t second)
+{
+    return family_is_root(first) && !family_is_root(second);
+}
+
 /* Returns true if a copy, or a collection that a restore or a mirror brings, continues the data set
  * `kept` of its free name. The name of a copy, such as "trial", says nothing about its people. */
 static inline bool family_continues(uint64_t incoming, uint64_t kept)

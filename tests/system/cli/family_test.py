@@ -163,6 +163,41 @@ def test_a_replacement_by_two_renames_brings_back_no_erased_record(main, fate):
         assert values(main, "cases") == left
 
 
+@pytest.mark.parametrize("way", ("undrop", "take-over"))
+def test_an_original_that_gets_the_name_of_its_copy_leaves_its_erasures_to_its_backups(main, way):
+    main.restore("cases", "--as", "trial")
+    erase(main, "cases")
+    if way == "undrop":
+        for name in "trial", "cases":
+            main.kho("collection", "drop", name, "--yes")
+        main.kho("collection", "undrop", "cases", "--as", "trial")
+    else:
+        rename(main, "cases", "trial", "--take-over")
+
+    main.kho("collection", "drop", "trial", "--permanent", "--yes")
+    main.restore("cases")
+    assert values(main, "cases") == ONLY_SECOND
+
+
+def test_a_copy_in_the_trash_does_not_hide_the_erasures_of_the_names_later_owner(main):
+    main.restore("cases", "--as", "people")
+    main.kho("collection", "drop", "people", "--yes")
+    import_people(main, "people")
+    erase(main, "people")
+    main.kho("collection", "drop", "people", "--permanent", "--yes")
+    import_people(main, "people")
+    assert values(main, "people") == ["", "p2,Lan"]
+
+
+def test_a_restored_copy_does_not_absorb_an_unrelated_collection_that_was_dropped_under_its_name(main):
+    main.restore("cases", "--as", "people")
+    main.kho("backup", "create", "later", "people", *KEY)
+    main.kho("collection", "drop", "people", "--permanent", "--yes")
+    fill(main, "people", "unrelated")
+    main.kho("collection", "drop", "people", "--yes")
+    assert "a copy cannot get the name" in " ".join(main.kho("restore", "later", "people", *KEY, "--yes", expect=2).text.split())
+
+
 def test_only_the_last_holder_of_a_name_counts_against_a_rename(main):
     erase(main, "cases")
     rename(main, "cases", "cases-2026")

@@ -122,6 +122,19 @@ def test_a_restore_under_the_name_of_a_dropped_copy_does_not_pass_its_erasures_t
     assert site.keys("cases") == ["p1", "p2", "p3"]
 
 
+def test_an_original_without_the_record_gets_the_erasures_of_a_copy_only_with_consent(site):
+    site.restore("cases", "--as", "trial")
+    site.erase("trial", "p1")
+    site.upgrade()
+    site.kho("del", "cases", "p1")
+    for name in "trial", "cases":
+        site.kho("collection", "drop", name, "--yes")
+
+    assert "erased only in a copy" in " ".join(site.kho("collection", "undrop", "cases", "--as", "trial", expect=2).text.split())
+    site.restore("cases")
+    assert site.keys("cases") == ["p1", "p2", "p3"]
+
+
 FATES = {
     "kept": (),
     "renamed": ("collection rename cases attempt", "collection rename attempt attempt-2"),

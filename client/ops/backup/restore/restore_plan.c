@@ -687,7 +687,9 @@ static int check_name(const struct restore_plan *plan, struct ops_error *error)
      * every take-over. Single records are like an import, and get the same warning. */
     bool may_proceed =
         options->keys_only ? existing != NULL : existing == NULL || options->take_over;
-    if (strcmp(options->name, options->collection) != 0 && may_proceed &&
+    bool is_copy =
+        strcmp(options->name, options->collection) != 0 || !family_is_root(dataset_meant(plan));
+    if (is_copy && may_proceed &&
         ledger_check_name(plan->remote.connection, dataset_meant(plan), options->name,
                           options->observer, error) < 0)
         return error->status;
