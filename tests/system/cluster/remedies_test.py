@@ -236,6 +236,7 @@ def test_status_advises_no_deletes_if_tombstones_use_up_a_quota(members):
     members.kho("collection", "set", "records", "--quota", "1M", "--yes")
     for first in 0, 10500:
         members.kho("del", "records", *map(str, range(first, first + 10500)), "--deadline", "60s", within=120)
+    assert "delete records" not in members.kho("status", "--deadline", "20s", expect=None).text
     follow_status(members, "outlast_tombstones", SIZE="1G")
     assert "quota_filling" not in [warning["code"] for warning in snapshot(members)["warnings"]]
 
