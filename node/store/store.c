@@ -683,8 +683,12 @@ static void segment_throttle(struct store *store, struct kho_now now)
     if (!prealloc_busy(&store->prealloc))
         return;
     struct prealloc_pace pace = log_prealloc_pace(&store->log, store->prealloc.size, now);
-    if (log_recompaction_waits(&store->log))
-        pace.zeroed_bytes = kho_max(pace.zeroed_bytes, prealloc_hurry(&store->prealloc, now));
+    if (log_recompaction_waits(&store->log)) {
+        uint64_t due_bytes = prealloc_hurry(&store->prealloc, now);
+        pace.zeroed_bytes = kho_max(pace.zeroed_bytes, due_bytes);
+        if (pace.clear_only && !KHO_MUTATION(erasure_awaits_clearing))
+            pace.cleared_bytes = kho_max(pace.cleared_bytes, due_bytes);
+    }
     prealloc_throttle(&store->prealloc, pace, now);
 }
 
@@ -872,6 +876,7 @@ void store_step_end(struct store *store, struct kho_now now)
 
         /* Writes start last, so that they include the copies that compaction has just added. */
         log_start_writes(&store->log, true, now);
+        log_zero_ahead(&store->log);
     }
 
     reader_step_end(&store->reader);
@@ -941,6 +946,9 @@ void store_completed(struct store *store, struct op *op, struct kho_now now)
         break;
     case PURPOSE_FOOTER:
         log_footer_completed(&store->log, op, now);
+        break;
+    case PURPOSE_ZERO_AHEAD:
+        zero_ahead_completed(&store->log.zero_ahead, op);
         break;
     case PURPOSE_FETCH:
         reader_completed(&store->reader, op, now);

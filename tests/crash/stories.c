@@ -1,5 +1,5 @@
 /* stories.c: the workloads during which the power is cut. They are named "create", "append",
- * "seal", "checkpoint", "compact", "recycle" and "rotate".
+ * "zero", "seal", "checkpoint", "compact", "recycle" and "rotate".
  *
  * Each story prepares the store with power cuts disabled, enables them, and finally asserts that
  * the operation under test did happen. */
@@ -91,6 +91,30 @@ static void append(struct hunt *hunt, struct runner *runner, struct kho_random *
     }
     runner_run(runner);
     KHO_ASSERT(runner->over || hunt->oracle.acknowledged >= before + 24);
+}
+
+/* Small commits follow zeros that are written just ahead of them (zero_ahead.h). */
+static void zero(struct hunt *hunt, struct runner *runner, struct kho_random *rng)
+{
+    /* After a restart, the log takes the rest of its segment for unwritten. */
+    begin(runner);
+    put(hunt, runner, 0, 50);
+    runner_run(runner);
+    runner_restart(runner);
+
+    /* It takes a few dozen small commits before the zeros begin. */
+    const struct zero_ahead *ahead = &runner->store->log.zero_ahead;
+    for (uint32_t i = 0; ahead->zeroed_bytes == 0 && !runner->over; i++) {
+        KHO_ASSERT(i < 1000);
+        hunt->open = ahead->stride_bytes < LARGE_COMMIT_BYTES * 5 / 4;
+        burst(hunt, runner, rng);
+    }
+
+    for (uint32_t i = 0; i < 12 && !runner->over; i++) {
+        burst(hunt, runner, rng);
+        put(hunt, runner, below(rng, KEYS), 4000 + below(rng, 8000));
+    }
+    runner_run(runner);
 }
 
 /* --- From one segment to the next ------------------------------------------------------------- */
@@ -247,7 +271,7 @@ static void new_key(struct hunt *hunt, struct runner *runner, struct kho_random 
 }
 
 const struct story stories[] = {
-    {"create", create},   {"append", append},   {"seal", seal},      {"checkpoint", checkpoint},
-    {"compact", compact}, {"recycle", recycle}, {"rotate", new_key},
+    {"create", create},         {"append", append},   {"zero", zero},       {"seal", seal},
+    {"checkpoint", checkpoint}, {"compact", compact}, {"recycle", recycle}, {"rotate", new_key},
 };
 static_assert(KHO_COUNT_OF(stories) == STORIES, "STORIES must match the table");

@@ -10,6 +10,6 @@ struct story {
 };
 
 extern const struct story stories[];
-enum { STORIES = 7 };
+enum { STORIES = 8 };
 
 #endif

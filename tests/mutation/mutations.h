@@ -66,6 +66,10 @@
     X(repairs_outrun_compaction, "the copies of a repair do not wait for compaction")              \
     X(erasure_awaits_space, "an erasure waits for as long as overwrites keep the disk low")        \
     X(compression_taken_for_even, "dead data is missed if the live records compress better")       \
+    X(zeros_precede_copies, "segments are filled with zeros although they will get copies")        \
+    X(zeros_run_ahead_of_copies, "zeros are written just ahead of copies and large commits too")   \
+    X(erasure_awaits_clearing, "an erasure waits for puts to advance the clearing of a file")      \
+    X(commit_races_zeros, "a commit or a footer is written where zeros are in flight")             \
     X(reclaim_before_manifest,                                                                     \
       "a segment file is removed before the manifest that omits it is durable")                    \
     X(cache_serves_overwritten, "a cached record is served although its key has a newer version")  \

@@ -193,6 +193,8 @@ struct segment {
     uint64_t sample_due_bytes;
     /* If unsealed: all commits and footers up to this offset are written. */
     uint64_t written_end;
+    /* If unsealed: where the last zeros that this process wrote into it end (zero_ahead.h). */
+    uint64_t zeroed_end;
     uint32_t readers; /* scrub and stream reads in flight, and a running sample */
     /* The segment is damaged, so compaction must copy its intact records and its file is not
      * reused. */

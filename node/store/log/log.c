@@ -62,6 +62,7 @@ int log_init(struct log *log, struct store_state *shared)
     queue_init(&log->free);
     queue_init(&log->ready);
     queue_init(&log->in_flight);
+    zero_ahead_init(&log->zero_ahead, shared);
 
     log->commits = env_allocate(env, slots * sizeof *log->commits, 0);
     log->raw = env_allocate(env, BLOCK_RAW_MAX, 0);
@@ -105,6 +106,7 @@ void log_fini(struct log *log)
         env_release(env, c->entries, LOG_COMMIT_RECORDS * sizeof *c->entries);
     }
 
+    zero_ahead_fini(&log->zero_ahead);
     env_release(env, log->commits, log->slots * sizeof *log->commits);
     env_release(env, log->raw, BLOCK_RAW_MAX);
     env_release(env, log->footer.buffer, log->footer.bytes);
@@ -499,7 +501,7 @@ static void switch_segment(struct log *log)
     log->current = log->next;
     log->next = LOG_NO_SEGMENT;
     log->position = segment_start(manifest_segment(manifest, log->current)->alignment);
-    log->large_commit_bytes = 0;
+    log->unzeroed_bytes = 0;
     footer_builder_reset(&log->shared->pending_footer);
 }
 
@@ -529,8 +531,13 @@ static uint32_t commit_loose_bytes(const struct log *log, const struct commit *c
     return client_bodies > 0 ? loose + c->length - c->copied_bytes - client_bodies : loose;
 }
 
+static bool zeros_in_flight(const struct log *log)
+{
+    return zero_ahead_limit(&log->zero_ahead) != UINT64_MAX;
+}
+
 /* Chooses the segment and offset of a commit, and first writes a footer if one is required. Returns
- * false if no segment has space, or if that footer cannot be written yet. */
+ * false if no segment has space, or if the commit or that footer cannot be written yet. */
 static bool choose_location(struct log *log, struct commit *c)
 {
     struct store_state *shared = log->shared;
@@ -547,10 +554,18 @@ static bool choose_location(struct log *log, struct commit *c)
 
     /* A footer covers one segment, one epoch and a limited number of records. If this commit cannot
      * join the pending footer, that footer must precede it. */
-    if (shared->pending_footer.has_commits &&
-        (!fits || !footer_builder_accepts(&shared->pending_footer, c->epoch, c->entry_count)))
-        if (!footer_start(log))
-            return false;
+    bool needs_footer =
+        shared->pending_footer.has_commits &&
+        (!fits || !footer_builder_accepts(&shared->pending_footer, c->epoch, c->entry_count));
+
+    /* Zeros in flight would overwrite what is written in their range, and their segment must not be
+     * sealed. Only a plain commit that ends below them can start. */
+    if (zeros_in_flight(log) && (!fits || needs_footer ||
+                                 log->position + demand.bytes > zero_ahead_limit(&log->zero_ahead)))
+        return false;
+
+    if (needs_footer && !footer_start(log))
+        return false;
     if (!fits)
         switch_segment(log);
 
@@ -650,10 +665,10 @@ static bool commit_start(struct log *log, struct commit *c, struct kho_now now)
                         .len = c->length};
     state_push_op(log->shared, &c->op, OP_WRITE, PURPOSE_COMMIT, c);
 
-    /* If a footer is due while the previous one is in flight, a later commit starts it. */
+    /* If a footer is due while another or zeros are in flight, a later commit starts it. */
     add_commit_to_footer(log, c);
     (void)KHO_MUTATION_RUN(index_before_durable, log, c);
-    if (footer_due(&log->shared->pending_footer, log->position))
+    if (footer_due(&log->shared->pending_footer, log->position) && !zeros_in_flight(log))
         footer_start(log);
     return true;
 }
@@ -674,6 +689,13 @@ void log_start_writes(struct log *log, bool include_filling, struct kho_now now)
             return;
         }
     }
+}
+
+void log_zero_ahead(struct log *log)
+{
+    /* A commit that is waiting, perhaps for the last zeros, must not have to wait for more. */
+    if (log->current != LOG_NO_SEGMENT && queue_empty(&log->ready) && !log->bandwidth_is_short)
+        zero_ahead_step(&log->zero_ahead, log->current, log->position, log_idle(log));
 }
 
 bool log_idle(const struct log *log)

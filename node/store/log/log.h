@@ -17,6 +17,7 @@
 #define KHO_NODE_STORE_LOG_LOG_H
 
 #include "node/store/log/commit_latency.h"
+#include "node/store/log/zero_ahead.h"
 #include "node/store/state/state.h"
 
 enum {
@@ -125,11 +126,14 @@ struct log {
     uint32_t current, next; /* segment slots, or LOG_NO_SEGMENT */
     uint64_t position;      /* write offset in the current segment */
     struct log_footer footer;
+    struct zero_ahead zero_ahead;
     uint32_t commit_bytes_mean; /* moving average of the commit size, excluding copies */
     /* Bytes of the current segment that were written while `commit_bytes_mean` was at least
-     * LARGE_COMMIT_BYTES, or the bandwidth was short. They do not count when zero-filling is paced
-     * (log_prealloc_pace()). */
-    uint64_t large_commit_bytes;
+     * LARGE_COMMIT_BYTES, the bandwidth was short, or copies were expected. They do not count
+     * when zero-filling is paced (log_prealloc_pace()). */
+    uint64_t unzeroed_bytes;
+    /* More of compaction's copies are expected until the log has grown this much without any. */
+    uint64_t copies_expected_bytes;
     bool bandwidth_is_short; /* set by store_set_bandwidth_short() */
     uint64_t idle_since_ns;
     uint64_t first_segment_wait_ns; /* when a write began to wait for the first segment, or 0 */
@@ -187,6 +191,9 @@ void log_close_commit(struct log *log);
 /* Starts writing as many ready commits as options.commits_max allows. If `include_filling` is true
  * and another write may still start after that, the filling commit is closed and written too. */
 void log_start_writes(struct log *log, bool include_filling, struct kho_now now);
+/* Writes zeros ahead of the log if they are due (zero_ahead.h). Call it after log_start_writes().
+ */
+void log_zero_ahead(struct log *log);
 /* Returns true if no commit is filling, ready or in flight, and no footer is in flight. Commits
  * that a read-only shard has abandoned do not count. */
 bool log_idle(const struct log *log);

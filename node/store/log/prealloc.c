@@ -70,7 +70,7 @@ static void start_step(struct prealloc *prealloc, uint8_t step, enum op_kind kin
     if (kind == OP_WRITE) {
         op->data = prealloc->buffer;
         op->len = PREALLOC_CHUNK;
-        op->offset = prealloc->zeroed;
+        op->offset = step == STEP_HEADER ? 0 : prealloc->zeroed;
     }
     if (step == STEP_ALLOCATE)
         op->len = (uint32_t)prealloc->size;
@@ -202,7 +202,8 @@ static void abandon(struct prealloc *prealloc, int error)
         shared->no_space = true;
         shared->no_space_logged = true;
     } else if (error != 0 && !shared->read_only) {
-        state_fail_read_only(shared, "creating", prealloc->id, prealloc->zeroed, error);
+        uint64_t offset = step < STEP_HEADER ? prealloc->zeroed : 0;
+        state_fail_read_only(shared, "creating", prealloc->id, offset, error);
     }
 
     if (step == STEP_OPEN) {
@@ -243,8 +244,6 @@ static void header_write(struct prealloc *prealloc, struct kho_now now)
     const struct segment segment = {.id = prealloc->id}; /* a segment header needs no data key */
     struct identity identity = manifest_segment_identity(&shared->manifest, &segment);
 
-    /* start_step() writes at this offset, and the header belongs at the start of the file. */
-    prealloc->zeroed = 0;
     segment_header_encode(&header, &identity, prealloc->buffer);
     start_step(prealloc, STEP_HEADER, OP_WRITE);
 }
@@ -256,7 +255,8 @@ static void continue_zeroing(struct prealloc *prealloc, struct kho_now now)
     const struct prealloc_pace *pace = &prealloc->pace;
     bool left_as_is = KHO_MUTATION(recycled_not_zeroed) && prealloc->recycled_id != 0;
     bool finishing = pace->at_once || pace->unzeroed;
-    bool unwritten = !finishing && prealloc->zeroed < prealloc->size && !left_as_is;
+    bool unwritten =
+        !finishing && !pace->clear_only && prealloc->zeroed < prealloc->size && !left_as_is;
     bool stale = prealloc->zeroed < prealloc->stale_end && !left_as_is;
 
     prealloc->waiting = false;
@@ -264,7 +264,7 @@ static void continue_zeroing(struct prealloc *prealloc, struct kho_now now)
         start_step(prealloc, STEP_ZERO, OP_WRITE);
     else if (stale && (finishing || prealloc->size - prealloc->stale_end < pace->cleared_bytes))
         start_step(prealloc, STEP_CLEAR, OP_ALLOCATE);
-    else if (!unwritten && prealloc->shared->map.bytes != NULL)
+    else if (!unwritten && !stale && prealloc->shared->map.bytes != NULL)
         header_write(prealloc, now);
     else
         prealloc->waiting = true;
@@ -317,6 +317,7 @@ static void finish_segment(struct prealloc *prealloc, struct kho_now now,
         .alignment = shared->options.alignment,
         .end = segment_start(shared->options.alignment),
         .checked_ms = now.wall_ms,
+        .zeroed_end = prealloc->zeroed,
         .file = prealloc->file,
         .open = true,
     };

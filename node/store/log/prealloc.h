@@ -23,7 +23,10 @@
  * time than it saves. If the log needs the segment early, or is idle after large commits, the rest
  * stays allocated but unwritten. It still reads as zeros, so torn writes can still be distinguished
  * from corruption. A synced write there takes about twice as long because of file system
- * journaling, which is better than waiting. */
+ * journaling, which is better than waiting.
+ *
+ * While compaction writes copies, segments are left unwritten too. Small commits then get their
+ * zeros just in time (zero_ahead.h), as they do in any other unwritten part. */
 #ifndef KHO_NODE_STORE_LOG_PREALLOC_H
 #define KHO_NODE_STORE_LOG_PREALLOC_H
 
@@ -37,6 +40,7 @@ struct prealloc_pace {
     uint64_t cleared_bytes; /* cleared, from the end of a reused file */
     bool at_once;           /* the segment is needed now, so no more zeros are written */
     bool unzeroed;          /* the same, but only until the next pace is set */
+    bool clear_only;        /* no zeros are written, so the file is ready once it is cleared */
 };
 
 struct prealloc {
@@ -79,7 +83,7 @@ bool prealloc_completed(struct prealloc *prealloc, struct op *op, struct kho_now
                         struct segment *ret_segment);
 /* Allows the work up to `pace`. Once `at_once` has been set, it holds for the rest of the file. */
 void prealloc_throttle(struct prealloc *prealloc, struct prealloc_pace pace, struct kho_now now);
-/* Returns how many bytes should be zeroed by now, for a segment that the log needs soon although it
+/* Returns how many bytes should be ready by now, for a segment that the log needs soon although it
  * writes little. The result starts at 0 with the first call, and grows by about 4 MB/s. */
 uint64_t prealloc_hurry(struct prealloc *prealloc, struct kho_now now);
 /* Abandons the segment in progress. The next start removes its temporary file. */

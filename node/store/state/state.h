@@ -22,6 +22,7 @@ enum store_purpose {
     PURPOSE_PREALLOC,        /* context: struct prealloc */
     PURPOSE_COMMIT,          /* context: struct commit */
     PURPOSE_FOOTER,          /* context: struct log */
+    PURPOSE_ZERO_AHEAD,      /* context: struct zero_ahead */
     PURPOSE_FETCH,           /* a block read for the reader (block_fetch.h) */
     PURPOSE_RECOVER,
     PURPOSE_WINDOW, /* a sequential read of a segment (read_window.h) */
