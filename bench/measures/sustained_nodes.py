@@ -75,17 +75,17 @@ class SmallNodes(Nodes):
     def disk_bytes(self, direction):
         return [proc_number(process.pid, "io", f"\n{direction}_bytes") for process in self.processes]
 
-    def start_node(self, name, memory_bytes, disk_bytes):
+    def start_node(self, name, shards, memory_bytes, disk_bytes, reserve_bytes):
         """Returns the address of the new node, once it serves."""
         data, log, key = f"{self.scratch}/{name}", Path(self.scratch, f"{name}.log"), f"{self.scratch}/key"
-        run(f"{self.programs}/kho-node", "init", data, "--shards", SHARDS, "--segment-size", SEGMENT_BYTES, "--key-file", key)
+        run(f"{self.programs}/kho-node", "init", data, "--shards", shards, "--segment-size", SEGMENT_BYTES, "--key-file", key)
 
         # LD_PRELOAD cannot have a path with a space.
         small_disk = {"LD_PRELOAD": "libsmall_disk.so", "LD_LIBRARY_PATH": f"{self.tools}/../lib",
                       "KHO_DISK_DIR": data, "KHO_DISK_BYTES": str(disk_bytes)}
         command = [f"{self.programs}/kho-node", "run", data, "--listen", "127.0.0.1:0", "--machine", name,
                    "--certs", f"{self.scratch}/pki/node/{name}", "--key-file", key, "--memory", memory_bytes,
-                   "--reserve", RESERVE_BYTES, "--audit-max", AUDIT_BYTES]
+                   "--reserve", reserve_bytes, "--audit-max", AUDIT_BYTES]
         with log.open("wb") as output:
             self.processes.append(subprocess.Popen([str(word) for word in command], stdin=subprocess.DEVNULL,
                                                    stdout=output, stderr=output, env={**os.environ, **small_disk}))
@@ -152,17 +152,17 @@ class SmallNodes(Nodes):
 
 
 @contextlib.contextmanager
-def start_nodes(programs, tools, records, memory_bytes, disk_bytes):
+def start_nodes(programs, tools, records, memory_bytes, disk_bytes, names=NAMES, shards=SHARDS, reserve_bytes=RESERVE_BYTES):
     """Yields SmallNodes with an empty, audited collection and a service that may use it, and then destroys them.
     `programs` and `tools` are the directories bin/ of two builds. The sizes are those of one node."""
     with scratch_directory() as scratch:
         nodes, pki = SmallNodes(programs, tools, scratch, records), f"{scratch}/pki"
-        run(f"{programs}/kho", "ca", "create", pki, "--admin", "bench", "--node", ",".join(NAMES))
+        run(f"{programs}/kho", "ca", "create", pki, "--admin", "bench", "--node", ",".join(names))
         run(f"{programs}/kho", "cert", "issue", "service", "portal", "--ca", pki)
         run(f"{programs}/kho", "key", "add", f"{scratch}/key")
 
         try:
-            addresses = [nodes.start_node(name, memory_bytes, disk_bytes) for name in NAMES]
+            addresses = [nodes.start_node(name, shards, memory_bytes, disk_bytes, reserve_bytes) for name in names]
             nodes.cluster = ",".join(addresses)
 
             # This command saves a copy of the map in its working directory.

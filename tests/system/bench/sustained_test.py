@@ -26,11 +26,10 @@ def sustained(monkeypatch):
 
 
 @pytest.fixture
-def nodes(sustained, monkeypatch):
+def nodes(sustained):
     """Nodes of one shard, with all records at their first revision."""
     module = importlib.import_module("measures.sustained_nodes")
-    monkeypatch.setattr(module, "SHARDS", 1)
-    with module.start_nodes(BIN, BIN, RECORDS, MEMORY_BYTES, DISK_BYTES) as started:
+    with module.start_nodes(BIN, BIN, RECORDS, MEMORY_BYTES, DISK_BYTES, shards=1) as started:
         assert started.run_phase("write", "loading").summary["put"]["records"] == RECORDS
         yield started
 
