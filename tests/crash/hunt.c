@@ -471,8 +471,12 @@ static void round_run(struct hunt *hunt, hunt_story_fn *body)
     struct kho_random rng;
     uint64_t seed = hunt->seed * 65537 + hunt->at.round;
     /* In some rounds one kind of op is slow, so that later ops overtake it. */
-    static const uint8_t slow[] = {0, PURPOSE_FOOTER, PURPOSE_ATOMIC_FILE, PURPOSE_PREALLOC,
-                                   PURPOSE_COMMIT};
+    static const uint8_t slow[] = {0,
+                                   PURPOSE_FOOTER,
+                                   PURPOSE_ATOMIC_FILE,
+                                   PURPOSE_PREALLOC,
+                                   PURPOSE_COMMIT,
+                                   PURPOSE_ZERO_AHEAD};
     hunt->at.moment = 0;
     hunt->open = false;
     oracle_fini(&hunt->oracle);

@@ -38,7 +38,7 @@
     X(compacted_segments, "segments that compaction freed since start")                            \
     X(compaction_read_bytes, "bytes of segments that compaction read since start")                 \
     X(compaction_copied_bytes, "uncompressed bytes of records that compaction copied since start") \
-    X(zeroed_bytes, "bytes of zeros written into new segments since start")                        \
+    X(zeroed_bytes, "bytes of zeros written ahead of the log since start")                         \
     X(footer_bytes, "bytes of footers written since start")                                        \
     X(scrubbed_bytes, "bytes of segments that the scrub read since start")                         \
     X(scrub_age, "seconds since the least recently scrubbed segment was scrubbed")                 \

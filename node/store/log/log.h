@@ -191,8 +191,8 @@ void log_close_commit(struct log *log);
 /* Starts writing as many ready commits as options.commits_max allows. If `include_filling` is true
  * and another write may still start after that, the filling commit is closed and written too. */
 void log_start_writes(struct log *log, bool include_filling, struct kho_now now);
-/* Writes zeros ahead of the log if they are due (zero_ahead.h). Call it after log_start_writes().
- */
+/* Writes zeros ahead of the log if they are due (zero_ahead.h). Call it after the step's
+ * log_start_writes(). */
 void log_zero_ahead(struct log *log);
 /* Returns true if no commit is filling, ready or in flight, and no footer is in flight. Commits
  * that a read-only shard has abandoned do not count. */
