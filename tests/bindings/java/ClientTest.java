@@ -2,6 +2,7 @@
 // collection, cancellation, backpressure and loading. Calls are held in flight by stopping the nodes.
 
 import static java.nio.charset.StandardCharsets.UTF_8;
+import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
 import java.io.File;
 import java.lang.management.BufferPoolMXBean;
@@ -17,6 +18,7 @@ import java.util.HashSet;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Random;
 import java.util.Set;
 import java.util.concurrent.Callable;
@@ -25,6 +27,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.TimeoutException;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.Supplier;
 import java.util.logging.Level;
@@ -77,6 +80,7 @@ final class ClientTest {
         run("deadlines are rounded, capped or already over", ClientTest::deadlines);
         run("a failed record cannot be mistaken for data", ClientTest::failedRecords);
         run("a cancelled future keeps its true outcome", ClientTest::cancelledFuture);
+        run("the timeout of a future cancels its call", ClientTest::timedOutFuture);
         run("an interrupt cancels a blocking call", ClientTest::interruptedCall);
         run("listings and scans continue where they stopped", ClientTest::iterators);
         run("a collection reports its quota", ClientTest::quota);
@@ -409,6 +413,19 @@ final class ClientTest {
 
         Call<Result> ended = client.putAsync(COLLECTION, KEY, VALUE);
         check(ended.join() == ended.outcome().join() && !ended.cancel(true), "an ended call stays so");
+    }
+
+    private static void timedOutFuture() {
+        withNodesStopped(() -> {
+            Call<?> failed = client.getAsync(COLLECTION, KEY);
+            thrown(TimeoutException.class, failed.orTimeout(1, MILLISECONDS)::join);
+            fails("ECANCELED", failed.outcome()::join);
+
+            Call<Optional<Result>> replaced = client.getAsync(COLLECTION, KEY);
+            check(replaced.completeOnTimeout(Optional.empty(), 1, MILLISECONDS).join().isEmpty(),
+                    "the future has the substitute");
+            fails("ECANCELED", replaced.outcome()::join);
+        });
     }
 
     private static void interruptedCall() {

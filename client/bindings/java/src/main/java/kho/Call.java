@@ -10,6 +10,10 @@ import java.util.concurrent.CompletableFuture;
  * They may make any call on the client, but they delay all other futures while they run, and must
  * not wait for one of them. Use {@code thenApplyAsync} and its relatives for slow work.
  *
+ * <p>Whatever completes this future early also cancels the call, because nobody waits for it then.
+ * That includes {@code orTimeout} and {@code completeOnTimeout}. The timeout of {@code get} does
+ * not, because the program may wait again.
+ *
  * @param <T> the result of the call
  */
 public final class Call<T> extends CompletableFuture<T> {
@@ -37,11 +41,31 @@ public final class Call<T> extends CompletableFuture<T> {
      */
     @Override
     public boolean cancel(boolean mayInterruptIfRunning) {
-        if (!isDone() && completeExceptionally(new CancellationException(
-                "the call was cancelled, but a write may still be stored; see Call.outcome()"))) {
-            queue.cancel(tag);
+        if (!isDone()) {
+            completeExceptionally(new CancellationException(
+                    "the call was cancelled, but a write may still be stored; see Call.outcome()"));
         }
         return isCancelled();
+    }
+
+    /** Completes this future with a substitute for the call's result, and cancels the call. */
+    @Override
+    public boolean complete(T substitute) {
+        boolean completed = super.complete(substitute);
+        if (completed && !hasEnded()) {
+            queue.cancel(tag);
+        }
+        return completed;
+    }
+
+    /** Makes this future fail, and cancels the call. */
+    @Override
+    public boolean completeExceptionally(Throwable cause) {
+        boolean completed = super.completeExceptionally(cause);
+        if (completed && !hasEnded()) {
+            queue.cancel(tag);
+        }
+        return completed;
     }
 
     /**
@@ -75,6 +99,10 @@ public final class Call<T> extends CompletableFuture<T> {
             settle(awaited);
         }
         settle(this);
+    }
+
+    private synchronized boolean hasEnded() {
+        return ended;
     }
 
     private void settle(CompletableFuture<T> future) {
