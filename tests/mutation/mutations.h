@@ -334,7 +334,8 @@
     X(idle_writer_shed, "a worker is shed for the writes of the other workers")                    \
     X(batch_fills_limit_queue, "one worker's batch gets the others shed at a rate limit")          \
     X(late_key_contends, "the writers of an overloaded key spend its capacity on lost ballots")    \
-    X(window_outgrows_lead, "a window grows until a known fence refuses its writes again")         \
+    X(window_outgrows_lead, "a window grows faster than the lead of its ballots can follow")       \
+    X(lead_hides_queue, "a writer beside a feed lets its queue grow, and its lead with it")        \
     X(late_success_is_loss, "a worker gives up its share although all calls fit")                  \
     X(overload_blames_tools, "the bulk job of a tool is reported as an overload")                  \
     X(overload_reported_at_once, "a short surge is reported as a lasting overload")                \

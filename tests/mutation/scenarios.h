@@ -271,6 +271,7 @@ static const struct known_scenario {
     {MUTATION_batch_fills_limit_queue, "writer_test"},
     {MUTATION_late_key_contends, "writer_test"},
     {MUTATION_window_outgrows_lead, "congestion_window_test"},
+    {MUTATION_lead_hides_queue, "congestion_window_test"},
     {MUTATION_late_success_is_loss, "congestion_window_test"},
     {MUTATION_overload_blames_tools, "overload_report_test"},
     {MUTATION_overload_reported_at_once, "overload_report_test"},

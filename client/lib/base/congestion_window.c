@@ -5,13 +5,11 @@
 #include "client/lib/base/congestion_window.h"
 
 #include <internal/base/mutation.h>
-#include <internal/proto/wire.h>
 
 #define MS_NS UINT64_C(1000000)
 
 #define FASTEST_KEPT_NS (60000 * MS_NS)
-#define REFUSAL_KEPT_NS (60000 * MS_NS) /* a halved window may be slow to meet the fence again */
-#define FENCE_LAG_NS    (KHO_FEED_LAG_MS * MS_NS)
+#define FENCE_KEPT_NS   (60000 * MS_NS) /* finding a fence again costs a round trip's writes */
 #define BACKOFF_MIN_NS  (10 * MS_NS)
 #define BACKOFF_MAX_NS  (1000 * MS_NS)
 /* The limit on the mean pause of a paced window. The longest is half as long again, so every client
@@ -22,6 +20,7 @@ enum {
     QUEUE_REQUESTS_MIN = 4, /* fewer unanswered requests cannot be the cause of a delay */
     CAUTIOUS_DIVISOR = 32,  /* slow growth adds this part of itself per round trip */
     RETRY_DIVISOR = 32,     /* a call that has begun pauses for this part of the backoff */
+    LEAD_FACTOR = 2,        /* the last replica may take twice as long as the quorum */
     URGENT_DIVISOR = 16     /* the backoff is at most this part of the time that is left */
 };
 
@@ -110,6 +109,10 @@ static void grow(struct congestion_window *window, struct window_attempt attempt
     uint64_t step_ns =
         slowly ? delay_ns / CAUTIOUS_DIVISOR
                : kho_min(window->fastest_ns + WINDOW_STEP_NS, WINDOW_GROWTH_MAX * delay_ns);
+
+    /* The lead takes two round trips to follow, and a fence's lag must cover those. */
+    if (now_ns < window->fenced_until_ns && !KHO_MUTATION(window_outgrows_lead))
+        step_ns = kho_min(step_ns, WINDOW_HARMLESS_NS);
     double growth = (double)step_ns / (double)delay_ns;
 
     /* A limit that the load does not reach has not been tested, and would let a burst through. */
@@ -137,71 +140,40 @@ void congestion_window_note_warning(struct congestion_window *window, struct win
 
 /* --- The lead --------------------------------------------------------------------------------- */
 
-/* Returns how long the attempt would have taken behind one more write of its size. */
-static uint64_t next_delay_ns(const struct congestion_window *window, struct window_attempt attempt,
-                              uint64_t now_ns)
-{
-    uint64_t delay_ns = took_ns(attempt, now_ns);
-    return delay_ns + delay_ns / kho_max(window->load / attempt.bytes, 1);
-}
-
-static uint64_t lead_for_delay(uint64_t delay_ns)
-{
-    return kho_max(delay_ns, FENCE_LAG_NS / 2) - FENCE_LAG_NS / 2;
-}
-
-/* Returns the lead with which the attempt would pass a fence, even behind one more write or with
- * one more round trip. It is 0 for short delays, so appends then need no promises (R8.10). */
-static uint64_t lead_for(const struct congestion_window *window, struct window_attempt attempt,
+/* Takes one sample of the delay per round trip. The samples do not overlap, so a pause of the
+ * client spoils only one, and the lead follows the shorter of the latest two. */
+static void sample_delay(struct congestion_window *window, struct window_attempt attempt,
                          uint64_t now_ns)
 {
-    uint64_t delay_ns = kho_max(next_delay_ns(window, attempt, now_ns),
-                                took_ns(attempt, now_ns) + window->fastest_ns);
-    return lead_for_delay(delay_ns);
-}
-
-/* Returns true if a fence is known to refuse the writes of a larger window. */
-static bool lead_is_used_up(const struct congestion_window *window, struct window_attempt attempt,
-                            uint64_t now_ns)
-{
-    return now_ns < window->lead_until_ns && !KHO_MUTATION(window_outgrows_lead) &&
-           next_delay_ns(window, attempt, now_ns) > window->lead_ns + FENCE_LAG_NS;
-}
-
-static void set_lead(struct congestion_window *window, uint64_t lead_ns, uint64_t now_ns)
-{
-    window->lead_ns = lead_ns;
-    window->lead_until_ns = lead_ns != 0 ? now_ns + KHO_OVERLOAD_KEPT_NS : 0;
-}
-
-/* One pause of the client makes all its writes in flight too old. A first refusal therefore sets
- * only the lead that even the fastest write needs. More takes a second one, of an attempt that
- * began after the first, and the lead is then the smaller of what the two call for. */
-static void note_refusal(struct congestion_window *window, struct window_attempt attempt,
-                         uint64_t now_ns)
-{
-    if (attempt.started_ns < window->refused_ns)
+    if (attempt.started_ns < window->sampled_ns ||
+        (window->lead_ns != 0 && KHO_MUTATION(lead_stays)))
         return;
 
-    bool is_second =
-        window->refused_ns != 0 && attempt.started_ns < window->refused_ns + REFUSAL_KEPT_NS;
-    uint64_t bound_ns =
-        is_second ? window->refused_lead_ns : lead_for_delay(2 * window->fastest_ns);
-    window->refused_ns = now_ns;
-    window->refused_lead_ns = lead_for(window, attempt, now_ns);
+    uint64_t delay_ns = took_ns(attempt, now_ns);
+    uint64_t shorter_ns = kho_min(delay_ns, window->sampled_delay_ns);
+    uint64_t longer_ns = kho_max(delay_ns, window->sampled_delay_ns);
+    window->sampled_delay_ns = delay_ns;
+    window->sampled_ns = now_ns;
 
-    uint64_t lead_ns = kho_min(window->refused_lead_ns, bound_ns);
-    set_lead(window, kho_max(lead_ns, congestion_window_lead_ns(window, now_ns)), now_ns);
+    /* Without a lead, appends need no promises (R8.10). */
+    if (longer_ns < WINDOW_HARMLESS_NS) {
+        window->lead_ns = window->least_delay_ns = 0;
+        return;
+    }
+
+    window->lead_ns = LEAD_FACTOR * shorter_ns;
+    if (window->least_delay_ns == 0 || longer_ns < window->least_delay_ns)
+        window->least_delay_ns = longer_ns;
 }
 
-/* A ballot dates its record, so the lead shrinks as soon as the writes are faster. The lead itself
- * costs an append a round trip, so only a success that a fence would have refused prolongs it. */
-static void review_lead(struct congestion_window *window, struct window_attempt attempt,
-                        uint64_t now_ns)
+/* Returns true if a larger window would only lengthen the queue, and with it the lead. The fastest
+ * attempt is no measure here, because other clients may have slowed down all writes since. */
+static bool has_queue_at_fence(const struct congestion_window *window,
+                               struct window_attempt attempt, uint64_t now_ns)
 {
-    window->lead_ns = kho_min(window->lead_ns, lead_for(window, attempt, now_ns));
-    if (window->lead_ns == 0 || took_ns(attempt, now_ns) > FENCE_LAG_NS)
-        set_lead(window, window->lead_ns, now_ns);
+    return now_ns < window->fenced_until_ns && window->least_delay_ns != 0 &&
+           took_ns(attempt, now_ns) > window->least_delay_ns * 3 / 2 &&
+           !KHO_MUTATION(lead_hides_queue);
 }
 
 /* --- Outcomes --------------------------------------------------------------------------------- */
@@ -217,12 +189,7 @@ void congestion_window_note_success(struct congestion_window *window, struct win
         window->fastest_until_ns = now_ns + FASTEST_KEPT_NS;
     }
 
-    if (now_ns < window->lead_until_ns && !KHO_MUTATION(lead_stays))
-        review_lead(window, attempt, now_ns);
-
-    /* A fast write shows that the latest refusal was an exception. */
-    if (attempt.started_ns >= window->refused_ns && delay_ns < FENCE_LAG_NS / 2)
-        window->refused_ns = 0;
+    sample_delay(window, attempt, now_ns);
     window->backoff_ns /= 2;
 
     if (is_delayed(window, attempt, SUSPECT_DIVISOR, now_ns) &&
@@ -232,7 +199,7 @@ void congestion_window_note_success(struct congestion_window *window, struct win
     if (is_delayed(window, attempt, LATE_DIVISOR, now_ns)) {
         if (failing || KHO_MUTATION(late_success_is_loss))
             note_loss(window, attempt.started_ns, now_ns);
-    } else if (!lead_is_used_up(window, attempt, now_ns)) {
+    } else if (!has_queue_at_fence(window, attempt, now_ns)) {
         grow(window, attempt, now_ns);
     }
 }
@@ -250,11 +217,15 @@ void congestion_window_note_overtaken(struct congestion_window *window,
 {
     /* A young ballot has lost to another writer, and not to a fence. */
     uint64_t age_ns = took_ns(attempt, now_ns);
-    if (age_ns < FENCE_LAG_NS / 2)
+    if (age_ns < WINDOW_HARMLESS_NS)
         return;
 
-    if (sets_lead && !KHO_MUTATION(ballots_never_lead))
-        note_refusal(window, attempt, now_ns);
+    if (!KHO_MUTATION(ballots_never_lead))
+        window->fenced_until_ns = now_ns + FENCE_KEPT_NS;
+    window->least_delay_ns = 0;
+    if (sets_lead)
+        sample_delay(window, attempt, now_ns);
+
     if (age_ns > window->fastest_ns + WINDOW_STEP_NS && !KHO_MUTATION(fence_is_no_loss)) {
         become_cautious(window, now_ns);
         note_loss(window, attempt.started_ns, now_ns);

@@ -27,18 +27,22 @@
  * short, and the pauses end with it. Kumar et al. describe such windows in "Swift: Delay is Simple
  * and Effective for Congestion Control in the Datacenter" (SIGCOMM 2020).
  *
- * No limit helps a write that is too slow for a fence even without a queue, as on a long link. The
- * window then has a *lead*, by which ballots are drawn ahead of the clock, and grows only as far as
- * that lead allows. A lead beyond what the fastest write needs takes two refusals in a row, because
- * one may be due to a pause of the client. */
+ * A limit alone cannot keep all writes young enough for a fence. Delays vary, the last replica lags
+ * the others, and a write on a long link is too slow even without a queue. For a minute after a
+ * fence has refused a write, the window therefore has a *lead*. Ballots are drawn ahead of the
+ * clock by twice the time that writes now take. The limit then stops growing at a short queue, so
+ * that the lead stays short too. */
 #ifndef KHO_CLIENT_LIB_BASE_CONGESTION_WINDOW_H
 #define KHO_CLIENT_LIB_BASE_CONGESTION_WINDOW_H
 
 #include <internal/base/base.h>
 #include <internal/base/queue_times.h>
+#include <internal/proto/wire.h>
 
 /* A shorter delay beyond the fastest attempt's is no queue. A round trip adds this much at most. */
 #define WINDOW_STEP_NS (KHO_SHORT_QUEUE_NS / 2)
+/* A younger ballot passes a fence, even if the client misjudges the nodes' time a little. */
+#define WINDOW_HARMLESS_NS (KHO_FEED_LAG_MS * UINT64_C(1000000) / 2)
 
 enum {
     WINDOW_GROWTH_MAX = 3, /* a window grows by at most this multiple of itself per round trip */
@@ -68,8 +72,12 @@ struct congestion_window {
     uint64_t limited_until_ns, cautious_until_ns; /* when these modes end */
     uint64_t halved_ns;                           /* earlier attempts cause no further loss */
     uint64_t fastest_ns, fastest_until_ns;        /* how long an attempt takes without a queue */
-    uint64_t lead_ns, lead_until_ns;
-    uint64_t refused_ns, refused_lead_ns; /* a fence's latest refusal, and the lead it called for */
+    uint64_t fenced_until_ns;                     /* until when a fence is expected */
+    uint64_t lead_ns;                             /* the lead, if a fence is expected */
+    uint64_t sampled_ns, sampled_delay_ns;        /* the latest sample of the delay */
+    /* The shortest delay within which two successive samples have stayed. It is 0 after a refusal,
+     * and while the delays are harmless. */
+    uint64_t least_delay_ns;
     /* No call starts before `reopen_ns`. If a request was shed, those that have begun repeat their
      * first round at `retry_ns`, which is earlier. */
     uint64_t reopen_ns, retry_ns;
@@ -117,7 +125,8 @@ static inline void congestion_window_add(struct congestion_window *window, uint6
 static inline uint64_t congestion_window_lead_ns(const struct congestion_window *window,
                                                  uint64_t now_ns)
 {
-    return now_ns < window->lead_until_ns ? window->lead_ns : 0;
+    bool is_current = now_ns < window->sampled_ns + KHO_OVERLOAD_KEPT_NS;
+    return now_ns < window->fenced_until_ns && is_current ? window->lead_ns : 0;
 }
 
 /* Notes that the window has held a call back, which keeps it from opening. */
@@ -136,7 +145,8 @@ static inline bool congestion_window_is_at_ease(const struct congestion_window *
 {
     uint64_t unqueued_ns = attempt.started_ns + window->fastest_ns;
     return now_ns > unqueued_ns && now_ns <= unqueued_ns + WINDOW_STEP_NS &&
-           now_ns < window->fastest_until_ns && now_ns >= window->lead_until_ns &&
+           now_ns < window->fastest_until_ns && window->lead_ns == 0 &&
+           window->sampled_delay_ns < WINDOW_HARMLESS_NS &&
            congestion_window_mode(window, now_ns) == WINDOW_OPEN &&
            congestion_window_limit(window, now_ns) >=
                (1 + WINDOW_GROWTH_MAX) * (window->load + attempt.bytes);
@@ -149,7 +159,7 @@ void congestion_window_note_success(struct congestion_window *window, struct win
 void congestion_window_note_timeout(struct congestion_window *window, struct window_attempt attempt,
                                     uint64_t now_ns);
 /* Notes that the shard has found a write's ballot too low. `sets_lead` is false if the write has
- * succeeded anyway, so that one lagging replica puts no ballot ahead. */
+ * succeeded anyway, so that the delay of one lagging replica does not become the lead. */
 void congestion_window_note_overtaken(struct congestion_window *window,
                                       struct window_attempt attempt, bool sets_lead,
                                       uint64_t now_ns);

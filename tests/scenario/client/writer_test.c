@@ -42,6 +42,32 @@ static void test_appends_beside_a_consumer(void **state)
                                256, 12);
 }
 
+/* Other traffic takes two thirds of the link in every other second, so the delay keeps changing.
+ * The writer repeats at most a twentieth of its bytes. */
+static void test_varying_link_beside_a_consumer(void **state)
+{
+    (void)state;
+    const struct trial_options options = {BOTTLENECK_LINK, LOAD_PUT, 1, LONG_MS, 100, 1};
+    struct trial *t = begin_shaped(options, (struct trial_shape){.value_len = PACK_LEN});
+    struct vnet_options *net = vnet_options(t->cluster->net);
+    uint64_t mean_bytes_per_s = net->uplink_bytes_per_s, good = 0;
+    trial_add_consumer(t);
+    load_run(&t->load, 0, SIM_S);
+    uint64_t sent = vnet_uplink_bytes(t->cluster->net);
+
+    load_set_workers(&t->load, 256);
+    for (uint32_t s = 0; s < 20; s++) {
+        net->uplink_bytes_per_s = mean_bytes_per_s * (s % 2 == 0 ? 3 : 1) / 2;
+        good += load_run(&t->load, 0, SIM_S).good;
+    }
+
+    /* What was queued in a slow second keeps that rate, so the mean rate is out of reach. */
+    sent = vnet_uplink_bytes(t->cluster->net) - sent;
+    assert_in_range(good * 3 * PACK_LEN * 100 / sent, 95, 100);
+    assert_in_range(good, 20 * 85, 20 * 100);
+    end(t);
+}
+
 /* Each value needs half a second, which is too long for the fence even without a queue. */
 static void test_large_puts_beside_a_consumer(void **state)
 {
@@ -150,6 +176,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_appends_beside_a_consumer),
+        cmocka_unit_test(test_varying_link_beside_a_consumer),
         cmocka_unit_test(test_large_puts_beside_a_consumer),
         cmocka_unit_test(test_long_link_beside_a_consumer),
         cmocka_unit_test(test_backlog_drains_beside_a_consumer),

@@ -235,10 +235,40 @@ static void test_fence_shortens_a_queue(void **state)
     assert_int_equal(mode(&rig), WINDOW_CAUTIOUS);
     assert_int_equal(limit(&rig), 8);
     overtake(&rig, 16, 250);
-    assert_int_equal(lead_ms(&rig), 165);
+    assert_int_equal(lead_ms(&rig), 500);
 
     round_trip(&rig, 8, 80);
+    round_trip(&rig, 8, 80);
     assert_int_equal(lead_ms(&rig), 0);
+}
+
+/* Slow writes get no lead without a fence. The first refusal then brings all that they need. */
+static void test_lead_needs_a_fence(void **state)
+{
+    (void)state;
+    struct rig rig = begin(10);
+    round_trip(&rig, 16, 300);
+    round_trip(&rig, 16, 300);
+    assert_int_equal(lead_ms(&rig), 0);
+
+    overtake(&rig, 16, 300);
+    assert_int_equal(lead_ms(&rig), 600);
+}
+
+/* The lead rises with the delay, before the fence refuses a write again. */
+static void test_lead_follows_the_delay(void **state)
+{
+    (void)state;
+    struct rig rig = begin(10);
+    overtake(&rig, 16, 250);
+    round_trip(&rig, 8, 50);
+    round_trip(&rig, 8, 50);
+    assert_int_equal(lead_ms(&rig), 0);
+
+    round_trip(&rig, 8, 150);
+    assert_int_equal(lead_ms(&rig), 100);
+    round_trip(&rig, 8, 250);
+    assert_int_equal(lead_ms(&rig), 300);
 }
 
 /* If every write is too slow, the limit stays, and so does the lead while writes keep coming. */
@@ -250,14 +280,14 @@ static void test_long_link_gets_a_lead(void **state)
     for (int i = 0; i < 100; i++)
         round_trip(&rig, 1, 300);
     assert_int_equal(mode(&rig), WINDOW_OPEN);
-    assert_int_equal(lead_ms(&rig), 500);
+    assert_int_equal(lead_ms(&rig), 600);
 
     after(&rig, 5000);
     assert_int_equal(lead_ms(&rig), 0);
 }
 
-/* A hiccup leaves a lead, with which appends need two round trips of 40 ms. No fence would refuse
- * those, so they do not prolong it. */
+/* A hiccup leaves a lead, with which appends need two round trips. If those are short, the lead
+ * ends at once, and otherwise a minute after the refusal. */
 static void test_lead_does_not_sustain_itself(void **state)
 {
     (void)state;
@@ -265,37 +295,55 @@ static void test_lead_does_not_sustain_itself(void **state)
     overtake(&rig, 1, 250);
     overtake(&rig, 1, 250);
     round_trip(&rig, 1, 80);
-    assert_int_equal(lead_ms(&rig), 60);
+    round_trip(&rig, 1, 80);
+    assert_int_equal(lead_ms(&rig), 0);
 
-    for (int i = 0; i < 5000 / 80; i++)
-        round_trip(&rig, 1, 80);
+    rig = begin(150);
+    overtake(&rig, 1, 250);
+    for (int i = 0; i < 60000 / 300; i++) {
+        assert_int_not_equal(lead_ms(&rig), 0);
+        round_trip(&rig, 1, 300);
+    }
     assert_int_equal(lead_ms(&rig), 0);
 }
 
 /* A pause of the client makes all writes in flight too old, and says nothing about the next ones.
  */
-static void test_pause_sets_no_lead(void **state)
+static void test_pause_is_not_in_the_lead(void **state)
 {
     (void)state;
     struct rig rig = begin(10);
     struct window_attempt paused = after(&rig, 5000);
     for (int i = 0; i < 16; i++)
         congestion_window_note_overtaken(&rig.window, paused, true, rig.now_ns);
-    assert_int_equal(lead_ms(&rig), 0);
+    assert_int_equal(lead_ms(&rig), 20);
 
     /* Nor does it add to the lead of writes that really are slow, before or after it. */
     overtake(&rig, 1, 300);
-    assert_int_equal(lead_ms(&rig), 500);
+    assert_int_equal(lead_ms(&rig), 600);
     overtake(&rig, 1, 4000);
-    assert_int_equal(lead_ms(&rig), 500);
+    assert_int_equal(lead_ms(&rig), 600);
 
-    /* A refusal is forgotten after a fast write, or after a minute. */
-    round_trip(&rig, 1, 10);
+    /* One ordinary write separates two pauses, even if it is slow. */
+    round_trip(&rig, 1, 150);
     overtake(&rig, 1, 5000);
-    assert_int_equal(lead_ms(&rig), 0);
-    after(&rig, 60000);
-    overtake(&rig, 1, 5000);
-    assert_int_equal(lead_ms(&rig), 0);
+    assert_int_equal(lead_ms(&rig), 300);
+}
+
+/* Lets a writer fill its window for `seconds`, on a link that needs `ms` for each write. The
+ * ballots never get too old for the fence. Returns the longest delay. */
+static uint64_t saturate_beside_a_fence(struct rig *rig, uint64_t ms, uint64_t seconds)
+{
+    uint64_t longest_ms = 0;
+    for (uint64_t end_ns = rig->now_ns + seconds * 1000 * MS; rig->now_ns < end_ns;) {
+        uint32_t admitted = limit(rig) + 1;
+        assert_in_range(admitted * ms, 0, lead_ms(rig) + KHO_FEED_LAG_MS);
+        longest_ms = kho_max(longest_ms, admitted * ms);
+
+        round_trip(rig, admitted, admitted * ms);
+        congestion_window_note_held(&rig->window, rig->now_ns);
+    }
+    return longest_ms;
 }
 
 /* Each write needs 500 ms of the link. The lead covers two of them, so no third is let through. */
@@ -305,13 +353,33 @@ static void test_limit_stays_within_the_lead(void **state)
     struct rig rig = begin(1);
     overtake(&rig, 1, 500);
     overtake(&rig, 1, 500);
-    for (int i = 0; i < 200; i++) {
-        uint32_t admitted = limit(&rig) + 1;
-        round_trip(&rig, admitted, UINT64_C(500) * admitted);
-        congestion_window_note_held(&rig.window, rig.now_ns);
-    }
-    assert_int_equal(lead_ms(&rig), 900);
-    assert_int_equal(limit(&rig) + 1, 2);
+    assert_int_equal(saturate_beside_a_fence(&rig, 500, 50), 1000);
+}
+
+/* A long link's window would more than double per round trip, which the lead could not follow. */
+static void test_limit_grows_in_steps_at_a_fence(void **state)
+{
+    (void)state;
+    struct rig rig = begin(400);
+    overtake(&rig, 16, 400);
+    round_trip(&rig, 16, 400);
+    assert_int_equal(limit(&rig), 20);
+}
+
+/* The lead would let any queue pass the fence, but the limit stops once the delay exceeds 150 ms.
+ */
+static void test_lead_hides_no_queue(void **state)
+{
+    (void)state;
+    struct rig rig = begin(10);
+    overtake(&rig, 20, 200);
+    assert_int_equal(saturate_beside_a_fence(&rig, 10, 50), 160);
+
+    /* If other clients make all writes slow, the window still recovers from a loss. */
+    overtake(&rig, 16, 600);
+    for (int i = 0; i < 50; i++)
+        round_trip(&rig, limit(&rig), 600);
+    assert_true(limit(&rig) > 16);
 }
 
 /* A standing queue never passes for the link's own delay, but a slower link does after a minute. */
@@ -342,10 +410,14 @@ int main(void)
         cmocka_unit_test(test_paced_by_a_crowd),
         cmocka_unit_test(test_contention_is_no_loss),
         cmocka_unit_test(test_fence_shortens_a_queue),
+        cmocka_unit_test(test_lead_needs_a_fence),
+        cmocka_unit_test(test_lead_follows_the_delay),
         cmocka_unit_test(test_long_link_gets_a_lead),
         cmocka_unit_test(test_lead_does_not_sustain_itself),
-        cmocka_unit_test(test_pause_sets_no_lead),
+        cmocka_unit_test(test_pause_is_not_in_the_lead),
         cmocka_unit_test(test_limit_stays_within_the_lead),
+        cmocka_unit_test(test_limit_grows_in_steps_at_a_fence),
+        cmocka_unit_test(test_lead_hides_no_queue),
         cmocka_unit_test(test_fastest_follows_the_link),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
