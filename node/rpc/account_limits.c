@@ -13,6 +13,7 @@
 #define SECOND_NS UINT64_C(1000000000)
 
 enum { PAGES_PER_SECOND = 2 }; /* the pages that each connection gets under a rate limit */
+enum { REFUSALS_PER_OPERATION = 8 };
 
 int accounts_init(struct accounts *accounts, struct shard_env *env, uint32_t connections_max,
                   uint32_t shard_count)
@@ -92,6 +93,14 @@ void account_charge_limited(const struct accounts *accounts, struct account *acc
 {
     bucket_take(&account->operations, operations * accounts->shard_count, now_ns);
     bucket_take(&account->bytes, bytes * accounts->shard_count, now_ns);
+}
+
+void account_discount_refusal(const struct accounts *accounts, struct account *account)
+{
+    struct token_bucket *bucket = &account->operations;
+    uint64_t cost_ns = bucket_cost_ns(bucket, accounts->shard_count);
+    if (!KHO_MUTATION(refusals_take_limit))
+        bucket->empty_ns -= kho_min(bucket->empty_ns, cost_ns - cost_ns / REFUSALS_PER_OPERATION);
 }
 
 uint64_t account_cost_ns(const struct accounts *accounts, const struct account *account,

@@ -112,6 +112,9 @@ static inline void account_charge(const struct accounts *accounts, struct accoun
     if (account->limited)
         account_charge_limited(accounts, account, operations, bytes, now_ns);
 }
+/* Returns most of one operation to the account, for a ballot that must wait for another writer.
+ * Such refusals could otherwise take the whole limit of a service with a busy key (R18). */
+void account_discount_refusal(const struct accounts *accounts, struct account *account);
 /* Returns how long the account's buckets need to earn the tokens for this work. */
 uint64_t account_cost_ns(const struct accounts *accounts, const struct account *account,
                          uint64_t operations, uint64_t bytes);

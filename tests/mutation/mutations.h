@@ -336,6 +336,9 @@
     X(late_key_contends, "the writers of an overloaded key spend its capacity on lost ballots")    \
     X(window_outgrows_lead, "a window grows faster than the lead of its ballots can follow")       \
     X(lead_hides_queue, "a writer beside a feed lets its queue grow, and its lead with it")        \
+    X(pause_ends_with_call, "each new write of a busy key competes for it at once")                \
+    X(absent_writer_awaited, "a key stays idle for a writer that pauses for long")                 \
+    X(refusals_take_limit, "the refused ballots of a busy key use up the rate limit")              \
     X(late_success_is_loss, "a worker gives up its share although all calls fit")                  \
     X(overload_blames_tools, "the bulk job of a tool is reported as an overload")                  \
     X(overload_reported_at_once, "a short surge is reported as a lasting overload")                \

@@ -1,8 +1,9 @@
 /* admission.c: decides when a queued key op starts.
  *
- * A write waits for the earlier writes of its key (key_queue.h), and then for room in the client's
- * write window (write_window.h). Reads and writes then start if their replicas have room
- * (congestion.h). A write draws its ballot only after all of these waits. Nothing here can fail. */
+ * A write waits for the earlier writes of its key (key_queue.h), for the end of that key's pause
+ * (busy_keys.h), and then for room in the client's write window (write_window.h). Reads and writes
+ * then start if their replicas have room (congestion.h). A write draws its ballot only after all of
+ * these waits. Nothing here can fail. */
 #include "client/lib/kv/admission.h"
 
 #include "client/lib/kv/key_op.h"
@@ -72,6 +73,13 @@ void admission_enter(struct client *client, struct key_op *key_op, struct kho_no
     /* A large call waits at least for the end of the step if its writes have several groups. */
     bool large = call->count >= GROUPED_CALL_MIN, scatters = large && window->node_shards > 1;
     KHO_ASSERT(key_op->state == KEY_OP_QUEUED);
+
+    /* An earlier write may have lost its ballot, and have ended during its pause. */
+    uint64_t resume_ns = busy_keys_resume_ns(&client->busy_keys, key_op_busy_id(key_op));
+    if (now.mono_ns < resume_ns && kv_call_is_write(call) && !KHO_MUTATION(pause_ends_with_call)) {
+        key_op_pause(client, key_op, resume_ns);
+        return;
+    }
 
     /* The writes of a key cannot overtake each other. One that is too late for its turn therefore
      * never starts. */

@@ -127,7 +127,15 @@ void key_op_dequeue(struct key_op *key_op)
 {
     KHO_ASSERT(key_op->state == KEY_OP_QUEUED);
     queue_remove(&key_op->link);
-    key_op->held = key_op->skipped = false;
+    key_op->held = key_op->skipped = key_op->paused = false;
+}
+
+void key_op_pause(struct client *client, struct key_op *key_op, uint64_t resume_ns)
+{
+    KHO_ASSERT(key_op->state == KEY_OP_QUEUED && kv_call_is_write(key_op->call));
+    key_op->paused = true;
+    proposer_of(key_op)->wake_ns = resume_ns;
+    kv_call_wake_by(client, key_op->call, resume_ns);
 }
 
 void key_op_skip(struct client *client, struct key_op *key_op, struct kho_now now)
@@ -293,6 +301,24 @@ static void transition_to_backing_off(struct client *client, struct key_op *key_
     key_op->call->has_backed_off = true;
     client->writes_due = true; /* do not defer the call's other writes during this pause */
     wake_after(client, key_op, ballot_give_up(client, key_op, release, now), now);
+}
+
+static void on_backoff_timer(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    /* After a lost rewrite, a read leaves the key queue, so that it does not block writes. So does
+     * a write that is now too late for its turn, unless a replica may have stored it. */
+    if (!kv_call_is_write(key_op->call)) {
+        key_queue_leave(client, key_op);
+    } else if (!key_op_in_doubt(key_op) && congestion_must_give_way(client, key_op, now)) {
+        key_op_withdraw(client, key_op);
+        key_op_enqueue(client, key_op);
+        key_op->key_is_late = true;
+        key_op_skip(client, key_op, now);
+        return;
+    }
+
+    replica_ops_reset(client, key_op);
+    transition_to_starting(client, key_op, now);
 }
 
 /* --- Proposing (R8.5, R8.6) ------------------------------------------------------------------- */
@@ -729,8 +755,13 @@ void key_op_on_timer(struct client *client, struct key_op *key_op, struct kho_no
     proposer_of(key_op)->wake_ns = 0;
 
     switch (key_op->state) {
-    case KEY_OP_QUEUED: /* the write was skipped, and its caller is more patient than the others */
-        key_op_abort(client, key_op, KHO_EUNAVAILABLE);
+    case KEY_OP_QUEUED:
+        if (key_op->paused) {
+            key_op->paused = false;
+            queue_push(&client->ready_key_ops, &key_op->link);
+        } else { /* the write was skipped, and its caller is more patient than the others */
+            key_op_abort(client, key_op, KHO_EUNAVAILABLE);
+        }
         break;
     case KEY_OP_READING:
         on_disagreement_timer(client, key_op, now);
@@ -739,11 +770,7 @@ void key_op_on_timer(struct client *client, struct key_op *key_op, struct kho_no
         transition_to_proposing(client, key_op, now);
         break;
     case KEY_OP_BACKING_OFF:
-        /* After a lost rewrite, a read leaves the key queue, so that it does not block writes. */
-        if (!kv_call_is_write(key_op->call))
-            key_queue_leave(client, key_op);
-        replica_ops_reset(client, key_op);
-        transition_to_starting(client, key_op, now);
+        on_backoff_timer(client, key_op, now);
         break;
     default:
         key_op_advance(client, key_op, now);

@@ -14,6 +14,8 @@ void key_op_dequeue(struct key_op *key_op);
 /* Takes a write whose turn has come out of its key queue, so that it never starts. If its caller
  * does not give up when expected, it ends soon afterwards with KHO_EUNAVAILABLE. */
 void key_op_skip(struct client *client, struct key_op *key_op, struct kho_now now);
+/* Lets a queued write keep its turn until `resume_ns`, when it becomes ready again. */
+void key_op_pause(struct client *client, struct key_op *key_op, uint64_t resume_ns);
 /* Starts a queued key op. A write must be at the front of its key queue. */
 void key_op_start(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Ends a key op with an error, such as a missed deadline, a cancellation or the lack of a quorum. A
@@ -34,7 +36,7 @@ void key_op_restart(struct client *client, struct key_op *key_op, struct kho_now
 
 /* Examines the responses of a running or RETAINED key op again, as after a replica has failed. */
 void key_op_advance(struct client *client, struct key_op *key_op, struct kho_now now);
-/* Continues a running or skipped key op whose `wake_ns` (proposer.h) has come. */
+/* Continues a running, paused or skipped key op whose `wake_ns` (proposer.h) has come. */
 void key_op_on_timer(struct client *client, struct key_op *key_op, struct kho_now now);
 
 /* Each request that is not withdrawn ends in one of the following events. Its replica op is idle by

@@ -674,7 +674,7 @@ static void kv_call_wake_key_ops(struct client *client, struct kv_call *call, st
 {
     for (uint32_t i = 0; i < call->count && !call->call.ended; i++) {
         struct key_op *key_op = &call->key_ops[i];
-        bool has_timer = key_op_is_running(key_op) || key_op->skipped;
+        bool has_timer = key_op_is_running(key_op) || key_op->skipped || key_op->paused;
         uint64_t wake_ns = has_timer ? proposer_of(key_op)->wake_ns : 0;
         if (wake_ns > now.mono_ns)
             kv_call_wake_by(client, call, wake_ns);

@@ -92,6 +92,9 @@ static uint64_t prepare_group(struct conn *conn, struct access_policy *policy, c
             mark = kho_max(mark, response.promise + 1);
         else
             server->promises_refused += !entries[i].release;
+
+        if (response.refusal == WIRE_REFUSED_WAIT)
+            account_discount_refusal(&conn->shared->accounts, conn->account);
         wire_prepare_response_encode(&response, to + (size_t)i * WIRE_PREPARE_RESPONSE);
     }
     return mark;

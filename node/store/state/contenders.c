@@ -9,6 +9,8 @@
  * contender, none might get a quorum, so contenders of similar seniority compete freely. */
 #include "node/store/state/contenders.h"
 
+#include <internal/base/mutation.h>
+
 enum {
     CONTENDER_TIMEOUT_MS = 2000, /* more than the longest pause of a client with a position */
     CONTENDER_IDLE_MS = 250,   /* after this time without a request, another key may take a queue */
@@ -117,6 +119,10 @@ uint8_t contenders_note_request(struct contenders *contenders,
         queue->count++;
     }
 
+    /* A client that pauses for long, as in an overload, would leave the key idle in its turn. */
+    bool is_prompt = (uint16_t)(queue->writes - own->seen_at) < CONTENDER_SLACK_WRITES ||
+                     KHO_MUTATION(absent_writer_awaited);
+
     /* contenders_note_write() recognises the contender's write by this ballot. */
     own->ballot = ballot_hash(request->ballot);
     own->seen_ms = queue->seen_ms = request->now_ms;
@@ -126,7 +132,7 @@ uint8_t contenders_note_request(struct contenders *contenders,
     uint8_t position = 1;
     for (const struct contender *ahead = queue->contenders; ahead < own; ahead++)
         position += contender_is_expected(queue, ahead);
-    own->due = position <= CONTENDER_SLACK_WRITES;
+    own->due = is_prompt && position <= CONTENDER_SLACK_WRITES;
     return position;
 }
 

@@ -24,7 +24,7 @@ struct contender {
     uint32_t ballot;          /* a hash of its latest ballot */
     uint32_t seen_ms;         /* when it has last asked */
     uint16_t joined, seen_at; /* the queue's `writes` when it has first and last asked */
-    bool due; /* it was told that it is near the front, so it will ask again at once */
+    bool due; /* it asks often and is near the front, so it will ask again at once */
 };
 
 struct contender_queue {

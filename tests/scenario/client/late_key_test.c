@@ -117,6 +117,32 @@ static void test_late_write_blocks_no_key(void **state)
     story_end(s);
 }
 
+/* A key's pause delays its next write, although no call waits any more. Other keys are not delayed.
+ */
+static void test_pause_outlasts_its_call(void **state)
+{
+    (void)state;
+    struct call_result first;
+    begin();
+    story_put(s, "k", "old");
+
+    struct client *client = s->client->client;
+    story_submit(s, &first, CLIENT_PUT, "k", "first", PATIENT_MS);
+    const struct kv_call *call = KHO_CONTAINER_OF(client->calls.prev, struct kv_call, call.link);
+    uint64_t id = key_op_busy_id(&call->key_ops[0]);
+    assert_int_equal(story_outcome(s, &first).status, 0);
+    busy_keys_enter(&client->busy_keys, id)->resume_ns =
+        sim_client_now(s->client).mono_ns + 500 * SIM_MS;
+
+    struct call_result paused, other;
+    story_submit(s, &paused, CLIENT_PUT, "k", "paused", PATIENT_MS);
+    story_submit(s, &other, CLIENT_PUT, "other", "other", PATIENT_MS);
+    assert_in_range(story_outcome(s, &other).took_ms, 0, PROMPT_MS);
+    assert_in_range(story_outcome(s, &paused).took_ms, 499, 500 + PROMPT_MS);
+    story_expect(s, "k", "paused");
+    story_end(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -124,6 +150,7 @@ int main(void)
         cmocka_unit_test(test_one_lost_ballot_blocks_no_key),
         cmocka_unit_test(test_skipped_write_ends_soon),
         cmocka_unit_test(test_late_write_blocks_no_key),
+        cmocka_unit_test(test_pause_outlasts_its_call),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

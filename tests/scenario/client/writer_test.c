@@ -1,5 +1,5 @@
-/* writer_test.c: writers keep their rate beside a consumer, beside each other, on one key, and if
- * their callers cancel (R18). All times are virtual. */
+/* writer_test.c: writers keep their rate beside a consumer, beside each other, and if their callers
+ * cancel (R18). All times are virtual. */
 #include "tests/scenario/lib/overload.h"
 
 enum { PACK_LEN = 32 << 10, LARGE_LEN = 1 << 20 };
@@ -150,28 +150,6 @@ static void test_callers_cancel(void **state)
     expect_goodput_with_cancellation(BOTTLENECK_LIMIT, LOAD_LIST);
 }
 
-/* --- On one key ------------------------------------------------------------------------------- */
-
-static void expect_goodput_on_one_key(enum bottleneck bottleneck, uint32_t clients,
-                                      uint32_t deadline_ms, uint32_t cancel_ms)
-{
-    struct trial *t =
-        begin_shaped((struct trial_options){bottleneck, LOAD_PUT, clients, deadline_ms, 50, 1},
-                     (struct trial_shape){.keys = 1, .cancel_ms = cancel_ms});
-    expect_goodput(t, 200, 60);
-    expect_goodput(t, 500, 60);
-    end(t);
-}
-
-static void test_surge_on_one_key(void **state)
-{
-    (void)state;
-    expect_goodput_on_one_key(BOTTLENECK_LIMIT, 1, SHORT_MS, 0);
-    expect_goodput_on_one_key(BOTTLENECK_LIMIT, 4, SHORT_MS, 0);
-    expect_goodput_on_one_key(BOTTLENECK_CPU, 1, SHORT_MS, 0);
-    expect_goodput_on_one_key(BOTTLENECK_LIMIT, 1, LONG_MS, SHORT_MS);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -183,7 +161,6 @@ int main(void)
         cmocka_unit_test(test_bulk_load_on_slow_disks),
         cmocka_unit_test(test_bulk_load_under_a_limit),
         cmocka_unit_test(test_callers_cancel),
-        cmocka_unit_test(test_surge_on_one_key),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

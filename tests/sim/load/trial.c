@@ -65,10 +65,13 @@ static void narrow_node(struct node *node, const struct trial_options *options,
     uint64_t records = (uint64_t)options->capacity * shape.batch;
     uint64_t record_bytes = shape.value_len + RECORD_OVERHEAD + node->cluster->options.alignment;
 
+    /* A put that overwrites a key causes as much compaction as an update. */
+    uint32_t disk_values = call_costs[shape.keys != 0 ? LOAD_UPDATE : options->kind].disk_values;
+
     if (options->bottleneck == BOTTLENECK_CPU)
         node->entry_ns = SIM_S * NODES / (records * call_costs[options->kind].entries);
     else if (writes_to_full_disks(options))
-        disk->bytes_per_s = records * record_bytes * call_costs[options->kind].disk_values / NODES;
+        disk->bytes_per_s = records * record_bytes * disk_values / NODES;
     else if (options->bottleneck == BOTTLENECK_DISK)
         disk->operations_per_s = records * call_costs[options->kind].disk_reads / NODES;
 }

@@ -16,7 +16,9 @@
  * for all replicas to report their promises (`hears_all`).
  *
  * Replicas remember the order in which they have refused the writers of a key, and tell each its
- * position. The pause then follows from that, so that the writers take turns.
+ * position. The pause then follows from that, so that the writers take turns. If the key is
+ * overloaded, the pause grows with the number of writers, and applies to the next calls too
+ * (busy_keys.h).
  *
  * The first ballot for a generated key is usually unprepared: its record is proposed at once
  * (R8.10).
@@ -41,7 +43,8 @@
 #define BALLOT_BACKOFF_HALVING_NS  (1000 * CLIENT_MS_NS)
 /* The nodes forget a contender after 2 s. */
 #define BALLOT_QUEUED_PAUSE_MAX_NS (800 * CLIENT_MS_NS)
-#define BALLOT_LATE_PAUSE_MAX_NS   (1500 * CLIENT_MS_NS)
+#define BALLOT_BUSY_PAUSE_MAX_NS   (1000 * CLIENT_MS_NS) /* the mean; the longest is 1.5 s */
+#define BALLOT_BUSY_TURNS          25u /* the turns of an overloaded key per timeout */
 /* A write whose condition seems false has little to wait for, so this limits its position. */
 #define BALLOT_READING_POSITION_MAX 16u
 /* After a replica has refused a proposal, the extra time to wait for replicas that promised. */
@@ -565,31 +568,61 @@ static uint64_t ballot_pause_ns(const struct key_op *key_op, struct kho_now now)
     return kho_max(kho_min(measured_ns, halving_ns), least_ns);
 }
 
-/* Returns the least pause of a write whose key is overloaded while calls fail, and otherwise 0.
- * Each lost ballot takes as much of a rate limit or a CPU as half a write, so the losers must leave
- * the key to the winner's queue for a while (R18). */
-static uint64_t ballot_late_pause_ns(struct client *client, const struct key_op *key_op,
-                                     struct kho_now now)
+/* Returns how long a busy key's pause is for each of its writers. A refusal that has waited in a
+ * queue has delayed the key's proposals too. If callers give up, the writers must also leave the
+ * key to the winner's backlog for a while. */
+static uint64_t ballot_busy_turn_ns(const struct client *client, const struct key_op *key_op,
+                                    struct kho_now now)
+{
+    /* One slow response is no queue, so all lost ballots count, and there must be two of them. */
+    const struct ballot *ballot = ballot_of(key_op);
+    uint64_t round_trip_ns = ballot->losses > 0 ? ballot->fastest_ns : 0;
+
+    uint64_t unqueued_ns = round_trip_ns;
+    bool has_backlog = !queue_empty(&key_op->waiters);
+    REPLICA_FOREACH (r, key_op) {
+        const struct congestion_window *window = &r->session->windows[TRAFFIC_WRITES];
+        unqueued_ns = kho_min(unqueued_ns, window->fastest_ns / 2); /* a write has two rounds */
+        has_backlog |= congestion_window_mode(window, now.mono_ns) != WINDOW_OPEN;
+    }
+    uint64_t queued_ns = round_trip_ns - unqueued_ns;
+
+    /* The calls that fail may be those of other keys and shards, so a backlog is needed too. */
+    if (!has_backlog || !patience_is_failing(&client->patience, now.mono_ns))
+        return queued_ns;
+
+    uint64_t timeout_ns = patience_timeout_ns(&client->patience, &key_op->call->call, now.mono_ns);
+    return kho_max(queued_ns, kho_min(timeout_ns, BALLOT_BUSY_PAUSE_MAX_NS) / BALLOT_BUSY_TURNS);
+}
+
+/* Pauses this client's writes of a key for which it has lost to another writer, and returns that
+ * pause. It is one turn per writer, so all writers together are refused about once per turn (R18).
+ */
+static uint64_t ballot_pause_busy_key(struct client *client, const struct key_op *key_op,
+                                      struct kho_now now)
 {
     /* A rewrite, or a write whose condition seems false, does not compete for the next version. */
     const struct ballot *ballot = ballot_of(key_op);
-    if (ballot->kind != BALLOT_WRITE || writer_of(key_op)->must_read)
-        return 0;
-
-    /* The calls that fail may be those of other keys, so this key must show an overload too. */
-    bool is_overloaded =
-        key_op->key_is_late || (ballot->position != 0 && !queue_empty(&key_op->waiters));
-    if (!is_overloaded || !patience_is_failing(&client->patience, now.mono_ns) ||
+    if (ballot->position == 0 || ballot->kind != BALLOT_WRITE || writer_of(key_op)->must_read ||
         KHO_MUTATION(late_key_contends))
         return 0;
 
-    /* The write blocks its key queue meanwhile, and needs time for another ballot. */
-    const struct call *call = &key_op->call->call;
-    uint64_t left_ns = kho_max(call->deadline_ns, now.mono_ns) - now.mono_ns;
-    uint64_t timeout_ns = patience_timeout_ns(&client->patience, call, now.mono_ns);
-    uint64_t pause_ns =
-        kho_random_below(&client->random, kho_min(timeout_ns, BALLOT_LATE_PAUSE_MAX_NS));
-    return kho_min(pause_ns, left_ns / 2);
+    /* A position counts only the writers ahead, so the highest one stands for the whole crowd. */
+    bool failing = patience_is_failing(&client->patience, now.mono_ns);
+    struct busy_key *key = busy_keys_enter(&client->busy_keys, key_op_busy_id(key_op));
+    key->writers = (uint8_t)kho_max(ballot->position, failing ? key->writers : 0);
+
+    uint64_t mean_ns =
+        kho_min(key->writers * ballot_busy_turn_ns(client, key_op, now), BALLOT_BUSY_PAUSE_MAX_NS);
+    uint64_t pause_ns = mean_ns / 2 + kho_random_below(&client->random, mean_ns + 1);
+
+    /* While all calls may still fit, the write keeps time for another ballot. */
+    uint64_t left_ns = kho_max(key_op->call->call.deadline_ns, now.mono_ns) - now.mono_ns;
+    if (!failing)
+        pause_ns = kho_min(pause_ns, left_ns / 2);
+
+    key->resume_ns = now.mono_ns + pause_ns;
+    return pause_ns;
 }
 
 uint64_t ballot_give_up(struct client *client, struct key_op *key_op, bool release,
@@ -618,7 +651,7 @@ uint64_t ballot_give_up(struct client *client, struct key_op *key_op, bool relea
     uint64_t pause_ns = ballot->position != 0 && ballot->kind == BALLOT_WRITE
                             ? ballot_queued_pause_ns(client, key_op, now)
                             : kho_random_below(&client->random, 2 * ballot_pause_ns(key_op, now));
-    pause_ns = kho_max(pause_ns, ballot_late_pause_ns(client, key_op, now));
+    pause_ns = kho_max(pause_ns, ballot_pause_busy_key(client, key_op, now));
     if (ballot->losses < BALLOT_LOSSES_MAX)
         ballot->losses++;
 

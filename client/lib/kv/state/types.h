@@ -126,6 +126,7 @@ struct key_op {
     bool held : 1;        /* it is queued in client->held (congestion.h) */
     bool key_is_late : 1; /* its caller, or that of a write before it in the key queue, gave up */
     bool skipped : 1;     /* write: it has lost its turn, and waits in no queue for its end */
+    bool paused : 1;      /* write: it is at the front of its key queue, and waits for a busy key */
     int error; /* the status if the read or the ballot fails; 0 stands for KHO_EUNAVAILABLE */
     /* A hash of the set of replicas: the sum of their sessions' `id_hash`. Records with equal
      * hashes may share a write block. A collision is harmless, because a session that needs only
@@ -292,6 +293,11 @@ static inline uint8_t *kv_call_allocate_value(struct client *client, struct kv_c
 static inline bool key_op_is_look_up(const struct key_op *key_op)
 {
     return key_op->call->verb == CLIENT_STAT && key_op->value_len_max != 0;
+}
+/* Returns the key's id in `busy_keys`. */
+static inline uint64_t key_op_busy_id(const struct key_op *key_op)
+{
+    return key_op->hash.high ^ key_op->call->collection;
 }
 static inline bool key_op_is_running(const struct key_op *key_op)
 {

@@ -230,11 +230,30 @@ static void test_giving_way(void **state)
     assert_int_equal(contenders_note_request(&contenders, &winner, true), 1);
 }
 
+/* The key is not kept free for a starving writer that asks only now and then. */
+static void test_absent_writer_is_not_awaited(void **state)
+{
+    (void)state;
+    static struct contenders contenders;
+    const struct contender_request sleeper = {.key = {7, 1}, .client = 1};
+    struct contender_request winner = {.key = {7, 1}, .client = 2, .ballot = {100, 0}};
+    contenders_note_request(&contenders, &sleeper, true);
+    for (; winner.ballot.counter < 120; winner.ballot.counter++)
+        contenders_note_write(&contenders, winner.key, winner.ballot, true);
+
+    assert_int_equal(contenders_note_request(&contenders, &sleeper, true), 1);
+    assert_false(contenders_give_way(&contenders, &winner, 40));
+
+    contenders_note_request(&contenders, &sleeper, true);
+    assert_true(contenders_give_way(&contenders, &winner, 40));
+}
+
 int main(void)
 {
 #define PROMISES_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_giving_way),
+        cmocka_unit_test(test_absent_writer_is_not_awaited),
         PROMISES_TEST(never_falls),
         PROMISES_TEST(keys_rarely_collide),
         PROMISES_TEST(reservation_expires),
