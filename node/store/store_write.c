@@ -443,7 +443,7 @@ int store_write(struct store *store, uint32_t partition, struct key_hash hash,
     if (error == 0 && state_disk_low(shared))
         room_charge(&store->room, class_of(shared, record, copy), record_size(record));
 
-    /* Even a delete must wait if the last segment is needed for the compaction that makes room. */
+    /* Deletes that have used up their share of the last segment have outrun compaction. */
     if (error == KHO_ENOSPACE &&
         state_compaction_will_free(shared, shared->options.reserve_bytes / 2))
         return KHO_EBUSY;

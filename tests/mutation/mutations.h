@@ -61,6 +61,8 @@
     X(blocked_compaction_is_room, "puts wait for a compaction that has no space for its copies")   \
     X(full_disk_defers_puts, "puts wait for a compaction that cannot free enough")                 \
     X(deletes_await_compaction, "deletes wait with the puts until compaction has freed space")     \
+    X(compaction_starves_deletes, "compaction leaves deletes nothing of the last segment")         \
+    X(deletes_starve_compaction, "deletes may fill the last segment, which compaction needs")      \
     X(deferred_put_pauses_session, "a put that must wait holds up its client's other calls")       \
     X(puts_not_paced, "puts that outrun compaction stop until a whole segment is freed")           \
     X(repairs_outrun_compaction, "the copies of a repair do not wait for compaction")              \

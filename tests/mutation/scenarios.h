@@ -222,6 +222,8 @@ static const struct known_scenario {
     {MUTATION_blocked_compaction_is_room, "room_test"},
     {MUTATION_full_disk_defers_puts, "room_test"},
     {MUTATION_deletes_await_compaction, "room_test"},
+    {MUTATION_compaction_starves_deletes, "room_test"},
+    {MUTATION_deletes_starve_compaction, "room_test"},
     {MUTATION_deferred_put_pauses_session, "room_test"},
     {MUTATION_puts_not_paced, "room_test"},
     {MUTATION_repairs_outrun_compaction, "room_test"},

@@ -272,6 +272,8 @@ static void pending_add(struct log *log, struct commit *c, uint32_t block, uint3
                         struct key_fingerprint fingerprint, const struct record *record,
                         bool reserved)
 {
+    log_charge_delete_share(log, c, record);
+
     struct pending_link older =
         log_pending_link(log, c, record->collection, partition, fingerprint);
     c->entries[c->entry_count++] = (struct pending_record){
@@ -371,7 +373,8 @@ int log_copy(struct log *log, struct zstd_encoder *zstd, uint32_t collection, co
              uint64_t *ret_sequence)
 {
     uint8_t codec;
-    int error = log_check_space(log, block_span(raw_len) + BLOCK_ALIGN, count, true);
+    uint64_t bytes = block_span(raw_len) + BLOCK_ALIGN + log_bytes_kept_for_deletes(log);
+    int error = log_check_space(log, bytes, count, true);
     if (error != 0)
         return error;
 
@@ -739,6 +742,7 @@ void log_add_segment(struct log *log, uint32_t slot)
 {
     KHO_ASSERT(log->next == LOG_NO_SEGMENT);
     log->next = slot;
+    log->delete_share_used_bytes = 0;
     if (log->current == LOG_NO_SEGMENT)
         switch_segment(log);
 }

@@ -141,6 +141,8 @@ struct log {
     uint64_t commits_applied, bytes_applied, records_applied, footer_bytes_written;
     /* Totals without compaction's copies. The bytes are counted as they are stored in commits. */
     uint64_t records_accepted, bytes_accepted;
+    /* What deletes have used of their share since the latest segment was created (log_space.c). */
+    uint64_t delete_share_used_bytes;
     struct commit_latency latency;
 };
 #define LOG_NO_SEGMENT UINT32_MAX

@@ -6,6 +6,7 @@
 
 enum { MIB = 1 << 20, VALUE_BYTES = 20000, BATCH = 16, SMALL_PUTS_MAX = 20000 };
 enum { SEGMENT_BYTES = 4 * MIB, RESERVE_BYTES = 8 * MIB, RECORDS = 1600 };
+enum { DELETES_MAX = 5000 };
 
 static struct kho_random generator;
 
@@ -26,16 +27,22 @@ static void randomise(uint8_t *bytes, size_t len)
         kho_store64(bytes + i, kho_random_next(&generator));
 }
 
-/* Puts a batch, and returns the first error of any record, or 0. */
+/* Waits for a batch, and returns the first error of any record, or 0. */
+static int finish_batch(struct story *s, struct call_result *call)
+{
+    story_await(s, call, 0);
+    int status = call->status;
+    for (size_t i = 0; i < call->count && status == 0; i++)
+        status = call->results[i].status;
+    call_result_fini(call);
+    return status;
+}
+
 static int put_items(struct story *s, const struct kho_item *items, size_t count)
 {
     struct call_result call = {0};
-    story_await(s, &call, submit_records(&call, s->client, CLIENT_PUT, "records", items, count, 0));
-    int status = call.status;
-    for (size_t i = 0; i < call.count && status == 0; i++)
-        status = call.results[i].status;
-    call_result_fini(&call);
-    return status;
+    assert_int_equal(submit_records(&call, s->client, CLIENT_PUT, "records", items, count, 0), 0);
+    return finish_batch(s, &call);
 }
 
 /* Puts incompressible values under the keys with these numbers. */
@@ -90,6 +97,20 @@ static void leave_free(struct story *s, unsigned node, uint64_t free_bytes)
 static void delay_reads(struct story *s, unsigned node, uint64_t ms)
 {
     vdisk_faults(s->nodes[node].disk)->read_delay_ns = ms * SIM_MS;
+}
+
+/* Starts a delete of `count` records that do not exist, and whose keys do not compress. */
+static void submit_deletes(struct story *s, struct call_result *call, uint32_t count,
+                           uint32_t deadline_ms)
+{
+    static uint8_t keys[DELETES_MAX][200];
+    static struct kho_item items[DELETES_MAX];
+    for (uint32_t i = 0; i < count; i++) {
+        randomise(keys[i], sizeof keys[i]);
+        items[i] = (struct kho_item){.key = keys[i], .key_len = sizeof keys[i]};
+    }
+    assert_int_equal(
+        submit_records(call, s->client, CLIENT_DEL, "records", items, count, deadline_ms), 0);
 }
 
 static void expect_refused_at_once(struct story *s)
@@ -281,6 +302,46 @@ static void a_repair_waits_for_compaction(void **state)
     leave_free(s, 2, RESERVE_BYTES / 2 - MIB);
     assert_int_equal(story_repair(s, NULL), 0);
     story_expect_verified(s);
+    story_end(s);
+}
+
+/* Deletes do not wait while no segment can be created, even if compaction fills the last one. Here
+ * other files take whatever it frees, until the disk is really full. */
+static void deletes_need_no_free_segment(void **state)
+{
+    (void)state;
+    struct story *s = begin_aged(small_options(1), 2);
+    struct vdisk *disk = s->nodes[0].disk;
+    struct outcome deleted = {0};
+    delay_reads(s, 0, 20);
+
+    while (deleted.status == 0) {
+        vdisk_faults(disk)->space_max = vdisk_space_used(disk) + MIB;
+        story_run_ms(s, 50);
+        deleted = story_call(s, CLIENT_DEL, "absent", NULL);
+        assert_in_range(deleted.took_ms, 0, 20);
+    }
+
+    assert_int_equal(deleted.status, KHO_ENOSPACE);
+    assert_true(node_stat(&s->nodes[0], STAT_compacted_segments) > 0);
+    story_end(s);
+}
+
+/* Deletes that outrun compaction do not take the space that it needs for its copies. */
+static void deletes_leave_space_for_compaction(void **state)
+{
+    (void)state;
+    struct story *s = begin_aged(small_options(1), 2);
+    struct call_result deletes = {0};
+    delay_reads(s, 0, 4000);
+    leave_free(s, 0, MIB);
+    do
+        submit_deletes(s, &deletes, 100, 100);
+    while (finish_batch(s, &deletes) == 0);
+    assert_int_equal(node_stat(&s->nodes[0], STAT_compacted_segments), 0);
+
+    delay_reads(s, 0, 0);
+    story_put(s, "new", "1");
     story_end(s);
 }
 
@@ -504,6 +565,8 @@ int main(void)
         cmocka_unit_test(deletes_pass_a_backlog_of_puts),
         cmocka_unit_test(deferred_puts_are_no_congestion),
         cmocka_unit_test(a_repair_waits_for_compaction),
+        cmocka_unit_test(deletes_need_no_free_segment),
+        cmocka_unit_test(deletes_leave_space_for_compaction),
         cmocka_unit_test(audit_log_leaves_a_segment_free),
         cmocka_unit_test(headroom_grows_with_the_shards),
         cmocka_unit_test(too_little_dead_data),
