@@ -77,8 +77,8 @@ static int group_write(struct writer *writer, uint32_t count)
             &writer->pending_writes[writer->submitted % WRITER_DEPTH_MAX];
         int status = record_value_matches(&records[i]) ? 0 : KHO_ECHECKSUM;
         if (status == 0)
-            status = store_write(node->store, entries[i].partition, entries[i].hash, &records[i],
-                                 false, 0, node->now, &pending_write->sequence);
+            status = store_write(node->store, entries[i].partition, entries[i].hash, &records[i], 0,
+                                 0, node->now, &pending_write->sequence);
         if (status != 0)
             return status;
 

@@ -132,14 +132,25 @@ static void send_stream(struct client *client, struct session *session, struct s
     send_seal(client, block, header, len);
 }
 
+/* Returns the first waiting large write that is not deferred, or NULL. */
+static struct request *send_next_large(const struct session *session, struct kho_now now)
+{
+    QUEUE_FOREACH (link, &session->large_writes) {
+        struct request *request = KHO_CONTAINER_OF(link, struct request, link);
+        if (now.mono_ns >= request->deferred_until_ns)
+            return request;
+    }
+    return NULL;
+}
+
 /* Adds the first frame of the next waiting large write, and returns true if it did. send_stream()
  * then sends the value. */
 static bool send_large(struct client *client, struct session *session, struct send_buffer *block,
                        struct kho_now now)
 {
-    if (session->streaming || queue_empty(&session->large_writes))
+    struct request *request = session->streaming ? NULL : send_next_large(session, now);
+    if (request == NULL)
         return false;
-    struct request *request = KHO_CONTAINER_OF(session->large_writes.next, struct request, link);
     if (send_free_bytes(block) < send_request_size(request))
         return false;
     if (session->inflight_bytes >= SESSION_BYTES_MAX)
@@ -172,6 +183,8 @@ static void send_requests(struct client *client, struct session *session, struct
         struct request *request = KHO_CONTAINER_OF(link, struct request, link);
         /* If the node's incarnation differs from the one in our map, send only map requests. */
         if (session->incarnation_mismatch && request->type != WIRE_MAP)
+            continue;
+        if (now.mono_ns < request->deferred_until_ns)
             continue;
 
         if (send_free_bytes(block) < send_request_size(request))

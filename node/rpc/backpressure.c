@@ -52,13 +52,6 @@ bool backpressure_check_store(struct conn *conn, uint64_t bytes, uint32_t record
         return false;
     }
 
-    /* A repair does not repeat a refused write. Its wait holds up no other connection, but all
-     * later requests on its own (R4). */
-    if (is_repair && store_copies_await_room(server->store)) {
-        backpressure_wait(conn, CONN_WAIT_ROOM);
-        return false;
-    }
-
     /* A new user write must not overtake the ones that already wait for the store. */
     bool behind_others = !is_repair && !server->shared.resuming && server->store_waiters > 0;
     if (!behind_others && store_accepts_now(server, bytes, records, is_repair))
@@ -107,9 +100,6 @@ bool backpressure_may_resume(struct server *server, const struct conn *conn, boo
         break;
     case CONN_WAIT_WRITES:
         may_resume = !write_queue_is_full(conn);
-        break;
-    case CONN_WAIT_ROOM:
-        may_resume = !store_copies_await_room(server->store);
         break;
     case CONN_WAIT_BUDGET:
         may_resume = buffers_available(budget, conn->wait_bytes, conn->wait_may_use_reserve);

@@ -38,7 +38,6 @@ enum conn_wait {
     CONN_WAIT_OWN_LIMIT,  /* too much is in flight or unsent; reading resumes at half the limit */
     CONN_WAIT_STORE,      /* the store has no capacity for more writes */
     CONN_WAIT_WRITES,     /* the disk has a long queue of writes (write_queue.h) */
-    CONN_WAIT_ROOM,       /* a repair's copies wait until compaction has freed disk space */
     CONN_WAIT_BUDGET,     /* the buffer budget is exhausted */
     CONN_WAIT_LARGE,      /* there is no memory for another large value */
     CONN_WAIT_SIGNATURES, /* this step has reached its limit of signature operations */

@@ -31,7 +31,7 @@ struct incoming_write {
     const struct record *record;
     uint32_t partition;
     struct key_fingerprint fingerprint;
-    bool copy;
+    bool copy, may_wait;
     uint64_t purge_generation;
 };
 
@@ -49,9 +49,9 @@ static bool may_use_reserve(const struct store_state *shared, const struct recor
 static enum room_class class_of(const struct store_state *shared, const struct record *record,
                                 bool copy)
 {
-    if (copy)
-        return ROOM_COPY;
-    return may_use_reserve(shared, record) ? ROOM_DELETE : ROOM_PUT;
+    if (may_use_reserve(shared, record) && !(copy && KHO_MUTATION(copied_tombstones_wait)))
+        return ROOM_DELETE;
+    return copy ? ROOM_COPY : ROOM_PUT;
 }
 
 /* --- Writing ---------------------------------------------------------------------------------- */
@@ -61,12 +61,6 @@ bool store_has_capacity(const struct store *store, uint64_t bytes, uint32_t reco
     if (store->phase != STORE_READY || store->shared.read_only || store->shared.index == NULL)
         return true; /* the write itself will return the error */
     return log_check_capacity(&store->log, bytes, records) != -EAGAIN;
-}
-
-bool store_copies_await_room(const struct store *store)
-{
-    return store->phase == STORE_READY && !store->shared.read_only &&
-           room_must_wait(&store->room, ROOM_COPY) && !KHO_MUTATION(repairs_outrun_compaction);
 }
 
 void store_capacity_awaited(struct store *store, struct kho_now now)
@@ -341,7 +335,8 @@ static int check_write(struct store *store, const struct incoming_write *write,
 
     /* Disk space is checked last, because a covered record needs none. */
     if (state_disk_low(shared))
-        error = room_check_write(&store->room, class_of(shared, record, write->copy));
+        error =
+            room_check_write(&store->room, class_of(shared, record, write->copy), write->may_wait);
     return error != 0 ? error : VERDICT_APPEND;
 }
 
@@ -392,7 +387,7 @@ static int out_of_memory_error(struct store *store, struct kho_now now)
 }
 
 int store_write(struct store *store, uint32_t partition, struct key_hash hash,
-                const struct record *record, bool copy, uint64_t purge_generation,
+                const struct record *record, unsigned flags, uint64_t purge_generation,
                 struct kho_now now, uint64_t *ret_sequence)
 {
     struct store_state *shared = &store->shared;
@@ -400,7 +395,8 @@ int store_write(struct store *store, uint32_t partition, struct key_hash hash,
     const struct incoming_write write = {.record = record,
                                          .partition = partition,
                                          .fingerprint = fingerprint,
-                                         .copy = copy,
+                                         .copy = (flags & STORE_WRITE_COPY) != 0,
+                                         .may_wait = (flags & STORE_WRITE_NO_WAIT) == 0,
                                          .purge_generation = purge_generation};
     struct index_entry entry;
     bool new_key = false;
@@ -440,11 +436,11 @@ int store_write(struct store *store, uint32_t partition, struct key_hash hash,
     error = log_append(&store->log, partition, fingerprint, record, new_key, now, ret_sequence);
     if (error != 0 && new_key)
         index_unreserve(shared->index, 1);
-    if (error == 0 && state_disk_low(shared))
-        room_charge(&store->room, class_of(shared, record, copy), record_size(record));
+    if (error == 0 && state_disk_low(shared) && write.may_wait)
+        room_charge(&store->room, class_of(shared, record, write.copy), record_size(record));
 
     /* Deletes that have used up their share of the last segment have outrun compaction. */
-    if (error == KHO_ENOSPACE &&
+    if (error == KHO_ENOSPACE && write.may_wait &&
         state_compaction_will_free(shared, shared->options.reserve_bytes / 2))
         return KHO_EBUSY;
     return error == KHO_EFULL ? out_of_memory_error(store, now) : error;
@@ -506,7 +502,7 @@ int store_copy_refusal_error(const struct store *store)
 {
     const struct store_state *shared = &store->shared;
     int error = write_refusal_error(store);
-    int space = room_check_write(&store->room, ROOM_COPY);
+    int space = room_check_write(&store->room, ROOM_COPY, true);
     if (error == 0 && space != KHO_EBUSY && (space != 0 || shared->no_space))
         error = KHO_ENOSPACE;
     if (error == 0 && !keys_reserve(store, 1))
@@ -552,7 +548,7 @@ static bool has_duplicate_key(const struct store_entry *entries, uint32_t count)
 
 /* Checks at most STORE_LOOKUP_BATCH records, and returns true if all should be appended. */
 static bool check_group(struct store *store, struct store_entry *entries, uint32_t count,
-                        bool copies, enum lookup_scope scope, struct kho_now now)
+                        unsigned flags, enum lookup_scope scope, struct kho_now now)
 {
     struct index_key keys[STORE_LOOKUP_BATCH];
     struct index_entry durable[STORE_LOOKUP_BATCH];
@@ -575,7 +571,8 @@ static bool check_group(struct store *store, struct store_entry *entries, uint32
         const struct incoming_write write = {.record = &e->record,
                                              .partition = e->partition,
                                              .fingerprint = key_fingerprint(e->hash),
-                                             .copy = copies,
+                                             .copy = (flags & STORE_WRITE_COPY) != 0,
+                                             .may_wait = (flags & STORE_WRITE_NO_WAIT) == 0,
                                              .purge_generation = e->purge_generation};
         if (check_write(store, &write, entry, now, &e->new_key, &sequence) != VERDICT_APPEND)
             return false;
@@ -586,13 +583,13 @@ static bool check_group(struct store *store, struct store_entry *entries, uint32
 /* Checks all records of a block with check_group(), and returns true if all should be appended.
  * Index memory is then reserved for *ret_new_keys keys. */
 static bool block_admit(struct store *store, struct store_entry *entries, uint32_t count,
-                        bool copies, enum lookup_scope scope, struct kho_now now,
+                        unsigned flags, enum lookup_scope scope, struct kho_now now,
                         uint32_t *ret_new_keys)
 {
     uint32_t new_keys = 0;
     for (uint32_t i = 0; i < count; i += STORE_LOOKUP_BATCH)
         if (!check_group(store, entries + i, (uint32_t)kho_min(STORE_LOOKUP_BATCH, count - i),
-                         copies, scope, now))
+                         flags, scope, now))
             return false;
 
     for (uint32_t i = 0; i < count; i++)
@@ -602,7 +599,7 @@ static bool block_admit(struct store *store, struct store_entry *entries, uint32
 }
 
 bool store_write_block(struct store *store, struct store_entry *entries,
-                       const struct received_block *block, bool copies, struct kho_now now,
+                       const struct received_block *block, unsigned flags, struct kho_now now,
                        uint64_t *ret_sequence)
 {
     struct store_state *shared = &store->shared;
@@ -614,12 +611,13 @@ bool store_write_block(struct store *store, struct store_entry *entries,
     damage_record_list(shared, &store->reader.damaged); /* store_write() explains why */
 
     /* The first attempt saves lookups, but may refuse too much. The second one is exact. */
-    if (!block_admit(store, entries, count, copies, LOOKUP_NEEDED, now, &new_keys) &&
-        !block_admit(store, entries, count, copies, LOOKUP_ALL, now, &new_keys))
+    if (!block_admit(store, entries, count, flags, LOOKUP_NEEDED, now, &new_keys) &&
+        !block_admit(store, entries, count, flags, LOOKUP_ALL, now, &new_keys))
         return false;
 
     if (log_append_block(&store->log, entries, block, now, ret_sequence) == 0) {
-        if (state_disk_low(shared))
+        bool copies = (flags & STORE_WRITE_COPY) != 0;
+        if (state_disk_low(shared) && (flags & STORE_WRITE_NO_WAIT) == 0)
             room_charge(&store->room, class_of(shared, &entries[0].record, copies),
                         block->stored_len);
         return true;

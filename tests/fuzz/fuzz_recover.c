@@ -503,7 +503,7 @@ static struct store *write_and_restart(struct image *image, struct store *store)
                             .value = value};
     struct store_read read;
     uint64_t sequence = UINT64_MAX;
-    int status = store_write(store, key.partition, key.hash, &record, false, 0, g_now, &sequence);
+    int status = store_write(store, key.partition, key.hash, &record, 0, 0, g_now, &sequence);
     run(image, store, false);
     bool taken = status == 0 && store_durable(store) >= sequence;
     g_now.mono_ns += 100000000;

@@ -66,6 +66,8 @@
     X(deferred_put_pauses_session, "a put that must wait holds up its client's other calls")       \
     X(puts_not_paced, "puts that outrun compaction stop until a whole segment is freed")           \
     X(repairs_outrun_compaction, "the copies of a repair do not wait for compaction")              \
+    X(copied_tombstones_wait, "the tombstones that a repair copies wait with its values")          \
+    X(earlier_library_deferred, "a library that would pause all its calls is told to wait")        \
     X(erasure_awaits_space, "an erasure waits for as long as overwrites keep the disk low")        \
     X(compression_taken_for_even, "dead data is missed if the live records compress better")       \
     X(zeros_precede_copies, "segments are filled with zeros although they will get copies")        \

@@ -227,6 +227,8 @@ static const struct known_scenario {
     {MUTATION_deferred_put_pauses_session, "room_test"},
     {MUTATION_puts_not_paced, "room_test"},
     {MUTATION_repairs_outrun_compaction, "room_test"},
+    {MUTATION_copied_tombstones_wait, "room_test"},
+    {MUTATION_earlier_library_deferred, "room_test"},
     {MUTATION_compression_taken_for_even, "room_test"},
     {MUTATION_zeros_precede_copies, "zeros_store_test"},
     {MUTATION_zeros_run_ahead_of_copies, "zeros_store_test"},

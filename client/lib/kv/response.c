@@ -16,6 +16,7 @@
 #include "client/lib/kv/replica/replica_op.h"
 #include "client/lib/kv/state/key_queue.h"
 #include "client/lib/kv/state/prefetch.h"
+#include "client/lib/rpc/deferral.h"
 
 #include <internal/base/object_summary.h>
 #include <internal/proto/value_codec.h>
@@ -191,7 +192,7 @@ static inline void response_write_entry(struct client *client, struct replica_op
                                         int status, struct kho_now now)
 {
     if (status == 0 || !response_status_is_transient(status)) {
-        replica_op->session->deferral_ns = 0;
+        deferral_note_progress(replica_op->session);
         key_op_on_ack(client, replica_op, status, now);
         return;
     }

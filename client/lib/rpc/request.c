@@ -9,6 +9,7 @@
 
 #include "client/lib/rpc/activity.h"
 #include "client/lib/rpc/cause.h"
+#include "client/lib/rpc/deferral.h"
 #include "client/lib/rpc/reachability.h"
 
 #define REQUEST_SLACK_MAX_NS (30000 * CLIENT_MS_NS)
@@ -29,6 +30,7 @@ void request_send_on(struct client *client, struct request *request, struct sess
     KHO_ASSERT(request->body_len + label_size(request->label) <= KHO_FRAME_MAX - KHO_FRAME_HEADER);
     request->session = session;
     request->sent = false;
+    request->deferred_until_ns = 0;
     /* These read-only requests ask for a node's state. If an old connection turns out to be broken,
      * they are sent once more on a new one, so that a healthy node is not reported as down. */
     request->may_resend = request->type == WIRE_STATUS || request->type == WIRE_DIGEST ||
@@ -132,6 +134,20 @@ void request_end_answered(struct client *client, struct session *session, struct
     request_inflight_free(session, inflight);
     if (request != NULL)
         request_finish(client, request, status, now);
+}
+
+void request_defer(struct client *client, struct session *session, struct inflight *inflight,
+                   struct kho_now now)
+{
+    struct request *request = inflight->request;
+    request_inflight_free(session, inflight);
+    request->session = NULL;
+    request_send_on(client, request, session, now);
+
+    /* This timer causes the step in which the request is sent again. */
+    request->deferred_until_ns = deferral_pause(session, now);
+    session->pending_deadline_ns =
+        kho_min(session->pending_deadline_ns, request->deferred_until_ns);
 }
 
 void request_end_sent(struct client *client, struct session *session, int status,
@@ -243,7 +259,8 @@ void request_epoch_changed(struct client *client, struct session *session, struc
         request_finish(client, KHO_CONTAINER_OF(link, struct request, link), KHO_EEPOCHOLD, now);
 }
 
-/* Returns true if the request has expired. Also lowers *earliest to the request's expiry time. */
+/* Returns true if the request has expired. Also lowers *earliest to the request's expiry time,
+ * and to the end of its pause. */
 static bool request_expired(const struct client *client, const struct request *request,
                             uint64_t slack_ns, struct kho_now now, uint64_t *earliest)
 {
@@ -252,6 +269,8 @@ static bool request_expired(const struct client *client, const struct request *r
     uint64_t at =
         bulk_request_deadline(&client->bulk, request->deadline_ns + (extended ? slack_ns : 0));
     *earliest = kho_min(*earliest, at);
+    if (now.mono_ns < request->deferred_until_ns)
+        *earliest = kho_min(*earliest, request->deferred_until_ns);
     return now.mono_ns >= at;
 }
 
@@ -294,6 +313,7 @@ void request_expire(struct client *client, struct session *session, struct kho_n
     uint64_t earliest;
     int status = session_overloaded(session) ? session->error : KHO_EDEADLINE;
     while ((request = request_next_expired(client, session, now, &earliest)) != NULL)
-        request_finish(client, request, status, now);
+        request_finish(client, request, request->deferred_until_ns != 0 ? KHO_ENODEBUSY : status,
+                       now);
     session->pending_deadline_ns = earliest;
 }

@@ -30,6 +30,10 @@ struct inflight *request_inflight_find(struct session *session, const struct wir
  */
 void request_end_answered(struct client *client, struct session *session, struct inflight *inflight,
                           int status, struct kho_now now);
+/* Frees the entry of a request that the shard has deferred, and queues the request again for the
+ * end of the session's pause (deferral.h). */
+void request_defer(struct client *client, struct session *session, struct inflight *inflight,
+                   struct kho_now now);
 /* Ends the requests in flight after the connection broke, except those that can be sent again. */
 void request_end_sent(struct client *client, struct session *session, int status,
                       struct kho_now now);

@@ -30,7 +30,7 @@ typedef void (*request_frame_fn)(struct client *client, struct request *request,
  * the request or send it again from the callback. `status` is one of:
  * - 0, after the last frame, or the error status of the response.
  * - KHO_EDEADLINE. It is KHO_ECONNLIMIT or KHO_ENODEBUSY instead if the node admitted no connection
- *   before the deadline.
+ *   before the deadline, and KHO_ENODEBUSY if it has deferred the request.
  * - KHO_EUNAVAILABLE: the node is unreachable, or serves a newer epoch than the client uses
  *   (epoch.h), or the connection broke after the request was sent. In the last case the request may
  *   have been executed.
@@ -43,7 +43,10 @@ typedef void (*request_end_fn)(struct client *client, struct request *request, i
                                struct kho_now now);
 
 /* A request. The owner zeroes it, sets the members up to `user_data`, and sends it. The struct and
- * the bytes that it points to must stay valid until the request ends or is dropped. */
+ * the bytes that it points to must stay valid until the request ends or is dropped.
+ *
+ * If the shard answers a record of a request with KHO_FRAME_COPY with KHO_EBUSY, the session
+ * repeats the request after a pause (deferral.h), and the owner does not see that response. */
 struct request {
     uint8_t type;   /* enum wire_type, except WIRE_DATA */
     uint8_t flags;  /* KHO_FRAME_COPY, KHO_FRAME_ATTESTED; the session adds KHO_FRAME_MORE */
@@ -74,9 +77,10 @@ struct request {
     uint64_t user_data; /* private to the owner */
 
     /* Private to the session. */
-    struct queue link;       /* in a queue of the session until it is sent */
-    struct session *session; /* NULL unless the request is queued or in flight */
-    uint32_t inflight_index; /* index in session->inflights once sent */
+    struct queue link;          /* in a queue of the session until it is sent */
+    struct session *session;    /* NULL unless the request is queued or in flight */
+    uint32_t inflight_index;    /* index in session->inflights once sent */
+    uint64_t deferred_until_ns; /* it is not sent before this time (request_defer()) */
     bool sent;
     /* True if the request may be sent again after the connection breaks. Only some read-only
      * requests may, only once, and only if no part of the response has arrived. */
@@ -235,11 +239,10 @@ struct session {
     struct queue large_writes;              /* WRITE_LARGE requests, streamed one at a time */
     struct queue waiting[REPLICA_OP_KINDS]; /* the replica ops that wait to be sent, by kind */
     uint32_t waiting_count[REPLICA_OP_KINDS];
-    /* The writes that the shard was too busy to store. They are sent again at `deferred_until_ns`,
-     * and the first of them has waited since `deferred_since_ns`. */
+    /* The writes that the shard was too busy to store (deferral.h). */
     struct queue deferred;
-    uint64_t deferred_since_ns, deferred_until_ns;
-    uint64_t deferral_ns; /* the shortest pause of those writes; 0 once the shard has stored one */
+    uint64_t deferred_until_ns; /* the end of their latest pause */
+    uint64_t deferral_ns;       /* the length of that pause; 0 once the shard has stored a write */
     struct inflight inflights[SESSION_INFLIGHT_MAX];
     uint32_t inflight_count;
     uint32_t key_op_frame_count;

@@ -210,11 +210,23 @@ static uint32_t write_admit(struct conn *conn, struct access_policy *policy, enu
     return refused;
 }
 
-static int write_store(struct server *server, const struct store_entry *entry, bool is_repair,
+/* Returns the enum store_write_flags for a write. The libraries before REPEATING_RELEASE cannot
+ * wait for compaction: KHO_EBUSY fails their repairs, and pauses all of their calls to the shard,
+ * even deletes and gets. */
+static unsigned write_flags(const struct conn *conn, bool is_repair)
+{
+    enum { REPEATING_RELEASE = 0x000500 }; /* a release_number() */
+    return (is_repair ? STORE_WRITE_COPY : 0) |
+           (conn->release < REPEATING_RELEASE ? STORE_WRITE_NO_WAIT : 0);
+}
+
+static int write_store(struct conn *conn, const struct store_entry *entry, bool is_repair,
                        uint64_t *ret_sequence)
 {
+    struct server *server = server_of(conn);
     int status = store_write(server->store, entry->partition, entry->hash, &entry->record,
-                             is_repair, entry->purge_generation, server->shared.now, ret_sequence);
+                             write_flags(conn, is_repair), entry->purge_generation,
+                             server->shared.now, ret_sequence);
     server->writes_outbid += status == KHO_EPROMISED;
     return status;
 }
@@ -231,7 +243,7 @@ int handle_write_record(struct conn *conn, struct access_policy *policy, uint32_
         !(KHO_MUTATION(attested_large) && record_size(record) > KHO_FRAME_MAX))
         status = attested_check_write(conn, policy, record, is_repair, preamble->proof);
     if (status == 0)
-        status = write_store(server_of(conn), &entry, is_repair, ret_sequence);
+        status = write_store(conn, &entry, is_repair, ret_sequence);
 
     auditing_writes(conn, policy, handle_write_access(flags), &entry, &status, index, 1);
     return status;
@@ -262,14 +274,15 @@ static uint32_t write_attested(struct conn *conn, const struct wire_header *head
 
 /* Tries to store the client's compressed block unchanged, with all of its entries. Returns true on
  * success. */
-static bool write_block(struct server *server, const struct received_block *block,
+static bool write_block(struct conn *conn, const struct received_block *block,
                         struct store_entry *entries, bool is_repair, uint64_t *ret_sequence)
 {
+    struct server *server = server_of(conn);
     for (uint32_t i = 0; i < block->records; i++)
         if (!value_matches(&entries[i].record, server->chunk_buffer))
             return false;
-    return store_write_block(server->store, entries, block, is_repair, server->shared.now,
-                             ret_sequence);
+    return store_write_block(server->store, entries, block, write_flags(conn, is_repair),
+                             server->shared.now, ret_sequence);
 }
 
 uint32_t handle_write_entries(struct conn *conn, struct access_policy *policy, uint32_t first,
@@ -286,8 +299,7 @@ uint32_t handle_write_entries(struct conn *conn, struct access_policy *policy, u
     /* Storing the client's block as it is saves compressing the records again, but works only if
      * all of them are accepted. */
     uint32_t refused = write_admit(conn, policy, kind, entries, count);
-    if (refused == 0 && block != NULL &&
-        write_block(server, block, entries, is_repair, &sequence)) {
+    if (refused == 0 && block != NULL && write_block(conn, block, entries, is_repair, &sequence)) {
         *highest_sequence = kho_max(*highest_sequence, sequence);
         memset(statuses, 0, count * sizeof *statuses);
         auditing_writes(conn, policy, kind, entries, statuses, first, count);
@@ -301,7 +313,7 @@ uint32_t handle_write_entries(struct conn *conn, struct access_policy *policy, u
                                   (uint32_t)kho_min(STORE_LOOKUP_BATCH, count - i));
         if (status == 0) {
             status = value_matches(&entries[i].record, server->chunk_buffer)
-                         ? write_store(server, &entries[i], is_repair, &sequence)
+                         ? write_store(conn, &entries[i], is_repair, &sequence)
                          : KHO_ECHECKSUM;
             refused += status != 0;
         }

@@ -66,23 +66,17 @@ static uint64_t floor_bytes(const struct store_state *shared, enum room_class cl
     return class == ROOM_PUT ? shared->options.reserve_bytes : shared->options.reserve_bytes / 2;
 }
 
-bool room_must_wait(const struct room *room, enum room_class class)
-{
-    const struct store_state *shared = room->shared;
-    if ((class == ROOM_DELETE && !KHO_MUTATION(deletes_await_compaction)) ||
-        !state_compaction_will_free(shared, floor_bytes(shared, class)))
-        return false;
-
-    bool has_allowance = room->allowance_bytes[class] > 0 && !KHO_MUTATION(puts_not_paced);
-    return space_is_exhausted(shared) || (space_is_short(room) && !has_allowance);
-}
-
-int room_check_write(const struct room *room, enum room_class class)
+int room_check_write(const struct room *room, enum room_class class, bool may_wait)
 {
     const struct store_state *shared = room->shared;
     if (!state_compaction_will_free(shared, floor_bytes(shared, class)))
         return shared->disk_free < floor_bytes(shared, class) ? KHO_ENOSPACE : 0;
+    if (class == ROOM_DELETE && !KHO_MUTATION(deletes_await_compaction))
+        return 0;
 
-    bool waits = class == ROOM_COPY ? space_is_exhausted(shared) : room_must_wait(room, class);
-    return waits ? KHO_EBUSY : 0;
+    if (!may_wait && !KHO_MUTATION(earlier_library_deferred))
+        return space_is_exhausted(shared) ? KHO_ENOSPACE : 0;
+
+    bool has_allowance = room->allowance_bytes[class] > 0 && !KHO_MUTATION(puts_not_paced);
+    return space_is_exhausted(shared) || (space_is_short(room) && !has_allowance) ? KHO_EBUSY : 0;
 }

@@ -11,9 +11,9 @@
  * passed, and the copies of repairs a quarter. The rest lets the free space grow again. Below half
  * of the reserve, or if there is no space for a segment, both wait until a segment has been freed.
  *
- * A put does not wait in the node, where it would block its connection. It gets KHO_EBUSY, and its
- * client repeats it until the deadline. Deletes and ledger entries are not paced, but R4 lists the
- * cases in which they wait nevertheless. */
+ * No write waits in the node, where it would block its connection. It gets KHO_EBUSY, and its
+ * client repeats it until the deadline. Deletes and ledger entries are not paced, even as copies.
+ * Nor are the writes of a client that cannot wait. Those get KHO_ENOSPACE when the others stop. */
 #ifndef KHO_NODE_STORE_MAINTENANCE_ROOM_H
 #define KHO_NODE_STORE_MAINTENANCE_ROOM_H
 
@@ -38,11 +38,9 @@ void room_measure(struct room *room, struct kho_now now);
 void room_step(struct room *room);
 
 /* Returns 0 if the disk's space allows a write, KHO_EBUSY if it will after some compaction, or
- * KHO_ENOSPACE. The log may still lack a segment for it. A copy is not paced here, because repairs
- * do not repeat their writes: ask room_must_wait() before its request is read. */
-int room_check_write(const struct room *room, enum room_class class);
-/* Returns true if a write should wait for compaction, which will make room for it. */
-bool room_must_wait(const struct room *room, enum room_class class);
+ * KHO_ENOSPACE. It never returns KHO_EBUSY unless `may_wait` is true. The log may still lack a
+ * segment for the write. */
+int room_check_write(const struct room *room, enum room_class class, bool may_wait);
 /* Takes the bytes of an accepted write from its allowance. */
 void room_charge(struct room *room, enum room_class class, uint64_t bytes);
 

@@ -254,12 +254,6 @@ void store_tune(struct store *store, const struct shard_tuning *tuning)
     (void)store, (void)tuning;
 }
 
-bool store_copies_await_room(const struct store *store)
-{
-    (void)store;
-    return false;
-}
-
 void store_capacity_awaited(struct store *store, struct kho_now now)
 {
     (void)store, (void)now;
@@ -270,7 +264,7 @@ void store_set_bandwidth_short(struct store *store, bool is_short)
     (void)store, (void)is_short;
 }
 int store_write(struct store *store, uint32_t partition, struct key_hash hash,
-                const struct record *record, bool copy, uint64_t purge_generation,
+                const struct record *record, unsigned flags, uint64_t purge_generation,
                 struct kho_now now, uint64_t *ret_sequence)
 {
     (void)purge_generation, (void)now;
@@ -278,7 +272,7 @@ int store_write(struct store *store, uint32_t partition, struct key_hash hash,
         return store->failed;
     if (store->write_status != 0)
         return store->write_status;
-    if (!copy && record->version.counter < store->promised)
+    if ((flags & STORE_WRITE_COPY) == 0 && record->version.counter < store->promised)
         return KHO_EPROMISED;
     struct fake_record *r = &store->records[store->count++];
     r->bytes = malloc(record_size(record));
@@ -294,15 +288,15 @@ int store_write(struct store *store, uint32_t partition, struct key_hash hash,
     return 0;
 }
 bool store_write_block(struct store *store, struct store_entry *entries,
-                       const struct received_block *block, bool copies, struct kho_now now,
+                       const struct received_block *block, unsigned flags, struct kho_now now,
                        uint64_t *ret_sequence)
 {
     uint32_t count = block->records;
-    store->copied_blocks += copies;
+    store->copied_blocks += (flags & STORE_WRITE_COPY) != 0;
     if (store->failed || store->write_status != 0 || store->refuse_blocks)
         return false;
     for (uint32_t i = 0; i < count; i++)
-        store_write(store, entries[i].partition, entries[i].hash, &entries[i].record, false, 0, now,
+        store_write(store, entries[i].partition, entries[i].hash, &entries[i].record, 0, 0, now,
                     ret_sequence);
     store->blocks++;
     return true;

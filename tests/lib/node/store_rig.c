@@ -351,8 +351,9 @@ int rig_put(struct rig *rig, const struct rig_key *key, uint64_t counter, uint64
             record.stored_len = packed_len;
         }
     }
-    int status = store_write(rig->store, key->partition, key->hash, &record, copy, 0, rig->now,
-                             ret_sequence != NULL ? ret_sequence : &sequence);
+    int status =
+        store_write(rig->store, key->partition, key->hash, &record, copy ? STORE_WRITE_COPY : 0, 0,
+                    rig->now, ret_sequence != NULL ? ret_sequence : &sequence);
     free(value);
     free(packed);
     return status;

@@ -288,20 +288,110 @@ static void deferred_puts_are_no_congestion(void **state)
     story_end(s);
 }
 
-/* A repair fills an aged node in one run, at the speed of its compaction. */
-static void a_repair_waits_for_compaction(void **state)
+/* Returns a cluster whose last node lacks some records, and has no room for them until its slow
+ * compaction has freed a segment. One of them does not fit into a frame. */
+static struct story *begin_lagging(uint64_t read_delay_ms)
 {
-    (void)state;
+    static uint8_t value[2 * KHO_FRAME_MAX];
+    const struct kho_item large = {
+        .key = "large", .key_len = 5, .value = value, .value_len = sizeof value};
+    randomise(value, sizeof value);
+
     struct story *s = begin_aged(small_options(3), 2);
     node_kill(&s->nodes[2]);
+    assert_int_equal(put_items(s, &large, 1), 0);
     assert_int_equal(put_range(s, RECORDS, RECORDS + 20 * BATCH, 1), 0);
     story_restart_client(s);
     story_start(s, 2);
 
-    delay_reads(s, 2, 300);
+    delay_reads(s, 2, read_delay_ms);
     leave_free(s, 2, RESERVE_BYTES / 2 - MIB);
+    return s;
+}
+
+/* A repair fills an aged node in one run, at the speed of its compaction. */
+static void a_repair_waits_for_compaction(void **state)
+{
+    (void)state;
+    struct story *s = begin_lagging(300);
     assert_int_equal(story_repair(s, NULL), 0);
     story_expect_verified(s);
+    story_end(s);
+}
+
+/* While the copies of a repair wait, the node serves the same client's erasures and maps. */
+static void nothing_waits_behind_a_copy(void **state)
+{
+    (void)state;
+    struct story *s = begin_lagging(8000);
+    struct call_result repair = {0}, erased = {0};
+    assert_int_equal(submit_repair(&repair, s->admin, NULL), 0);
+    story_run_ms(s, 500);
+
+    const struct kho_item item = {.key = "doomed", .key_len = 6};
+    const struct kho_erasure erasure = {"records", &item, 1, .flags = 0};
+    assert_int_equal(story_finish(s, &erased, submit_erase(&erased, s->admin, &erasure, 500)), 0);
+    assert_int_equal(story_probe(s, 2, "doomed").state, WIRE_TOMBSTONE);
+
+    assert_int_equal(story_create(s, "drafts"), 0);
+    story_run_ms(s, 50);
+    assert_int_equal(node_stat(&s->nodes[2], STAT_epoch), node_stat(&s->nodes[0], STAT_epoch));
+    assert_false(repair.done);
+
+    delay_reads(s, 2, 0);
+    assert_int_equal(story_finish(s, &repair, 0), 0);
+    story_expect_verified(s);
+    story_end(s);
+}
+
+/* A repair copies a tombstone although values would have to wait. */
+static void copied_tombstones_do_not_wait(void **state)
+{
+    (void)state;
+    struct story *s = begin_aged(small_options(3), 2);
+    node_kill(&s->nodes[2]);
+    assert_int_equal(story_call(s, CLIENT_DEL, "doomed", NULL).status, 0);
+    story_restart_client(s);
+    story_start(s, 2);
+
+    delay_reads(s, 2, 2000);
+    leave_free(s, 2, RESERVE_BYTES / 2 - MIB);
+    assert_int_equal(story_repair(s, NULL), 0);
+    assert_int_equal(story_probe(s, 2, "doomed").state, WIRE_TOMBSTONE);
+    assert_int_equal(node_stat(&s->nodes[2], STAT_compacted_segments), 0);
+    story_end(s);
+}
+
+/* A repair gives up if compaction makes no room for its copies in time. */
+static void copies_wait_only_until_their_timeout(void **state)
+{
+    (void)state;
+    struct story *s = begin_lagging(3600000);
+    assert_int_equal(story_repair(s, NULL), KHO_EUNAVAILABLE);
+    assert_true(node_stat(&s->nodes[2], STAT_writes_deferred) > 0);
+    story_end(s);
+}
+
+/* The library of an earlier release would pause all of its calls, so its writes are never deferred.
+ * A raw connection states no release, like the first library. */
+static void earlier_libraries_do_not_wait(void **state)
+{
+    (void)state;
+    struct cluster_options options = small_options(1);
+    options.level = KHO_SECURITY_OFF;
+    options.has_service = false;
+    struct story *s = begin_aged(options, 2);
+    delay_reads(s, 0, 60000);
+    leave_free(s, 0, RESERVE_BYTES - MIB);
+
+    uint64_t counter = version_counter_at(node_now(&s->nodes[0]).wall_ms + 2000);
+    assert_int_equal(raw_write(&s->nodes[0], "put", "1", counter, false), 0);
+    assert_int_equal(raw_write(&s->nodes[0], "copy", "1", counter, true), 0);
+
+    leave_free(s, 0, RESERVE_BYTES / 2 - MIB);
+    assert_int_equal(raw_write(&s->nodes[0], "put", "2", counter + 1, false), KHO_ENOSPACE);
+    assert_int_equal(raw_write(&s->nodes[0], "copy", "2", counter + 1, true), KHO_ENOSPACE);
+    assert_int_equal(raw_write(&s->nodes[0], "put", NULL, counter + 2, false), 0);
     story_end(s);
 }
 
@@ -565,6 +655,10 @@ int main(void)
         cmocka_unit_test(deletes_pass_a_backlog_of_puts),
         cmocka_unit_test(deferred_puts_are_no_congestion),
         cmocka_unit_test(a_repair_waits_for_compaction),
+        cmocka_unit_test(nothing_waits_behind_a_copy),
+        cmocka_unit_test(copied_tombstones_do_not_wait),
+        cmocka_unit_test(copies_wait_only_until_their_timeout),
+        cmocka_unit_test(earlier_libraries_do_not_wait),
         cmocka_unit_test(deletes_need_no_free_segment),
         cmocka_unit_test(deletes_leave_space_for_compaction),
         cmocka_unit_test(audit_log_leaves_a_segment_free),

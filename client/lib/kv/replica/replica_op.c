@@ -7,14 +7,10 @@
 
 #include "client/lib/kv/replica/congestion.h"
 #include "client/lib/kv/replica/proof.h"
+#include "client/lib/rpc/deferral.h"
 #include "client/lib/rpc/routing.h"
 
 #define REPLICA_OP_VALUE_FRAME_MAX (KHO_FRAME_MAX - KHO_FRAME_HEADER)
-
-/* Deferred writes pause for longer the more they are, and while none succeeds, so that repeating
- * them costs their shard little of the CPU time that it needs to make room. */
-static const uint64_t DEFERRAL_MIN_NS = 10 * CLIENT_MS_NS, DEFERRAL_MAX_NS = 200 * CLIENT_MS_NS;
-enum { DEFERRAL_NS_PER_WRITE = 10000, DEFERRAL_NS_PER_BYTE = 20 };
 
 uint32_t replica_op_preamble_size(const struct replica_op *replica_op)
 {
@@ -171,17 +167,7 @@ void replica_op_defer(struct client *client, struct replica_op *replica_op, stru
 {
     struct session *session = replica_op->session;
     KHO_ASSERT(replica_op->kind == REPLICA_OP_WRITE && replica_op->stage == REPLICA_OP_IDLE);
-    if (queue_empty(&session->deferred)) {
-        session->deferral_ns =
-            kho_min(kho_max(4 * session->deferral_ns, DEFERRAL_MIN_NS), DEFERRAL_MAX_NS);
-        session->deferred_since_ns = now.mono_ns;
-        session->deferred_until_ns = now.mono_ns + session->deferral_ns;
-    }
-
-    uint64_t added_ns =
-        DEFERRAL_NS_PER_WRITE + (uint64_t)DEFERRAL_NS_PER_BYTE * replica_op_record_size(replica_op);
-    session->deferred_until_ns = kho_min(session->deferred_until_ns + added_ns,
-                                         session->deferred_since_ns + DEFERRAL_MAX_NS);
+    deferral_pause(session, now);
 
     replica_op->stage = REPLICA_OP_DEFERRED;
     queue_push(&session->deferred, &replica_op->link);

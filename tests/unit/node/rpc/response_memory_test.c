@@ -94,7 +94,7 @@ static void test_unread_value_yields(void **state)
     uint32_t partition;
     uint64_t sequence;
     struct key_hash hash = serving_hash(s, 1, "k", &partition);
-    assert_int_equal(store_write(fake, partition, hash, &record, false, 0, s->now, &sequence), 0);
+    assert_int_equal(store_write(fake, partition, hash, &record, 0, 0, s->now, &sequence), 0);
     serving_step(s);
     frame_begin(&read);
     frame_add_read(&read, s, 1, "k", KHO_READ_RECORD, false);

@@ -46,7 +46,8 @@ static bool block_write_as(struct rig *rig, struct rig_block *block, bool copies
                                             .stored_len = block->stored_len,
                                             .raw_len = block->raw_len,
                                             .records = block->count};
-    return store_write_block(rig->store, block->entries, &received, copies, rig->now, ret_sequence);
+    return store_write_block(rig->store, block->entries, &received, copies ? STORE_WRITE_COPY : 0,
+                             rig->now, ret_sequence);
 }
 
 static bool block_write(struct rig *rig, struct rig_block *block, uint64_t *ret_sequence)

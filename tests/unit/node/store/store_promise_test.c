@@ -113,8 +113,9 @@ static void block_below_promise(void **state)
                                             .raw_len = raw_len,
                                             .records = 8};
     for (int copies = 0; copies < 2; copies++)
-        assert_int_equal(
-            store_write_block(rig->store, entries, &received, copies, rig->now, &sequence), copies);
+        assert_int_equal(store_write_block(rig->store, entries, &received,
+                                           copies ? STORE_WRITE_COPY : 0, rig->now, &sequence),
+                         copies);
 }
 
 /* No promise is given while a write of the key is in flight. The next one reports that write. */

@@ -51,7 +51,7 @@ static bool block_put(struct rig *rig, uint32_t number, const uint32_t collectio
     assert_true(n > 0 && (uint32_t)n < len);
     const struct received_block received = {
         .stored = (const uint8_t *)stored, .stored_len = (uint32_t)n, .raw_len = len, .records = 2};
-    return store_write_block(rig->store, entries, &received, false, rig->now, &sequence);
+    return store_write_block(rig->store, entries, &received, 0, rig->now, &sequence);
 }
 
 static int block_check(struct rig *rig, uint32_t collection, uint32_t number)
