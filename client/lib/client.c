@@ -137,7 +137,8 @@ int client_create_unseeded(const struct client_options *options, uint64_t seed, 
     queue_init(&client->internal_ended);
     queue_init(&client->rewrite_budget.waiters);
     queue_init(&client->ready_key_ops);
-    write_window_init(&client->write_window);
+    for (int i = 0; i < WRITE_CLASSES; i++)
+        write_window_init(&client->write_windows[i]);
     held_key_ops_init(&client->held);
     held_queue_init(&client->listings.held);
     queue_init(&client->scans);
@@ -404,7 +405,8 @@ uint64_t client_deadline(const struct client *client)
     uint64_t at = kho_min(call_timers_next(client), etcd_watch_deadline(client));
     at = kho_min(at, kho_min(client->trust_due_ns, client->writes_due_ns));
     at = kho_min(at, kho_min(epoch_deadline(client), relay_deadline(client)));
-    at = kho_min(at, write_window_deadline(&client->write_window));
+    for (int i = 0; i < WRITE_CLASSES; i++)
+        at = kho_min(at, write_window_deadline(&client->write_windows[i]));
     at = kho_min(at, held_key_ops_deadline(&client->held));
     at = kho_min(at, append_keys_deadline(client));
     if (client->bulk.paused)

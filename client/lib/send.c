@@ -321,7 +321,8 @@ static bool send_defer_writes(struct client *client, const struct session *sessi
 {
     const struct queue *first = session->waiting[REPLICA_OP_WRITE].next;
     const struct kv_call *call = KHO_CONTAINER_OF(first, struct replica_op, link)->key_op->call;
-    uint32_t factor = client->write_window.paced_limit != 0 ? SEND_PACED_FACTOR : 1;
+    uint32_t factor =
+        client->write_windows[call->write_class].paced_limit != 0 ? SEND_PACED_FACTOR : 1;
     if (client->writes_due || call->preparing_count == 0 || call->has_backed_off ||
         session->waiting_count[REPLICA_OP_WRITE] >= factor * SEND_DEFERRED_MAX)
         return false;

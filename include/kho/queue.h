@@ -33,7 +33,7 @@
  *     }
  *
  * A thread that may block sets KHO_REQUEST_BLOCK instead. A request always fits if nothing else is
- * in flight. */
+ * in flight. Deletes and erasures have a line and a limit of their own, so they can pass a put. */
 #ifndef KHO_QUEUE_H
 #define KHO_QUEUE_H
 

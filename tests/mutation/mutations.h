@@ -64,6 +64,11 @@
     X(compaction_starves_deletes, "compaction leaves deletes nothing of the last segment")         \
     X(deletes_starve_compaction, "deletes may fill the last segment, which compaction needs")      \
     X(deferred_put_pauses_session, "a put that must wait holds up its client's other calls")       \
+    X(deletes_share_write_window, "deletes wait in the write window of the puts")                  \
+    X(deletes_held_behind_puts, "held deletes queue behind puts whose write window is full")       \
+    X(deletes_share_buffer, "waiting puts leave deletes no room in the client's buffer")           \
+    X(all_deferred_puts_repeated, "a client sends all of its waiting puts after each pause")       \
+    X(deferred_put_loses_turn, "a put that must wait again goes behind the later ones")            \
     X(puts_not_paced, "puts that outrun compaction stop until a whole segment is freed")           \
     X(repairs_outrun_compaction, "the copies of a repair do not wait for compaction")              \
     X(copied_tombstones_wait, "the tombstones that a repair copies wait with its values")          \

@@ -131,7 +131,7 @@ static struct ticket *ticket_create(struct kho_queue *q, uint64_t tag, int opera
     return ticket;
 }
 
-/* Frees a ticket, its tag and any completion not yet taken. Its cost must not be in `q->bytes`. */
+/* Frees a ticket, its tag and any completion not yet taken. Its cost must not be reserved. */
 static void ticket_destroy(struct kho_queue *q, struct ticket *ticket)
 {
     if (ticket->tag != 0) {
@@ -210,20 +210,25 @@ static void ticket_take(struct kho_queue *q, struct ticket *ticket, struct kho_c
 
 /* --- The line --------------------------------------------------------------------------------- */
 
-static bool has_room(const struct kho_queue *q, uint64_t cost)
+static struct line *line_for(struct kho_queue *q, const struct kho_request *request)
 {
-    return q->bytes == 0 || q->bytes + cost <= q->bytes_max;
+    return ticket_deletes(request) ? &q->delete_line : &q->line;
+}
+
+static bool has_room(const struct kho_queue *q, const struct line *line, uint64_t cost)
+{
+    return line->bytes == 0 || line->bytes + cost <= q->bytes_max;
 }
 
 /* Reserves bytes for the waiting tickets in order, while they fit, and notifies their submitters.
  */
-static void line_advance(struct kho_queue *q)
+static void line_advance(struct kho_queue *q, struct line *line)
 {
-    while (!queue_empty(&q->line)) {
-        struct ticket *ticket = KHO_CONTAINER_OF(q->line.next, struct ticket, line_link);
-        if (!has_room(q, ticket->cost))
+    while (!queue_empty(&line->waiting)) {
+        struct ticket *ticket = KHO_CONTAINER_OF(line->waiting.next, struct ticket, line_link);
+        if (!has_room(q, line, ticket->cost))
             return;
-        q->bytes += ticket->cost;
+        line->bytes += ticket->cost;
         queue_remove(&ticket->line_link);
         queue_push(&q->reserved, &ticket->line_link);
         ticket->completion.status = KHO_EBUSY;
@@ -231,13 +236,18 @@ static void line_advance(struct kho_queue *q)
     }
 }
 
-/* Ends a ticket in the list `q->line` or `q->reserved`. The caller must then call line_advance().
- */
+static void lines_advance(struct kho_queue *q)
+{
+    line_advance(q, &q->delete_line);
+    line_advance(q, &q->line);
+}
+
+/* Ends a ticket in a line or in `q->reserved`. The caller must then call lines_advance(). */
 static void line_leave(struct kho_queue *q, struct ticket *ticket, int status)
 {
     queue_remove(&ticket->line_link);
     if (ticket->state != TICKET_IN_LINE)
-        q->bytes -= ticket->cost;
+        ticket->line->bytes -= ticket->cost;
     ticket->completion.status = status;
     if (ticket->state == TICKET_RESERVED)
         ticket_destroy(
@@ -246,10 +256,10 @@ static void line_leave(struct kho_queue *q, struct ticket *ticket, int status)
         ticket_announce(q, ticket, TICKET_ENDED);
 }
 
-/* Ends the tickets in `line` and `reserved` whose deadlines are at or before `until_ns`. */
+/* Ends the tickets in the lines and in `reserved` whose deadlines are at or before `until_ns`. */
 static void line_expire(struct kho_queue *q, uint64_t until_ns, int status)
 {
-    struct queue *lists[] = {&q->line, &q->reserved};
+    struct queue *lists[] = {&q->line.waiting, &q->delete_line.waiting, &q->reserved};
     q->expiry_ns = UINT64_MAX;
     for (size_t i = 0; i < KHO_COUNT_OF(lists); i++) {
         QUEUE_FOREACH_SAFE (link, lists[i]) {
@@ -260,14 +270,14 @@ static void line_expire(struct kho_queue *q, uint64_t until_ns, int status)
                 q->expiry_ns = kho_min(q->expiry_ns, ticket->deadline_ns);
         }
     }
-    line_advance(q);
+    lines_advance(q);
 }
 
 /* Cancels a scan's page requests in `q->line` and `q->reserved`. If one were submitted again after
  * the scan has been closed, it would open a new scan that nobody closes. */
 static void line_cancel_scan(struct kho_queue *q, uint64_t scan)
 {
-    struct queue *lists[] = {&q->line, &q->reserved};
+    struct queue *lists[] = {&q->line.waiting, &q->reserved};
     for (size_t i = 0; i < KHO_COUNT_OF(lists); i++) {
         QUEUE_FOREACH_SAFE (link, lists[i]) {
             struct ticket *ticket = KHO_CONTAINER_OF(link, struct ticket, line_link);
@@ -275,7 +285,7 @@ static void line_cancel_scan(struct kho_queue *q, uint64_t scan)
                 line_leave(q, ticket, KHO_ECANCELED);
         }
     }
-    line_advance(q);
+    lines_advance(q);
 }
 
 /* Queues a ticket that does not fit in `bytes_max` yet. Without `block`, returns KHO_QUEUE_WAITING.
@@ -284,7 +294,7 @@ static void line_cancel_scan(struct kho_queue *q, uint64_t scan)
 static int line_join(struct kho_queue *q, struct ticket *ticket, bool block)
 {
     ticket->state = TICKET_IN_LINE;
-    queue_push(&q->line, &ticket->line_link);
+    queue_push(&ticket->line->waiting, &ticket->line_link);
 
     /* The client's thread ends the tickets that wait too long, so it must set an earlier timer. */
     if (ticket->deadline_ns < q->expiry_ns) {
@@ -317,16 +327,19 @@ static int submit_admit(struct kho_queue *q, const struct kho_request *request, 
 
     bool private = (request->flags & KHO_REQUEST_PRIVATE) != 0;
     struct ticket *ticket = *table_find(q, request->tag);
+    struct line *line = line_for(q, request);
 
     /* A tag may be in use only by a request that has waited for room, and is now submitted
      * again. */
-    if (ticket != NULL && (ticket->state != TICKET_RESERVED || ticket->cost != cost))
+    if (ticket != NULL &&
+        (ticket->state != TICKET_RESERVED || ticket->cost != cost || ticket->line != line))
         return -EEXIST;
 
     if (ticket == NULL) {
         ticket = ticket_create(q, request->tag, request->operation);
         if (ticket == NULL)
             return -ENOMEM;
+        ticket->line = line;
         ticket->cost = cost;
         ticket->deadline_ns = deadline_ns;
         ticket->request.scan = request->scan; /* for line_cancel_scan() */
@@ -335,8 +348,8 @@ static int submit_admit(struct kho_queue *q, const struct kho_request *request, 
         /* A request that fits still waits behind the line, so that small ones cannot starve a large
          * one. A request without a cost takes no room, so it never waits. */
         int status = 0;
-        if (cost == 0 || (queue_empty(&q->line) && has_room(q, cost)))
-            q->bytes += cost;
+        if (cost == 0 || (queue_empty(&line->waiting) && has_room(q, line, cost)))
+            line->bytes += cost;
         else
             status = line_join(q, ticket, (request->flags & KHO_REQUEST_BLOCK) != 0);
         if (status != 0)
@@ -395,9 +408,9 @@ int kho_queue_submit(struct kho_queue *q, const struct kho_request *request)
     if (status == 0) {
         submit_accept(q, ticket);
     } else {
-        q->bytes -= ticket->cost;
+        ticket->line->bytes -= ticket->cost;
         ticket_destroy(q, ticket);
-        line_advance(q);
+        lines_advance(q);
     }
     unlock(q);
     return status;
@@ -413,7 +426,7 @@ void kho_queue_cancel(struct kho_queue *q, uint64_t tag)
     /* The states below TICKET_COPYING are those of a ticket in `line` or `reserved`. */
     if (ticket != NULL && ticket->state < TICKET_COPYING) {
         line_leave(q, ticket, KHO_ECANCELED);
-        line_advance(q);
+        lines_advance(q);
     } else if (ticket != NULL && !ticket->cancelled) {
         ticket->cancelled = true;
         if (ticket->state == TICKET_ACCEPTED) {
@@ -434,6 +447,7 @@ void kho_queue_scan_close(struct kho_queue *q, uint64_t scan)
     struct ticket *ticket = q->shutting_down ? NULL : ticket_create(q, 0, TICKET_SCAN_CLOSE);
     if (ticket != NULL) {
         ticket->request = (struct kho_request){.operation = TICKET_SCAN_CLOSE, .scan = scan};
+        ticket->line = &q->line;
         submit_accept(q, ticket);
     }
     unlock(q);
@@ -482,9 +496,9 @@ size_t queue_publish(struct kho_queue *q, struct queue *ended)
     lock(q);
     while ((link = queue_pop(ended)) != NULL) {
         struct ticket *ticket = KHO_CONTAINER_OF(link, struct ticket, link);
-        KHO_ASSERT(ticket->state == TICKET_ACCEPTED && q->bytes >= ticket->cost);
+        KHO_ASSERT(ticket->state == TICKET_ACCEPTED && ticket->line->bytes >= ticket->cost);
         queue_remove(&ticket->cancel_link);
-        q->bytes -= ticket->cost;
+        ticket->line->bytes -= ticket->cost;
 
         /* Private tickets do not count towards a burst, because a private request always wakes the
          * client's thread at once. */
@@ -502,7 +516,7 @@ size_t queue_publish(struct kho_queue *q, struct queue *ended)
     bool burst_begins = q->burst_expected == 0 && count >= BURST_MIN;
     if (burst_begins || q->burst_expected > 0)
         q->burst_expected += count;
-    line_advance(q);
+    lines_advance(q);
     unlock(q);
     return burst_begins ? count : 0;
 }
@@ -665,8 +679,8 @@ int kho_queue_open(const struct kho_options *options, struct kho_queue **ret_que
                             .bytes_max = resolved.inflight_bytes_max,
                             .lock = PTHREAD_MUTEX_INITIALIZER,
                             .expiry_ns = UINT64_MAX};
-    struct queue *lists[] = {&q->line,      &q->reserved, &q->accepted, &q->cancelled,
-                             &q->completed, &q->events,   &q->spare};
+    struct queue *lists[] = {&q->line.waiting, &q->delete_line.waiting, &q->reserved, &q->accepted,
+                             &q->cancelled,    &q->completed,           &q->events,   &q->spare};
     for (size_t i = 0; i < KHO_COUNT_OF(lists); i++)
         queue_init(lists[i]);
 

@@ -29,6 +29,12 @@ struct queue_thread {
     struct queue scans;
 };
 
+/* The tickets that share `bytes_max`. */
+struct line {
+    struct queue waiting; /* those that do not fit yet, oldest first */
+    uint64_t bytes;       /* the bytes that the others have reserved */
+};
+
 struct kho_queue {
     /* These members are constant. */
     struct kho_heap heap;
@@ -45,7 +51,8 @@ struct kho_queue {
     struct ticket **buckets; /* all tickets that have a tag, as a hash table */
     unsigned bucket_bits;
     size_t ticket_count;
-    struct queue line;      /* tickets that do not fit in `bytes_max` yet, oldest first */
+    /* Deletes and erasures have their own line, because puts may wait for compaction (R4). */
+    struct line line, delete_line;
     struct queue reserved;  /* tickets that now fit, and that the caller must submit again */
     struct queue accepted;  /* tickets that the client's thread has yet to start */
     struct queue cancelled; /* tickets that the client's thread has yet to cancel */
@@ -53,8 +60,7 @@ struct kho_queue {
     struct queue events;    /* tickets that carry log events */
     struct queue spare;     /* tickets for reuse */
     size_t event_count, spare_count;
-    uint64_t bytes;        /* the bytes that tickets have reserved out of `bytes_max` */
-    uint64_t expiry_ns;    /* when to look for expired tickets in `line` and `reserved` next */
+    uint64_t expiry_ns;    /* when to look for expired tickets in the lines and `reserved` next */
     size_t burst_expected; /* how many more requests must arrive to wake the client's thread */
     bool wake_wanted, wake_written;
     bool ready_written;

@@ -90,6 +90,11 @@ static bool is_erasure(const struct kho_request *request)
     return request->operation == KHO_OP_ERASE || request->operation == KHO_OP_ERASE_GROUPS;
 }
 
+bool ticket_deletes(const struct kho_request *request)
+{
+    return request->operation == KHO_OP_DEL || is_erasure(request);
+}
+
 static bool has_items(const struct kho_request *request)
 {
     return (request->operation >= KHO_OP_PUT && request->operation <= KHO_OP_STAT) ||

@@ -36,9 +36,10 @@ struct ticket {
     struct ticket *bucket_next;
     uint64_t tag;
     enum ticket_state state;
-    bool private;   /* the completion goes to `waiter`, and not to kho_queue_take */
-    bool cancelled; /* kho_queue_cancel was called in the state COPYING or a later one */
-    uint64_t cost;  /* the bytes that the ticket counts towards inflight_bytes_max */
+    bool private;      /* the completion goes to `waiter`, and not to kho_queue_take */
+    bool cancelled;    /* kho_queue_cancel was called in the state COPYING or a later one */
+    struct line *line; /* where its cost counts */
+    uint64_t cost;     /* the bytes that the ticket counts towards inflight_bytes_max */
     pthread_cond_t
         *waiter; /* the thread that is blocked until the ticket has a completion, or NULL */
 
@@ -70,6 +71,8 @@ static inline bool ticket_has_scan(enum kho_operation operation)
     return operation == KHO_OP_SCAN || operation == KHO_OP_FEED;
 }
 
+/* Returns true for a delete or an erasure. */
+bool ticket_deletes(const struct kho_request *request);
 /* Checks a request, and computes its cost. Returns 0 or an error of kho_queue_submit. */
 int ticket_check(const struct kho_request *request, uint64_t *ret_cost);
 

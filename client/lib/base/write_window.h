@@ -18,7 +18,10 @@
  * has room for about two groups, however small they are.
  *
  * A write counts only during the period in which it started and the next one. Writes that wait for
- * stalled nodes or for a contended key thus cannot block the others for long. */
+ * stalled nodes or for a contended key thus cannot block the others for long.
+ *
+ * Deletes and erasures have a second window, because puts that wait for a node's compaction can
+ * fill the first (R4). */
 #ifndef KHO_CLIENT_LIB_BASE_WRITE_WINDOW_H
 #define KHO_CLIENT_LIB_BASE_WRITE_WINDOW_H
 
@@ -36,6 +39,8 @@ enum {
 };
 #define WRITE_WINDOW_PERIOD_NS UINT64_C(250000000)
 #define WRITE_WINDOW_PACED_NS  UINT64_C(2000000000)
+
+enum write_class { WRITES_OF_VALUES, WRITES_THAT_DELETE, WRITE_CLASSES };
 
 struct write_window {
     uint32_t limit, limit_max;

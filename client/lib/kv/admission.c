@@ -1,7 +1,7 @@
 /* admission.c: decides when a queued key op starts.
  *
  * A write waits for the earlier writes of its key (key_queue.h), for the end of that key's pause
- * (busy_keys.h), and then for room in the client's write window (write_window.h). Reads and writes
+ * (busy_keys.h), and then for room in its write window (write_window.h). Reads and writes
  * then start if their replicas have room (congestion.h). A write draws its ballot only after all of
  * these waits. Nothing here can fail. */
 #include "client/lib/kv/admission.h"
@@ -16,14 +16,15 @@ void admission_map_changed(struct client *client)
     uint32_t node_shards = 1;
     for (uint32_t i = 0; i < client->endpoint_count; i++)
         node_shards = (uint32_t)kho_max(node_shards, client->endpoints[i]->shards);
-    write_window_resize(&client->write_window, client->endpoint_count, node_shards,
-                        client->map.width);
+    for (int i = 0; i < WRITE_CLASSES; i++)
+        write_window_resize(&client->write_windows[i], client->endpoint_count, node_shards,
+                            client->map.width);
 }
 
 static void admission_start(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     if (kv_call_stores(key_op->call))
-        key_op->window_period = write_window_enter(&client->write_window);
+        key_op->window_period = write_window_enter(key_op_write_window(client, key_op));
     key_op_start(client, key_op, now);
 }
 
@@ -34,42 +35,10 @@ static void admission_start_or_hold(struct client *client, struct key_op *key_op
         admission_start(client, key_op, now);
 }
 
-/* Returns true if some shard has deferred a write for lack of space during the last period. */
-static bool writes_are_deferred(const struct client *client, struct kho_now now)
-{
-    for (uint32_t i = 0; i < client->endpoint_count; i++) {
-        for (uint32_t shard = 0; shard < client->endpoints[i]->shards; shard++) {
-            const struct session *session = client->endpoints[i]->sessions[shard];
-            if (session != NULL && session->deferred_until_ns != 0 &&
-                now.mono_ns < session->deferred_until_ns + WRITE_WINDOW_PERIOD_NS)
-                return true;
-        }
-    }
-    return false;
-}
-
-/* Returns true if a write may pass the queue of the write window, because that is full of puts that
- * wait for compaction (R4). Only deletes and ledger entries may, and only a few at a time. */
-static bool passes_deferred_puts(const struct client *client, const struct key_op *key_op,
-                                 struct kho_now now)
-{
-    const struct write_window *window = &client->write_window;
-    uint32_t running_max = window->limit_max + window->turn_max + WRITE_WINDOW_MIN;
-    if (window->running[0] + window->running[1] >= running_max)
-        return false;
-
-    struct map_collection collection;
-    bool uses_reserve =
-        key_op->call->verb == CLIENT_DEL ||
-        (map_find_collection(&client->map, key_op->record.collection, &collection) &&
-         collection.kind == KHO_COLLECTION_LEDGER);
-    return uses_reserve && writes_are_deferred(client, now);
-}
-
 void admission_enter(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct kv_call *call = key_op->call;
-    struct write_window *window = &client->write_window;
+    struct write_window *window = key_op_write_window(client, key_op);
     /* A large call waits at least for the end of the step if its writes have several groups. */
     bool large = call->count >= GROUPED_CALL_MIN, scatters = large && window->node_shards > 1;
     KHO_ASSERT(key_op->state == KEY_OP_QUEUED);
@@ -91,8 +60,7 @@ void admission_enter(struct client *client, struct key_op *key_op, struct kho_no
     /* A write starts at once only if it overtakes none that waits. Those of a large call are
      * grouped by shard, so that the writes of one turn can share frames and blocks. */
     if (!kv_call_stores(call) ||
-        (!scatters && !write_window_full(window) && !write_window_has_waiters(window)) ||
-        (!large && passes_deferred_puts(client, key_op, now))) {
+        (!scatters && !write_window_full(window) && !write_window_has_waiters(window))) {
         admission_start_or_hold(client, key_op, now);
     } else if (large) {
         uint32_t group = key_op->partition % window->node_shards % WRITE_WINDOW_GROUPS;
@@ -105,24 +73,25 @@ void admission_enter(struct client *client, struct key_op *key_op, struct kho_no
 
 /* Starts the oldest writes of a queue. A turn may overfill the window, because records are sent and
  * compressed best together. */
-static void admission_take_turn(struct client *client, struct queue *waiting, struct kho_now now)
+static void admission_take_turn(struct client *client, const struct write_window *window,
+                                struct queue *waiting, struct kho_now now)
 {
-    uint64_t count = kho_min(client->write_window.turn_max, client->write_window.limit);
+    uint64_t count = kho_min(window->turn_max, window->limit);
     for (struct queue *link; count > 0 && (link = queue_pop(waiting)) != NULL; count--)
         admission_start_or_hold(client, KHO_CONTAINER_OF(link, struct key_op, link), now);
 }
 
 /* Gives a turn to the small calls, so that no batch delays them for long, and to the next group. */
-static void admission_take_turns(struct client *client, struct kho_now now)
+static void admission_take_turns(struct client *client, struct write_window *window,
+                                 struct kho_now now)
 {
-    struct write_window *window = &client->write_window;
-    admission_take_turn(client, &window->ungrouped, now);
+    admission_take_turn(client, window, &window->ungrouped, now);
     if (window->used_groups == 0)
         return;
     do
         window->last_group = (window->last_group + 1) % WRITE_WINDOW_GROUPS;
     while ((window->used_groups >> window->last_group & 1) == 0);
-    admission_take_turn(client, &window->groups[window->last_group], now);
+    admission_take_turn(client, window, &window->groups[window->last_group], now);
     if (queue_empty(&window->groups[window->last_group]))
         window->used_groups &= ~(UINT64_C(1) << window->last_group);
 }
@@ -146,25 +115,41 @@ static void admission_start_held(struct client *client, struct kho_now now)
     }
 }
 
+/* Returns a class whose window has room for writes that wait, or WRITE_CLASSES. */
+static enum write_class admission_due_class(const struct client *client)
+{
+    for (enum write_class i = 0; i < WRITE_CLASSES; i++) {
+        const struct write_window *window = &client->write_windows[i];
+        if (write_window_has_waiters(window) && !write_window_full(window))
+            return i;
+    }
+    return WRITE_CLASSES;
+}
+
 bool admission_is_due(const struct client *client)
 {
-    const struct write_window *window = &client->write_window;
-    return !queue_empty(&client->ready_key_ops) ||
-           (write_window_has_waiters(window) && !write_window_full(window));
+    return !queue_empty(&client->ready_key_ops) || admission_due_class(client) != WRITE_CLASSES;
 }
 
 void admission_run(struct client *client, struct kho_now now)
 {
-    write_window_tick(&client->write_window, now.mono_ns);
-    write_window_pace(&client->write_window, client->key_queues.count, now.mono_ns);
+    for (int i = 0; i < WRITE_CLASSES; i++) {
+        write_window_tick(&client->write_windows[i], now.mono_ns);
+        write_window_pace(&client->write_windows[i], client->key_queues.count, now.mono_ns);
+    }
     if (client->held.used_queues != 0)
         admission_start_held(client, now);
 
-    while (admission_is_due(client)) {
+    for (;;) {
         struct queue *link = queue_pop(&client->ready_key_ops);
-        if (link != NULL)
+        if (link != NULL) {
             admission_enter(client, KHO_CONTAINER_OF(link, struct key_op, link), now);
-        else
-            admission_take_turns(client, now);
+            continue;
+        }
+
+        enum write_class due = admission_due_class(client);
+        if (due == WRITE_CLASSES)
+            return;
+        admission_take_turns(client, &client->write_windows[due], now);
     }
 }

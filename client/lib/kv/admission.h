@@ -4,7 +4,7 @@
 
 #include "client/lib/kv/state/types.h"
 
-/* Fits the write window to the client's map. */
+/* Fits the write windows to the client's map. */
 void admission_map_changed(struct client *client);
 /* Starts a queued key op, or makes it wait for room in a window. */
 void admission_enter(struct client *client, struct key_op *key_op, struct kho_now now);

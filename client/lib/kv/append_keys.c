@@ -273,8 +273,8 @@ static struct key_pool *pool_for(struct client *client, const struct kv_call *ca
 
     /* With few sets of shards to spread over, or in a large batch, the appends already travel
      * together. */
-    uint32_t shard_sets =
-        client->endpoint_count * client->write_window.node_shards / call->replicas;
+    uint32_t shard_sets = client->endpoint_count *
+                          client->write_windows[WRITES_OF_VALUES].node_shards / call->replicas;
     bool scattered = shard_sets >= SHARD_SETS_MIN && call->count < shard_sets * FULL_FRAME_RECORDS;
     if (!scattered && !appends->always_pooled)
         return NULL;

@@ -170,7 +170,8 @@ static const char *detail_queued(const struct client *client, const struct key_o
 
     if (key_op->held)
         return "the record's replicas were overloaded, so the call waited in the client";
-    if (at_front && kv_call_stores(key_op->call) && write_window_has_waiters(&client->write_window))
+    if (at_front && kv_call_stores(key_op->call) &&
+        write_window_has_waiters(&client->write_windows[key_op->call->write_class]))
         return "the client had too many other writes in progress";
     if (key_op->call->verb == CLIENT_STAT)
         return "the replicas disagree, and the record's rewrite had to wait for other writes";

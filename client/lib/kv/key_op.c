@@ -98,7 +98,7 @@ static inline void transition(struct client *client, struct key_op *key_op, enum
     if (key_op_is_running(key_op)) {
         proposer_of(key_op)->wake_ns = 0;
     } else {
-        write_window_leave(&client->write_window, key_op->window_period);
+        write_window_leave(key_op_write_window(client, key_op), key_op->window_period);
         key_op->window_period = 0;
     }
 }
@@ -589,7 +589,7 @@ static void end_applied(struct client *client, struct key_op *key_op, struct kho
     KHO_ASSERT(kv_call_stores(key_op->call));
     KHO_ASSERT(key_op->state == KEY_OP_PROPOSING || key_op_in_doubt(key_op));
     result_set_applied(key_op);
-    write_window_grow(&client->write_window);
+    write_window_grow(key_op_write_window(client, key_op));
     congestion_note_success(client, key_op, now);
 
     /* The caller gets its result now. The key op lives on if it can still reach a lagging replica.

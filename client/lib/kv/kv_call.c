@@ -24,6 +24,8 @@
 #include "client/lib/kv/state/key_queue.h"
 #include "client/lib/kv/state/prefetch.h"
 
+#include <internal/base/placeholder.h>
+
 #define KV_CALL_POLL_NS (50 * CLIENT_MS_NS) /* how often to check for a map */
 /* The bookkeeping of retained calls may take this multiple of `retained_bytes_max`. By default,
  * that is several times what a bulk load has in flight, so a short delay needs no repair. */
@@ -68,8 +70,14 @@ int client_records(struct client *client, enum client_verb verb, const char *col
     if (client->closing)
         return KHO_ECLOSED;
 
-    /* One call of any size is admitted, because it could otherwise never run. */
-    if (client->inflight_bytes > 0 && client->inflight_bytes + bytes > client->inflight_bytes_max) {
+    /* The limit applies separately to deletes, because puts may wait for compaction (R4). One call
+     * of any size is admitted, because it could otherwise never run. */
+    uint64_t used_bytes = verb == CLIENT_DEL
+                              ? client->inflight_delete_bytes
+                              : client->inflight_bytes - client->inflight_delete_bytes;
+    if (KHO_MUTATION(deletes_share_buffer))
+        used_bytes = client->inflight_bytes;
+    if (used_bytes > 0 && used_bytes + bytes > client->inflight_bytes_max) {
         /* The application is told of free capacity only once the smallest refused call fits. */
         client->refused_bytes =
             client->refused_bytes == 0 ? bytes : kho_min(client->refused_bytes, bytes);
@@ -105,6 +113,7 @@ int client_records(struct client *client, enum client_verb verb, const char *col
     call->call.done.records.results = call->results;
     call->call.done.records.count = count;
     client->inflight_bytes += bytes;
+    client->inflight_delete_bytes += verb == CLIENT_DEL ? bytes : 0;
 
     /* With the serial and this count, a flush waits for exactly the earlier writes. */
     if (kv_call_is_write(call)) {
@@ -160,11 +169,23 @@ static bool kv_call_find(const struct client *client, const struct kv_call *call
     return true;
 }
 
+/* Returns true if the nodes store the call's records without a wait for compaction (R4). They treat
+ * placeholders like the values that follow them. Those come in calls of their own. */
+static bool kv_call_deletes(const struct kv_call *call)
+{
+    bool has_placeholders = call->conditions != NULL && call->conditions[0].kind == KHO_IF_NEWER &&
+                            call->conditions[0].version.counter == PLACEHOLDER_COUNTER;
+    return (call->is_erasure || call->in_ledger ||
+            (call->verb == CLIENT_DEL && !has_placeholders)) &&
+           !KHO_MUTATION(deletes_share_write_window);
+}
+
 static void kv_call_apply_settings(struct kv_call *call, const struct map_collection *collection)
 {
     call->in_ledger = collection->kind == KHO_COLLECTION_LEDGER;
     call->in_objects = collection->objects;
     call->replicas = collection->replicas;
+    call->write_class = kv_call_deletes(call) ? WRITES_THAT_DELETE : WRITES_OF_VALUES;
 }
 
 /* Binds the call to a collection. Returns 0, -ENOMEM or an error of items_check_collection(). */

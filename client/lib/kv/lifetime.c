@@ -153,6 +153,7 @@ void kv_call_key_op_ended(struct client *client, struct kv_call *call, bool reta
 
     KHO_ASSERT(client->inflight_bytes >= call->bytes);
     client->inflight_bytes -= call->bytes;
+    client->inflight_delete_bytes -= call->verb == CLIENT_DEL ? call->bytes : 0;
     call_end(client, &call->call, 0);
 
     /* The application must not see an internal call, so it leaves the list of results. */

@@ -16,7 +16,6 @@
 #include "client/lib/kv/replica/replica_op.h"
 #include "client/lib/kv/state/key_queue.h"
 #include "client/lib/kv/state/prefetch.h"
-#include "client/lib/rpc/deferral.h"
 
 #include <internal/base/object_summary.h>
 #include <internal/proto/value_codec.h>
@@ -192,7 +191,9 @@ static inline void response_write_entry(struct client *client, struct replica_op
                                         int status, struct kho_now now)
 {
     if (status == 0 || !response_status_is_transient(status)) {
-        deferral_note_progress(replica_op->session);
+        /* A ballot is checked before the space, so its refusal does not show that there is room. */
+        if (status != KHO_EPROMISED)
+            replica_op_note_taken(replica_op);
         key_op_on_ack(client, replica_op, status, now);
         return;
     }
@@ -580,11 +581,8 @@ void response_move_reads(struct client *client, struct session *session, struct 
 
 void response_tick(struct client *client, struct session *session, struct kho_now now)
 {
-    /* Submitting a write again takes it from this queue. */
-    while (!queue_empty(&session->deferred) && now.mono_ns >= session->deferred_until_ns)
-        key_op_on_unanswered(client,
-                             KHO_CONTAINER_OF(session->deferred.next, struct replica_op, link),
-                             KHO_EBUSY, now);
+    for (struct replica_op *next; (next = replica_op_next_repeat(session, now)) != NULL;)
+        key_op_on_unanswered(client, next, KHO_EBUSY, now);
 
     if (hedge_must_move_reads(client, session, now))
         response_move_reads(client, session, now);

@@ -4,7 +4,11 @@
  * serving the connection. Such a write is *deferred*: it waits in the client, where it holds up
  * nothing else, and is repeated after a pause. The deferred writes of a session share one pause.
  * It grows while none succeeds, so that they cost the shard little of the CPU time that it needs to
- * make room. */
+ * make room.
+ *
+ * A client may have 64 MiB of deferred puts, which would fill the link and the congestion window.
+ * Only the oldest are therefore repeated after a pause. Each write that the shard then takes lets
+ * twice as much follow, until it defers one again. A repair limits its copies itself. */
 #ifndef KHO_CLIENT_LIB_RPC_DEFERRAL_H
 #define KHO_CLIENT_LIB_RPC_DEFERRAL_H
 
@@ -12,6 +16,14 @@
 
 #define DEFERRAL_MIN_NS (10 * CLIENT_MS_NS)
 #define DEFERRAL_MAX_NS (200 * CLIENT_MS_NS)
+
+enum { DEFERRAL_REPEAT_BYTES = 64 << 10 }; /* the puts that are repeated after a pause */
+
+/* Returns true if writes of key ops wait to be repeated. */
+static inline bool deferral_has_writes(const struct session *session)
+{
+    return !queue_empty(&session->deferred) || !queue_empty(&session->deferred_again);
+}
 
 /* Begins a pause, unless one is running. Returns when it ends. */
 static inline uint64_t deferral_pause(struct session *session, struct kho_now now)

@@ -15,6 +15,7 @@
 
 #include "client/lib/base/send_buffer.h"
 #include "client/lib/rpc/cause.h"
+#include "client/lib/rpc/deferral.h"
 #include "client/lib/rpc/hooks.h"
 #include "client/lib/rpc/refusal.h"
 #include "client/lib/rpc/rollback.h"
@@ -102,6 +103,7 @@ struct session *session_create(struct client *client, struct endpoint *endpoint,
     queue_init(&session->unhedged_large);
     queue_init(&session->large_writes);
     queue_init(&session->deferred);
+    queue_init(&session->deferred_again);
     for (int kind = 0; kind < REPLICA_OP_KINDS; kind++)
         queue_init(&session->waiting[kind]);
     for (int kind = 0; kind < REPLICA_OP_KINDS; kind++)
@@ -151,7 +153,7 @@ void session_retire(struct client *client, struct session *session, struct kho_n
     request_end_pending(client, session, KHO_EUNAVAILABLE, now);
     for (int kind = 0; kind < REPLICA_OP_KINDS; kind++)
         KHO_ASSERT(queue_empty(&session->waiting[kind]));
-    KHO_ASSERT(queue_empty(&session->deferred));
+    KHO_ASSERT(!deferral_has_writes(session));
 }
 
 void session_free_retired(struct client *client)
@@ -755,7 +757,7 @@ uint64_t session_deadline(const struct client *client, const struct session *ses
     at = kho_min(at, session->pending_deadline_ns);
     if (session->paused_until_ns != 0)
         at = kho_min(at, session->paused_until_ns);
-    if (!queue_empty(&session->deferred))
+    if (deferral_has_writes(session))
         at = kho_min(at, session->deferred_until_ns);
     for (int traffic = 0; traffic < TRAFFIC_KINDS; traffic++)
         if (session->windows[traffic].retry_ns != 0)
@@ -792,8 +794,7 @@ uint64_t sessions_deadline(const struct client *client)
 static bool session_is_idle(const struct session *session)
 {
     bool delayed = session->paused_until_ns != 0 || session->epoch_refused_since_ns != 0 ||
-                   !queue_empty(&session->deferred) ||
-                   session->windows[TRAFFIC_READS].retry_ns != 0 ||
+                   deferral_has_writes(session) || session->windows[TRAFFIC_READS].retry_ns != 0 ||
                    session->windows[TRAFFIC_WRITES].retry_ns != 0;
     return session->inflight_count == 0 && session_serving(session) && !session->unavailable &&
            !delayed && !session_has_work(session);

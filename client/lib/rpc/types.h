@@ -239,8 +239,10 @@ struct session {
     struct queue large_writes;              /* WRITE_LARGE requests, streamed one at a time */
     struct queue waiting[REPLICA_OP_KINDS]; /* the replica ops that wait to be sent, by kind */
     uint32_t waiting_count[REPLICA_OP_KINDS];
-    /* The writes that the shard was too busy to store (deferral.h). */
-    struct queue deferred;
+    /* The writes that the shard was too busy to store (deferral.h). Those that it has
+     * deferred more than once are older, and are repeated first. */
+    struct queue deferred, deferred_again;
+    uint64_t repeat_bytes;      /* how much of them may be repeated now */
     uint64_t deferred_until_ns; /* the end of their latest pause */
     uint64_t deferral_ns;       /* the length of that pause; 0 once the shard has stored a write */
     struct inflight inflights[SESSION_INFLIGHT_MAX];

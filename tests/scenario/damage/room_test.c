@@ -262,6 +262,68 @@ static void deletes_pass_a_backlog_of_puts(void **state)
     story_end(s);
 }
 
+/* Starts a put of `count` records with the keys from `first` upward, and incompressible values. */
+static int submit_puts(struct story *s, struct call_result *call, uint32_t first, uint32_t count,
+                       uint32_t value_len, uint32_t deadline_ms)
+{
+    static uint8_t value[VALUE_BYTES];
+    static uint32_t numbers[SMALL_PUTS_MAX];
+    static struct kho_item items[SMALL_PUTS_MAX];
+    randomise(value, value_len);
+    for (uint32_t i = 0; i < count; i++) {
+        numbers[i] = first + i;
+        items[i] = (struct kho_item){
+            .key = &numbers[i], .key_len = sizeof *numbers, .value = value, .value_len = value_len};
+    }
+    return submit_records(call, s->client, CLIENT_PUT, "records", items, count, deadline_ms);
+}
+
+/* Large batches of deletes do not wait either, although the puts fill the write window and the
+ * client's buffer, and thousands more are held for the congestion window. */
+static void batches_of_deletes_pass_a_backlog_of_puts(void **state)
+{
+    (void)state;
+    enum { CALLS = 64, COUNT = 1024, ROUNDS = 40 };
+    struct story *s = begin_stalled();
+    struct call_result puts[CALLS] = {0}, deletes = {0};
+    for (uint32_t i = 0; i < CALLS; i++)
+        assert_int_equal(submit_puts(s, &puts[i], i * COUNT, COUNT, MIB / COUNT - 4, 1500), 0);
+
+    /* The first batch meets the puts while they are being sent. */
+    for (uint32_t i = 0; i < ROUNDS; i++) {
+        submit_deletes(s, &deletes, i == 1 ? DELETES_MAX : 300, 100);
+        assert_int_equal(finish_batch(s, &deletes), 0);
+        story_run_ms(s, 20);
+    }
+
+    for (uint32_t i = 0; i < CALLS; i++)
+        assert_int_not_equal(finish_batch(s, &puts[i]), 0);
+    story_end(s);
+}
+
+/* A client repeats only a few of its waiting puts, so that they leave the link to its other calls.
+ * They are the oldest, so no put is starved by later ones. */
+static void waiting_puts_take_turns(void **state)
+{
+    (void)state;
+    enum { CALLS = 400 };
+    static struct call_result puts[CALLS];
+    struct story *s = begin_aged(small_options(1), 4);
+    delay_reads(s, 0, 2000);
+    leave_free(s, 0, RESERVE_BYTES - MIB);
+    for (uint32_t i = 0; i < CALLS; i++)
+        assert_int_equal(submit_puts(s, &puts[i], RECORDS + i, 1, VALUE_BYTES, 60000), 0);
+    story_run_ms(s, 800);
+    assert_in_range(node_stat(&s->nodes[0], STAT_writes_deferred), CALLS, CALLS + CALLS / 8);
+
+    delay_reads(s, 0, 100);
+    for (uint32_t i = 0; i < CALLS; i++) {
+        assert_int_equal(finish_batch(s, &puts[i]), 0);
+        assert_true(i >= BATCH || !puts[CALLS / 2].done);
+    }
+    story_end(s);
+}
+
 /* Puts that time out for lack of space do not make their client hold back its deletes. */
 static void deferred_puts_are_no_congestion(void **state)
 {
@@ -653,6 +715,8 @@ int main(void)
         cmocka_unit_test(puts_go_on_while_a_segment_is_compacted),
         cmocka_unit_test(nothing_waits_behind_a_put),
         cmocka_unit_test(deletes_pass_a_backlog_of_puts),
+        cmocka_unit_test(batches_of_deletes_pass_a_backlog_of_puts),
+        cmocka_unit_test(waiting_puts_take_turns),
         cmocka_unit_test(deferred_puts_are_no_congestion),
         cmocka_unit_test(a_repair_waits_for_compaction),
         cmocka_unit_test(nothing_waits_behind_a_copy),

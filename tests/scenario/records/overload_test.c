@@ -222,7 +222,7 @@ static void test_backlog_is_grouped_by_shard(void **state)
     struct call_result batch = {0};
     story_put(s, "k", "connect");
     put_range(s, &batch, 0, BATCH);
-    const struct write_window *window = &s->client->client->write_window;
+    const struct write_window *window = &s->client->client->write_windows[WRITES_OF_VALUES];
     const struct kv_call *call =
         KHO_CONTAINER_OF(s->client->client->calls.prev, struct kv_call, call.link);
     story_put(s, "k", "small");

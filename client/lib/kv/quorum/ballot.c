@@ -464,7 +464,7 @@ void ballot_note_write_response(struct client *client, struct replica_op *replic
     /* KHO_EPROMISED can mean that too many writes are in flight, so the window shrinks. A refusal
      * after the write has succeeded is from a lagging replica, and does not count. */
     if (status == KHO_EPROMISED && key_op->state == KEY_OP_PROPOSING)
-        write_window_shrink(&client->write_window);
+        write_window_shrink(key_op_write_window(client, key_op));
 
     /* The replica's limit may rise once it has the logical clocks of the other nodes (R15.3). */
     if (status == KHO_ETOOFAR)

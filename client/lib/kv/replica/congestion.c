@@ -188,6 +188,10 @@ static struct held_queue *held_queue_for(struct client *client, struct key_op *k
         set += kho_splitmix(&shard);
     }
 
+    /* A queue stands still while its next write's write window is full (R4). */
+    if (kv_call_is_write(key_op->call) && !KHO_MUTATION(deletes_held_behind_puts))
+        set = set * WRITE_CLASSES + key_op->call->write_class;
+
     /* Large calls have queues of their own, so that a small call does not wait behind a batch. */
     bool large = key_op->call->count > CONGESTION_SMALL_CALL_MAX;
     uint64_t index = (set * 2 + large) % HELD_SETS * TRAFFIC_KINDS + traffic_of(key_op);
@@ -244,7 +248,8 @@ struct key_op *congestion_next(struct client *client, uint64_t *skipped_queues, 
         }
 
         struct key_op *key_op = key_op_at(link);
-        if ((kv_call_stores(key_op->call) && write_window_full(&client->write_window)) ||
+        if ((kv_call_stores(key_op->call) &&
+             write_window_full(key_op_write_window(client, key_op))) ||
             must_wait(client, key_op, now) != WAIT_NONE) {
             *skipped_queues |= bit;
         } else {

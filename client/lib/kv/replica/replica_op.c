@@ -168,10 +168,51 @@ void replica_op_defer(struct client *client, struct replica_op *replica_op, stru
     struct session *session = replica_op->session;
     KHO_ASSERT(replica_op->kind == REPLICA_OP_WRITE && replica_op->stage == REPLICA_OP_IDLE);
     deferral_pause(session, now);
+    session->repeat_bytes = 0;
+
+    /* A delete needs less room than the puts, so it must not wait for their turns. */
+    if (replica_op->key_op->call->write_class == WRITES_THAT_DELETE)
+        queue_push_front(&session->deferred_again, &replica_op->link);
+    else if (replica_op->was_deferred && !KHO_MUTATION(deferred_put_loses_turn))
+        queue_push(&session->deferred_again, &replica_op->link);
+    else
+        queue_push(&session->deferred, &replica_op->link);
 
     replica_op->stage = REPLICA_OP_DEFERRED;
-    queue_push(&session->deferred, &replica_op->link);
+    replica_op->was_deferred = true;
     activity_note(client, session);
+}
+
+void replica_op_note_taken(const struct replica_op *replica_op)
+{
+    struct session *session = replica_op->session;
+    deferral_note_progress(session);
+    if (deferral_has_writes(session))
+        session->repeat_bytes += UINT64_C(2) * congestion_bytes(replica_op->key_op, TRAFFIC_WRITES);
+}
+
+struct replica_op *replica_op_next_repeat(struct session *session, struct kho_now now)
+{
+    if (!deferral_has_writes(session))
+        return NULL;
+
+    /* The next pause begins at once, because a write that is withdrawn gets no response. */
+    if (now.mono_ns >= session->deferred_until_ns) {
+        session->repeat_bytes += DEFERRAL_REPEAT_BYTES;
+        deferral_pause(session, now);
+    }
+    if (session->repeat_bytes == 0)
+        return NULL;
+
+    /* The older writes return to the front, so that those that are deferred next go before them. */
+    queue_append_all(&session->deferred_again, &session->deferred);
+    queue_append_all(&session->deferred, &session->deferred_again);
+
+    struct replica_op *next = KHO_CONTAINER_OF(session->deferred.next, struct replica_op, link);
+    if (!KHO_MUTATION(all_deferred_puts_repeated))
+        session->repeat_bytes -=
+            kho_min(congestion_bytes(next->key_op, TRAFFIC_WRITES), session->repeat_bytes);
+    return next;
 }
 
 /* --- All replicas of a key op ----------------------------------------------------------------- */

@@ -31,6 +31,10 @@ void replica_op_note_error(struct client *client, struct replica_op *replica_op,
 /* Sets aside a write that its shard has answered with KHO_EBUSY, until response_tick() repeats it.
  * The session's other requests go on meanwhile, so a delete or a get does not wait for it. */
 void replica_op_defer(struct client *client, struct replica_op *replica_op, struct kho_now now);
+/* Notes that the shard has stored or finally refused a write, which lets deferred ones follow. */
+void replica_op_note_taken(const struct replica_op *replica_op);
+/* Returns the deferred write that the caller must submit again now, or NULL (deferral.h). */
+struct replica_op *replica_op_next_repeat(struct session *session, struct kho_now now);
 
 /* Returns how long a session with requests in flight may be silent before it seems to have hung. */
 static inline uint64_t replica_session_silence_ns(const struct client *client,

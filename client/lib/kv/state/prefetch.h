@@ -16,7 +16,8 @@ enum {
 
 static inline bool prefetch_pays(const struct client *client)
 {
-    return client->key_queues.count >= PREFETCH_WRITES_MIN || client->write_window.node_shards > 1;
+    return client->key_queues.count >= PREFETCH_WRITES_MIN ||
+           client->write_windows[WRITES_OF_VALUES].node_shards > 1;
 }
 
 static inline void prefetch_bytes(const void *from, size_t len)
@@ -33,7 +34,8 @@ static inline void prefetch_later_key_op(const struct client *client, const stru
 {
     const struct kv_call *call = key_op->call;
     size_t index = key_op->index + PREFETCH_DISTANCE, width = call->replica_ops_per_key;
-    if (!prefetch_pays(client) || index >= call->count || client->write_window.node_shards > 1)
+    if (!prefetch_pays(client) || index >= call->count ||
+        client->write_windows[WRITES_OF_VALUES].node_shards > 1)
         return;
     prefetch_bytes(&call->key_ops[index], sizeof *key_op);
     prefetch_bytes(&call->replica_ops[index * width], width * sizeof(struct replica_op));

@@ -25,7 +25,7 @@ enum replica_op_stage {
     REPLICA_OP_IDLE,
     REPLICA_OP_WAITING, /* in session->waiting[kind], or in session->large_writes */
     REPLICA_OP_SENT,    /* in flight, in a request frame or as a large write */
-    REPLICA_OP_DEFERRED /* in session->deferred */
+    REPLICA_OP_DEFERRED /* in session->deferred or session->deferred_again */
 };
 
 /* What a replica has told a read or a ballot about the key. */
@@ -49,14 +49,15 @@ struct replica_op {
         uint32_t index; /* while it is in a frame */
         uint32_t load;  /* while it waits, or is a large write: its part of a load */
     };
-    uint8_t kind;        /* enum replica_op_kind */
-    uint8_t stage;       /* enum replica_op_stage */
-    bool attested;       /* the request needs a frame with KHO_FRAME_ATTESTED */
-    bool suspect;        /* the report is not a vote (R3) */
-    uint8_t report;      /* enum replica_report */
-    uint8_t state;       /* enum wire_state of `version` */
-    uint8_t proposal;    /* enum replica_proposal */
-    bool maybe_stored;   /* a finished request may have stored the proposal (doubt.c) */
+    uint8_t kind;          /* enum replica_op_kind */
+    uint8_t stage;         /* enum replica_op_stage */
+    bool attested;         /* the request needs a frame with KHO_FRAME_ATTESTED */
+    bool suspect;          /* the report is not a vote (R3) */
+    uint8_t report;        /* enum replica_report */
+    uint8_t state;         /* enum wire_state of `version` */
+    uint8_t proposal;      /* enum replica_proposal */
+    bool was_deferred : 1; /* the shard has deferred this proposal before */
+    bool maybe_stored : 1; /* a finished request may have stored the proposal (doubt.c) */
     int16_t error;       /* why the replica refused the latest request that was sent to it, or 0 */
     int16_t value_error; /* why it cannot supply the value, although it may still vote, or 0 */
     struct version version; /* what it has reported to a read */
@@ -180,9 +181,10 @@ struct kv_call {
     uint32_t collection;
     struct key_scheme key_scheme;
     uint8_t replicas;
-    bool in_ledger;  /* the collection is a ledger, where a put may be applied twice */
-    bool in_objects; /* it is a collection of objects */
-    uint64_t bytes;  /* total size of keys and values */
+    uint8_t write_class; /* enum write_class, once the call is resolved */
+    bool in_ledger;      /* the collection is a ledger, where a put may be applied twice */
+    bool in_objects;     /* it is a collection of objects */
+    uint64_t bytes;      /* total size of keys and values */
     char collection_name[KHO_NAME_MAX + 1];
     struct label label; /* an internal call has that of the call which it serves */
     struct key_op *key_ops;
@@ -275,6 +277,13 @@ static inline bool kv_call_stores(const struct kv_call *call)
 {
     return kv_call_is_write(call) || call->is_catch_up;
 }
+
+static inline struct write_window *key_op_write_window(struct client *client,
+                                                       const struct key_op *key_op)
+{
+    return &client->write_windows[key_op->call->write_class];
+}
+
 /* Allocates `len` bytes that live as long as the call. Returns NULL if memory runs out. */
 static inline uint8_t *kv_call_allocate_value(struct client *client, struct kv_call *call,
                                               size_t len)

@@ -27,6 +27,34 @@ static void line_keeps_order(void **state)
     expect(5, KHO_EBUSY);
 }
 
+static int delete_keys(uint64_t tag, size_t count)
+{
+    struct kho_item items[200];
+    for (size_t i = 0; i < count; i++)
+        items[i] = (struct kho_item){.key = "key", .key_len = 3};
+    return kho_queue_submit(queue, &(struct kho_request){.tag = tag,
+                                                         .operation = KHO_OP_DEL,
+                                                         .collection = "c",
+                                                         .items = items,
+                                                         .count = count});
+}
+
+/* Deletes wait only for the room of other deletes, because puts may wait for compaction (R4). */
+static void deletes_have_their_own_line(void **state)
+{
+    (void)state;
+    assert_int_equal(put(1, LARGE), 0);
+    assert_int_equal(put(2, LARGE), KHO_QUEUE_WAITING);
+    assert_int_equal(delete_keys(3, 200), 0);
+    assert_int_equal(delete_keys(4, 200), KHO_QUEUE_WAITING);
+
+    kho_queue_cancel(queue, 3);
+    expect(3, KHO_ECANCELED);
+    expect(4, KHO_EBUSY);
+    expect_nothing();
+    assert_int_equal(delete_keys(4, 200), 0);
+}
+
 /* Reserved room belongs to its request, and only once its KHO_EBUSY has been taken. */
 static void reservation_holds_room(void **state)
 {
@@ -170,10 +198,15 @@ static void block_fails(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(line_keeps_order),        TEST(reservation_holds_room),
-        TEST(private_request_in_line), TEST(deadline_in_line),
-        TEST(reservation_expires),     TEST(original_deadline_applies),
-        TEST(block_until_room),        TEST(block_fails),
+        TEST(line_keeps_order),
+        TEST(deletes_have_their_own_line),
+        TEST(reservation_holds_room),
+        TEST(private_request_in_line),
+        TEST(deadline_in_line),
+        TEST(reservation_expires),
+        TEST(original_deadline_applies),
+        TEST(block_until_room),
+        TEST(block_fails),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
