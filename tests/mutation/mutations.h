@@ -336,6 +336,7 @@
     X(window_never_cautious, "a window grows fast although the shard has refused a request")       \
     X(fence_is_no_loss, "a writer keeps a queue in which a feed refuses its ballots")              \
     X(ballots_never_lead, "each write that is too slow for a feed is sent twice")                  \
+    X(pause_inflates_lead, "a pause of the client dates its writes seconds ahead")                 \
     X(lead_stays, "ballots stay ahead of the clock although writes are fast again")                \
     X(cancellation_ignored, "a client learns nothing from calls that are cancelled late")          \
     X(one_cancellation_counts, "one cancellation shortens the time of all other calls")            \

@@ -270,6 +270,7 @@ static const struct known_scenario {
     {MUTATION_stall_closes_window, "congestion_window_test"},
     {MUTATION_unused_window_grows, "congestion_window_test"},
     {MUTATION_window_never_cautious, "congestion_window_test"},
+    {MUTATION_pause_inflates_lead, "congestion_window_test"},
     {MUTATION_lead_stays, "congestion_window_test"},
     {MUTATION_one_cancellation_counts, "held_queue_test"},
     {MUTATION_fence_is_no_loss, "congestion_window_test"},

@@ -10,6 +10,7 @@
 
 #define FASTEST_KEPT_NS (60000 * MS_NS)
 #define FENCE_KEPT_NS   (60000 * MS_NS) /* finding a fence again costs a round trip's writes */
+#define LEAD_STEP_NS    (4 * MS_NS * KHO_FEED_LAG_MS) /* one step suffices for a satellite link */
 #define BACKOFF_MIN_NS  (10 * MS_NS)
 #define BACKOFF_MAX_NS  (1000 * MS_NS)
 /* The limit on the mean pause of a paced window. The longest is half as long again, so every client
@@ -17,11 +18,12 @@
 #define PAUSE_MAX_NS (6000 * MS_NS)
 
 enum {
-    QUEUE_REQUESTS_MIN = 4, /* fewer unanswered requests cannot be the cause of a delay */
-    CAUTIOUS_DIVISOR = 32,  /* slow growth adds this part of itself per round trip */
-    RETRY_DIVISOR = 32,     /* a call that has begun pauses for this part of the backoff */
-    LEAD_FACTOR = 2,        /* the last replica may take twice as long as the quorum */
-    URGENT_DIVISOR = 16     /* the backoff is at most this part of the time that is left */
+    QUEUE_REQUESTS_MIN = 4,   /* fewer unanswered requests cannot be the cause of a delay */
+    CAUTIOUS_DIVISOR = 32,    /* slow growth adds this part of itself per round trip */
+    RETRY_DIVISOR = 32,       /* a call that has begun pauses for this part of the backoff */
+    LEAD_FACTOR = 2,          /* the last replica may take twice as long as the quorum */
+    SLOW_BYTES_PER_MS = 1000, /* on a slower link, a large value needs several steps of lead */
+    URGENT_DIVISOR = 16       /* the backoff is at most this part of the time that is left */
 };
 
 /* A delay is suspect or late once it exceeds these parts of the timeout. A pace aims in between. */
@@ -140,6 +142,13 @@ void congestion_window_note_warning(struct congestion_window *window, struct win
 
 /* --- The lead --------------------------------------------------------------------------------- */
 
+uint64_t congestion_window_next_lead_ns(uint64_t lead_ns, uint64_t delay_ns, uint32_t bytes)
+{
+    uint64_t most_ns = lead_ns + LEAD_STEP_NS + bytes / SLOW_BYTES_PER_MS * MS_NS;
+    return kho_min(LEAD_FACTOR * delay_ns,
+                   KHO_MUTATION(pause_inflates_lead) ? UINT64_MAX : most_ns);
+}
+
 /* Takes one sample of the delay per round trip. The samples do not overlap, so a pause of the
  * client spoils only one, and the lead follows the shorter of the latest two. */
 static void sample_delay(struct congestion_window *window, struct window_attempt attempt,
@@ -161,7 +170,7 @@ static void sample_delay(struct congestion_window *window, struct window_attempt
         return;
     }
 
-    window->lead_ns = LEAD_FACTOR * shorter_ns;
+    window->lead_ns = congestion_window_next_lead_ns(window->lead_ns, shorter_ns, attempt.bytes);
     if (window->least_delay_ns == 0 || longer_ns < window->least_delay_ns)
         window->least_delay_ns = longer_ns;
 }

@@ -129,6 +129,11 @@ static inline uint64_t congestion_window_lead_ns(const struct congestion_window 
     return now_ns < window->fenced_until_ns && is_current ? window->lead_ns : 0;
 }
 
+/* Returns the lead that follows `lead_ns` if a write of `bytes` has taken `delay_ns`. It is twice
+ * that delay, but rises by at most 0.8 s plus 1 ms per 1,000 bytes, because the delay may have been
+ * a pause of the client. */
+uint64_t congestion_window_next_lead_ns(uint64_t lead_ns, uint64_t delay_ns, uint32_t bytes);
+
 /* Notes that the window has held a call back, which keeps it from opening. */
 void congestion_window_note_held(struct congestion_window *window, uint64_t now_ns);
 /* Notes that the shard has warned of a long queue. The window's present requests have had no

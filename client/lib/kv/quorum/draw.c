@@ -278,8 +278,12 @@ void draw_note_loss(const struct client *client, struct key_op *key_op, struct k
      * `fastest_ns` covers the earlier losses, and is zero at the first. */
     if (ballot->position != 0)
         took_ns = kho_min(took_ns, 2 * (uint64_t)ballot->fastest_ns);
-    if (ballot->contention == BALLOT_OVERTAKEN && took_ns > PROPOSER_PATIENCE_NS)
-        ballot->ahead_ms = (uint16_t)kho_min(2 * took_ns / CLIENT_MS_NS, DRAW_AHEAD_MAX_MS);
+    if (ballot->contention == BALLOT_OVERTAKEN && took_ns > PROPOSER_PATIENCE_NS) {
+        uint64_t ahead_ns = congestion_window_next_lead_ns(ballot->ahead_ms * CLIENT_MS_NS, took_ns,
+                                                           key_op->record.stored_len);
+        ballot->ahead_ms = (uint16_t)kho_min(ahead_ns / CLIENT_MS_NS, DRAW_AHEAD_MAX_MS);
+    }
+
     if (ballot->contention == BALLOT_OVERTAKEN && ballot->losses >= 2 &&
         ballot->version.counter >
             version_counter_at(draw_node_time(client, key_op, now) + DRAW_RECENT_MS))

@@ -31,7 +31,8 @@ void draw_note_reach(const struct client *client, struct replica_op *replica_op,
 bool draw_note_too_far(struct client *client, struct key_op *key_op, uint64_t wall_ms,
                        struct kho_now now);
 /* Notes that the ballot is lost. A higher promise, such as a feed's fence, can overtake a slow
- * ballot. The next one is then drawn ahead of the clock by twice the time that this one took.
+ * ballot. The next one is then drawn ahead of the clock by twice the time that this one took,
+ * within the bound of congestion_window_next_lead_ns().
  *
  * While the logical clocks are ahead of the wall clocks, an erasure's fence is at the current
  * logical time (R15.4), and can overtake even a fast ballot. Repeated losses then double

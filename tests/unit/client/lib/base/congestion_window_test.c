@@ -330,6 +330,31 @@ static void test_pause_is_not_in_the_lead(void **state)
     assert_int_equal(lead_ms(&rig), 300);
 }
 
+/* Two pauses in a row look like a slow link, but add only one step to the window's lead. If the
+ * link really is that slow, further steps follow. */
+static void test_pauses_add_one_step(void **state)
+{
+    (void)state;
+    struct rig rig = begin(10);
+    overtake(&rig, 1, 4000);
+    overtake(&rig, 1, 4000);
+    assert_int_equal(lead_ms(&rig), 20 + 800 + BYTES / 1000);
+
+    for (int i = 0; i < 9; i++)
+        round_trip(&rig, 1, 4000);
+    assert_int_equal(lead_ms(&rig), 8000);
+}
+
+/* The write that a pause has interrupted gets one step too, however long the pause was. A large
+ * value on a slow link gets all that it needs at once. */
+static void test_step_depends_on_the_size(void **state)
+{
+    (void)state;
+    assert_int_equal(congestion_window_next_lead_ns(0, 60000 * MS, 100), 800 * MS);
+    assert_int_equal(congestion_window_next_lead_ns(800 * MS, 60000 * MS, 100), 1600 * MS);
+    assert_int_equal(congestion_window_next_lead_ns(0, 2000 * MS, 4 << 20), 4000 * MS);
+}
+
 /* Lets a writer fill its window for `seconds`, on a link that needs `ms` for each write. The
  * ballots never get too old for the fence. Returns the longest delay. */
 static uint64_t saturate_beside_a_fence(struct rig *rig, uint64_t ms, uint64_t seconds)
@@ -415,6 +440,8 @@ int main(void)
         cmocka_unit_test(test_long_link_gets_a_lead),
         cmocka_unit_test(test_lead_does_not_sustain_itself),
         cmocka_unit_test(test_pause_is_not_in_the_lead),
+        cmocka_unit_test(test_pauses_add_one_step),
+        cmocka_unit_test(test_step_depends_on_the_size),
         cmocka_unit_test(test_limit_stays_within_the_lead),
         cmocka_unit_test(test_limit_grows_in_steps_at_a_fence),
         cmocka_unit_test(test_lead_hides_no_queue),
