@@ -292,10 +292,10 @@ int shard_manifest_key_id(const uint8_t *bytes, size_t len, struct kho_id *ret_i
     return store_manifest_key_id(bytes, len, ret_id);
 }
 
-void shard_report_work(struct shard *shard, uint64_t worked_ns, uint64_t waited_ns)
+void shard_report_work(struct shard *shard, uint64_t step_ns)
 {
-    server_note_work(&shard->server, worked_ns);
-    overload_note_cpu(&shard->server, worked_ns, waited_ns);
+    server_note_work(&shard->server, step_ns);
+    overload_note_cpu(&shard->server, step_ns);
 }
 
 void shard_report_tls(struct shard *shard, const struct shard_tls_stats *stats)

@@ -114,9 +114,9 @@ void shard_report_tls(struct shard *shard, const struct shard_tls_stats *stats);
  * writes what it still has to new files, for which the driver must keep repeating the call. Returns
  * false if the shard does not need the file, or has nothing of it to save. */
 bool shard_file_lost(struct shard *shard, struct file_name name);
-/* Reports that the shard has worked for `worked_ns` while new requests had to wait `waited_ns` for
- * its CPU. The shard shortens its steps if they take long, and reports a lasting overload. */
-void shard_report_work(struct shard *shard, uint64_t worked_ns, uint64_t waited_ns);
+/* Reports that a step has taken `step_ns`, for which new requests had to wait.
+ * The shard shortens its steps if they take long, and reports a lasting overload. */
+void shard_report_work(struct shard *shard, uint64_t step_ns);
 /* Sets the number of lost files that the shard still needs. */
 void shard_report_files_lost(struct shard *shard, uint32_t count);
 

@@ -402,7 +402,7 @@ static enum loop_exit loop(struct driver *driver)
          * engine was not to wait, its time was work too, or a pause for the CPU quota. */
         if (wait == 0)
             step_ns = clock_ns() - began_ns;
-        shard_report_work(driver->shard, step_ns, step_ns);
+        shard_report_work(driver->shard, step_ns);
     }
 }
 

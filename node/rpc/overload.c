@@ -48,10 +48,10 @@ void overload_note_disk(const struct conn *conn, uint32_t records, uint64_t byte
         tally->long_disk_waits += records;
 }
 
-void overload_note_cpu(struct server *server, uint64_t worked_ns, uint64_t waited_ns)
+void overload_note_cpu(struct server *server, uint64_t step_ns)
 {
-    if (waited_ns >= KHO_CPU_WAIT_NS)
-        server->overload.tally.backlog_ns += kho_min(worked_ns, STEP_MAX_NS);
+    if (step_ns >= KHO_CPU_WAIT_NS)
+        server->overload.tally.backlog_ns += kho_min(step_ns, STEP_MAX_NS);
 }
 
 /* --- Judging ---------------------------------------------------------------------------------- */

@@ -28,8 +28,8 @@ void overload_note_shed(const struct conn *conn, enum kho_resource resource);
  */
 void overload_note_disk(const struct conn *conn, uint32_t records, uint64_t bytes,
                         uint64_t since_ns);
-/* Takes the figures of shard_report_work(). */
-void overload_note_cpu(struct server *server, uint64_t worked_ns, uint64_t waited_ns);
+/* Takes the figure of shard_report_work(). */
+void overload_note_cpu(struct server *server, uint64_t step_ns);
 
 /* Judges the seconds that have ended. Call it in each step, and before the two functions below. */
 void overload_advance(struct server *server);

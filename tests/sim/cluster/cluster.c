@@ -10,6 +10,7 @@
 #include "tests/sim/cluster/raw_conn.h"
 #include "tests/sim/cluster/sweep_check.h"
 #include "tests/sim/disk/medium_file.h"
+#include <internal/base/queue_times.h>
 #include <internal/proto/map.h>
 
 /* --- Time ------------------------------------------------------------------------------------- */
@@ -434,17 +435,22 @@ static size_t net_node_receive_max(void *owner, uint32_t index, int32_t conn)
 {
     return shard_receive_max(shard_of(node_of(owner, index), conn)->shard, conn);
 }
-/* Occupies the shard's CPU for `work_ns` more. */
+/* Occupies the shard's CPU for `work_ns` more. As in the real driver, a step ends if no work is
+ * left, or once it has taken KHO_CPU_WAIT_NS. The shard learns only how long its steps take. */
 static void cpu_add_work(struct node_shard *s, uint64_t work_ns)
 {
     uint64_t now_ns = s->node->cluster->sim->now_ns;
-    if (s->busy_until_ns < now_ns)
-        s->busy_since_ns = s->busy_until_ns = now_ns;
+    if (s->busy_until_ns < now_ns) {
+        s->busy_until_ns = now_ns;
+        s->step_ns = 0;
+    }
     s->busy_until_ns += work_ns;
+    s->step_ns += work_ns;
 
-    /* A real shard would take long steps for as long as it has a backlog. */
-    if (s->shard != NULL)
-        shard_report_work(s->shard, work_ns, now_ns - s->busy_since_ns);
+    if (s->step_ns >= KHO_CPU_WAIT_NS && s->shard != NULL) {
+        shard_report_work(s->shard, s->step_ns);
+        s->step_ns = 0;
+    }
 }
 /* Gives the CPU to the connection that the shard chooses, until none waits for it. */
 static void cpu_next_turn(void *owner, uint64_t generation)

@@ -120,7 +120,7 @@ struct node_shard {
     struct queue completed_ops; /* completed operations to deliver */
     struct fake_cipher cipher;
     uint64_t steps;
-    uint64_t busy_since_ns;   /* when its CPU was last idle */
+    uint64_t step_ns;         /* the work of the step that a real shard would be in */
     uint64_t busy_until_ns;   /* when its CPU has done the work that it has begun */
     uint64_t turn_generation; /* the node's generation, if the next turn is scheduled in it */
     uint64_t map_hash;        /* of the map that cluster.on_map received last */
