@@ -357,6 +357,7 @@
     X(paced_without_mark, "a client pauses after a stall, although no queue has caused it")        \
     X(listings_never_pause, "listings ignore the pauses for a crowded shard")                      \
     X(queued_connection_closed, "a client reconnects while its request stands in a long queue")    \
+    X(large_call_overtaken, "newer calls overtake the rest of a large call that has begun")        \
     X(hopeless_calls_start, "held calls start although they have hardly any time left")            \
     X(gets_crowd_out_updates, "gets take the room of the conditional writes that follow them")     \
     X(warning_limits_nothing, "a client adds to a long queue of which it was warned")              \

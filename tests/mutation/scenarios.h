@@ -253,6 +253,7 @@ static const struct known_scenario {
     {MUTATION_frames_take_all_tokens, "goodput_test"},
     {MUTATION_pages_not_shared, "goodput_test"},
     {MUTATION_gets_crowd_out_updates, "goodput_test"},
+    {MUTATION_large_call_overtaken, "writer_test"},
     {MUTATION_hopeless_calls_start, "held_queue_test"},
     {MUTATION_busy_cpu_unmarked, "crowd_test"},
     {MUTATION_puts_never_shed, "crowd_test"},

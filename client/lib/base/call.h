@@ -46,6 +46,7 @@ struct call {
     uint64_t started_ns;
     uint64_t deadline_ns; /* CLIENT_NEVER if there is no deadline, as in a repair */
     bool ended;
+    bool is_under_way; /* it starts in several parts, and the first has started (held_queue.h) */
     /* If set, the call keeps its id and may stay allocated after its result was delivered and
      * `release` has run. The code of its kind must then call call_unregister() before it frees the
      * call. */

@@ -75,6 +75,8 @@ static bool fresh_calls_go_first(const struct patience *patience, uint64_t now_n
 
 bool held_is_stale(const struct patience *patience, const struct call *call, uint64_t now_ns)
 {
+    if (call->is_under_way && !KHO_MUTATION(large_call_overtaken))
+        return false;
     return fresh_calls_go_first(patience, now_ns) && !KHO_MUTATION(oldest_first) &&
            age_ns(call, now_ns) > patience_timeout_ns(patience, call, now_ns) / STALE_DIVISOR;
 }

@@ -51,7 +51,8 @@ static inline void held_queue_init(struct held_queue *queue)
     queue_init(&queue->stale);
 }
 
-/* Returns true if calls are failing, and this one has less than three quarters of its time left. */
+/* Returns true if calls are failing, and this one has less than three quarters of its time left.
+ * A large call that is under way never is, or the work for its first parts would be wasted. */
 bool held_is_stale(const struct patience *patience, const struct call *call, uint64_t now_ns);
 /* Returns the link of the call that is next, without removing it, or NULL. That is the oldest,
  * unless calls are failing. Then it is the oldest that is not stale, and otherwise the newest. */

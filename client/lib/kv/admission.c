@@ -23,6 +23,7 @@ void admission_map_changed(struct client *client)
 
 static void admission_start(struct client *client, struct key_op *key_op, struct kho_now now)
 {
+    key_op->call->call.is_under_way = key_op->call->count > CONGESTION_SMALL_CALL_MAX;
     if (kv_call_stores(key_op->call))
         key_op->window_period = write_window_enter(key_op_write_window(client, key_op));
     key_op_start(client, key_op, now);

@@ -130,6 +130,47 @@ static void test_bulk_load_under_a_limit(void **state)
     expect_bulk_load_to_fit(BOTTLENECK_LIMIT, 9, (struct trial_shape){.batch = 256});
 }
 
+/* --- Large calls and stalls ------------------------------------------------------------------- */
+
+static void expect_goodput_of_large_calls(struct trial *t)
+{
+    expect_goodput(t, 500, 80);
+    end(t);
+}
+
+/* A batch is of use only as a whole, so newer ones must not overtake its rest. */
+static void test_surge_of_batches(void **state)
+{
+    (void)state;
+    const struct trial_options options = {BOTTLENECK_LIMIT, LOAD_PUT, 4, LONG_MS, 5, 1};
+    expect_goodput_of_large_calls(begin_shaped(options, (struct trial_shape){.batch = 256}));
+}
+
+static void test_surge_of_large_puts(void **state)
+{
+    (void)state;
+    const struct trial_options options = {BOTTLENECK_DISK, LOAD_PUT, 4, LONG_MS, 2, 1};
+    expect_goodput_of_large_calls(
+        begin_shaped(options, (struct trial_shape){.value_len = LARGE_LEN}));
+}
+
+/* All disks stall for 1.2 s, at deadlines of 250 ms and on a link that needs a large window. Hardly
+ * more calls fail than have begun during the stall. */
+static void test_stall_with_short_deadlines(void **state)
+{
+    (void)state;
+    enum { PER_S = 1200, STALL_MS = 1200 };
+    const struct trial_options options = {BOTTLENECK_DISK, LOAD_PUT, 2, 250, 4000, 1};
+    struct trial *t = begin_shaped(options, (struct trial_shape){.value_len = 100});
+    vnet_options(t->cluster->net)->distance_ns = 10 * SIM_MS;
+    load_run(&t->load, PER_S, 2 * SIM_S);
+
+    for (uint32_t i = 0; i < 3; i++)
+        vdisk_faults(t->cluster->nodes[i].disk)->hung_until_ns = t->sim.now_ns + STALL_MS * SIM_MS;
+    assert_in_range(load_run(&t->load, PER_S, 5 * SIM_S).failed, 1, PER_S * STALL_MS / 1000);
+    end(t);
+}
+
 /* --- When callers leave ----------------------------------------------------------------------- */
 
 static void expect_goodput_with_cancellation(enum bottleneck bottleneck, enum load_kind kind)
@@ -160,6 +201,9 @@ int main(void)
         cmocka_unit_test(test_backlog_drains_beside_a_consumer),
         cmocka_unit_test(test_bulk_load_on_slow_disks),
         cmocka_unit_test(test_bulk_load_under_a_limit),
+        cmocka_unit_test(test_surge_of_batches),
+        cmocka_unit_test(test_surge_of_large_puts),
+        cmocka_unit_test(test_stall_with_short_deadlines),
         cmocka_unit_test(test_callers_cancel),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
