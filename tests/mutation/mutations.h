@@ -347,6 +347,7 @@
     X(window_outgrows_lead, "a window grows faster than the lead of its ballots can follow")       \
     X(lead_hides_queue, "a writer beside a feed lets its queue grow, and its lead with it")        \
     X(pause_ends_with_call, "each new write of a busy key competes for it at once")                \
+    X(busy_key_leads, "the writers of a busy key overtake each other with their leads")            \
     X(absent_writer_awaited, "a key stays idle for a writer that pauses for long")                 \
     X(refusals_take_limit, "the refused ballots of a busy key use up the rate limit")              \
     X(late_success_is_loss, "a worker gives up its share although all calls fit")                  \

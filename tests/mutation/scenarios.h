@@ -283,6 +283,7 @@ static const struct known_scenario {
     {MUTATION_batch_fills_limit_queue, "writer_test"},
     {MUTATION_late_key_contends, "busy_key_test"},
     {MUTATION_pause_ends_with_call, "late_key_test"},
+    {MUTATION_busy_key_leads, "busy_key_test"},
     {MUTATION_absent_writer_awaited, "promises_test"},
     {MUTATION_window_outgrows_lead, "congestion_window_test"},
     {MUTATION_lead_hides_queue, "congestion_window_test"},

@@ -8,7 +8,8 @@
 #ifndef KHO_CLIENT_LIB_BASE_BUSY_KEYS_H
 #define KHO_CLIENT_LIB_BASE_BUSY_KEYS_H
 
-#include <stdint.h>
+#include <internal/base/base.h>
+#include <internal/base/queue_times.h>
 
 enum { BUSY_KEYS = 16 };
 
@@ -37,6 +38,14 @@ static inline uint64_t busy_keys_resume_ns(const struct busy_keys *keys, uint64_
 {
     const struct busy_key *entry = &keys->entries[id % BUSY_KEYS];
     return entry->id == id ? entry->resume_ns : 0;
+}
+
+/* Returns true if this client has lately lost the key to another writer. */
+static inline bool busy_keys_is_contended(const struct busy_keys *keys, uint64_t id,
+                                          uint64_t now_ns)
+{
+    uint64_t resume_ns = busy_keys_resume_ns(keys, id);
+    return resume_ns != 0 && now_ns < resume_ns + KHO_OVERLOAD_KEPT_NS;
 }
 
 #endif

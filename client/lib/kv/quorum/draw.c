@@ -178,7 +178,8 @@ void draw_ballot(struct client *client, struct key_op *key_op, uint64_t wall_ms,
     uint64_t floor = draw_floor(client, key_op, time_ms);
 
     /* If writes have lately been too slow for a fence, this one need not find that out again. */
-    uint64_t lead_ms = kho_min(congestion_lead_ns(key_op, now) / CLIENT_MS_NS, DRAW_AHEAD_MAX_MS);
+    uint64_t lead_ms =
+        kho_min(congestion_lead_ns(client, key_op, now) / CLIENT_MS_NS, DRAW_AHEAD_MAX_MS);
     ballot->version = draw_unique(client, floor, time_ms + kho_max(ballot->ahead_ms, lead_ms));
     ballot->version.writer =
         ballot->version.writer << 1 | (ballot->kind == BALLOT_REWRITE ? BALLOT_WRITER_REWRITE : 0);

@@ -41,8 +41,14 @@ struct window_attempt congestion_attempt(const struct client *client,
     return attempt_of(client, replica_op->key_op, congestion_traffic(replica_op), now);
 }
 
-uint64_t congestion_lead_ns(const struct key_op *key_op, struct kho_now now)
+uint64_t congestion_lead_ns(const struct client *client, const struct key_op *key_op,
+                            struct kho_now now)
 {
+    /* The leads of a key's writers would differ, so that they overtake each other more often. */
+    if (busy_keys_is_contended(&client->busy_keys, key_op_busy_id(key_op), now.mono_ns) &&
+        !KHO_MUTATION(busy_key_leads))
+        return 0;
+
     uint64_t lead_ns = 0;
     REPLICA_FOREACH (r, key_op) {
         const struct congestion_window *window = &r->session->windows[TRAFFIC_WRITES];

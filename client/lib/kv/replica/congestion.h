@@ -70,7 +70,8 @@ static inline bool congestion_pauses(const struct session *session, enum replica
 struct window_attempt congestion_attempt(const struct client *client,
                                          const struct replica_op *replica_op, struct kho_now now);
 /* Returns how far ahead of the clock the key op should draw its ballot. */
-uint64_t congestion_lead_ns(const struct key_op *key_op, struct kho_now now);
+uint64_t congestion_lead_ns(const struct client *client, const struct key_op *key_op,
+                            struct kho_now now);
 
 /* --- Holding key ops -------------------------------------------------------------------------- */
 
