@@ -308,7 +308,9 @@ static void waiting_puts_take_turns(void **state)
     (void)state;
     enum { CALLS = 400 };
     static struct call_result puts[CALLS];
-    struct story *s = begin_aged(small_options(1), 4);
+
+    /* The puts add 8 MB to a disk that lacks 1 MiB, so the dead data must exceed their sum. */
+    struct story *s = begin_aged(small_options(1), 3);
     delay_reads(s, 0, 2000);
     leave_free(s, 0, RESERVE_BYTES - MIB);
     for (uint32_t i = 0; i < CALLS; i++)
