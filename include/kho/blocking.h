@@ -4,7 +4,7 @@
  * call it at once. A call returns when its operation has ended, and uses its arguments only until
  * then. Deadlines, limits and error codes are those of kho.h, but no call fails with KHO_EBUSY. If
  * the option inflight_bytes_max is reached, calls wait in order until there is room. Deletes and
- * erasures wait only for each other.
+ * erasures can pass the waiting calls of other keys, and the reverse (queue.h).
  *
  * A call returns 0 only if the call and all its records have succeeded.
  *

@@ -40,7 +40,7 @@
  *     The limit on the bytes of keys and values in calls that are in flight. Values that are read
  *     do not count, so a batch of gets needs memory for all values that it finds. A completion
  *     queue and a blocking client also count about 400 bytes per record. The limit applies
- *     separately to deletes and erasures, so that they do not wait for other calls.
+ *     separately to deletes and erasures, so that they can pass the calls of other keys.
  * retained_bytes_max (a size; default 64M)
  *     The limit on the bytes of acknowledged writes that the client retains for lagging replicas.
  *     Beyond it, the client stops sending the oldest of those writes to the lagging replicas, and

@@ -33,7 +33,11 @@
  *     }
  *
  * A thread that may block sets KHO_REQUEST_BLOCK instead. A request always fits if nothing else is
- * in flight. Deletes and erasures have a line and a limit of their own, so they can pass a put. */
+ * in flight.
+ *
+ * Deletes and erasures have a line and a limit of their own. A write gets no room while an earlier
+ * write in the other line may have one of its keys, and has yet to be submitted again. An erasure
+ * of groups may have any key of its collection. */
 #ifndef KHO_QUEUE_H
 #define KHO_QUEUE_H
 

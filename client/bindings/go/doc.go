@@ -7,7 +7,8 @@
 //
 // A program opens one [Client] and shares it among its goroutines. A call blocks its goroutine, but
 // not an OS thread. If the bytes in flight reach the option inflight_bytes_max, further calls wait
-// in order. A call neither changes its arguments nor uses them after it returns.
+// in order. Deletes and erasures have their own limit, and can pass the calls of other keys. A
+// call neither changes its arguments nor uses them after it returns.
 //
 // # Deadlines and cancellation
 //

@@ -1,5 +1,5 @@
-/* queue.c: implements <kho/queue.h>. It owns the tags, the line of requests that wait for room, and
- * the completions that have not been taken.
+/* queue.c: implements <kho/queue.h>. It owns the tags, the lines of requests that wait for room,
+ * and the completions that have not been taken.
  *
  * kho_queue_submit() reserves room under the lock, copies the request outside it, and hands the
  * ticket to the client's thread (queue_thread.c). That thread collects all accepted tickets at
@@ -14,7 +14,9 @@
  *
  * A ticket's cost is the number of bytes that it counts towards inflight_bytes_max. A ticket has
  * "room" once its cost is reserved. The client has the same limit and never counts more for a
- * ticket, so it never refuses one with KHO_EBUSY.
+ * ticket, so it never refuses one with KHO_EBUSY. Deletes and erasures have a line and a limit of
+ * their own (R4). A write passes those in the other line only if it shares no key with them
+ * (queue_order.h).
  *
  * A request fails at submission if it is invalid, memory is short or the queue is shutting down. A
  * forked child lacks the client's thread and may have inherited the mutex in its locked state, so
@@ -122,6 +124,7 @@ static struct ticket *ticket_create(struct kho_queue *q, uint64_t tag, int opera
     queue_init(&ticket->link);
     queue_init(&ticket->line_link);
     queue_init(&ticket->cancel_link);
+    queue_init(&ticket->order_link);
 
     if (tag == 0)
         return ticket;
@@ -139,6 +142,7 @@ static void ticket_destroy(struct kho_queue *q, struct ticket *ticket)
         q->ticket_count--;
     }
     queue_remove(&ticket->link);
+    queue_remove(&ticket->order_link);
     ticket_release_request(ticket, &q->heap);
     kho_completions_release(&ticket->completion, 1);
     if (q->spare_count == SPARE_TICKETS_MAX) {
@@ -215,18 +219,27 @@ static struct line *line_for(struct kho_queue *q, const struct kho_request *requ
     return ticket_deletes(request) ? &q->delete_line : &q->line;
 }
 
-static bool has_room(const struct kho_queue *q, const struct line *line, uint64_t cost)
+static const struct line *other_line(const struct kho_queue *q, const struct line *line)
 {
-    return line->bytes == 0 || line->bytes + cost <= q->bytes_max;
+    return line == &q->line ? &q->delete_line : &q->line;
 }
 
-/* Reserves bytes for the waiting tickets in order, while they fit, and notifies their submitters.
+/* Returns true if the ticket fits, and would pass no earlier write of its keys in the other line.
+ * The oldest waiting ticket has no such write, so the lines never wait for each other in a cycle.
  */
+static bool may_have_room(const struct kho_queue *q, const struct ticket *ticket)
+{
+    const struct line *line = ticket->line;
+    return (line->bytes == 0 || line->bytes + ticket->cost <= q->bytes_max) &&
+           line_order_has_passed(&other_line(q, line)->order, ticket->predecessor);
+}
+
+/* Reserves bytes for the waiting tickets in order, while it may, and notifies their submitters. */
 static void line_advance(struct kho_queue *q, struct line *line)
 {
     while (!queue_empty(&line->waiting)) {
         struct ticket *ticket = KHO_CONTAINER_OF(line->waiting.next, struct ticket, line_link);
-        if (!has_room(q, line, ticket->cost))
+        if (!may_have_room(q, ticket))
             return;
         line->bytes += ticket->cost;
         queue_remove(&ticket->line_link);
@@ -246,6 +259,7 @@ static void lines_advance(struct kho_queue *q)
 static void line_leave(struct kho_queue *q, struct ticket *ticket, int status)
 {
     queue_remove(&ticket->line_link);
+    queue_remove(&ticket->order_link);
     if (ticket->state != TICKET_IN_LINE)
         ticket->line->bytes -= ticket->cost;
     ticket->completion.status = status;
@@ -288,11 +302,17 @@ static void line_cancel_scan(struct kho_queue *q, uint64_t scan)
     lines_advance(q);
 }
 
-/* Queues a ticket that does not fit in `bytes_max` yet. Without `block`, returns KHO_QUEUE_WAITING.
- * With `block`, waits until the ticket fits and returns 0, or frees the ticket and returns an
- * error. */
-static int line_join(struct kho_queue *q, struct ticket *ticket, bool block)
+/* Queues a ticket that may not have room yet, and returns KHO_QUEUE_WAITING. With
+ * KHO_REQUEST_BLOCK, it waits until the ticket has room and returns 0. After an error, the ticket
+ * is freed. */
+static int line_join(struct kho_queue *q, struct ticket *ticket, const struct kho_request *request)
 {
+    int error = line_order_add(&ticket->line->order, &q->heap, ticket, request);
+    if (error != 0) {
+        ticket_destroy(q, ticket);
+        return error;
+    }
+
     ticket->state = TICKET_IN_LINE;
     queue_push(&ticket->line->waiting, &ticket->line_link);
 
@@ -302,7 +322,7 @@ static int line_join(struct kho_queue *q, struct ticket *ticket, bool block)
         q->wake_wanted = true;
     }
 
-    if (!block)
+    if ((request->flags & KHO_REQUEST_BLOCK) == 0)
         return KHO_QUEUE_WAITING;
 
     /* This thread takes the offer of room itself, so kho_queue_take() must not see it. */
@@ -340,6 +360,7 @@ static int submit_admit(struct kho_queue *q, const struct kho_request *request, 
         if (ticket == NULL)
             return -ENOMEM;
         ticket->line = line;
+        ticket->predecessor = line_order_predecessor(&other_line(q, line)->order, request);
         ticket->cost = cost;
         ticket->deadline_ns = deadline_ns;
         ticket->request.scan = request->scan; /* for line_cancel_scan() */
@@ -348,10 +369,10 @@ static int submit_admit(struct kho_queue *q, const struct kho_request *request, 
         /* A request that fits still waits behind the line, so that small ones cannot starve a large
          * one. A request without a cost takes no room, so it never waits. */
         int status = 0;
-        if (cost == 0 || (queue_empty(&line->waiting) && has_room(q, line, cost)))
+        if (cost == 0 || (queue_empty(&line->waiting) && may_have_room(q, ticket)))
             line->bytes += cost;
         else
-            status = line_join(q, ticket, (request->flags & KHO_REQUEST_BLOCK) != 0);
+            status = line_join(q, ticket, request);
         if (status != 0)
             return status;
     }
@@ -373,6 +394,12 @@ static void submit_accept(struct kho_queue *q, struct ticket *ticket)
         queue_push(&q->cancelled, &ticket->cancel_link);
     q->burst_expected -= q->burst_expected > 0;
     q->wake_wanted |= q->burst_expected == 0 || ticket->private;
+
+    /* The client starts the accepted tickets in order, so later writes of these keys may follow. */
+    if (!queue_empty(&ticket->order_link)) {
+        queue_remove(&ticket->order_link);
+        lines_advance(q);
+    }
 }
 
 int kho_queue_submit(struct kho_queue *q, const struct kho_request *request)
@@ -423,7 +450,7 @@ void kho_queue_cancel(struct kho_queue *q, uint64_t tag)
     lock(q);
     struct ticket *ticket = *table_find(q, tag);
 
-    /* The states below TICKET_COPYING are those of a ticket in `line` or `reserved`. */
+    /* The states below TICKET_COPYING are those of a ticket in a line or in `reserved`. */
     if (ticket != NULL && ticket->state < TICKET_COPYING) {
         line_leave(q, ticket, KHO_ECANCELED);
         lines_advance(q);
@@ -659,6 +686,8 @@ static void queue_free(struct kho_queue *q)
     if (q->ready_fd >= 0)
         close(q->ready_fd);
     pthread_mutex_destroy(&q->lock);
+    line_order_fini(&q->line.order, &heap);
+    line_order_fini(&q->delete_line.order, &heap);
     os_release(&heap, q->buckets);
     os_release(&heap, q);
 }
@@ -683,6 +712,8 @@ int kho_queue_open(const struct kho_options *options, struct kho_queue **ret_que
                              &q->cancelled,    &q->completed,           &q->events,   &q->spare};
     for (size_t i = 0; i < KHO_COUNT_OF(lists); i++)
         queue_init(lists[i]);
+    line_order_init(&q->line.order);
+    line_order_init(&q->delete_line.order);
 
     q->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     q->ready_fd = q->wake_fd >= 0 ? eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK) : -1;

@@ -9,6 +9,7 @@
 
 #include <internal/api/client.h>
 
+#include "client/lib/api/queue_order.h"
 #include "client/lib/api/queue_ticket.h"
 #include "client/lib/base/options.h"
 
@@ -31,8 +32,9 @@ struct queue_thread {
 
 /* The tickets that share `bytes_max`. */
 struct line {
-    struct queue waiting; /* those that do not fit yet, oldest first */
+    struct queue waiting; /* those that have no room yet, oldest first */
     uint64_t bytes;       /* the bytes that the others have reserved */
+    struct line_order order;
 };
 
 struct kho_queue {

@@ -33,6 +33,9 @@ struct ticket {
     /* The queue's lock protects these members. */
     struct queue line_link;   /* in the queue's `line` or `reserved`, or in no list */
     struct queue cancel_link; /* in the queue's `cancelled`, or in no list */
+    struct queue order_link;  /* in its line's `order`, or in no list */
+    uint64_t serial;          /* its number in that order */
+    uint64_t predecessor;     /* the number of the other line's ticket that it must not pass */
     struct ticket *bucket_next;
     uint64_t tag;
     enum ticket_state state;

@@ -14,7 +14,8 @@ AsyncClient, which has the same calls for asyncio. These rules apply to both:
   None selects the option deadline_ms. If it is not positive, the call fails
   with EDEADLINE and sends nothing.
 - If the option inflight_bytes_max is reached, calls wait in order for room.
-  That wait counts towards the deadline.
+  That wait counts towards the deadline. Deletes and erasures have their own
+  limit, and can pass the calls of other keys.
 - A failure raises Error. A write that raises InDoubtError may be stored, and a
   batch that raises BatchError may be stored in part. After any other Error,
   nothing was written, except possibly by an erasure, or by a write of an

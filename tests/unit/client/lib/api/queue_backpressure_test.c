@@ -1,6 +1,8 @@
 /* queue_backpressure_test.c: tests how the requests of <kho/queue.h> wait for room. */
 #include "tests/unit/client/lib/api/queue_fixture.h"
 
+#include <internal/base/object_access.h>
+
 /* --- The line --------------------------------------------------------------------------------- */
 
 /* Turns come in the order of submission, and a small request does not overtake a large one. */
@@ -27,16 +29,24 @@ static void line_keeps_order(void **state)
     expect(5, KHO_EBUSY);
 }
 
-static int delete_keys(uint64_t tag, size_t count)
+/* Submits a delete or an erasure of `count` times the same key. */
+static int remove_with(uint64_t tag, int operation, const char *collection, const char *key,
+                       size_t count)
 {
     struct kho_item items[200];
     for (size_t i = 0; i < count; i++)
-        items[i] = (struct kho_item){.key = "key", .key_len = 3};
+        items[i] = (struct kho_item){.key = key, .key_len = strlen(key)};
     return kho_queue_submit(queue, &(struct kho_request){.tag = tag,
-                                                         .operation = KHO_OP_DEL,
-                                                         .collection = "c",
+                                                         .operation = operation,
+                                                         .collection = collection,
                                                          .items = items,
                                                          .count = count});
+}
+
+/* Submits a delete of a key that put() does not write. */
+static int delete_keys(uint64_t tag, size_t count)
+{
+    return remove_with(tag, KHO_OP_DEL, "c", "other", count);
 }
 
 /* Deletes wait only for the room of other deletes, because puts may wait for compaction (R4). */
@@ -53,6 +63,112 @@ static void deletes_have_their_own_line(void **state)
     expect(4, KHO_EBUSY);
     expect_nothing();
     assert_int_equal(delete_keys(4, 200), 0);
+}
+
+/* The ways to remove the record that put() writes. */
+static const struct removal {
+    int operation;
+    const char *key;
+} removals[] = {{KHO_OP_DEL, "key"}, {KHO_OP_ERASE, "key"}, {KHO_OP_ERASE_GROUPS, "k"}};
+
+static int submit_removal(uint64_t tag, const struct removal *removal, const char *collection)
+{
+    return remove_with(tag, removal->operation, collection, removal->key, 1);
+}
+
+static void cancel(uint64_t tag)
+{
+    kho_queue_cancel(queue, tag);
+    expect(tag, KHO_ECANCELED);
+}
+
+/* A removal gets its turn only once a waiting put of its key has been accepted. Otherwise the
+ * record would come back. The same key in another collection does not wait. */
+static void removals_follow_the_puts_of_their_keys(void **state)
+{
+    (void)state;
+    for (const struct removal *r = removals; r < removals + KHO_COUNT_OF(removals); r++) {
+        assert_int_equal(put(1, LARGE), 0);
+        assert_int_equal(put(2, LARGE), KHO_QUEUE_WAITING);
+        assert_int_equal(submit_removal(3, r, "d"), 0);
+        cancel(3);
+        assert_int_equal(submit_removal(3, r, "c"), KHO_QUEUE_WAITING);
+
+        cancel(1);
+        expect(2, KHO_EBUSY);
+        expect_nothing();
+        assert_int_equal(put(2, LARGE), 0);
+        expect(3, KHO_EBUSY);
+        assert_int_equal(submit_removal(3, r, "c"), 0);
+        cancel(2);
+        cancel(3);
+    }
+}
+
+/* A put that has room is not passed either, but one that has ended holds up nothing. */
+static void removals_follow_reserved_puts(void **state)
+{
+    (void)state;
+    offer_room();
+    expect(2, KHO_EBUSY);
+    assert_int_equal(submit_removal(3, &removals[0], "c"), KHO_QUEUE_WAITING);
+    kho_queue_cancel(queue, 2);
+    expect(3, KHO_EBUSY);
+}
+
+/* A put does not pass a waiting removal of its key, which would then remove the newer record. */
+static void puts_follow_the_removals_of_their_keys(void **state)
+{
+    (void)state;
+    for (const struct removal *r = removals; r < removals + KHO_COUNT_OF(removals); r++) {
+        assert_int_equal(delete_keys(1, 200), 0);
+        assert_int_equal(delete_keys(2, 200), KHO_QUEUE_WAITING);
+        assert_int_equal(put(4, SMALL), 0);
+        cancel(4);
+        assert_int_equal(submit_removal(3, r, "c"), KHO_QUEUE_WAITING);
+        assert_int_equal(put(4, SMALL), KHO_QUEUE_WAITING);
+
+        cancel(2);
+        expect(3, KHO_EBUSY);
+        expect_nothing();
+        assert_int_equal(submit_removal(3, r, "c"), 0);
+        expect(4, KHO_EBUSY);
+        assert_int_equal(put(4, SMALL), 0);
+        cancel(1);
+        cancel(3);
+        cancel(4);
+    }
+}
+
+/* An erasure names an object, and follows the puts of that object's records. */
+static void erasures_follow_the_puts_of_their_objects(void **state)
+{
+    (void)state;
+    const struct kho_item chunk = {
+        .key = "key/\377upload", .key_len = 11, .value = "1", .value_len = 1};
+    const struct kho_request request = {.tag = 3,
+                                        .operation = KHO_OP_PUT,
+                                        .flags = REQUEST_OBJECT_RECORDS,
+                                        .collection = "objects",
+                                        .items = &chunk,
+                                        .count = 1};
+    assert_int_equal(put(1, LARGE), 0);
+    assert_int_equal(put(2, LARGE), KHO_QUEUE_WAITING);
+    assert_int_equal(kho_queue_submit(queue, &request), KHO_QUEUE_WAITING);
+    assert_int_equal(remove_with(4, KHO_OP_ERASE, "objects", "other", 1), 0);
+    assert_int_equal(remove_with(5, KHO_OP_ERASE, "objects", "key", 1), KHO_QUEUE_WAITING);
+}
+
+/* A flush does not pass a waiting delete. */
+static void flush_follows_deletes(void **state)
+{
+    (void)state;
+    const struct kho_request flush = {.tag = 3, .operation = KHO_OP_FLUSH};
+    assert_int_equal(delete_keys(1, 200), 0);
+    assert_int_equal(delete_keys(2, 200), KHO_QUEUE_WAITING);
+    assert_int_equal(kho_queue_submit(queue, &flush), KHO_QUEUE_WAITING);
+    cancel(2);
+    expect(3, KHO_EBUSY);
 }
 
 /* Reserved room belongs to its request, and only once its KHO_EBUSY has been taken. */
@@ -200,6 +316,11 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(line_keeps_order),
         TEST(deletes_have_their_own_line),
+        TEST(removals_follow_the_puts_of_their_keys),
+        TEST(removals_follow_reserved_puts),
+        TEST(puts_follow_the_removals_of_their_keys),
+        TEST(erasures_follow_the_puts_of_their_objects),
+        TEST(flush_follows_deletes),
         TEST(reservation_holds_room),
         TEST(private_request_in_line),
         TEST(deadline_in_line),
