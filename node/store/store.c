@@ -869,7 +869,7 @@ void store_step_end(struct store *store, struct kho_now now)
         store_erasure_step(store, now);
         recompaction_step(&store->recompaction, now);
         compaction_step(&store->compaction, now);
-        room_step(&store->room);
+        room_step(&store->room, now);
         sampling_step(&store->sampling, compaction_victim(&store->compaction), now);
         scrub_step(&store->scrub, now);
         stream_step(&store->stream, now);

@@ -439,7 +439,7 @@ int store_write(struct store *store, uint32_t partition, struct key_hash hash,
     if (error == 0 && state_disk_low(shared) && write.may_wait)
         room_charge(&store->room, class_of(shared, record, write.copy), record_size(record));
 
-    /* Deletes that have used up their share of the last segment have outrun compaction. */
+    /* Deletes that have used up their part of the last segment have outrun compaction. */
     if (error == KHO_ENOSPACE && write.may_wait &&
         state_compaction_will_free(shared, shared->options.reserve_bytes / 2))
         return KHO_EBUSY;

@@ -272,8 +272,6 @@ static void pending_add(struct log *log, struct commit *c, uint32_t block, uint3
                         struct key_fingerprint fingerprint, const struct record *record,
                         bool reserved)
 {
-    log_charge_delete_share(log, c, record);
-
     struct pending_link older =
         log_pending_link(log, c, record->collection, partition, fingerprint);
     c->entries[c->entry_count++] = (struct pending_record){
@@ -742,7 +740,6 @@ void log_add_segment(struct log *log, uint32_t slot)
 {
     KHO_ASSERT(log->next == LOG_NO_SEGMENT);
     log->next = slot;
-    log->delete_share_used_bytes = 0;
     if (log->current == LOG_NO_SEGMENT)
         switch_segment(log);
 }

@@ -141,8 +141,9 @@ struct log {
     uint64_t commits_applied, bytes_applied, records_applied, footer_bytes_written;
     /* Totals without compaction's copies. The bytes are counted as they are stored in commits. */
     uint64_t records_accepted, bytes_accepted;
-    /* What deletes have used of their share since the latest segment was created (log_space.c). */
-    uint64_t delete_share_used_bytes;
+    /* The live data of the segment that compaction must copy before it can free one. room_step()
+     * sets it. It is zero if there is none, and may be while a new segment can be created. */
+    uint64_t victim_live_bytes, victim_live_records;
     struct commit_latency latency;
 };
 #define LOG_NO_SEGMENT UINT32_MAX

@@ -39,10 +39,6 @@ bool log_has_space(const struct log *log, uint64_t bytes, uint32_t records, bool
 int log_check_space(const struct log *log, uint64_t bytes, uint32_t records, bool use_reserve);
 /* Returns the bytes at the end of the last segment that compaction must leave to deletes. */
 uint64_t log_bytes_kept_for_deletes(const struct log *log);
-/* Counts a client's record towards that share, if segments have run out. Call it before the record
- * joins `commit`. */
-void log_charge_delete_share(struct log *log, const struct commit *commit,
-                             const struct record *record);
 /* Returns true if the filling commit cannot accept `records` more records in `blocks` more blocks,
  * in addition to the open block. */
 bool log_filling_full(const struct log *log, uint32_t records, uint32_t blocks);

@@ -5,6 +5,7 @@
 #include "node/store/maintenance/room.h"
 
 #include "node/store/maintenance/victim.h"
+#include "node/store/state/usage.h"
 
 /* An allowance grows to at most this part of a segment, which covers a client's pause. */
 enum { ALLOWANCE_MAX_DIVISOR = 8 };
@@ -39,7 +40,27 @@ static bool space_is_exhausted(const struct store_state *shared)
     return shared->no_space || shared->disk_free < shared->options.reserve_bytes / 2;
 }
 
-void room_step(struct room *room)
+/* Tells the log which copies compaction has yet to make, so that deletes leave space for them. */
+static void announce_victim(const struct room *room, struct kho_now now)
+{
+    const struct store_state *shared = room->shared;
+    struct log *log = room->compaction->log;
+    uint32_t slot = compaction_victim(room->compaction);
+
+    /* The choice visits all segments, so it is made only if they may run out. */
+    bool is_short = shared->no_space || shared->disk_free < shared->options.segment_bytes;
+    if (slot == MANIFEST_NO_SLOT && is_short && room->reclaimable_bytes > 0)
+        slot = victim_choose_for_space(shared, now);
+
+    log->victim_live_bytes = log->victim_live_records = 0;
+    if (slot == MANIFEST_NO_SLOT)
+        return;
+    const struct segment *victim = manifest_segment(&shared->manifest, slot);
+    log->victim_live_bytes = usage_live_bytes(victim);
+    log->victim_live_records = victim->live_records;
+}
+
+void room_step(struct room *room, struct kho_now now)
 {
     static const uint64_t quarters[] = {[ROOM_PUT] = 2, [ROOM_COPY] = 1};
     uint64_t gained = room->compaction->dead_bytes_passed - room->dead_bytes_seen;
@@ -50,6 +71,8 @@ void room_step(struct room *room)
         int64_t allowance = room->allowance_bytes[class] + (int64_t)(gained * quarters[class] / 4);
         room->allowance_bytes[class] = allowance < most ? allowance : most;
     }
+
+    announce_victim(room, now);
 }
 
 void room_charge(struct room *room, enum room_class class, uint64_t bytes)

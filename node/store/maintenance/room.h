@@ -34,8 +34,9 @@ struct room {
 
 /* Updates `reclaimable_bytes`. They are 0 while compaction is off, or cannot proceed. */
 void room_measure(struct room *room, struct kho_now now);
-/* Raises the allowances by compaction's progress. Call it after each compaction_step(). */
-void room_step(struct room *room);
+/* Raises the allowances by compaction's progress, and tells the log how much compaction has yet to
+ * copy (log_space.c). Call it after each compaction_step(). */
+void room_step(struct room *room, struct kho_now now);
 
 /* Returns 0 if the disk's space allows a write, KHO_EBUSY if it will after some compaction, or
  * KHO_ENOSPACE. It never returns KHO_EBUSY unless `may_wait` is true. The log may still lack a

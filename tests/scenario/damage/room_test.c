@@ -499,6 +499,45 @@ static void deletes_leave_space_for_compaction(void **state)
     story_end(s);
 }
 
+/* Uses up the last segment with `batches` of deletes, and then leaves no space for another one.
+ * If `deletes_go_on`, more follow until they must wait. Returns true if compaction recovers. */
+static bool compaction_recovers(uint32_t batches, bool deletes_go_on)
+{
+    kho_random_init(&generator, 1);
+    struct story *s = begin_aged(small_options(1), 4);
+    struct call_result deletes = {0};
+    delay_reads(s, 0, 20000);
+    leave_free(s, 0, 5 * MIB + MIB / 2);
+    for (uint32_t i = 0; i < batches; i++) {
+        submit_deletes(s, &deletes, 100, 100);
+        finish_batch(s, &deletes);
+    }
+
+    leave_free(s, 0, MIB);
+    while (deletes_go_on) {
+        submit_deletes(s, &deletes, 100, 100);
+        deletes_go_on = finish_batch(s, &deletes) == 0;
+    }
+
+    delay_reads(s, 0, 0);
+    story_run_ms(s, 60000);
+    bool recovers = node_stat(&s->nodes[0], STAT_compacted_segments) > 0;
+    story_end(s);
+    return recovers;
+}
+
+/* Deletes get no share of a last segment into which the victim's copies only just fit. The sweep
+ * ends where the copies do not fit even without them. */
+static void deletes_leave_space_for_the_victim(void **state)
+{
+    (void)state;
+    enum { BATCHES_MIN = 120, BATCHES_MAX = 140, STEP = 2 };
+    uint32_t batches = BATCHES_MIN;
+    for (; batches < BATCHES_MAX && compaction_recovers(batches, false); batches += STEP)
+        assert_true(compaction_recovers(batches, true));
+    assert_in_range(batches, BATCHES_MIN + STEP, BATCHES_MAX - STEP);
+}
+
 /* Dead data lifts the limit of the audit log, but only while compaction can get a segment. */
 static void audit_log_leaves_a_segment_free(void **state)
 {
@@ -727,6 +766,7 @@ int main(void)
         cmocka_unit_test(earlier_libraries_do_not_wait),
         cmocka_unit_test(deletes_need_no_free_segment),
         cmocka_unit_test(deletes_leave_space_for_compaction),
+        cmocka_unit_test(deletes_leave_space_for_the_victim),
         cmocka_unit_test(audit_log_leaves_a_segment_free),
         cmocka_unit_test(headroom_grows_with_the_shards),
         cmocka_unit_test(too_little_dead_data),
