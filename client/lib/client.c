@@ -300,15 +300,31 @@ void client_tick(struct client *client, struct kho_now now)
     append_keys_discard_stale(client, now);
 }
 
-/* Queues the CLIENT_CAPACITY result if it was requested, at most half of `inflight_bytes_max` is in
- * flight, and the smallest refused call would now be accepted. */
+/* Returns true if at most half of a limit is used, and a call of `bytes` would be accepted. */
+static bool client_has_capacity(const struct client *client, uint64_t used_bytes, uint64_t bytes)
+{
+    uint64_t max = client->inflight_bytes_max;
+    return used_bytes <= max / 2 && (used_bytes == 0 || used_bytes + bytes <= max);
+}
+
+/* Queues the CLIENT_CAPACITY result if it was requested and is due (client_on_capacity()). */
 static void client_capacity_check(struct client *client)
 {
-    uint64_t used = client->inflight_bytes, max = client->inflight_bytes_max;
-    if (!client->capacity_wanted || used > max / 2 ||
-        (used > 0 && used + client->refused_bytes > max))
+    if (!client->capacity_wanted)
         return;
-    client->refused_bytes = 0;
+
+    /* Either limit suffices if it has refused a call, so that deletes do not wait for puts (R4). */
+    uint64_t delete_bytes = client->inflight_delete_bytes;
+    bool deletes_fit = client_has_capacity(client, delete_bytes, client->refused_delete_bytes);
+    bool others_fit =
+        client_has_capacity(client, client->inflight_bytes - delete_bytes, client->refused_bytes);
+    bool is_due = (deletes_fit && others_fit) ||
+                  (deletes_fit && client->refused_delete_bytes > 0) ||
+                  (others_fit && client->refused_bytes > 0);
+    if (!is_due)
+        return;
+
+    client->refused_bytes = client->refused_delete_bytes = 0;
     client->capacity_wanted = false;
     queue_push(&client->ended, &client->capacity_call.link);
 }

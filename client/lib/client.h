@@ -97,7 +97,7 @@ void client_allow_objects(struct client *client, bool allowed);
 void client_cancel(struct client *client, kho_call_id call, struct kho_now now);
 /* Requests a single CLIENT_CAPACITY result. It is delivered once at most half of
  * `inflight_bytes_max` is in flight, and the smallest call that was refused for lack of capacity
- * would be accepted. */
+ * would be accepted. Deletes have their own limit. One limit suffices if it has refused a call. */
 void client_on_capacity(struct client *client, void *context);
 /* Starts to close the client, which first finishes its calls. The last result is CLIENT_CLOSED. */
 void client_close(struct client *client, void *context, struct kho_now now);

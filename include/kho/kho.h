@@ -217,7 +217,9 @@ KHO_API int kho_set_actor(struct kho *client, const char *actor);
  *
  * Errors of the call: KHO_EKEYSIZE, KHO_EVALUESIZE, KHO_ECOLLECTIONNAME, KHO_ETOKEN, KHO_ECLOSED,
  * -ENOMEM, -EINVAL, and KHO_EBUSY if the option inflight_bytes_max is reached (wait with
- * kho_on_capacity). A call never gets KHO_EBUSY while nothing else is in flight.
+ * kho_on_capacity). A call never gets KHO_EBUSY while nothing else is in flight. The limit
+ * applies separately to deletes. A rejected call has no place in the order of a key's writes, so
+ * submit it again before any later write of its keys.
  *
  * The usual errors in a result: KHO_ENOCOLLECTION, KHO_EUNAVAILABLE, KHO_EDEADLINE, KHO_ECANCELED,
  * KHO_EINDOUBT, KHO_EFULL, KHO_ECOLLECTIONGONE, KHO_ENOSPACE, KHO_EREADONLY, KHO_ECONFLICT,
@@ -256,6 +258,8 @@ KHO_API int kho_stat(struct kho *client, const char *collection, const struct kh
 
 /* Runs `cb` once when the client can accept calls again. That is when the bytes in flight have
  * fallen to half of the limit, and the smallest call that was rejected with KHO_EBUSY would fit.
+ * Deletes have a limit of their own. If both limits have rejected a call, `cb` runs as soon as one
+ * of them has room, so a call may be rejected again.
  * The client keeps one such callback, so a later call replaces an earlier one. */
 KHO_API void kho_on_capacity(struct kho *client, kho_done_cb cb, void *arg);
 

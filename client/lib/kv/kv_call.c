@@ -79,8 +79,9 @@ int client_records(struct client *client, enum client_verb verb, const char *col
         used_bytes = client->inflight_bytes;
     if (used_bytes > 0 && used_bytes + bytes > client->inflight_bytes_max) {
         /* The application is told of free capacity only once the smallest refused call fits. */
-        client->refused_bytes =
-            client->refused_bytes == 0 ? bytes : kho_min(client->refused_bytes, bytes);
+        uint64_t *refused_bytes =
+            verb == CLIENT_DEL ? &client->refused_delete_bytes : &client->refused_bytes;
+        *refused_bytes = *refused_bytes == 0 ? bytes : kho_min(*refused_bytes, bytes);
         return KHO_EBUSY;
     }
 

@@ -88,6 +88,36 @@ static void test_capacity_for_refused_call(void **state)
     fake_destroy(cluster);
 }
 
+/* A delete that its own limit has refused is told of capacity, although a put fills the other. */
+static void test_capacity_for_deletes(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = fake_create();
+    struct client_options options = fake_options(cluster);
+    struct fake_done put, deleted, capacity = {0};
+    kho_call_id call;
+    options.inflight_bytes_max = 10;
+    assert_int_equal(client_create(&options, 42, cluster->now, &cluster->client), 0);
+    fake_call(cluster, CLIENT_GET, "k", NULL);
+    fake_node_down(cluster, 1);
+    fake_node_down(cluster, 2);
+
+    const struct kho_item item = {.key = "second", .key_len = 6};
+    fake_submit(cluster, CLIENT_PUT, "people", "k", "a long value", NULL, 0, &put);
+    fake_submit(cluster, CLIENT_DEL, "people", "first", NULL, NULL, 100, &deleted);
+    assert_int_equal(client_records(cluster->client, CLIENT_DEL, "people", &item, 1, 0, NULL,
+                                    cluster->now, &call),
+                     KHO_EBUSY);
+    client_on_capacity(cluster->client, &capacity);
+    fake_run(cluster, 50, NULL);
+    assert_false(capacity.completed);
+
+    fake_run(cluster, 200, NULL);
+    assert_true(deleted.completed && capacity.completed);
+    assert_false(put.completed);
+    fake_destroy(cluster);
+}
+
 static void expect_one_text(struct fake_done *done)
 {
     const struct kho_result *results = done->done.records.results;
@@ -128,6 +158,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_submission_errors),
         cmocka_unit_test(test_capacity_for_refused_call),
+        cmocka_unit_test(test_capacity_for_deletes),
         cmocka_unit_test(test_batch_shares_text),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
