@@ -63,6 +63,21 @@ bool store_has_capacity(const struct store *store, uint64_t bytes, uint32_t reco
     return log_check_capacity(&store->log, bytes, records) != -EAGAIN;
 }
 
+bool store_defers_copies(struct store *store, const struct store_entry *entries, uint32_t count)
+{
+    const struct store_state *shared = &store->shared;
+    if (store->phase != STORE_READY || shared->read_only || !state_disk_low(shared) ||
+        room_check_write(&store->room, ROOM_COPY, true) != KHO_EBUSY ||
+        KHO_MUTATION(copies_stored_in_part))
+        return false;
+
+    bool has_values = false;
+    for (uint32_t i = 0; i < count && !has_values; i++)
+        has_values = class_of(shared, &entries[i].record, true) == ROOM_COPY;
+    store->room.writes_deferred += has_values ? count : 0;
+    return has_values;
+}
+
 void store_capacity_awaited(struct store *store, struct kho_now now)
 {
     struct log *log = &store->log;

@@ -71,6 +71,7 @@
     X(deferred_put_loses_turn, "a put that must wait again goes behind the later ones")            \
     X(puts_not_paced, "puts that outrun compaction stop until a whole segment is freed")           \
     X(repairs_outrun_compaction, "the copies of a repair do not wait for compaction")              \
+    X(copies_stored_in_part, "a shard stores a part of a frame of copies, and defers the rest")    \
     X(copied_tombstones_wait, "the tombstones that a repair copies wait with its values")          \
     X(earlier_library_deferred, "a library that would pause all its calls is told to wait")        \
     X(erasure_awaits_space, "an erasure waits for as long as overwrites keep the disk low")        \

@@ -232,6 +232,7 @@ static const struct known_scenario {
     {MUTATION_deferred_put_loses_turn, "room_test"},
     {MUTATION_puts_not_paced, "room_test"},
     {MUTATION_repairs_outrun_compaction, "room_test"},
+    {MUTATION_copies_stored_in_part, "room_test"},
     {MUTATION_copied_tombstones_wait, "room_test"},
     {MUTATION_earlier_library_deferred, "room_test"},
     {MUTATION_compression_taken_for_even, "room_test"},

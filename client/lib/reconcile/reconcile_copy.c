@@ -313,6 +313,13 @@ static void reconcile_write_ended(struct client *client, struct request *request
     /* The replica owes one status per record. If it has sent them all, it gets the next frame. */
     if (status == 0 && replica->count != 0)
         status = KHO_EMALFORMED;
+
+    /* Each frame may have to wait for the replica's compaction, so each has the whole timeout. If
+     * that passes, the replica has refused the copies, and is not unreachable. */
+    reconcile_renew_deadline(reconcile, now);
+    if (status == KHO_ENODEBUSY && request->deferred_until_ns != 0 && replica->refusal == 0)
+        replica->refusal = status;
+
     if (status != 0) {
         if (reconcile_replica_failed(client, reconcile, k, status, now))
             return;

@@ -190,6 +190,7 @@ struct kho_repair_options {
  * 1 and one of these statuses, or with the error that stopped the repair:
  * - 0: the repair is complete.
  * - KHO_EUNAVAILABLE: a replica was unreachable; everything else was repaired.
+ * - KHO_ENODEBUSY: the compaction of a replica has not made room for the copies in time (R4).
  * - KHO_EOVERLAP: too many replicas of one partition have damage markers or were rolled back.
  * - KHO_EROLLEDBACK: a node was rolled back. The others have its records, so reinitialise it.
  * - KHO_EDAMAGED: records are lost; see records_lost.

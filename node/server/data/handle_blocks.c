@@ -108,6 +108,8 @@ enum frame_result handle_blocks(struct conn *conn, const struct wire_header *hea
     struct request *request = request_begin(conn, header);
     if (request == NULL)
         return backpressure_wait(conn, CONN_WAIT_POOL);
+    if (handle_write_defers_copies(request, is_repair))
+        return FRAME_DONE;
 
     /* Without a block, handle_write_entries() stores the records one by one. */
     for (int i = 0; i < count; i++) {

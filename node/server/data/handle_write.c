@@ -350,6 +350,19 @@ void handle_write_await(struct request *request, uint64_t sequence, uint32_t ref
     request_await_commit(server, request);
 }
 
+bool handle_write_defers_copies(struct request *request, bool is_repair)
+{
+    struct server *server = server_of(request->conn);
+    if (write_flags(request->conn, is_repair) != STORE_WRITE_COPY ||
+        !store_defers_copies(server->store, server->entries, request->count))
+        return false;
+
+    for (uint32_t i = 0; i < request->count; i++)
+        server->statuses[i] = KHO_EBUSY;
+    handle_write_await(request, 0, request->count);
+    return true;
+}
+
 enum frame_result handle_write(struct conn *conn, const struct wire_header *header,
                                const uint8_t *body, uint32_t len)
 {
@@ -370,6 +383,8 @@ enum frame_result handle_write(struct conn *conn, const struct wire_header *head
     struct request *request = request_begin(conn, header);
     if (request == NULL)
         return backpressure_wait(conn, CONN_WAIT_POOL);
+    if (handle_write_defers_copies(request, is_repair))
+        return FRAME_DONE;
 
     uint32_t refused;
     if ((header->flags & KHO_FRAME_ATTESTED) != 0) {

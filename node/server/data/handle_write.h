@@ -37,6 +37,10 @@ enum frame_result handle_write(struct conn *conn, const struct wire_header *head
 int handle_write_record(struct conn *conn, struct access_policy *policy, uint32_t index,
                         const struct record *record, uint8_t flags,
                         const struct write_preamble *preamble, uint64_t *ret_sequence);
+/* Answers all records of server->entries with KHO_EBUSY and returns true, if they are copies that
+ * must wait for compaction. The client repeats the whole frame, so any part that was stored would
+ * be sent and audited again. */
+bool handle_write_defers_copies(struct request *request, bool is_repair);
 /* Responds to the waiting requests whose commit has become durable or has failed. */
 void handle_write_acknowledge(struct server *server);
 

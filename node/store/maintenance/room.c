@@ -67,6 +67,9 @@ void room_step(struct room *room, struct kho_now now)
     int64_t most = (int64_t)(room->shared->options.segment_bytes / ALLOWANCE_MAX_DIVISOR);
     room->dead_bytes_seen = room->compaction->dead_bytes_passed;
 
+    room->allowance_bytes[ROOM_COPY] -= room->uncharged_copy_bytes;
+    room->uncharged_copy_bytes = 0;
+
     for (enum room_class class = ROOM_PUT; class <= ROOM_COPY; class ++) {
         int64_t allowance = room->allowance_bytes[class] + (int64_t)(gained * quarters[class] / 4);
         room->allowance_bytes[class] = allowance < most ? allowance : most;
@@ -77,7 +80,12 @@ void room_step(struct room *room, struct kho_now now)
 
 void room_charge(struct room *room, enum room_class class, uint64_t bytes)
 {
-    if (class != ROOM_DELETE && room->shared->disk_reclaimable > 0 && space_is_short(room))
+    if (class == ROOM_DELETE || room->shared->disk_reclaimable == 0 || !space_is_short(room))
+        return;
+
+    if (class == ROOM_COPY && !KHO_MUTATION(copies_stored_in_part))
+        room->uncharged_copy_bytes += (int64_t)bytes;
+    else
         room->allowance_bytes[class] -= (int64_t)bytes;
 }
 

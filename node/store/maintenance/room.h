@@ -29,6 +29,8 @@ struct room {
     uint64_t dead_bytes_seen;   /* compaction.dead_bytes_passed at the last room_step() */
     /* The bytes that each class may write while it is paced. Negative after a larger write. */
     int64_t allowance_bytes[ROOM_CLASSES];
+    /* Copies are charged only at the end of a step, so that no frame of them is stored in part. */
+    int64_t uncharged_copy_bytes;
     uint64_t writes_deferred; /* writes that have got KHO_EBUSY since startup */
 };
 

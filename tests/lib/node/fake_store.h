@@ -254,6 +254,12 @@ void store_tune(struct store *store, const struct shard_tuning *tuning)
     (void)store, (void)tuning;
 }
 
+bool store_defers_copies(struct store *store, const struct store_entry *entries, uint32_t count)
+{
+    (void)store, (void)entries, (void)count;
+    return false;
+}
+
 void store_capacity_awaited(struct store *store, struct kho_now now)
 {
     (void)store, (void)now;

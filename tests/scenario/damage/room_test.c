@@ -426,12 +426,40 @@ static void copied_tombstones_do_not_wait(void **state)
     story_end(s);
 }
 
+/* A frame of copies is stored whole or not at all, because the client repeats all of it. These
+ * keys share a partition, and thus a frame. */
+static void copies_are_deferred_as_a_whole(void **state)
+{
+    (void)state;
+    struct cluster_options options = small_options(3);
+    options.partitions = 1;
+    struct story *s = begin_aged(options, 2);
+    node_kill(&s->nodes[2]);
+    assert_int_equal(story_call(s, CLIENT_DEL, "doomed", NULL).status, 0);
+    story_put(s, "new", "1");
+    story_restart_client(s);
+    story_start(s, 2);
+
+    delay_reads(s, 2, 8000);
+    leave_free(s, 2, RESERVE_BYTES / 2 - MIB);
+    struct call_result repair = {0};
+    assert_int_equal(submit_repair(&repair, s->admin, NULL), 0);
+    story_run_ms(s, 1000);
+    assert_true(node_stat(&s->nodes[2], STAT_writes_deferred) > 0);
+    assert_int_equal(story_probe(s, 2, "doomed").state, WIRE_PRESENT);
+
+    delay_reads(s, 2, 0);
+    assert_int_equal(story_finish(s, &repair, 0), 0);
+    story_expect_verified(s);
+    story_end(s);
+}
+
 /* A repair gives up if compaction makes no room for its copies in time. */
 static void copies_wait_only_until_their_timeout(void **state)
 {
     (void)state;
     struct story *s = begin_lagging(3600000);
-    assert_int_equal(story_repair(s, NULL), KHO_EUNAVAILABLE);
+    assert_int_equal(story_repair(s, NULL), KHO_ENODEBUSY);
     assert_true(node_stat(&s->nodes[2], STAT_writes_deferred) > 0);
     story_end(s);
 }
@@ -762,6 +790,7 @@ int main(void)
         cmocka_unit_test(a_repair_waits_for_compaction),
         cmocka_unit_test(nothing_waits_behind_a_copy),
         cmocka_unit_test(copied_tombstones_do_not_wait),
+        cmocka_unit_test(copies_are_deferred_as_a_whole),
         cmocka_unit_test(copies_wait_only_until_their_timeout),
         cmocka_unit_test(earlier_libraries_do_not_wait),
         cmocka_unit_test(deletes_need_no_free_segment),
