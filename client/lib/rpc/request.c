@@ -12,7 +12,8 @@
 #include "client/lib/rpc/deferral.h"
 #include "client/lib/rpc/reachability.h"
 
-#define REQUEST_SLACK_MAX_NS (30000 * CLIENT_MS_NS)
+#define REQUEST_SLACK_MAX_NS     (30000 * CLIENT_MS_NS)
+#define REQUEST_DEFERRAL_KEPT_NS (2000 * CLIENT_MS_NS)
 
 static void request_finish(struct client *client, struct request *request, int status,
                            struct kho_now now)
@@ -312,8 +313,11 @@ void request_expire(struct client *client, struct session *session, struct kho_n
     struct request *request;
     uint64_t earliest;
     int status = session_overloaded(session) ? session->error : KHO_EDEADLINE;
-    while ((request = request_next_expired(client, session, now, &earliest)) != NULL)
-        request_finish(client, request, request->deferred_until_ns != 0 ? KHO_ENODEBUSY : status,
-                       now);
+    while ((request = request_next_expired(client, session, now, &earliest)) != NULL) {
+        /* If the node has not answered the repetition for long, the deferral is not the cause. */
+        bool deferred = request->deferred_until_ns != 0 &&
+                        now.mono_ns < request->deferred_until_ns + REQUEST_DEFERRAL_KEPT_NS;
+        request_finish(client, request, deferred ? KHO_ENODEBUSY : status, now);
+    }
     session->pending_deadline_ns = earliest;
 }

@@ -30,7 +30,7 @@ typedef void (*request_frame_fn)(struct client *client, struct request *request,
  * the request or send it again from the callback. `status` is one of:
  * - 0, after the last frame, or the error status of the response.
  * - KHO_EDEADLINE. It is KHO_ECONNLIMIT or KHO_ENODEBUSY instead if the node admitted no connection
- *   before the deadline, and KHO_ENODEBUSY if it has deferred the request.
+ *   before the deadline, and KHO_ENODEBUSY if it was still deferring the request.
  * - KHO_EUNAVAILABLE: the node is unreachable, or serves a newer epoch than the client uses
  *   (epoch.h), or the connection broke after the request was sent. In the last case the request may
  *   have been executed.

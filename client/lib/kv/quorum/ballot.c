@@ -438,6 +438,8 @@ void ballot_propose(struct client *client, struct key_op *key_op, struct kho_now
     key_op->acks = 0;
     key_op->error = 0;
     ballot->contention = BALLOT_UNCONTENDED;
+    REPLICA_FOREACH (r, key_op)
+        r->was_deferred = false;
     replica_ops_submit(client, key_op, REPLICA_OP_WRITE, now);
 }
 

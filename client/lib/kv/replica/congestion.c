@@ -195,7 +195,7 @@ static struct held_queue *held_queue_for(struct client *client, struct key_op *k
     }
 
     /* A queue stands still while its next write's write window is full (R4). */
-    if (kv_call_is_write(key_op->call) && !KHO_MUTATION(deletes_held_behind_puts))
+    if (kv_call_stores(key_op->call) && !KHO_MUTATION(deletes_held_behind_puts))
         set = set * WRITE_CLASSES + key_op->call->write_class;
 
     /* Large calls have queues of their own, so that a small call does not wait behind a batch. */
@@ -275,7 +275,7 @@ struct key_op *congestion_next(struct client *client, uint64_t *skipped_queues, 
 static bool awaited_space(const struct replica_op *replica_op)
 {
     const struct kv_call *call = replica_op->key_op->call;
-    return kv_call_is_write(call) && call->verb != CLIENT_DEL &&
+    return kv_call_is_write(call) && call->write_class == WRITES_OF_VALUES &&
            replica_op->session->deferred_until_ns > call->call.started_ns;
 }
 
