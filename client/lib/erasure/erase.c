@@ -440,8 +440,10 @@ static int survey_ended(const struct client *client, struct erasure_call *call)
     bool is_admin = client->crypto->self.role == KHO_ROLE_ADMIN;
     if (call->request.ledger != 0)
         return is_admin ? ERASE_LIST : ERASE_RIGHTS;
-    if (is_admin || call->conditional)
+    if (call->conditional)
         return ERASE_LEDGER;
+    if (is_admin)
+        return ERASE_LIST; /* deletes_begin() creates the ledger, unless a hold refuses first */
 
     /* The nodes have confirmed the right, so the map is from a release up to 0.4.0, or is full. */
     call->base.call.done.refusal = "nothing was deleted, because the collection is a copy, and the "
@@ -515,6 +517,12 @@ static void await_restore(const struct client *client, struct erasure_call *call
     call->all_listed = false;
 }
 
+static int deletes_begin(const struct erasure_call *call)
+{
+    bool needs_ledger = !call->started && call->items.count > 0 && call->request.ledger == 0;
+    return needs_ledger ? ERASE_LEDGER : ERASE_AUTHORISE;
+}
+
 static int listing_ended(struct client *client, struct erasure_call *call)
 {
     int status = erasure_list_end(client, call);
@@ -523,7 +531,8 @@ static int listing_ended(struct client *client, struct erasure_call *call)
     if (status != 0)
         return status;
     /* A hold cannot stop an erasure that has begun, nor the repetition of an earlier one. */
-    return call->started || call->has_deleted || call->conditional ? ERASE_AUTHORISE : ERASE_HOLDS;
+    return call->started || call->has_deleted || call->conditional ? deletes_begin(call)
+                                                                   : ERASE_HOLDS;
 }
 
 static bool tombstones_are_missing(const struct erasure_call *call)
@@ -569,7 +578,7 @@ static int step_next(struct client *client, struct erasure_call *call, struct kh
         return listing_ended(client, call);
     case ERASE_HOLDS:
         status = erasure_holds_end(client, call);
-        return status != 0 ? status : ERASE_AUTHORISE;
+        return status != 0 ? status : deletes_begin(call);
     case ERASE_AUTHORISE:
     case ERASE_DELETE:
         return deletes_continue(call) ? ERASE_DELETE : ERASE_RECORD;

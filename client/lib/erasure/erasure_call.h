@@ -10,10 +10,10 @@
 enum erasure_step {
     ERASE_CONNECT,    /* find the newest map, and the shards that respond */
     ERASE_SURVEY,     /* query each shard's progress, which also checks the client's rights */
-    ERASE_LEDGER,     /* create the data set's ledger, and then start a new attempt */
     ERASE_RIGHTS,     /* check that a service which erases in a copy may write the root's ledger */
     ERASE_LIST,       /* list the keys of the groups */
     ERASE_HOLDS,      /* look for a new erasure's keys or groups in the legal holds */
+    ERASE_LEDGER,     /* create the data set's ledger, and then start a new attempt */
     ERASE_AUTHORISE,  /* look up a given receipt's groups in the ledger, if they have new keys */
     ERASE_DELETE,     /* delete the keys that the receipt lacks, once for each collection */
     ERASE_RECORD,     /* add the groups and those keys to the ledger */

@@ -331,6 +331,12 @@ def test_a_copy_gets_the_name_of_its_original_only_by_a_take_over(main):
         main.restore("cases", "--point", "1", "--as", name)
 
 
+def test_an_erasure_that_a_hold_refuses_adds_no_ledger(main):
+    main.kho("hold", "add", "appeal", "cases", "p1")
+    erase(main, "cases", expect=6)
+    assert not ledgers(main)
+
+
 def test_the_rename_of_a_copy_adds_no_ledger(main):
     main.restore("cases", "--as", "trial")
     main.grant("dpo", "trial", "erase")
