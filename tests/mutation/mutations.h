@@ -332,7 +332,6 @@
     X(busy_key_hopeless, "a late write is held although others of its key wait for it")            \
     X(light_writer_waits, "a light service's puts are shed for the queue of another")              \
     X(window_ignores_loss, "a loss does not shrink a congestion window")                           \
-    X(stall_closes_window, "each request that one stall has delayed halves the window")            \
     X(unused_window_grows, "a window grows beyond any load that has tested it")                    \
     X(window_never_cautious, "a window grows fast although the shard has refused a request")       \
     X(fence_is_no_loss, "a writer keeps a queue in which a feed refuses its ballots")              \

@@ -269,7 +269,6 @@ static const struct known_scenario {
     {MUTATION_busy_key_hopeless, "late_key_test"},
     {MUTATION_light_writer_waits, "bystander_test"},
     {MUTATION_window_ignores_loss, "congestion_window_test"},
-    {MUTATION_stall_closes_window, "congestion_window_test"},
     {MUTATION_unused_window_grows, "congestion_window_test"},
     {MUTATION_window_never_cautious, "congestion_window_test"},
     {MUTATION_pause_inflates_lead, "congestion_window_test"},

@@ -74,18 +74,14 @@ static void leave_open_mode(struct congestion_window *window, uint64_t now_ns)
     prolong(window, now_ns);
 }
 
-/* One stall delays all requests in flight, and must count as one loss. */
-static void note_loss(struct congestion_window *window, uint64_t started_ns, uint64_t now_ns)
+/* Each attempt takes only its own part, so the limit falls within a round trip, however long that
+ * is, and no further than there were losses. */
+static void note_loss(struct congestion_window *window, uint64_t bytes, uint64_t now_ns)
 {
     leave_open_mode(window, now_ns);
     prolong(window, now_ns);
-    if ((started_ns < window->halved_ns && !KHO_MUTATION(stall_closes_window)) ||
-        KHO_MUTATION(window_ignores_loss))
-        return;
-
-    /* A limit above the load has no effect, so it first drops to that. */
-    window->limit = kho_min(window->limit, window->load) / 2;
-    window->halved_ns = now_ns;
+    if (!KHO_MUTATION(window_ignores_loss))
+        window->limit -= kho_min(window->limit, bytes);
 }
 
 /* A shard that refuses requests gives no earlier sign, so the limit must approach that slowly. */
@@ -206,8 +202,11 @@ void congestion_window_note_success(struct congestion_window *window, struct win
         leave_open_mode(window, now_ns);
 
     if (is_delayed(window, attempt, LATE_DIVISOR, now_ns)) {
-        if (failing || KHO_MUTATION(late_success_is_loss))
-            note_loss(window, attempt.started_ns, now_ns);
+        /* A shard that sheds limits its queue itself. While all calls fit, a smaller window would
+         * then only give this client's share to the others. */
+        bool shard_sheds = congestion_window_mode(window, now_ns) == WINDOW_CAUTIOUS;
+        if (failing || !shard_sheds || KHO_MUTATION(late_success_is_loss))
+            note_loss(window, attempt.bytes / 2, now_ns);
     } else if (!has_queue_at_fence(window, attempt, now_ns)) {
         grow(window, attempt, now_ns);
     }
@@ -217,7 +216,7 @@ void congestion_window_note_timeout(struct congestion_window *window, struct win
                                     uint64_t now_ns)
 {
     if (is_delayed(window, attempt, LATE_DIVISOR, now_ns))
-        note_loss(window, attempt.started_ns, now_ns);
+        note_loss(window, attempt.bytes, now_ns);
 }
 
 void congestion_window_note_overtaken(struct congestion_window *window,
@@ -237,17 +236,14 @@ void congestion_window_note_overtaken(struct congestion_window *window,
 
     if (age_ns > window->fastest_ns + WINDOW_STEP_NS && !KHO_MUTATION(fence_is_no_loss)) {
         become_cautious(window, now_ns);
-        note_loss(window, attempt.started_ns, now_ns);
+        note_loss(window, attempt.bytes / 2, now_ns);
     }
 }
 
-void congestion_window_note_shed(struct congestion_window *window, struct window_attempt attempt,
-                                 bool failing, uint64_t left_ns, struct kho_random *random,
-                                 uint64_t now_ns)
+void congestion_window_note_shed(struct congestion_window *window, bool failing, uint64_t left_ns,
+                                 struct kho_random *random, uint64_t now_ns)
 {
     become_cautious(window, now_ns);
-    if (failing)
-        note_loss(window, attempt.started_ns, now_ns);
     if (window->retry_ns != 0)
         return;
 
@@ -279,7 +275,7 @@ void congestion_window_note_waste(struct congestion_window *window, bool crowded
     if (crowded && window->limit <= WINDOW_REQUEST_BYTES)
         pace_increase(window);
     become_cautious(window, now_ns);
-    note_loss(window, now_ns, now_ns);
+    note_loss(window, WINDOW_REQUEST_BYTES, now_ns);
 }
 
 void congestion_window_note_response(struct congestion_window *window,

@@ -7,10 +7,9 @@
  * kv/replica/congestion.h applies that to gets and puts, and scan/list_window.h to listings.
  *
  * Two rules change the limit. While it is in use, it grows by a part of a short queue per round
- * trip, so it soon fits any link, and a burst cannot flood a slow one. A *loss* halves it, at most
- * once per round trip. A loss is a request that has waited in a queue until a fence refused it, or
- * until its caller gave up. While calls fail, so is one that is shed or takes half of its timeout.
- * Before that, a smaller window would only give this client's share of the shard to the others.
+ * trip, so it soon fits any link, and a burst cannot flood a slow one. A *loss* is a request that
+ * has waited too long in a queue. It takes its bytes from the limit if its caller has given up, and
+ * half of them if it has needed half of its timeout, or if a fence has refused it.
  *
  *              a queue takes an eighth            a shard sheds or
  *              of a timeout                       refuses a request
@@ -70,7 +69,6 @@ struct congestion_window {
     uint64_t load, limit;
     uint64_t peak_load, peak_until_ns;            /* the highest recent load */
     uint64_t limited_until_ns, cautious_until_ns; /* when these modes end */
-    uint64_t halved_ns;                           /* earlier attempts cause no further loss */
     uint64_t fastest_ns, fastest_until_ns;        /* how long an attempt takes without a queue */
     uint64_t fenced_until_ns;                     /* until when a fence is expected */
     uint64_t lead_ns;                             /* the lead, if a fence is expected */
@@ -170,9 +168,8 @@ void congestion_window_note_overtaken(struct congestion_window *window,
                                       uint64_t now_ns);
 /* Notes that the shard has shed a request, and pauses. `left_ns` is the time that its call has
  * left. */
-void congestion_window_note_shed(struct congestion_window *window, struct window_attempt attempt,
-                                 bool failing, uint64_t left_ns, struct kho_random *random,
-                                 uint64_t now_ns);
+void congestion_window_note_shed(struct congestion_window *window, bool failing, uint64_t left_ns,
+                                 struct kho_random *random, uint64_t now_ns);
 /* Notes that a success was of no use, because the call that followed it has timed out. That is a
  * loss unless the window is open. If it cannot shrink any further at a `crowded` shard, it is
  * paced, or its pauses become longer. */

@@ -63,13 +63,26 @@ static void test_surge_beyond_the_cpus(void **state)
     end(t);
 }
 
+/* Twenty clients have so much in flight that a round trip takes most of the deadline. They must
+ * shorten that queue before their calls fail, and within one round trip. */
+static void test_many_clients_beyond_the_cpus(void **state)
+{
+    (void)state;
+    struct trial *t =
+        trial_create(&(struct trial_options){BOTTLENECK_CPU, LOAD_PUT, 20, LONG_MS, 30, 1});
+    trial_offer(t, 500, 14);
+    assert_in_range(trial_offer(t, 500, 14), 70, 110);
+    expect_recovery(t);
+    end(t);
+}
+
 /* The gets of five times the capacity would alone take all of it, and leave none for the puts that
  * complete the updates. */
 static void test_updates_beyond_the_capacity(void **state)
 {
     (void)state;
     struct trial *t = begin(BOTTLENECK_CPU, LOAD_UPDATE, 4, SHORT_MS);
-    expect_goodput(t, 500, 60);
+    expect_goodput(t, 500, 85);
     end(t);
 }
 
@@ -79,6 +92,16 @@ static void test_listings_beyond_a_limit(void **state)
     struct trial *t =
         trial_create(&(struct trial_options){BOTTLENECK_LIMIT, LOAD_LIST, 4, SHORT_MS, 50, 1});
     expect_goodput(t, 200, 80);
+    end(t);
+}
+
+/* No listing is shed, and the disks need most of the deadline for two from each client. */
+static void test_listings_beyond_the_disks(void **state)
+{
+    (void)state;
+    struct trial *t =
+        trial_create(&(struct trial_options){BOTTLENECK_DISK, LOAD_LIST, 20, SHORT_MS, 75, 1});
+    expect_goodput(t, 500, 65);
     end(t);
 }
 
@@ -254,8 +277,10 @@ int main(void)
         cmocka_unit_test(test_gets_beyond_a_limit),
         cmocka_unit_test(test_puts_beyond_the_cpus),
         cmocka_unit_test(test_surge_beyond_the_cpus),
+        cmocka_unit_test(test_many_clients_beyond_the_cpus),
         cmocka_unit_test(test_updates_beyond_the_capacity),
         cmocka_unit_test(test_listings_beyond_a_limit),
+        cmocka_unit_test(test_listings_beyond_the_disks),
         cmocka_unit_test(test_outcomes_are_true),
         cmocka_unit_test(test_reads_beside_throttled_writers),
         cmocka_unit_test(test_many_feeds),

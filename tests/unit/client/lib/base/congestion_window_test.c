@@ -66,7 +66,8 @@ static void overtake(struct rig *rig, uint32_t count, uint64_t ms)
 {
     struct window_attempt attempt = after(rig, ms);
     set_load(rig, count);
-    congestion_window_note_overtaken(&rig->window, attempt, true, rig->now_ns);
+    for (uint32_t i = 0; i < count; i++)
+        congestion_window_note_overtaken(&rig->window, attempt, true, rig->now_ns);
 }
 
 /* --- The limit -------------------------------------------------------------------------------- */
@@ -110,28 +111,41 @@ static void test_unused_limit_stays(void **state)
     assert_int_equal(limit(&rig), 16);
 }
 
-/* A stall makes all requests in flight late. That halves the limit once, and a later one again. */
-static void test_one_loss_per_round_trip(void **state)
+/* A round trip of late successes halves the limit before any call fails. */
+static void test_late_successes_halve(void **state)
 {
     (void)state;
     struct rig rig = begin(10);
-    rig.failing = true;
     round_trip(&rig, 16, TIMEOUT_MS / 2 + 1);
     assert_int_equal(mode(&rig), WINDOW_LIMITED);
     assert_int_equal(limit(&rig), 8);
-
-    struct window_attempt attempt = after(&rig, TIMEOUT_MS);
-    congestion_window_note_held(&rig.window, attempt.started_ns + 4000 * MS);
-    congestion_window_note_timeout(&rig.window, attempt, rig.now_ns);
-    assert_int_equal(limit(&rig), 4);
 }
 
-static void test_late_success_only_stops_growth(void **state)
+static void test_timeouts_take_their_places(void **state)
 {
     (void)state;
     struct rig rig = begin(10);
+    struct window_attempt attempt = after(&rig, TIMEOUT_MS);
+    set_load(&rig, 16);
+    for (int i = 0; i < 13; i++)
+        congestion_window_note_timeout(&rig.window, attempt, rig.now_ns);
+    assert_int_equal(limit(&rig), 3);
+}
+
+/* At a shard that sheds, a late success only stops the growth, until calls fail. */
+static void test_share_is_kept_while_calls_fit(void **state)
+{
+    (void)state;
+    struct rig rig = begin(10);
+    set_load(&rig, 16);
+    congestion_window_note_shed(&rig.window, false, 0, &rig.random, rig.now_ns);
     round_trip(&rig, 16, TIMEOUT_MS / 2 + 1);
     assert_int_equal(rig.window.limit, 16 * BYTES);
+
+    rig.failing = true;
+    congestion_window_note_shed(&rig.window, true, 0, &rig.random, rig.now_ns);
+    round_trip(&rig, 16, TIMEOUT_MS / 2 + 1);
+    assert_int_equal(limit(&rig), 8);
 }
 
 /* --- Modes ------------------------------------------------------------------------------------ */
@@ -170,14 +184,13 @@ static void test_limited_while_needed(void **state)
     assert_int_equal(limit(&rig), 16);
 }
 
-/* While calls fail, a shed request halves the limit. The window pauses, and then grows slowly. */
+/* After a shed request, the window pauses, and then grows slowly from its load. */
 static void test_cautious_after_shedding(void **state)
 {
     (void)state;
     struct rig rig = begin(10);
-    struct window_attempt attempt = after(&rig, 1);
-    set_load(&rig, 16);
-    congestion_window_note_shed(&rig.window, attempt, true, 0, &rig.random, rig.now_ns);
+    set_load(&rig, 8);
+    congestion_window_note_shed(&rig.window, true, 0, &rig.random, rig.now_ns);
     assert_int_equal(mode(&rig), WINDOW_CAUTIOUS);
     rig.window.load = 0;
     assert_true(congestion_window_full(&rig.window, rig.now_ns));
@@ -427,8 +440,9 @@ int main(void)
         cmocka_unit_test(test_long_link_fills_soon),
         cmocka_unit_test(test_queue_grows_in_steps),
         cmocka_unit_test(test_unused_limit_stays),
-        cmocka_unit_test(test_one_loss_per_round_trip),
-        cmocka_unit_test(test_late_success_only_stops_growth),
+        cmocka_unit_test(test_late_successes_halve),
+        cmocka_unit_test(test_timeouts_take_their_places),
+        cmocka_unit_test(test_share_is_kept_while_calls_fit),
         cmocka_unit_test(test_slow_request_is_no_queue),
         cmocka_unit_test(test_limited_while_needed),
         cmocka_unit_test(test_cautious_after_shedding),
