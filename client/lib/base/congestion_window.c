@@ -62,13 +62,12 @@ static void prolong(struct congestion_window *window, uint64_t now_ns)
     window->limited_until_ns = kho_max(window->reopen_ns, now_ns) + KHO_OVERLOAD_KEPT_NS;
 }
 
-/* Limits an open window to its recent load. The present one may be far lower, because a batch has
- * just been answered, and the client would then get less of the shard than the others. */
+/* Limits an open window to its present load. */
 static void leave_open_mode(struct congestion_window *window, uint64_t now_ns)
 {
     if (congestion_window_mode(window, now_ns) != WINDOW_OPEN)
         return;
-    window->limit = kho_min(congestion_window_limit(window, now_ns), window->peak_load);
+    window->limit = kho_min(congestion_window_limit(window, now_ns), window->load);
     window->backoff_ns = 0;
     window->pace = 0;
     prolong(window, now_ns);

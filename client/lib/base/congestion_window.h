@@ -63,11 +63,10 @@ struct window_attempt {
     uint32_t bytes;      /* its part of the load */
 };
 
-/* A zeroed window is open. Its owner subtracts from `load`, and clears `retry_ns` once that has
+/* A zeroed window is open. Its owner maintains `load`, and clears `retry_ns` once that has
  * passed. */
 struct congestion_window {
     uint64_t load, limit;
-    uint64_t peak_load, peak_until_ns;            /* the highest recent load */
     uint64_t limited_until_ns, cautious_until_ns; /* when these modes end */
     uint64_t fastest_ns, fastest_until_ns;        /* how long an attempt takes without a queue */
     uint64_t fenced_until_ns;                     /* until when a fence is expected */
@@ -108,17 +107,6 @@ static inline bool congestion_window_full(const struct congestion_window *window
     return now_ns < window->reopen_ns || window->load >= congestion_window_limit(window, now_ns);
 }
 
-/* Adds a request to the load. */
-static inline void congestion_window_add(struct congestion_window *window, uint64_t bytes,
-                                         uint64_t now_ns)
-{
-    window->load += bytes;
-    if (window->load >= window->peak_load || now_ns >= window->peak_until_ns) {
-        window->peak_load = window->load;
-        window->peak_until_ns = now_ns + KHO_OVERLOAD_KEPT_NS;
-    }
-}
-
 /* Returns how far ahead of the clock the ballot of a write should be. */
 static inline uint64_t congestion_window_lead_ns(const struct congestion_window *window,
                                                  uint64_t now_ns)
@@ -141,18 +129,18 @@ void congestion_window_note_warning(struct congestion_window *window, struct win
 
 /* --- The outcomes of attempts, which should still count in the load --------------------------- */
 
-/* Returns true if the window is open and mostly unused, and the attempt was neither its fastest
- * nor slow. The success can then change nothing, which is the usual case and must cost little. */
+/* Returns true if the window is open and mostly unused, and an attempt of `bytes` was neither its
+ * fastest nor slow. The success can then change nothing, which is the usual case and must cost
+ * little. */
 static inline bool congestion_window_is_at_ease(const struct congestion_window *window,
-                                                struct window_attempt attempt, uint64_t now_ns)
+                                                uint64_t delay_ns, uint32_t bytes, uint64_t now_ns)
 {
-    uint64_t unqueued_ns = attempt.started_ns + window->fastest_ns;
-    return now_ns > unqueued_ns && now_ns <= unqueued_ns + WINDOW_STEP_NS &&
+    return delay_ns > window->fastest_ns && delay_ns <= window->fastest_ns + WINDOW_STEP_NS &&
            now_ns < window->fastest_until_ns && window->lead_ns == 0 &&
            window->sampled_delay_ns < WINDOW_HARMLESS_NS &&
            congestion_window_mode(window, now_ns) == WINDOW_OPEN &&
            congestion_window_limit(window, now_ns) >=
-               (1 + WINDOW_GROWTH_MAX) * (window->load + attempt.bytes);
+               (1 + WINDOW_GROWTH_MAX) * (window->load + bytes);
 }
 
 /* Here and below, `failing` says whether callers have lately given up on other calls. */

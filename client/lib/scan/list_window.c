@@ -26,7 +26,7 @@ static bool is_full(const struct list_window *listings, struct kho_now now)
 static void ticket_start(struct list_window *listings, struct list_ticket *ticket,
                          struct kho_now now)
 {
-    congestion_window_add(&listings->window, WINDOW_REQUEST_BYTES, now.mono_ns);
+    listings->window.load += WINDOW_REQUEST_BYTES;
     ticket->state = TICKET_RUNNING;
     ticket->started_ns = now.mono_ns;
 }

@@ -23,12 +23,16 @@ static uint64_t timeout_ns(const struct client *client, const struct key_op *key
 }
 
 /* Each ballot is an attempt, so the time that a contended key costs does not pass for a queue. */
+static uint64_t attempt_started_ns(const struct key_op *key_op)
+{
+    const struct proposer *proposer = proposer_of(key_op);
+    return kho_max(proposer->started_ns, proposer->ballot.drawn_ns);
+}
+
 static struct window_attempt attempt_of(const struct client *client, const struct key_op *key_op,
                                         enum traffic traffic, struct kho_now now)
 {
-    const struct proposer *proposer = proposer_of(key_op);
-    return (struct window_attempt){.started_ns =
-                                       kho_max(proposer->started_ns, proposer->ballot.drawn_ns),
+    return (struct window_attempt){.started_ns = attempt_started_ns(key_op),
                                    .timeout_ns = timeout_ns(client, key_op, now),
                                    .bytes = congestion_bytes(key_op, traffic)};
 }
@@ -117,7 +121,7 @@ enum room {
     ROOM_FULL
 };
 
-static enum room room_at(const struct client *client, struct session *session,
+static enum room room_at(struct client *client, struct session *session,
                          const struct key_op *key_op, struct kho_now now)
 {
     if (!window_applies(session))
@@ -127,8 +131,10 @@ static enum room room_at(const struct client *client, struct session *session,
     const struct window_attempt waiting = {
         .started_ns = session->inflight_count > 0 ? session->waiting_since_ns : now.mono_ns,
         .timeout_ns = timeout_ns(client, key_op, now)};
-    if (now.mono_ns < session->queued_until_ns)
+    if (now.mono_ns < session->queued_until_ns) {
         congestion_window_note_warning(window, waiting, now.mono_ns);
+        held_key_ops_note_window(&client->held, window, now.mono_ns);
+    }
 
     bool full = congestion_window_full(window, now.mono_ns);
     if (congestion_window_mode(window, now.mono_ns) != WINDOW_OPEN &&
@@ -282,8 +288,8 @@ static bool awaited_space(const struct replica_op *replica_op)
 void congestion_note_success(struct client *client, const struct key_op *key_op, struct kho_now now)
 {
     enum traffic traffic = traffic_of(key_op);
-    struct window_attempt attempt = attempt_of(client, key_op, traffic, now);
-    bool failing = patience_is_failing(&client->patience, now.mono_ns);
+    uint64_t delay_ns = now.mono_ns - attempt_started_ns(key_op);
+    uint32_t bytes = congestion_bytes(key_op, traffic);
 
     /* A read asks only a quorum. A write's last replica has the same load, and is about to answer.
      */
@@ -291,9 +297,12 @@ void congestion_note_success(struct client *client, const struct key_op *key_op,
         if (r->report == REPORT_NONE && r->proposal == PROPOSAL_OPEN && r->stage == REPLICA_OP_IDLE)
             continue;
         struct congestion_window *window = &r->session->windows[traffic];
-        if (congestion_window_is_at_ease(window, attempt, now.mono_ns) || awaited_space(r))
+        if (congestion_window_is_at_ease(window, delay_ns, bytes, now.mono_ns) || awaited_space(r))
             continue;
-        congestion_window_note_success(window, attempt, failing, now.mono_ns);
+
+        congestion_window_note_success(window, attempt_of(client, key_op, traffic, now),
+                                       patience_is_failing(&client->patience, now.mono_ns),
+                                       now.mono_ns);
         held_key_ops_note_window(&client->held, window, now.mono_ns);
     }
 }

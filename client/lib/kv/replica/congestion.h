@@ -40,8 +40,10 @@ static inline void congestion_load(struct client *client, struct replica_op *rep
     enum traffic traffic = congestion_traffic(replica_op);
     struct congestion_window *window = &replica_op->session->windows[traffic];
     replica_op->load = congestion_bytes(replica_op->key_op, traffic);
-    congestion_window_add(window, replica_op->load, now.mono_ns);
-    if (window->load >= window->limit)
+    window->load += replica_op->load;
+
+    /* A window with a lower limit was noted when it got that. */
+    if (window->load >= WINDOW_OPEN_BYTES)
         held_key_ops_note_window(&client->held, window, now.mono_ns);
 }
 

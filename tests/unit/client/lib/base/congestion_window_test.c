@@ -24,8 +24,7 @@ static struct window_attempt after(struct rig *rig, uint64_t ms)
 
 static void set_load(struct rig *rig, uint32_t count)
 {
-    rig->window.load = 0;
-    congestion_window_add(&rig->window, (uint64_t)count * BYTES, rig->now_ns);
+    rig->window.load = (uint64_t)count * BYTES;
 }
 
 /* Lets `count` requests succeed together, after `ms`. */
@@ -162,16 +161,14 @@ static void test_slow_request_is_no_queue(void **state)
     assert_int_equal(mode(&rig), WINDOW_OPEN);
 }
 
-/* A suspect delay limits the window to its recent load, until it has held nothing back for five
- * seconds.
- */
+/* A suspect delay limits the window to its load, until it has held nothing back for 5 s. */
 static void test_limited_while_needed(void **state)
 {
     (void)state;
     struct rig rig = begin(10);
     round_trip(&rig, 6, TIMEOUT_MS / 8);
     assert_int_equal(mode(&rig), WINDOW_OPEN);
-    round_trip(&rig, 4, TIMEOUT_MS / 8 + 1);
+    round_trip(&rig, 6, TIMEOUT_MS / 8 + 1);
     assert_int_equal(mode(&rig), WINDOW_LIMITED);
     assert_int_equal(limit(&rig), 6);
 
