@@ -26,8 +26,8 @@ enum {
     URGENT_DIVISOR = 16       /* the backoff is at most this part of the time that is left */
 };
 
-/* A delay is suspect or late once it exceeds these parts of the timeout. A pace aims in between. */
-enum { SUSPECT_DIVISOR = 8, PACED_DIVISOR = 4, LATE_DIVISOR = 2 };
+/* A delay is suspect or late once it exceeds these parts of the timeout. */
+enum { SUSPECT_DIVISOR = 8, LATE_DIVISOR = 2 };
 
 /* A pace counts in sixteenths. It starts high, because the clients of a crowd make few calls from
  * which to learn. */
@@ -290,10 +290,8 @@ void congestion_window_note_response(struct congestion_window *window,
     uint64_t delay_ns = took_ns(attempt, now_ns);
     if (crowded && delay_ns > attempt.timeout_ns && has_few_requests(window, attempt))
         pace_increase(window);
-    else if (!crowded)
+    else if (!crowded || delay_ns < attempt.timeout_ns / SUSPECT_DIVISOR)
         window->pace = window->pace * 3 / 4;
-    else if (delay_ns < attempt.timeout_ns / PACED_DIVISOR)
-        window->pace = window->pace * 7 / 8;
     if (window->pace == 0)
         return;
 

@@ -73,7 +73,7 @@ static bool fresh_calls_go_first(const struct patience *patience, uint64_t now_n
     return patience_is_failing(patience, now_ns) || KHO_MUTATION(fresh_always_first);
 }
 
-bool held_is_stale(const struct patience *patience, const struct call *call, uint64_t now_ns)
+static bool is_stale(const struct patience *patience, const struct call *call, uint64_t now_ns)
 {
     if (call->is_under_way && !KHO_MUTATION(large_call_overtaken))
         return false;
@@ -84,8 +84,7 @@ bool held_is_stale(const struct patience *patience, const struct call *call, uin
 struct queue *held_queue_next(struct held_queue *queue, const struct patience *patience,
                               const struct call *(*call_at)(struct queue *link), uint64_t now_ns)
 {
-    while (!queue_empty(&queue->fresh) &&
-           held_is_stale(patience, call_at(queue->fresh.next), now_ns))
+    while (!queue_empty(&queue->fresh) && is_stale(patience, call_at(queue->fresh.next), now_ns))
         queue_push(&queue->stale, queue_pop(&queue->fresh));
 
     if (!fresh_calls_go_first(patience, now_ns) && !queue_empty(&queue->stale))

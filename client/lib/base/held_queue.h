@@ -51,11 +51,10 @@ static inline void held_queue_init(struct held_queue *queue)
     queue_init(&queue->stale);
 }
 
-/* Returns true if calls are failing, and this one has less than three quarters of its time left.
- * A large call that is under way never is, or the work for its first parts would be wasted. */
-bool held_is_stale(const struct patience *patience, const struct call *call, uint64_t now_ns);
 /* Returns the link of the call that is next, without removing it, or NULL. That is the oldest,
- * unless calls are failing. Then it is the oldest that is not stale, and otherwise the newest. */
+ * unless calls are failing. Then it is the oldest that is not stale, and otherwise the newest.
+ * A call is *stale* with less than three quarters of its time left. A large call that is under way
+ * never is, or the work for its first parts would be wasted. */
 struct queue *held_queue_next(struct held_queue *queue, const struct patience *patience,
                               const struct call *(*call_at)(struct queue *link), uint64_t now_ns);
 

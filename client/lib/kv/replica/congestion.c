@@ -240,11 +240,10 @@ static const struct call *call_at(struct queue *link)
 struct key_op *congestion_next(struct client *client, uint64_t *skipped_queues, struct kho_now now)
 {
     struct held_key_ops *held = &client->held;
-    struct key_op *best = NULL;
     if (*skipped_queues == 0)
         held->check_ns = now.mono_ns + KHO_SHORT_QUEUE_NS;
 
-    /* Queues may share a shard, so they take turns. A stale key op starts only if no other can. */
+    /* Queues may share a shard, so they take turns. */
     uint32_t first = held->last_queue + 1;
     for (uint32_t i = 0; i < HELD_QUEUES; i++) {
         uint32_t index = (first + i) % HELD_QUEUES;
@@ -264,14 +263,13 @@ struct key_op *congestion_next(struct client *client, uint64_t *skipped_queues, 
              write_window_full(key_op_write_window(client, key_op))) ||
             must_wait(client, key_op, now) != WAIT_NONE) {
             *skipped_queues |= bit;
-        } else {
-            best = key_op;
-            held->last_queue = index;
-            if (!held_is_stale(&client->patience, call_at(link), now.mono_ns))
-                break;
+            continue;
         }
+
+        held->last_queue = index;
+        return key_op;
     }
-    return best;
+    return NULL;
 }
 
 /* --- Feedback --------------------------------------------------------------------------------- */
