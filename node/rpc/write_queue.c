@@ -14,7 +14,7 @@ static const uint64_t SHORTAGE_KEPT_NS = 300000 * MS_NS;
 /* The measurements of the disk's rate lose half of their weight in this time. */
 static const uint64_t HALF_LIFE_NS = 500 * MS_NS;
 
-/* The lowest limit. A tenant or a connection with less in the queue has no real part in it. */
+/* The lowest limit. A tenant with less in the queue has no real part in it. */
 enum { SHORT_QUEUE_BYTES = 64 << 10 };
 /* A queue of this size can get a limit even while the CPU is short. */
 enum { LONG_QUEUE_BYTES = 1 << 20 };
@@ -158,7 +158,7 @@ bool write_queue_is_full(const struct conn *conn)
 static bool may_await_turn(const struct conn *conn)
 {
     const struct tenant *tenant = conn_tenant(conn);
-    return conn->request_bytes < SHORT_QUEUE_BYTES && !KHO_MUTATION(idle_writer_shed) &&
+    return !KHO_MUTATION(idle_writer_shed) &&
            (uint64_t)tenant->write_waiters * tenant->record_bytes <
                limit_bytes(&server_of(conn)->write_queue);
 }
