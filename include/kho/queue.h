@@ -32,8 +32,9 @@
  *             kho_queue_submit(queue, &request);    // there is now room for it
  *     }
  *
- * A thread that may block sets KHO_REQUEST_BLOCK instead. A request always fits if nothing else is
- * in flight.
+ * A thread that may block sets KHO_REQUEST_BLOCK instead. It must not do so while it has yet to
+ * repeat a waiting request, because the new one may wait for that. A request always fits if nothing
+ * else is in flight or waiting.
  *
  * Deletes and erasures have a line and a limit of their own. A write gets no room while an earlier
  * write in the other line may have one of its keys, and has yet to be submitted again. An erasure

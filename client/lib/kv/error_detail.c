@@ -170,6 +170,8 @@ static const char *detail_queued(const struct client *client, const struct key_o
 
     if (key_op->held)
         return "the record's replicas were overloaded, so the call waited in the client";
+    if (key_op->paused)
+        return "other clients were writing the same key, so the call waited for its turn";
     if (at_front && kv_call_stores(key_op->call) &&
         write_window_has_waiters(&client->write_windows[key_op->call->write_class]))
         return "the client had too many other writes in progress";
