@@ -19,7 +19,7 @@ enum { NAMED_MAX = 10 };
 /* What the owner's collection has under a key. */
 enum own_record { OWN_NONE, OWN_OTHER_VALUE, OWN_SAME_VALUE };
 
-/* An incoming record that is newer than an erasure of its key. */
+/* An incoming record under an erased key. */
 struct candidate {
     const void *key; /* owned */
     size_t key_len;
@@ -47,8 +47,7 @@ static bool is_candidate(const void *arg, const struct kho_result *record)
 
     /* The version zero matches every erasure of the key. */
     return ledger_suppresses(&search->erased, record->key, record->key_len,
-                             (struct kho_version){0}) &&
-           !ledger_suppresses(&search->erased, record->key, record->key_len, record->version);
+                             (struct kho_version){0});
 }
 
 static void candidate_visit(void *arg, const struct kho_result *record)
@@ -77,6 +76,13 @@ static void own_record_visit(void *arg, const struct kho_result *record)
     struct candidate *candidate =
         bsearch(&wanted, search->candidates, search->count, sizeof wanted, candidate_compare);
     KHO_ASSERT(candidate != NULL);
+
+    /* The erasure would remove a record that is older, and with it the new registration. */
+    if (ledger_suppresses(&search->erased, record->key, record->key_len, candidate->version)) {
+        if (!ledger_suppresses(&search->erased, record->key, record->key_len, record->version))
+            candidate->own = OWN_OTHER_VALUE;
+        return;
+    }
 
     /* The heads of two equal objects differ, because they name their chunks. */
     bool same = search->objects || memcmp(candidate->hash, record->hash, sizeof record->hash) == 0;

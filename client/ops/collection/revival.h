@@ -9,14 +9,15 @@
 #include "client/ops/collection/rename.h"
 #include "client/ops/erasure/ledger.h"
 
-/* Looks for the records of rename->from that are newer than an erasure of their key in the data set
+/* Looks for the records of rename->from whose keys have been erased in the data set
  * `owner`, which has the name rename->to, or has given it up. 0 stands for none. It compares them
  * with that data set's collection in use, or else with the one that was last dropped. It changes
  * nothing in the cluster, and returns 0, an error of libkho, or OPS_EUSAGE:
  *
  * - If that collection lacks such a key, the call fails unless `accept_erasures` is set. It then
  *   adds an entry to `ledger` that suppresses the record.
- * - If it has another value, the call fails. The values of objects are not compared.
+ * - If it has stored the key again, the call fails, unless the record has the same value and is
+ *   newer than the erasure. The values of objects are not compared.
  *
  * It lists all keys of rename->from, unless that is a relative or the name has no erasures. */
 int revival_check(struct connection *connection, const struct rename *rename, uint64_t owner,

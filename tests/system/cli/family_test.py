@@ -198,6 +198,24 @@ def test_a_restored_copy_does_not_absorb_an_unrelated_collection_that_was_droppe
     assert "a copy cannot get the name" in " ".join(main.kho("restore", "later", "people", *KEY, "--yes", expect=2).text.split())
 
 
+@pytest.mark.parametrize("switch", ("take-over", "two renames"))
+def test_an_erasure_after_the_import_counts_against_a_replacement(main, switch):
+    main.kho("export", "cases", "cases.kho")
+    main.kho("import", "cases-new", "cases.kho", "--create")
+    for key in "p1", "p2":
+        erase(main, "cases", key)
+    main.kho("put", "cases", "p2", "again")
+    if switch == "two renames":
+        rename(main, "cases", "cases-old")
+
+    words = "cases-new", "cases", "--take-over"
+    assert "erased key: p1" in rename(main, *words, expect=2)
+    assert "erased key: p2" in rename(main, *words, "--accept-erasures", expect=2)
+    main.kho("put", "cases-new", "p2", "again")
+    rename(main, *words, "--accept-erasures")
+    assert values(main, "cases") == ["", "again"]
+
+
 def test_only_the_last_holder_of_a_name_counts_against_a_rename(main):
     erase(main, "cases")
     rename(main, "cases", "cases-2026")
@@ -356,7 +374,7 @@ def test_the_erasures_of_an_unrelated_name_need_consent(main, holder):
         main.kho("collection", "drop", "cases", "--yes")
 
     words = "permits", "cases", "--take-over"
-    assert "2 records whose keys were erased under the name 'cases'" in rename(main, *words, expect=2)
+    assert "1 record that was erased under the name 'cases'" in rename(main, *words, expect=2)
     main.kho("hold", "add", "appeal", "permits", "p1")
     assert "case 'appeal'" in rename(main, *words, "--accept-erasures", expect=6)
     assert values(main, "permits") == values(main, "permits-may") == BOTH
