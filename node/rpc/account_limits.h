@@ -51,6 +51,8 @@ struct tenant {
     uint32_t record_bytes;      /* the mean size of the records in its latest write */
     uint64_t promised_until_ns; /* when the disk will have written the puts that it has begun */
     uint64_t long_wait_ns;      /* when it was last seen to wait long for the CPU (crowding.h) */
+    uint64_t batches_until_ns;  /* until then, it takes turns by cost (fair_queue.h) */
+    uint64_t share_ns;          /* the `share_ns` with which the latest such turn began */
     struct disk_queue reads;    /* counts all of its reads in flight, instead of requests */
     /* Scratch space for fair_queue_sort(). The queues are valid only while `has_line` is set. */
     struct queue line, link;
@@ -118,6 +120,11 @@ void account_discount_refusal(const struct accounts *accounts, struct account *a
 /* Returns how long the account's buckets need to earn the tokens for this work. */
 uint64_t account_cost_ns(const struct accounts *accounts, const struct account *account,
                          uint64_t operations, uint64_t bytes);
+/* Returns how long the account's buckets need to get out of debt. */
+static inline uint64_t account_debt_ns(const struct account *account, uint64_t now_ns)
+{
+    return kho_max(kho_max(account->operations.empty_ns, account->bytes.empty_ns), now_ns) - now_ns;
+}
 /* Returns how many tokens a page of a listing may take from one of the account's buckets: 1 to
  * `most`. With larger pages, the connections would wait for their turns until they time out. */
 uint32_t account_page_tokens(const struct accounts *accounts, const struct account *account,

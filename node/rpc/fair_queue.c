@@ -1,7 +1,8 @@
-/* fair_queue.c: sorts a queue of connections into rounds (fair_queue.h). Nothing here can fail. */
+/* fair_queue.c: orders the connections that wait (fair_queue.h). Nothing here can fail. */
 #include "node/rpc/fair_queue.h"
 
 #include <internal/base/mutation.h>
+#include <internal/base/queue_times.h>
 
 void fair_queue_sort(struct queue *conns, size_t link_offset)
 {
@@ -33,4 +34,43 @@ void fair_queue_sort(struct queue *conns, size_t link_offset)
         if (tenant->has_line)
             queue_push(&tenants, &tenant->link);
     }
+}
+
+void fair_queue_note_turn(struct conn *conn)
+{
+    struct tenant *tenant = conn_tenant(conn);
+    uint64_t now_ns = conn->shared->now.mono_ns;
+
+    /* A turn begins when the account has just got out of debt, so the new debt is its cost. */
+    uint64_t cost_ns = account_debt_ns(conn->account, now_ns);
+    if (cost_ns >= KHO_SHORT_QUEUE_NS * 3 / 4)
+        tenant->batches_until_ns = now_ns + KHO_OVERLOAD_KEPT_NS;
+    if (!fair_queue_has_batches(conn) || KHO_MUTATION(turns_ignore_cost))
+        return;
+
+    tenant->share_ns = kho_max(tenant->share_ns, conn->share_ns);
+    conn->share_ns += cost_ns;
+}
+
+void fair_queue_pause(struct queue *paused, struct conn *conn)
+{
+    if (conn->wait_reason != CONN_WAIT_RATE || !fair_queue_has_batches(conn)) {
+        queue_push(paused, &conn->paused_link);
+        return;
+    }
+
+    /* A connection earns no credit while it is idle. */
+    const struct tenant *tenant = conn_tenant(conn);
+    conn->share_ns = kho_max(conn->share_ns, tenant->share_ns);
+
+    struct queue *successor = paused;
+    for (struct queue *link = paused->prev; link != paused; link = link->prev) {
+        const struct conn *other = KHO_CONTAINER_OF(link, struct conn, paused_link);
+        if (other->wait_reason != CONN_WAIT_RATE || conn_tenant(other) != tenant)
+            continue;
+        if (other->share_ns <= conn->share_ns)
+            break;
+        successor = link;
+    }
+    queue_push(successor, &conn->paused_link);
 }

@@ -72,6 +72,7 @@ void dispatch_resume(struct server *server)
 
         /* The pause was not the client's fault, so its stall timeout starts again. Its certificate
          * may have expired meanwhile. */
+        bool awaited_limit = conn->wait_reason == CONN_WAIT_RATE;
         conn_end_wait(conn);
         conn->last_progress_ns = server->shared.now.mono_ns;
         access_close_expired(conn);
@@ -80,6 +81,8 @@ void dispatch_resume(struct server *server)
          * overtake this connection. */
         dispatch_bytes(server, conn, NULL, 0);
         store_full = store_full || conn->wait_reason == CONN_WAIT_STORE;
+        if (conn->phase == CONN_OPEN && awaited_limit)
+            fair_queue_note_turn(conn);
         if (conn->phase == CONN_OPEN && conn->wait_reason == CONN_WAIT_NOTHING && !server->stopping)
             conn_want_receive(conn, true);
 
@@ -93,7 +96,8 @@ void dispatch_resume(struct server *server)
         }
     }
 
-    queue_append_all(&server->paused, &served);
+    while ((link = queue_pop(&served)) != NULL)
+        fair_queue_pause(&server->paused, KHO_CONTAINER_OF(link, struct conn, paused_link));
     server->shared.resuming = false;
 }
 
@@ -408,7 +412,7 @@ static size_t dispatch_frames(struct server *server, struct conn *conn, const ui
             verdict = dispatch_frame(server, conn, bytes + used, &code);
 
         if (verdict == FRAME_WAIT) {
-            queue_push(&server->paused, &conn->paused_link);
+            fair_queue_pause(&server->paused, conn);
             conn_want_receive(conn, false);
             break;
         }

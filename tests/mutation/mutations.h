@@ -348,6 +348,8 @@
     X(lead_hides_queue, "a writer beside a feed lets its queue grow, and its lead with it")        \
     X(pause_ends_with_call, "each new write of a busy key competes for it at once")                \
     X(busy_key_leads, "the writers of a busy key overtake each other with their leads")            \
+    X(turns_ignore_cost, "the workers with the largest frames get most of a rate limit")           \
+    X(queued_ballot_given_up, "one refusal sends a write to the end of a long queue again")        \
     X(absent_writer_awaited, "a key stays idle for a writer that pauses for long")                 \
     X(refusals_take_limit, "the refused ballots of a busy key use up the rate limit")              \
     X(late_success_is_loss, "a worker gives up its share although all calls fit")                  \

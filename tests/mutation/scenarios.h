@@ -284,6 +284,8 @@ static const struct known_scenario {
     {MUTATION_late_key_contends, "busy_key_test"},
     {MUTATION_pause_ends_with_call, "late_key_test"},
     {MUTATION_busy_key_leads, "busy_key_test"},
+    {MUTATION_turns_ignore_cost, "writer_test"},
+    {MUTATION_queued_ballot_given_up, "writer_test"},
     {MUTATION_absent_writer_awaited, "promises_test"},
     {MUTATION_window_outgrows_lead, "congestion_window_test"},
     {MUTATION_lead_hides_queue, "congestion_window_test"},

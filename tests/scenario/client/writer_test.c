@@ -130,6 +130,24 @@ static void test_bulk_load_under_a_limit(void **state)
     expect_bulk_load_to_fit(BOTTLENECK_LIMIT, 9, (struct trial_shape){.batch = 256});
 }
 
+/* The calls in flight need 5 s. They have so many ballots that a replica now and then forgets a
+ * promise, and refuses the write. The other two suffice, however long their queues are. */
+static void test_bulk_load_repeats_no_ballot(void **state)
+{
+    (void)state;
+    for (uint64_t seed = 1; seed <= 2; seed++) {
+        const struct trial_options options = {BOTTLENECK_LIMIT, LOAD_PUT, 12, LONG_MS, 7, seed};
+        struct trial *t = begin_shaped(options, (struct trial_shape){.batch = 256});
+        uint64_t retries = sum_of_clients(t, "cas.retries");
+
+        load_set_workers(&t->load, 3);
+        assert_in_range(trial_offer(t, 0, 40), 80, 130);
+        assert_int_equal(t->load.counts.failed, 0);
+        assert_int_equal(sum_of_clients(t, "cas.retries"), retries);
+        end(t);
+    }
+}
+
 /* --- Large calls and stalls ------------------------------------------------------------------- */
 
 static void expect_goodput_of_large_calls(struct trial *t)
@@ -201,6 +219,7 @@ int main(void)
         cmocka_unit_test(test_backlog_drains_beside_a_consumer),
         cmocka_unit_test(test_bulk_load_on_slow_disks),
         cmocka_unit_test(test_bulk_load_under_a_limit),
+        cmocka_unit_test(test_bulk_load_repeats_no_ballot),
         cmocka_unit_test(test_surge_of_batches),
         cmocka_unit_test(test_surge_of_large_puts),
         cmocka_unit_test(test_stall_with_short_deadlines),

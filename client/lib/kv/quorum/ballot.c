@@ -9,7 +9,8 @@
  * op that has not proposed yet releases its promises, so that the next writer need not wait until
  * they time out. Unless it is in doubt, it tries again after a random pause, with a ballot above
  * all that the replicas reported. Once a replica has refused, the key op limits its wait for a slow
- * replica, because the other replicas may accept a new ballot.
+ * replica, because the other replicas may accept a new ballot. After a refused proposal, it waits
+ * at least as long as such a ballot would take.
  *
  * A full replica gives promises, but stores nothing. The proposal then needs a replica that did not
  * promise, because it is slow or damaged. If that one finds the ballot too low, later ballots wait
@@ -91,6 +92,10 @@ static bool ballot_expects(const struct client *client, const struct replica_op 
         wait_ns += BALLOT_COMMIT_WAIT_NS >> (BALLOT_LOSSES_MAX - ballot->losses);
     /* Half of the call's remaining time is kept for another ballot. */
     wait_ns = kho_min(wait_ns, (key_op->call->call.deadline_ns - ballot->drawn_ns) / 2);
+
+    /* Behind a long queue, another ballot would take as long again as this one has. */
+    if (!KHO_MUTATION(queued_ballot_given_up))
+        wait_ns = kho_max(wait_ns, 2 * ballot->refused_after_ns);
     return replica_session_healthy(client, replica_op->session, now) ||
            (replica_op->session->state == SESSION_UP && now.mono_ns < ballot->drawn_ns + wait_ns);
 }
@@ -162,6 +167,7 @@ static void ballot_reset(struct key_op *key_op, struct kho_now now)
     ballot->highest_state = WIRE_ABSENT;
     ballot->contention = BALLOT_UNCONTENDED;
     ballot->drawn_ns = now.mono_ns;
+    ballot->refused_after_ns = 0;
     key_op->error = 0;
 }
 
@@ -453,15 +459,18 @@ void ballot_note_write_response(struct client *client, struct replica_op *replic
         return;
     }
 
+    struct ballot *ballot = ballot_of(key_op);
     replica_op->proposal = PROPOSAL_REFUSED;
     replica_op_note_error(client, replica_op, status);
+    if (ballot->refused_after_ns == 0)
+        ballot->refused_after_ns = now.mono_ns - ballot->drawn_ns;
 
     /* Keep an earlier KHO_ECONFLICT (two values have the same version, which violates R6). Do not
      * record KHO_EPROMISED, because it leads to a new ballot and not to a failure. */
     if (key_op->error != KHO_ECONFLICT && status != KHO_EPROMISED)
         key_op->error = status;
     if (ballot_was_overtaken(status))
-        ballot_contend(ballot_of(key_op), BALLOT_OVERTAKEN);
+        ballot_contend(ballot, BALLOT_OVERTAKEN);
 
     /* KHO_EPROMISED can mean that too many writes are in flight, so the window shrinks. A refusal
      * after the write has succeeded is from a lagging replica, and does not count. */

@@ -33,6 +33,7 @@ struct ballot {
     struct version bound;   /* a promise that reports a higher version is not counted */
     struct version highest; /* the highest version that the promises report */
     uint64_t drawn_ns;
+    uint64_t refused_after_ns;      /* its age when a replica first refused its proposal, or 0 */
     replica_mask_t promised, votes; /* `votes` omits the promises of suspects (R3) */
     uint8_t highest_state;          /* enum wire_state of `highest` */
     uint8_t kind;                   /* enum ballot_kind */
