@@ -88,14 +88,15 @@ static bool depends(const struct loss *loss, const struct history_op *op)
     return true;
 }
 
-/* Returns true if the shard is suspect, or has marked damage within a log that is otherwise
- * complete. It then does not vote (R2, R3). */
+/* Returns true if the shard is suspect, or if its recovery has marked damage within a log that
+ * is otherwise complete. It then does not vote (R2, R3). An earlier marker shows nothing, and
+ * neither does the sequence number alone, which includes that of a discarded commit. */
 static bool has_noticed(const struct node_shard *s)
 {
     bool complete =
         shard_stat(s->shard, STAT_durable_sequence) >= vdisk_ledger(s->disk)->acknowledged_sequence;
     return shard_stat(s->shard, STAT_suspect) != 0 ||
-           (complete && shard_stat(s->shard, STAT_damage_markers) != 0);
+           (complete && s->damage_logged && shard_stat(s->shard, STAT_damage_markers) != 0);
 }
 
 void crash_window_exempt(void *workload, const struct node_shard *s, uint64_t since_ns,
