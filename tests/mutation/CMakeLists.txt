@@ -29,7 +29,8 @@ target_compile_options(kho_mutation_story PRIVATE ${KHO_TEST_CODE})
 target_link_libraries(kho_mutation_story PUBLIC kho_mutation_sim PkgConfig::CMOCKA)
 foreach(name ${programs})
   file(GLOB source ${PROJECT_SOURCE_DIR}/tests/scenario/*/${name}.c
-    ${PROJECT_SOURCE_DIR}/tests/unit/client/lib/base/${name}.c)
+    ${PROJECT_SOURCE_DIR}/tests/unit/client/lib/base/${name}.c
+    ${PROJECT_SOURCE_DIR}/tests/unit/node/rpc/${name}.c)
   add_executable(mutated_${name} ${source} select.c)
   target_compile_options(mutated_${name} PRIVATE ${KHO_TEST_CODE})
   target_link_libraries(mutated_${name} PRIVATE kho_flags_plain kho_mutation_story)

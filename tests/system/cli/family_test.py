@@ -355,6 +355,14 @@ def test_an_erasure_that_a_hold_refuses_adds_no_ledger(main):
     assert not ledgers(main)
 
 
+def test_a_released_hold_does_not_make_a_trial_copy_need_a_backup(main):
+    main.restore("cases", "--as", "trial")
+    main.grant("backup", "cases", "list", "backup")
+    main.kho("hold", "add", "appeal", "trial", "p1")
+    main.kho("hold", "release", "appeal", "--yes")
+    main.kho("backup", "create", "later", *KEY, who="service/backup")
+
+
 def test_the_rename_of_a_copy_adds_no_ledger(main):
     main.restore("cases", "--as", "trial")
     main.grant("dpo", "trial", "erase")
