@@ -166,7 +166,10 @@ static void sample_delay(struct congestion_window *window, struct window_attempt
     }
 
     window->lead_ns = congestion_window_next_lead_ns(window->lead_ns, shorter_ns, attempt.bytes);
-    if (window->least_delay_ns == 0 || longer_ns < window->least_delay_ns)
+
+    /* A window with room for only one request has no queue of its own, however long that takes. */
+    bool admits_one = congestion_window_limit(window, now_ns) < attempt.bytes;
+    if (window->least_delay_ns == 0 || longer_ns < window->least_delay_ns || admits_one)
         window->least_delay_ns = longer_ns;
 }
 

@@ -73,7 +73,7 @@ struct congestion_window {
     uint64_t lead_ns;                             /* the lead, if a fence is expected */
     uint64_t sampled_ns, sampled_delay_ns;        /* the latest sample of the delay */
     /* The shortest delay within which two successive samples have stayed. It is 0 after a refusal,
-     * and while the delays are harmless. */
+     * and while the delays are harmless. A window with room for one request measures it anew. */
     uint64_t least_delay_ns;
     /* No call starts before `reopen_ns`. If a request was shed, those that have begun repeat their
      * first round at `retry_ns`, which is earlier. */

@@ -417,6 +417,29 @@ static void test_lead_hides_no_queue(void **state)
     assert_true(limit(&rig) > 16);
 }
 
+/* A stall takes the whole limit, and other clients then keep all writes slow. A single request
+ * cannot be the cause of that delay, so the window grows again. */
+static void test_one_request_is_no_queue_at_a_fence(void **state)
+{
+    (void)state;
+    struct rig rig = begin(10);
+    overtake(&rig, 16, 200);
+    round_trip(&rig, 8, 200);
+
+    struct window_attempt stalled = after(&rig, TIMEOUT_MS);
+    for (int i = 0; i < 16; i++)
+        congestion_window_note_timeout(&rig.window, stalled, rig.now_ns);
+    assert_int_equal(rig.window.limit, 0);
+
+    uint32_t in_flight = 1;
+    for (int i = 0; i < 40; i++) {
+        congestion_window_note_held(&rig.window, rig.now_ns);
+        round_trip(&rig, in_flight, 400);
+        in_flight = limit(&rig) + 1;
+    }
+    assert_true(limit(&rig) > 16);
+}
+
 /* A standing queue never passes for the link's own delay, but a slower link does after a minute. */
 static void test_fastest_follows_the_link(void **state)
 {
@@ -456,6 +479,7 @@ int main(void)
         cmocka_unit_test(test_limit_stays_within_the_lead),
         cmocka_unit_test(test_limit_grows_in_steps_at_a_fence),
         cmocka_unit_test(test_lead_hides_no_queue),
+        cmocka_unit_test(test_one_request_is_no_queue_at_a_fence),
         cmocka_unit_test(test_fastest_follows_the_link),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
