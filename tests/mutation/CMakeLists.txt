@@ -28,9 +28,12 @@ mutation_library(kho_mutation_story kho_story)
 target_compile_options(kho_mutation_story PRIVATE ${KHO_TEST_CODE})
 target_link_libraries(kho_mutation_story PUBLIC kho_mutation_sim PkgConfig::CMOCKA)
 foreach(name ${programs})
-  file(GLOB source ${PROJECT_SOURCE_DIR}/tests/scenario/*/${name}.c
-    ${PROJECT_SOURCE_DIR}/tests/unit/client/lib/base/${name}.c
-    ${PROJECT_SOURCE_DIR}/tests/unit/node/rpc/${name}.c)
+  # A scenario and a unit test may have the same name, which then means the scenario.
+  file(GLOB source ${PROJECT_SOURCE_DIR}/tests/scenario/*/${name}.c)
+  if(NOT source)
+    file(GLOB source ${PROJECT_SOURCE_DIR}/tests/unit/client/lib/base/${name}.c
+      ${PROJECT_SOURCE_DIR}/tests/unit/node/rpc/${name}.c)
+  endif()
   add_executable(mutated_${name} ${source} select.c)
   target_compile_options(mutated_${name} PRIVATE ${KHO_TEST_CODE})
   target_link_libraries(mutated_${name} PRIVATE kho_flags_plain kho_mutation_story)
