@@ -27,8 +27,7 @@ bool unused_copy_in_map(const struct kho_map *map, uint64_t dataset)
         kho_map_collection(map, i, &one);
         bool mirrored = one.state == KHO_COLLECTION_MIRRORED;
         bool is_held = one.kind == KHO_COLLECTION_HOLD && one.state != KHO_COLLECTION_TRASHED;
-        if (family_reaches(dataset, one.dataset) &&
-            (mirrored || is_held || has_grant(map, one.id)))
+        if (family_reaches(dataset, one.dataset) && (mirrored || is_held || has_grant(map, one.id)))
             return false;
 
         has_original |= family_is_copy(dataset, one.dataset) &&
