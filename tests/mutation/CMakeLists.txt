@@ -31,8 +31,7 @@ foreach(name ${programs})
   # A scenario and a unit test may have the same name, which then means the scenario.
   file(GLOB source ${PROJECT_SOURCE_DIR}/tests/scenario/*/${name}.c)
   if(NOT source)
-    file(GLOB source ${PROJECT_SOURCE_DIR}/tests/unit/client/lib/base/${name}.c
-      ${PROJECT_SOURCE_DIR}/tests/unit/node/rpc/${name}.c)
+    file(GLOB_RECURSE source ${PROJECT_SOURCE_DIR}/tests/unit/${name}.c)
   endif()
   add_executable(mutated_${name} ${source} select.c)
   target_compile_options(mutated_${name} PRIVATE ${KHO_TEST_CODE})

@@ -8,7 +8,7 @@
 
 static const struct known_scenario {
     int bug;
-    /* A file in tests/scenario or tests/unit/client/lib/base, without its directory and ".c". */
+    /* A file in tests/scenario or else in tests/unit, without its directory and ".c". */
     const char *program;
 } known_scenarios[] = {
     {MUTATION_retry_acked_early, "quorum_test"},
