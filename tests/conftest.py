@@ -64,7 +64,7 @@ def pytest_collection_modifyitems(items):
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item):
-    """Adds the logs of the nodes and the jobs to the report of a failure."""
+    """Adds the logs of the nodes and the jobs to the report of a failure, and keeps the histories of its clients."""
     report = (yield).get_result()
     if report.when == "call":
         item.passed = report.passed
@@ -75,6 +75,8 @@ def pytest_runtest_makereport(item):
             for job in sandbox.jobs:
                 if os.path.exists(job.log_path):
                     report.sections.append(("log of the job " + job.name, job.log()[-6000:]))
+            if kept := sandbox.keep_histories():
+                report.sections.append(("kept histories", "\n".join(kept)))
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -1,12 +1,15 @@
 """kho-history-check accepts a linearizable history, detects each violation that is inserted into
-it, and rejects files that are not histories."""
+it, and rejects files that are not histories. A test that fails keeps its history."""
 
 import os
+import re
+import shutil
 import struct
+from pathlib import Path
 
 import pytest
 
-from harness import BIN, path, run
+from harness import BIN, ROOT, path, run
 
 CHECK = os.path.join(BIN, "kho-history-check")
 PUT, DEL, APPEND, GET, STAT, LIST = 1, 2, 3, 4, 5, 6
@@ -194,3 +197,27 @@ def test_the_partial_last_line_of_a_killed_client_is_ignored():
     with open(path("h"), "ab") as file:
         file.write(bytes(79))
     assert run(CHECK, "--json", path("h")).json()["operations"] == 21, "the partial line is ignored"
+
+
+FAILING_TEST = """
+import os, shutil
+from harness import history_path, run
+from history import CHECK
+
+def test_fails():
+    run(CHECK, shutil.copy(os.environ["HISTORY"], history_path(1)))
+"""
+
+
+def test_a_history_outlasts_the_sandbox_of_a_failed_test():
+    history = valid_history()
+    FAULTS["an acknowledged record is gone"](history)
+    Path(path("failing_test.py")).write_text(FAILING_TEST)
+    report = run(ROOT + "/tests/system/run", "-p", "conftest", "-p", "no:cacheprovider", path("failing_test.py"), expect=1,
+                 environment={"PYTHONPATH": ROOT + "/tests", "HISTORY": history.write()}).text
+
+    kept = Path(re.search(r"kept histories -+\n(.*)", report).group(1))
+    try:
+        assert kept.read_bytes() == Path(path("h")).read_bytes()
+    finally:
+        shutil.rmtree(kept.parent)

@@ -55,7 +55,7 @@ class Sandbox:
         self.dir = tempfile.mkdtemp(prefix="kho-test-", dir=os.environ.get("KHO_TEST_DIR", "/var/tmp"))
         self.environment = dict(os.environ)
         os.environ["CACHE_DIRECTORY"] = os.path.join(self.dir, "cache")  # for the indexes of ledgers
-        self.programs, self.nodes, self.clusters, self.jobs = [], [], [], []
+        self.programs, self.nodes, self.clusters, self.jobs, self.histories = [], [], [], [], []
         self.ca = sandboxes[-1].ca if sandboxes else None  # of the nodes from Clusters.member()
         self.before_processes, self.after_processes = contextlib.ExitStack(), contextlib.ExitStack()
         sandboxes.append(self)
@@ -79,6 +79,14 @@ class Sandbox:
                 for cluster in self.clusters for name in cluster.names}
         return {**logs, **{node.data: node.log() for node in self.nodes}}
 
+    def keep_histories(self):
+        """Copies the files of history_path() to build-logs, and returns the paths of the copies."""
+        kept = os.path.join(ROOT, "build-logs", "histories", os.path.basename(self.dir))
+        files = list(filter(os.path.exists, self.histories))
+        if files:
+            os.makedirs(kept, exist_ok=True)
+        return [shutil.copy(file, kept) for file in files]
+
     def shut_down(self):
         """Stops all nodes cleanly, because LeakSanitizer reports only then, and checks their logs."""
         for cluster in self.clusters:
@@ -97,6 +105,13 @@ class Sandbox:
 def path(*names):
     """Returns a path in the directory of the innermost sandbox."""
     return os.path.join(sandboxes[-1].dir, *names)
+
+
+def history_path(number):
+    """Returns the path for an input of a checker. If the test fails, that file is kept, because no run can be repeated."""
+    file = path("history-%d" % number)
+    sandboxes[-1].histories.append(file)
+    return file
 
 
 def add_cleanup(function, before_processes=False):

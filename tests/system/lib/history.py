@@ -12,7 +12,7 @@ import signal
 import subprocess
 import time
 
-from harness import BIN, add_cleanup, check, fail, path, run, say
+from harness import BIN, add_cleanup, check, fail, history_path, run, say
 
 LOAD = os.path.join(BIN, "history_load")
 READ_BACK = os.path.join(BIN, "history_back")
@@ -29,7 +29,7 @@ class Load:
     def __init__(self, story, prefix=(), environment=None, **options):
         self.story = story
         story.number += 1
-        self.file = path("history-%d" % story.number)
+        self.file = history_path(story.number)
         story.files.append(self.file)
         args = [*prefix, LOAD, "--cluster", story.cluster, "--collection", story.collection,
                 "--out", self.file, "--number", str(story.number), "--base", str(story.base),
@@ -128,7 +128,7 @@ class Story:
         """Reads back all keys in the history files with a new client, which adds one more
         history."""
         self.number += 1
-        file = path("history-%d" % self.number)
+        file = history_path(self.number)
         result = run(*self.load_prefix, READ_BACK, "--cluster", self.cluster, "--collection",
                      self.collection, "--out", file, "--number", str(self.number), "--value-max",
                      str(self.value_max), *self.files, expect=None, within=within,

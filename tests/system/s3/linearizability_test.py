@@ -13,12 +13,13 @@ import os
 import random
 import threading
 import time
+from pathlib import Path
 
 import botocore.exceptions
 import pytest
 
 from gateway import Gateway
-from harness import BIN, run, say
+from harness import BIN, history_path, run, say
 
 BUCKET, WRITERS, LISTERS = "things", 3, 4
 NOTHING, SOMETHING, ALWAYS = 0, -1, -1  # as register_check reads values and conditions
@@ -63,6 +64,7 @@ class History:
         self.numbers = collections.defaultdict(lambda: itertools.count(1))
         self.etags, self.latest = {}, {}  # the ETag of each (key, size), and the size last seen
         self.started, self.stopping = time.monotonic(), threading.Event()
+        self.checks = itertools.count(1)
 
     def saw(self, key, size, etag):
         assert self.etags.setdefault((key, size), etag) == etag, "a value has one ETag"
@@ -186,6 +188,7 @@ class History:
                 Op("read", page.sizes.get(key, NOTHING), ALWAYS, page.begun, page.ended)
                 for page in self.pages if page.after < key <= page.last]
         text = "".join("".join("%s %d %d %d %d\n" % op for op in ops) + "\n" for ops in histories.values())
+        Path(history_path(next(self.checks))).write_text(text)
         verdicts = run(os.path.join(BIN, "register_check"), stdin=text.encode(), within=300).out.decode().splitlines()
         assert len(verdicts) == len(histories) and "gave up" not in verdicts
         return {key: sorted(ops, key=lambda op: op.begun) for (key, ops), verdict in zip(histories.items(), verdicts)
