@@ -279,7 +279,7 @@ def create_guarded(clusters, target):
 
 
 def create_related(clusters, target):
-    """A backup with a CSV header, and with the name marker of a copy that has had its original's name between two points."""
+    """A backup with a CSV header, and with an erasure in a copy that has outlived its original and was then renamed."""
     create_pki()
     node = start_node(clusters, "a")
     kho("cluster", "init", node.address, "--names", "a", "--partitions", "8", "--out", "map")
@@ -292,10 +292,10 @@ def create_related(clusters, target):
     kho("import", "people", "rows.csv", "--key", "id", "--create")
     moment()
     kho("backup", "create", *backup)
-    kho("collection", "rename", "people", "people-old")
-    kho("restore", *backup, "people", "--yes")
-    kho("erase", "people", "1/name", "--receipt", "receipts")
-    kho("collection", "rename", "people", "attempt")
+    kho("restore", *backup, "people", "--as", "trial", "--yes")
+    kho("collection", "drop", "people", "--permanent", "--yes")
+    kho("erase", "trial", "1/name", "--receipt", "receipts")
+    kho("collection", "rename", "trial", "attempt")
     kho("backup", "create", *backup)
 
     node.stop()

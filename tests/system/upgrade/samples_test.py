@@ -196,6 +196,7 @@ def test_cluster_remembers_its_alarms_its_restore_and_its_audit_archive(sample, 
 
 
 def test_a_restore_gets_the_csv_header_and_the_erasures_of_a_renamed_copy(sample, clusters):
+    """In the sample of 0.4.0, only a name marker links that copy's erasure to the restored point."""
     if not is_at_least(sample, "0.4.0"):
         return  # That release saved neither.
 
