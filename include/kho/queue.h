@@ -38,7 +38,9 @@
  *
  * Deletes and erasures have a line and a limit of their own. A write gets no room while an earlier
  * write in the other line may have one of its keys, and has yet to be submitted again. An erasure
- * of groups may have any key of its collection. */
+ * of groups may have any key of its collection. A delete that waits for such a write holds up no
+ * other delete. The line of the deletes also takes the requests that connect, list or create
+ * collections, or advance a receipt. */
 #ifndef KHO_QUEUE_H
 #define KHO_QUEUE_H
 

@@ -90,3 +90,9 @@ driver_mutations(net client/lib/io/net.c slow_lookup_awaited:hanging_lookup
 driver_mutations(wait_policy node/io/engine/wait_policy.c short_yield_counts:test_own_cpu
   one_stall_is_contention:test_own_cpu contended_for_ever:test_contention_ends
   idle_stay_active:test_crowd_leaves lone_client_not_polled:test_few_clients disk_coalesced:test_disk)
+driver_mutations(queue_backpressure client/lib/api/queue.c
+  write_passes_its_key:removals_follow_the_puts_of_their_keys waiting_keys_forgotten:only_the_same_keys_wait
+  blocked_delete_holds_line:deletes_pass_a_blocked_delete map_waits_behind_puts:map_and_receipts_pass_puts)
+target_sources(mutated_queue_backpressure_test PRIVATE ${PROJECT_SOURCE_DIR}/client/lib/api/queue_order.c)
+# The archive that services link hides the symbols that those two files need.
+set_property(TARGET mutated_queue_backpressure_test PROPERTY LINK_LIBRARIES kho_flags kho_test_driver PkgConfig::CMOCKA)

@@ -15,7 +15,11 @@
  *   contended_for_ever        a shard's CPU still counts as contended long afterwards
  *   idle_stay_active          connections still count as active after a pause
  *   lone_client_not_polled    a shard on a contended CPU does not even poll for a single client
- *   disk_coalesced            a completion of the disk waits for further completions */
+ *   disk_coalesced            a completion of the disk waits for further completions
+ *   write_passes_its_key      a delete passes a waiting put of its key in a queue, and the reverse
+ *   waiting_keys_forgotten    a queue forgets the waiting keys when their table grows
+ *   blocked_delete_holds_line later deletes wait behind one that waits for a put
+ *   map_waits_behind_puts     a new collection or an erasure's receipt waits behind puts */
 #ifndef KHO_TESTS_MUTATION_DRIVER_BUGS_H
 #define KHO_TESTS_MUTATION_DRIVER_BUGS_H
 

@@ -15,8 +15,8 @@
  * A ticket's cost is the number of bytes that it counts towards inflight_bytes_max. A ticket has
  * "room" once its cost is reserved. The client has the same limit and never counts more for a
  * ticket, so it never refuses one with KHO_EBUSY. Deletes and erasures have a line and a limit of
- * their own (R4). A write passes those in the other line only if it shares no key with them
- * (queue_order.h).
+ * their own, which the requests for the map share (R4). A write passes those in the other line only
+ * if it shares no key with them (queue_order.h).
  *
  * A request fails at submission if it is invalid, memory is short or the queue is shutting down. A
  * forked child lacks the client's thread and may have inherited the mutex in its locked state, so
@@ -27,6 +27,7 @@
 #include <unistd.h>
 
 #include <internal/api/event.h>
+#include <internal/base/mutation.h>
 
 #include "client/lib/api/options.h"
 #include "client/lib/api/queue_internal.h"
@@ -216,7 +217,17 @@ static void ticket_take(struct kho_queue *q, struct ticket *ticket, struct kho_c
 
 static struct line *line_for(struct kho_queue *q, const struct kho_request *request)
 {
-    return ticket_deletes(request) ? &q->delete_line : &q->line;
+    switch (request->operation) {
+    case KHO_OP_RECEIPT_ADVANCE:
+    case KHO_OP_COLLECTION_CREATE:
+    /* An erasure of groups and the delete of an object begin with these. */
+    case KHO_OP_CONNECT:
+    case KHO_OP_COLLECTIONS:
+    case KHO_OP_COLLECTIONS_GRANTED:
+        return KHO_MUTATION(map_waits_behind_puts) ? &q->line : &q->delete_line;
+    default:
+        return ticket_deletes(request) ? &q->delete_line : &q->line;
+    }
 }
 
 static const struct line *other_line(const struct kho_queue *q, const struct line *line)
@@ -224,21 +235,48 @@ static const struct line *other_line(const struct kho_queue *q, const struct lin
     return line == &q->line ? &q->delete_line : &q->line;
 }
 
-/* Returns true if the ticket fits, and would pass no earlier write of its keys in the other line.
- * The oldest waiting ticket has no such write, so the lines never wait for each other in a cycle.
- */
+/* Returns true if the ticket would pass an earlier write of its keys in the other line. The oldest
+ * waiting ticket has no such write, so the lines never wait for each other in a cycle. */
+static bool is_blocked(const struct kho_queue *q, const struct ticket *ticket)
+{
+    return !line_order_has_passed(&other_line(q, ticket->line)->order, ticket->predecessor) &&
+           !KHO_MUTATION(write_passes_its_key);
+}
+
 static bool may_have_room(const struct kho_queue *q, const struct ticket *ticket)
 {
     const struct line *line = ticket->line;
     return (line->bytes == 0 || line->bytes + ticket->cost <= q->bytes_max) &&
-           line_order_has_passed(&other_line(q, line)->order, ticket->predecessor);
+           !is_blocked(q, ticket);
+}
+
+static struct ticket *waiting_ticket(struct queue *line_link)
+{
+    return KHO_CONTAINER_OF(line_link, struct ticket, line_link);
+}
+
+/* Adds a ticket to its line, or to `q->blocked`. Deletes may pass each other, because any order of
+ * them leaves the same records. Puts may not, so a blocked put holds up its line. */
+static void line_insert(struct kho_queue *q, struct ticket *ticket)
+{
+    if (ticket->line != &q->delete_line || !is_blocked(q, ticket) ||
+        KHO_MUTATION(blocked_delete_holds_line)) {
+        queue_push(&ticket->line->waiting, &ticket->line_link);
+        return;
+    }
+
+    struct queue *earlier = q->blocked.prev;
+    while (earlier != &q->blocked && waiting_ticket(earlier)->predecessor > ticket->predecessor)
+        earlier = earlier->prev;
+    queue_push_front(earlier, &ticket->line_link);
 }
 
 /* Reserves bytes for the waiting tickets in order, while it may, and notifies their submitters. */
 static void line_advance(struct kho_queue *q, struct line *line)
 {
+    line_order_trim(&line->order, &q->heap);
     while (!queue_empty(&line->waiting)) {
-        struct ticket *ticket = KHO_CONTAINER_OF(line->waiting.next, struct ticket, line_link);
+        struct ticket *ticket = waiting_ticket(line->waiting.next);
         if (!may_have_room(q, ticket))
             return;
         line->bytes += ticket->cost;
@@ -251,11 +289,14 @@ static void line_advance(struct kho_queue *q, struct line *line)
 
 static void lines_advance(struct kho_queue *q)
 {
+    while (!queue_empty(&q->blocked) && !is_blocked(q, waiting_ticket(q->blocked.next)))
+        queue_push(&q->delete_line.waiting, queue_pop(&q->blocked));
+
     line_advance(q, &q->delete_line);
     line_advance(q, &q->line);
 }
 
-/* Ends a ticket in a line or in `q->reserved`. The caller must then call lines_advance(). */
+/* Ends a ticket that waits, or has reserved room. The caller must then call lines_advance(). */
 static void line_leave(struct kho_queue *q, struct ticket *ticket, int status)
 {
     queue_remove(&ticket->line_link);
@@ -270,10 +311,10 @@ static void line_leave(struct kho_queue *q, struct ticket *ticket, int status)
         ticket_announce(q, ticket, TICKET_ENDED);
 }
 
-/* Ends the tickets in the lines and in `reserved` whose deadlines are at or before `until_ns`. */
+/* Ends the waiting and the reserved tickets whose deadlines are at or before `until_ns`. */
 static void line_expire(struct kho_queue *q, uint64_t until_ns, int status)
 {
-    struct queue *lists[] = {&q->line.waiting, &q->delete_line.waiting, &q->reserved};
+    struct queue *lists[] = {&q->line.waiting, &q->delete_line.waiting, &q->blocked, &q->reserved};
     q->expiry_ns = UINT64_MAX;
     for (size_t i = 0; i < KHO_COUNT_OF(lists); i++) {
         QUEUE_FOREACH_SAFE (link, lists[i]) {
@@ -314,7 +355,7 @@ static int line_join(struct kho_queue *q, struct ticket *ticket, const struct kh
     }
 
     ticket->state = TICKET_IN_LINE;
-    queue_push(&ticket->line->waiting, &ticket->line_link);
+    line_insert(q, ticket);
 
     /* The client's thread ends the tickets that wait too long, so it must set an earlier timer. */
     if (ticket->deadline_ns < q->expiry_ns) {
@@ -686,8 +727,8 @@ static void queue_free(struct kho_queue *q)
     if (q->ready_fd >= 0)
         close(q->ready_fd);
     pthread_mutex_destroy(&q->lock);
-    line_order_fini(&q->line.order, &heap);
-    line_order_fini(&q->delete_line.order, &heap);
+    line_order_trim(&q->line.order, &heap);
+    line_order_trim(&q->delete_line.order, &heap);
     os_release(&heap, q->buckets);
     os_release(&heap, q);
 }
@@ -708,8 +749,9 @@ int kho_queue_open(const struct kho_options *options, struct kho_queue **ret_que
                             .bytes_max = resolved.inflight_bytes_max,
                             .lock = PTHREAD_MUTEX_INITIALIZER,
                             .expiry_ns = UINT64_MAX};
-    struct queue *lists[] = {&q->line.waiting, &q->delete_line.waiting, &q->reserved, &q->accepted,
-                             &q->cancelled,    &q->completed,           &q->events,   &q->spare};
+    struct queue *lists[] = {&q->line.waiting, &q->delete_line.waiting, &q->blocked,   &q->reserved,
+                             &q->accepted,     &q->cancelled,           &q->completed, &q->events,
+                             &q->spare};
     for (size_t i = 0; i < KHO_COUNT_OF(lists); i++)
         queue_init(lists[i]);
     line_order_init(&q->line.order);

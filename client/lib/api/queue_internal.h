@@ -53,8 +53,12 @@ struct kho_queue {
     struct ticket **buckets; /* all tickets that have a tag, as a hash table */
     unsigned bucket_bits;
     size_t ticket_count;
-    /* Deletes and erasures have their own line, because puts may wait for compaction (R4). */
+    /* Puts may wait for compaction, so what must not wait for them has a line of its own (R4). */
     struct line line, delete_line;
+    /* The deletes and erasures that wait for a put of their keys, ordered by `predecessor`. They
+     * enter their line only afterwards, so that they hold up no others. */
+    struct queue blocked;
+
     struct queue reserved;  /* tickets that now fit, and that the caller must submit again */
     struct queue accepted;  /* tickets that the client's thread has yet to start */
     struct queue cancelled; /* tickets that the client's thread has yet to cancel */

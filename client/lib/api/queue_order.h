@@ -4,10 +4,9 @@
  * waiting delete would be lost. A request therefore gets no room until the earlier writes of its
  * keys in the other line have been accepted, or have ended.
  *
- * The queue does not copy a waiting request, so each line has a filter instead. That is a Bloom
- * filter whose cells hold the serial number of the latest request that has set them. It needs no
- * removal, because numbers below that of the oldest request have no effect. A false match only
- * makes a request wait, and becomes likely once thousands of keys wait.
+ * The queue does not copy a waiting request, so each line has a table of 64-bit hashes instead. It
+ * maps each waiting key to the serial number of the latest request that writes it, and takes up to
+ * 64 bytes per key. A collision only makes a request wait.
  *
  * The caller holds the queue's lock. */
 #ifndef KHO_CLIENT_LIB_API_QUEUE_ORDER_H
@@ -17,13 +16,15 @@
 
 /* The requests of one line that have had to wait, and have neither been accepted nor ended. */
 struct line_order {
-    struct queue tickets; /* oldest first; a ticket leaves by removing its `order_link` */
-    uint64_t serial;      /* the number of the latest one; the first has 1 */
-    uint64_t *cells;      /* the filter, or NULL if no request has waited yet */
+    struct queue tickets;        /* oldest first; a ticket leaves by removing its `order_link` */
+    uint64_t serial;             /* the number of the latest one; the first has 1 */
+    struct order_entry *entries; /* the table, or NULL */
+    size_t capacity, used;       /* its entries, which are 0 or a power of two, and those in use */
 };
 
 void line_order_init(struct line_order *order);
-void line_order_fini(struct line_order *order, const struct kho_heap *heap);
+/* Frees the table if no ticket is left. Call it before the struct is discarded too. */
+void line_order_trim(struct line_order *order, const struct kho_heap *heap);
 
 /* Adds the ticket of a checked request that must wait. Returns 0 or -ENOMEM. */
 int line_order_add(struct line_order *order, const struct kho_heap *heap, struct ticket *ticket,

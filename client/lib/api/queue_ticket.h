@@ -31,7 +31,7 @@ enum { TICKET_SCAN_CLOSE = 100 };
 
 struct ticket {
     /* The queue's lock protects these members. */
-    struct queue line_link;   /* in the queue's `line` or `reserved`, or in no list */
+    struct queue line_link;   /* in a line, in `blocked` or `reserved`, or in no list */
     struct queue cancel_link; /* in the queue's `cancelled`, or in no list */
     struct queue order_link;  /* in its line's `order`, or in no list */
     uint64_t serial;          /* its number in that order */

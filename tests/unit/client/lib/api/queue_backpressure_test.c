@@ -159,6 +159,94 @@ static void erasures_follow_the_puts_of_their_objects(void **state)
     assert_int_equal(remove_with(5, KHO_OP_ERASE, "objects", "key", 1), KHO_QUEUE_WAITING);
 }
 
+/* Submits a batch of writes of the keys that are the numbers from `first` on. */
+static int write_range(uint64_t tag, int operation, uint32_t first, uint32_t count)
+{
+    static uint32_t keys[1000];
+    static struct kho_item items[1000];
+    for (uint32_t i = 0; i < count; i++) {
+        keys[i] = first + i;
+        items[i] = (struct kho_item){.key = &keys[i], .key_len = sizeof keys[i]};
+    }
+    return kho_queue_submit(
+        queue,
+        &(struct kho_request){
+            .tag = tag, .operation = operation, .collection = "c", .items = items, .count = count});
+}
+
+/* However many keys wait, a delete waits for each of them, and for no other. */
+static void only_the_same_keys_wait(void **state)
+{
+    (void)state;
+    assert_int_equal(put(1, LARGE), 0);
+    for (uint32_t i = 0; i < 20; i++)
+        assert_int_equal(write_range(10 + i, KHO_OP_PUT, i * 1000, 1000), KHO_QUEUE_WAITING);
+
+    for (uint32_t key = 0; key < 20000; key += 499) {
+        assert_int_equal(write_range(2, KHO_OP_DEL, key, 1), KHO_QUEUE_WAITING);
+        cancel(2);
+    }
+    assert_int_equal(write_range(2, KHO_OP_DEL, 20000, 1000), 0);
+}
+
+/* A delete that waits for a put holds up no other delete. It gets its turn after its own put. */
+static void deletes_pass_a_blocked_delete(void **state)
+{
+    (void)state;
+    assert_int_equal(put(1, OVERSIZED), 0);
+    assert_int_equal(write_range(2, KHO_OP_PUT, 0, 200), KHO_QUEUE_WAITING);
+    assert_int_equal(write_range(3, KHO_OP_PUT, 200, 200), KHO_QUEUE_WAITING);
+    assert_int_equal(write_range(4, KHO_OP_DEL, 200, 1), KHO_QUEUE_WAITING);
+    assert_int_equal(write_range(5, KHO_OP_DEL, 0, 1), KHO_QUEUE_WAITING);
+    assert_int_equal(write_range(6, KHO_OP_DEL, 0, 1), KHO_QUEUE_WAITING);
+    assert_int_equal(delete_keys(7, 1), 0);
+
+    cancel(1);
+    expect(2, KHO_EBUSY);
+    assert_int_equal(write_range(2, KHO_OP_PUT, 0, 200), 0);
+    expect(5, KHO_EBUSY);
+    expect(6, KHO_EBUSY);
+    expect_nothing();
+
+    cancel(3);
+    expect(4, KHO_EBUSY);
+}
+
+/* A delete that waits for a put ends at its deadline. */
+static void blocked_delete_expires(void **state)
+{
+    (void)state;
+    const struct kho_request request = {.tag = 3,
+                                        .operation = KHO_OP_DEL,
+                                        .deadline_ms = 1,
+                                        .collection = "c",
+                                        .items = &(struct kho_item){.key = "key", .key_len = 3},
+                                        .count = 1};
+    assert_int_equal(put(1, LARGE), 0);
+    assert_int_equal(put(2, LARGE), KHO_QUEUE_WAITING);
+    assert_int_equal(kho_queue_submit(queue, &request), KHO_QUEUE_WAITING);
+    expect(3, KHO_EDEADLINE);
+}
+
+/* No put delays a change of the map or the rest of an erasure (R4). The same goes for the requests
+ * for the map, which precede an erasure of groups and the delete of an object. */
+static void map_and_receipts_pass_puts(void **state)
+{
+    (void)state;
+    static const int operations[] = {KHO_OP_COLLECTION_CREATE, KHO_OP_RECEIPT_ADVANCE,
+                                     KHO_OP_CONNECT, KHO_OP_COLLECTIONS,
+                                     KHO_OP_COLLECTIONS_GRANTED};
+    assert_int_equal(put(1, LARGE), 0);
+    assert_int_equal(put(2, LARGE), KHO_QUEUE_WAITING);
+
+    const struct kho_item receipt = {.value = value, .value_len = SMALL};
+    for (size_t i = 0; i < KHO_COUNT_OF(operations); i++) {
+        const struct kho_request request = {
+            .tag = 3 + i, .operation = operations[i], .collection = "d", .items = &receipt};
+        assert_int_equal(kho_queue_submit(queue, &request), 0);
+    }
+}
+
 /* A flush does not pass a waiting delete. */
 static void flush_follows_deletes(void **state)
 {
@@ -320,6 +408,10 @@ int main(void)
         TEST(removals_follow_reserved_puts),
         TEST(puts_follow_the_removals_of_their_keys),
         TEST(erasures_follow_the_puts_of_their_objects),
+        TEST(only_the_same_keys_wait),
+        TEST(deletes_pass_a_blocked_delete),
+        TEST(blocked_delete_expires),
+        TEST(map_and_receipts_pass_puts),
         TEST(flush_follows_deletes),
         TEST(reservation_holds_room),
         TEST(private_request_in_line),
