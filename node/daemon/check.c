@@ -510,10 +510,11 @@ static void space_check(struct check *check, const char *path, int fd, uint32_t 
     if (!fits)
         report(check, "disk_space", RESULT_WARNING, "%s", text);
     else if (free_bytes < reserve)
-        report(check, "disk_space", RESULT_WARNING,
-               "only %s are free, less than --reserve, so user writes will be refused; free some "
-               "disk space",
-               units_format_size(free_bytes, text));
+        report(
+            check, "disk_space", RESULT_WARNING,
+            "only %s are free, less than --reserve, so puts will be refused unless compaction can "
+            "free dead data; free some disk space",
+            units_format_size(free_bytes, text));
     else
         report(check, "disk_space", RESULT_OK, "%s are free", units_format_size(free_bytes, text));
 }
