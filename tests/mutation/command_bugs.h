@@ -20,6 +20,14 @@
  *   stall_unnoticed          it waits for ever although no collector frees the logs
  *   stalled_job_unbounded    without a collector, it goes on until the logs are full
  *
+ * tests/system/node/aged_test.py must detect that of the check for room:
+ *
+ *   only_free_space_counts   a restore or a hold is refused although dead data leaves room for it
+ *
+ * tests/system/cluster/remedies_test.py must detect that of the advice on a quota:
+ *
+ *   deletes_always_advised   the status advises deletes although tombstones have used up a quota
+ *
  * tests/system/node/crowd_test.py must detect that of ok-to-stop:
  *
  *   handshakes_not_awaited   a node may stop while the clients still connect to another */

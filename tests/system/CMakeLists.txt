@@ -42,10 +42,11 @@ add_executable(kho-s3-mutated ${PROJECT_SOURCE_DIR}/client/s3/main.c
   ${PROJECT_SOURCE_DIR}/client/s3/listing/key_tables.c ../mutation/gateway_bugs.c)
 target_compile_options(kho-s3-mutated PRIVATE "SHELL:-include tests/mutation/gateway_bugs.h")
 target_link_libraries(kho-s3-mutated PRIVATE kho_flags kho_s3)
-# The command line with deliberate bugs in four of its files.
+# The command line with deliberate bugs in some of its files.
 add_executable(kho-mutated ${PROJECT_SOURCE_DIR}/client/cli/main.c
   ${PROJECT_SOURCE_DIR}/client/ops/erasure/guard.c ${PROJECT_SOURCE_DIR}/client/ops/cluster/audit_pacer.c
   ${PROJECT_SOURCE_DIR}/client/ops/membership/stop_check.c ${PROJECT_SOURCE_DIR}/client/ops/backup/restore/restore_plan.c
+  ${PROJECT_SOURCE_DIR}/client/ops/repair/room.c ${PROJECT_SOURCE_DIR}/client/ops/health/warnings.c
   ../mutation/command_bugs.c)
 target_compile_options(kho-mutated PRIVATE "SHELL:-include tests/mutation/command_bugs.h")
 target_link_libraries(kho-mutated PRIVATE kho_flags kho_commands)

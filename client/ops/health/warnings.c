@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include <internal/base/address.h>
+#include <internal/base/mutation.h>
 
 #include "client/ops/base/text.h"
 #include "client/ops/health/oversized.h"
@@ -331,7 +332,8 @@ static void warn_quota(struct snapshot *snapshot, const struct snapshot_collecti
     warning->quota = collection;
 
     /* Each delete would add another tombstone. */
-    bool has_tombstones = collection->tombstones_percent >= QUOTA_PERCENT;
+    bool has_tombstones =
+        collection->tombstones_percent >= QUOTA_PERCENT && !KHO_MUTATION(deletes_always_advised);
     finding_advise(snapshot, warning,
                    has_tombstones ? REMEDY_outlast_tombstones : REMEDY_raise_quota, facts);
 }

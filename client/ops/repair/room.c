@@ -4,6 +4,7 @@
 
 #include <internal/api/intake.h>
 #include <internal/base/base.h>
+#include <internal/base/mutation.h>
 
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
@@ -94,6 +95,8 @@ static int check_receiver(const struct receiver *node, uint64_t percent,
     struct small_text needed, available;
     uint64_t key_room = node->stats[STAT_key_room] * percent / 100;
     uint64_t disk_room = stat_disk_room(node->stats) * percent / 100;
+    if (KHO_MUTATION(only_free_space_counts))
+        disk_room -= kho_min(node->stats[STAT_reclaimable_bytes], disk_room);
 
     if (node->shard_keys > key_room) {
         snprintf(ret_shortage, ROOM_TEXT_SIZE,

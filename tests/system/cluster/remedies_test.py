@@ -9,7 +9,7 @@ import pytest
 
 from advice import findings, follow_status, snapshot
 from clusters import issue
-from harness import KHO, await_replicas, path, run, say, wait_for
+from harness import BIN, KHO, await_replicas, path, run, say, wait_for
 from members import free_ports
 
 LINES = [b"line %d" % number for number in range(300)]
@@ -237,6 +237,8 @@ def test_status_advises_no_deletes_if_tombstones_use_up_a_quota(members):
     for first in 0, 10500:
         members.kho("del", "records", *map(str, range(first, first + 10500)), "--deadline", "60s", within=120)
     assert "delete records" not in members.kho("status", "--deadline", "20s", expect=None).text
+    assert "delete records" in run(BIN + "/kho-mutated", "--cluster", members.cluster, "status", "--deadline", "20s", expect=None,
+                                   environment={"KHO_MUTATION": "deletes_always_advised"}).text
     follow_status(members, "outlast_tombstones", SIZE="1G")
     assert "quota_filling" not in [warning["code"] for warning in snapshot(members)["warnings"]]
 

@@ -4,7 +4,7 @@ import os
 import pathlib
 
 from disks import disk, enter_mount_namespace
-from harness import STATUS, path, wait_for
+from harness import BIN, STATUS, path, run, wait_for
 
 MIB = 1 << 20
 VALUE_BYTES = 4 * MIB
@@ -44,7 +44,11 @@ def test_a_restore_and_a_hold_fit_into_dead_data(clusters):
 
     wait_for("the free space to be less than a copy needs", has_aged)
     assert disk_findings(cluster) == []
-    cluster.kho("restore", "backup", "records", "--as", "trial", "--plan")
+    plan = "restore", "backup", "records", "--as", "trial", "--plan", "--json"
+    cluster.kho(*plan)
+    mutated = run(BIN + "/kho-mutated", "--cluster", cluster.cluster, *plan, expect=6,
+                  environment={"KHO_MUTATION": "only_free_space_counts"})
+    assert mutated.json()["code"] == "ENOSPACE"
     assert cluster.kho("hold", "add", "case", "records", "--json", within=120).json()["records"] == len(keys)
 
     # A third copy really does not fit.
