@@ -243,6 +243,17 @@ def test_status_advises_no_deletes_if_tombstones_use_up_a_quota(members):
     assert "quota_filling" not in [warning["code"] for warning in snapshot(members)["warnings"]]
 
 
+def test_status_does_not_add_the_tombstones_to_the_records_of_a_quota(clusters):
+    members = clusters.loopback("a", shards=1)
+    members.kho("collection", "set", "records", "--quota", "1M", "--yes")
+    members.kho("put", "records", "k", "-", stdin=b"x" * 600000)
+    members.kho("del", "records", *map(str, range(10500)), "--deadline", "60s", within=120)
+    status = snapshot(members)
+    assert "quota_filling" not in [warning["code"] for warning in status["warnings"]]
+    quota, = status["security"]["quotas"]
+    assert quota["percent"] == 57 and 600000 <= quota["used_bytes"] < 620000
+
+
 @pytest.mark.slow
 def test_status_raises_a_quota_and_adds_an_auditor(members):
     size = snapshot(members)["collection_stats"][0]["bytes"]
