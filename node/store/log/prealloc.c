@@ -194,13 +194,15 @@ static void abandon(struct prealloc *prealloc, int error)
         error = 0; /* another program has removed the file, so the next attempt creates a new one */
 
     if (error == -ENOSPC || error == -EDQUOT) {
-        if (!shared->no_space_logged)
+        /* If another shard was faster to take the space, compaction may free more. */
+        shared->no_space = true;
+        if (!shared->no_space_logged && !state_compaction_will_free(shared, 0)) {
             env_log(shared->env, EVENT_WARNING,
                     "no disk space for segment-%016llx (%llu bytes): writes are refused until "
                     "space is freed",
                     (unsigned long long)prealloc->id, (unsigned long long)prealloc->size);
-        shared->no_space = true;
-        shared->no_space_logged = true;
+            shared->no_space_logged = true;
+        }
     } else if (error != 0 && !shared->read_only) {
         uint64_t offset = step < STEP_HEADER ? prealloc->zeroed : 0;
         state_fail_read_only(shared, "creating", prealloc->id, offset, error);

@@ -407,6 +407,23 @@ static void no_handle(void **state)
     assert_false(b->shared.read_only || b->shared.no_space || b->shared.recycling_fails);
 }
 
+/* If another shard has taken the last free segment, compaction frees one, so no write is refused
+ * and the log must not say so. Without dead data, it does. */
+static void passing_shortage_is_not_logged(void **state)
+{
+    struct fixture *b = *state;
+    b->shared.disk_free = SEGMENT;
+    b->shared.disk_reclaimable = 8 * (uint64_t)SEGMENT;
+    assert_int_equal(step_fail(b, -ENOSPC), OP_OPEN);
+    assert_true(b->shared.no_space);
+    assert_int_equal(b->env.event_count, 0);
+
+    b->shared.disk_reclaimable = 0;
+    prealloc_start(&b->prealloc);
+    assert_int_equal(step_fail(b, -ENOSPC), OP_OPEN);
+    assert_int_equal(b->env.event_count, 1);
+}
+
 /* A failure at any stage of preallocation is handled safely. If the disk is full, the file is
  * deleted and the log is notified. Any other error, including a short write, makes the shard
  * read-only (R4). */
@@ -580,6 +597,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(not_recycled, setup, teardown),
         cmocka_unit_test_setup_teardown(reuse_error_is_not_fatal, setup, teardown),
         cmocka_unit_test_setup_teardown(recycled_fails, setup, teardown),
+        cmocka_unit_test_setup_teardown(passing_shortage_is_not_logged, setup, teardown),
         cmocka_unit_test_setup_teardown(fails, setup, teardown),
         cmocka_unit_test_setup_teardown(no_handle, setup, teardown),
         cmocka_unit_test_setup_teardown(stopped_anywhere, setup, teardown),
