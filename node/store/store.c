@@ -705,8 +705,8 @@ static void segment_created(struct store *store, const struct segment *segment, 
 
 static void space_check(struct store *store, struct kho_now now)
 {
-    if (store->space_check_in_flight || store->shared.map.bytes == NULL ||
-        now.mono_ns < store->space_check_ns)
+    bool is_due = now.mono_ns >= store->space_check_ns || store->shared.space_is_outdated;
+    if (store->space_check_in_flight || store->shared.map.bytes == NULL || !is_due)
         return;
     store->space_check_in_flight = true;
     store->space_check_ns = env_next_check_ns(now.mono_ns, SPACE_CHECK_NS);
@@ -724,7 +724,8 @@ static void space_check(struct store *store, struct kho_now now)
 static void space_checked(struct store *store, const struct op *op, struct kho_now now)
 {
     struct store_state *shared = &store->shared;
-    store->space_check_in_flight = false;
+    bool follows_failure = shared->space_is_outdated;
+    store->space_check_in_flight = shared->space_is_outdated = false;
     if (op->result < 0)
         return;
     shared->disk_free = op->offset;
@@ -737,7 +738,8 @@ static void space_checked(struct store *store, const struct op *op, struct kho_n
         store->space_check_ns = kho_min(store->space_check_ns, now.mono_ns + LOW_SPACE_CHECK_NS);
     }
 
-    if (!shared->no_space || !segment_affordable(store))
+    /* Space that is free right after a failure cannot be used, for example because of a quota. */
+    if (!shared->no_space || follows_failure || !segment_affordable(store))
         return;
     /* The disk has space again. If a manifest write failed for lack of space, retry it now and
      * clear its error, so that promises wait for the new result instead of failing. */

@@ -75,6 +75,7 @@
     X(copied_tombstones_wait, "the tombstones that a repair copies wait with its values")          \
     X(earlier_library_deferred, "a library that would pause all its calls is told to wait")        \
     X(erasure_awaits_space, "an erasure waits for as long as overwrites keep the disk low")        \
+    X(outdated_space_trusted, "a put is refused if others took the space since the last check")    \
     X(compression_taken_for_even, "dead data is missed if the live records compress better")       \
     X(zeros_precede_copies, "segments are filled with zeros although they will get copies")        \
     X(zeros_run_ahead_of_copies, "zeros are written just ahead of copies and large commits too")   \

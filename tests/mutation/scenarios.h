@@ -240,6 +240,7 @@ static const struct known_scenario {
     {MUTATION_zeros_run_ahead_of_copies, "zeros_store_test"},
     {MUTATION_erasure_awaits_clearing, "zeros_store_test"},
     {MUTATION_commit_races_zeros, "zeros_store_test"},
+    {MUTATION_outdated_space_trusted, "room_test"},
     {MUTATION_erasure_awaits_space, "erased_store_test"},
     {MUTATION_hedge_ignores_lag, "burst_test"},
     {MUTATION_no_late_hedge, "burst_test"},

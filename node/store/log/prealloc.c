@@ -196,6 +196,7 @@ static void abandon(struct prealloc *prealloc, int error)
     if (error == -ENOSPC || error == -EDQUOT) {
         /* If another shard was faster to take the space, compaction may free more. */
         shared->no_space = true;
+        shared->space_is_outdated = !KHO_MUTATION(outdated_space_trusted);
         if (!shared->no_space_logged && !state_compaction_will_free(shared, 0)) {
             env_log(shared->env, EVENT_WARNING,
                     "no disk space for segment-%016llx (%llu bytes): writes are refused until "

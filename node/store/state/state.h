@@ -71,6 +71,7 @@ struct store_state {
     struct zstd_decoder *zstd; /* for block_unpack() */
     bool no_space;             /* the disk had no space for the next segment */
     bool no_space_logged;      /* `no_space` was logged; reset when a segment is created */
+    bool space_is_outdated;    /* a segment has found no space since the last check of the disk */
     /* The time at which a new key was last refused for lack of memory; 0 if that was long ago. */
     uint64_t memory_full_ns;
     uint64_t damaged_values;
@@ -124,7 +125,7 @@ static inline bool state_compaction_will_free(const struct store_state *shared, 
 {
     /* If the file system refused a segment despite ample free space, it has a quota or the like.
      * The other shards then see no reason to compact. */
-    if (shared->no_space &&
+    if (shared->no_space && !shared->space_is_outdated &&
         shared->disk_free >= shared->options.reserve_bytes + state_headroom_bytes(shared))
         return false;
 

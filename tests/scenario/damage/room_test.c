@@ -165,6 +165,25 @@ static void overwrites_wait_for_compaction(void **state)
     story_end(s);
 }
 
+/* Other shards may take all free space between two checks. The segment that then cannot be created
+ * does not show that the disk is full. */
+static void space_vanishes_between_checks(void **state)
+{
+    (void)state;
+    struct story *s = begin_aged(small_options(1), 2);
+    struct vdisk *disk = s->nodes[0].disk;
+    uint64_t segments = node_stat(&s->nodes[0], STAT_segments);
+
+    /* This ends when a segment has just been prepared, so that the next one finds no space. */
+    for (uint32_t at = 0; node_stat(&s->nodes[0], STAT_segments) == segments; at += 2 * BATCH)
+        assert_int_equal(put_range(s, at, at + 1, 2), 0);
+    story_run_ms(s, 1100);
+
+    vdisk_faults(disk)->space_max = vdisk_space_used(disk) + MIB;
+    assert_int_equal(put_range(s, 0, RECORDS / 2, 2), 0);
+    story_end(s);
+}
+
 /* A put needs only a part of compaction's work on a segment, not all of it. */
 static void puts_go_on_while_a_segment_is_compacted(void **state)
 {
@@ -780,6 +799,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(dead_data_is_room),
+        cmocka_unit_test(space_vanishes_between_checks),
         cmocka_unit_test(overwrites_wait_for_compaction),
         cmocka_unit_test(puts_go_on_while_a_segment_is_compacted),
         cmocka_unit_test(nothing_waits_behind_a_put),
