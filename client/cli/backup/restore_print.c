@@ -25,6 +25,10 @@ static const struct wording item_wordings[] = {
                          "the backup has it, but this cluster has dropped it; name it to restore "
                          "it, or undrop it",
                          OPS_EUNHEALTHY},
+    [RESTORE_ERASED] = {"erased",
+                        "the hold has records that this cluster has erased; if its case is still "
+                        "open, add the hold again, or restore it in a new cluster",
+                        OPS_EUNHEALTHY},
     [RESTORE_RESERVED] = {"reserved", "kho maintains it; to get a copy, name it and add --as", 0},
     [RESTORE_LEDGER] = {"ledger", "the erasures of a collection that has no backup are kept", 0},
     [RESTORE_MISSING] =

@@ -90,6 +90,27 @@ def test_a_collection_in_use_gets_the_holds_that_it_has_missed(sites, words):
     assert "case 'appeal'" in " ".join(spare.kho("erase", "cases", "p1", "--receipt", "receipts", expect=6).text.split())
 
 
+@pytest.mark.parametrize("words", ((), ("cases", "--take-over")), ids=("cluster", "collection"))
+def test_a_released_hold_does_not_return_with_records_that_were_erased_since(sites, words):
+    _, spare = sites
+    spare.kho("erase", "cases", "p2", "--receipt", "receipts")
+    spare.kho("trash", "empty", "--yes")
+    actions = spare.restore(*words, expect=8)
+    assert {name.split(".")[2]: actions[name] for name in actions if ".hold." in name} == {"appeal": "copy", "closed": "erased"}
+    assert (cases(spare), values(spare, "cases")) == (["appeal"], ["real", ""])
+
+
+@pytest.mark.parametrize("site", (0, 1), ids=("main", "spare"))
+def test_a_collection_that_was_dropped_and_created_again_does_not_count_as_restored(sites, site):
+    site = sites[site]
+    drop(site)
+    site.kho("collection", "create", "cases")
+    assert site.restore(expect=8)["cases"] == "taken"
+
+    site.restore("cases", "--take-over")
+    assert (site.restore()["cases"], values(site, "cases")) == ("exists", ["real", "real"])
+
+
 def test_the_newest_policy_applies_once_the_trash_has_lost_the_collection(sites):
     main, spare = sites
     back_up(spare)

@@ -269,6 +269,11 @@ REGRESSIONS = {
     "a restore in another site brings its holds, and no grant that either site has withdrawn":
         "mirror; revoke_grant tax people; set people retention 5y; hold case people 1; hold appeal orders 2; back_up; promote;"
         "revoke_grant registry people; drop people; restore people latest; take_over orders latest",
+    "a restore omits a missed hold whose records this site has erased":
+        "mirror; hold case people 1; hold appeal orders 2; back_up; promote; erase dpo people 1; restore_cluster;"
+        "take_over people latest",
+    "a restore of the cluster fails if a collection was created again":
+        "back_up; drop people; create people people slash; restore_cluster; take_over people latest; restore_cluster",
     "a dropped copy gives no way into a relative in use":
         "back_up; copy people 1 one; copy people 1 two; grant tax people~3 erase; drop people; drop people~3;"
         "erase tax people~3 1; erase lan people~3 1; erase tax people~2 1; drop people~2; erase tax people~3 1",

@@ -15,8 +15,8 @@ it ambiguous. Even then it must not succeed with another result than the model's
 
 from failover import Failover
 from recovery import Recovery
-from state import (ADMIN, FIRST_DATASETS, FIRST_KEYS, GRANTS, KEYS, NOT_FOUND, SETTINGS, SHORT_RETENTION, USAGE, Answer,
-                   Backups, Collection, Record, Site, State, covers, implied, original, reaches)
+from state import (ADMIN, FIRST_DATASETS, FIRST_KEYS, GRANTS, KEYS, NOT_FOUND, PARTIAL, SETTINGS, SHORT_RETENTION, USAGE,
+                   Answer, Backups, Collection, Record, Site, State, covers, implied, original, reaches)
 from true_history import History
 
 HEADER = "id,value,note"  # of every imported file
@@ -27,7 +27,7 @@ class Model(Recovery, Failover):
 
     def __init__(self, is_old=False):
         self.is_old = is_old  # The programs are those of release 0.4.0, until the step `upgrade`.
-        self.now = self.distrusted_at = 0
+        self.now = self.distrusted_at = self.hold_omitted_at = 0
         self.held, self.forged = set(), set()  # each (dataset, key) that has ever had a hold, or a forged entry
         self.distrusted = set()  # the data sets whose erasures an admin has ever distrusted
         self.ungrouped = set()  # the data sets that have ever had a collection without a separator
@@ -46,6 +46,8 @@ class Model(Recovery, Failover):
                 site.unlogged = self.now
 
         outcome = getattr(self, step[0])(*step[1:])
+        if self.hold_omitted_at == self.now:
+            outcome = PARTIAL
 
         self.history.note(self.now, self.main)
         writer = step[1] if step[0] in ("write", "delete", "erase") else ADMIN

@@ -150,10 +150,16 @@ class Recovery:
         return self.backups.points[dataset][-1].site != self.main.identity
 
     def _adopt_holds(self, dataset, policy):
-        self._adopt_generation(dataset)
+        """A hold is omitted if it has a record that only this site has erased."""
+        saved = Site(ledger=self.backups.entries(dataset, self._adopt_generation(dataset)))
         for case, hold in policy.holds.items():
-            if hold.dataset == dataset and case not in self.main.holds and case not in self.main.released:
+            if hold.dataset != dataset or case in self.main.holds or case in self.main.released:
+                continue
+            unerased = saved.without_erased(dataset, hold.records)
+            if self.main.without_erased(dataset, unerased) == unerased:
                 self.main.holds[case] = deepcopy(hold)
+            else:
+                self.hold_omitted_at = self.now
 
     def _load(self, dataset, point):
         """Returns a new collection with the saved records. A dropped one has the settings of the site that saved it last."""
@@ -254,6 +260,13 @@ class Recovery:
         return [dataset for dataset in self.backups.policy.collections
                 if self.main.has_had(dataset) and dataset not in self.main.collections]
 
+    def _has_created_again(self):
+        """Tells whether a new collection without points has the name and the data set of one in the newest backup."""
+        saved = self.backups.policy.collections
+        return any(one.is_new and dataset in saved and saved[dataset].name == one.name and
+                   not any(self._is_point_of(point, one) for point in self.backups.points[dataset])
+                   for dataset, one in self.main.collections.items())
+
     def lacking(self):
         """Returns the data sets that a restore of the cluster brings back. Another site's backup also brings the dropped ones."""
         main, newest = self.main, self.backups.policy
@@ -280,7 +293,7 @@ class Recovery:
             if dataset in self.backups.generations:
                 self._adopt_erasures(dataset)
         code = self.main.withdrawal() if self._adopt_revocations() else 0
-        return PARTIAL if self._dropped_since() else code
+        return PARTIAL if self._dropped_since() or self._has_created_again() else code
 
     # --- Undo -------------------------------------------------------------------------------------
 

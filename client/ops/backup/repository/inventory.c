@@ -615,7 +615,7 @@ int inventory_load_ledger_until(const struct inventory *inventory, uint64_t data
 /* The search of a chain for records that are live although `ledger` suppresses them. */
 struct search {
     bool objects; /* only heads count, because a chain has no deletions of chunks */
-    struct ledger ledger;
+    const struct ledger *ledger;
     pthread_mutex_t mutex;    /* guards the members after it */
     struct ledger latest;     /* has the highest version of each key that has an entry */
     struct kho_result *found; /* the suppressed values, which own their keys */
@@ -630,7 +630,7 @@ static void search_cb(void *arg, const struct point_block *block)
          one++) {
         /* The version zero matches every entry, so this skips the keys that were never erased. */
         if ((search->objects && !object_key_is_head(one->key, one->key_len)) ||
-            !ledger_suppresses(&search->ledger, one->key, one->key_len, (struct kho_version){0}))
+            !ledger_suppresses(search->ledger, one->key, one->key_len, (struct kho_version){0}))
             continue;
 
         /* A later deletion or write may yet clear a suppressed value, so note each key's highest
@@ -638,7 +638,7 @@ static void search_cb(void *arg, const struct point_block *block)
         pthread_mutex_lock(&search->mutex);
         ledger_add_object(&search->latest, one->key, one->key_len, one->version);
         if (!one->deleted &&
-            ledger_suppresses(&search->ledger, one->key, one->key_len, one->version))
+            ledger_suppresses(search->ledger, one->key, one->key_len, one->version))
             *ARRAY_PUSH(search->found, search->found_count) =
                 (struct kho_result){.key = ops_copy(one->key, one->key_len),
                                     .key_len = one->key_len,
@@ -647,38 +647,22 @@ static void search_cb(void *arg, const struct point_block *block)
     }
 }
 
-uint64_t inventory_count_at_stake(const struct inventory *inventory, uint64_t dataset, bool objects,
-                                  unsigned lanes)
+int inventory_count_suppressed(const struct inventory *inventory, const struct point_chain *chain,
+                               const struct ledger *ledger, bool objects, unsigned lanes,
+                               uint64_t *ret_count, struct ops_error *error)
 {
-    const struct catalog_entry *last = inventory_latest(inventory, dataset);
-    struct search search = {.objects = objects, .mutex = PTHREAD_MUTEX_INITIALIZER};
+    struct search search = {
+        .objects = objects, .ledger = ledger, .mutex = PTHREAD_MUTEX_INITIALIZER};
     const struct point_check check = {
         .lanes = lanes, .visit = search_cb, .arg = &search, .observer = inventory->observer};
-    struct point_chain chain;
-    struct ops_error failure = {.status = 0};
-    uint64_t count = 0, saved_ms = 0;
-
-    /* Collect the suppressed values in the latest chain, unless it is of another data set of the
-     * line. Only the entries that were saved before its last point count, because a later erasure
-     * cannot have left its deletions there. */
-    bool complete =
-        last != NULL && catalog_chain(&inventory->catalog, last, &chain, &failure) == 0 &&
-        chain.point.dataset == dataset &&
-        inventory_load_ledger_until(inventory, dataset, inventory_moment_of(&chain.point),
-                                    &search.ledger, &saved_ms, &failure) == 0 &&
-        search.ledger.count > 0 && point_check_chain(check, &chain, &failure) == 0;
-
-    /* Damage in the latest chain must not block the restore of another. */
-    if (!complete && failure.status != 0)
-        ops_warn(inventory->observer, "warning: the ledger was not checked for forged entries: %s",
-                 failure.message);
+    const int rc = ledger->count > 0 ? point_check_chain(check, chain, error) : 0;
 
     /* A value counts only if it is its key's last state in the chain. `latest` suppresses exactly
      * those that have a later state. The loop also frees the keys after a failure. */
+    uint64_t count = 0;
     for (size_t i = 0; i < search.found_count; i++) {
         const struct kho_result *one = &search.found[i];
-        count +=
-            complete && !ledger_suppresses(&search.latest, one->key, one->key_len, one->version);
+        count += !ledger_suppresses(&search.latest, one->key, one->key_len, one->version);
         /* A feed can repeat a record in the next point, but it counts only once. */
         const struct kho_version above = {one->version.counter, one->version.writer + 1};
         ledger_add_object(&search.latest, one->key, one->key_len, above);
@@ -686,6 +670,36 @@ uint64_t inventory_count_at_stake(const struct inventory *inventory, uint64_t da
     }
     free(search.found);
     ledger_fini(&search.latest);
-    ledger_fini(&search.ledger);
+
+    if (rc == 0)
+        *ret_count = count;
+    return rc;
+}
+
+uint64_t inventory_count_at_stake(const struct inventory *inventory, uint64_t dataset, bool objects,
+                                  unsigned lanes)
+{
+    const struct catalog_entry *last = inventory_latest(inventory, dataset);
+    struct ledger ledger = {.count = 0};
+    struct point_chain chain;
+    struct ops_error failure = {.status = 0};
+    uint64_t count = 0, saved_ms = 0;
+
+    /* Count the suppressed values in the latest chain, unless it is of another data set of the
+     * line. Only the entries that were saved before its last point count, because a later erasure
+     * cannot have left its deletions there. */
+    bool complete =
+        last != NULL && catalog_chain(&inventory->catalog, last, &chain, &failure) == 0 &&
+        chain.point.dataset == dataset &&
+        inventory_load_ledger_until(inventory, dataset, inventory_moment_of(&chain.point), &ledger,
+                                    &saved_ms, &failure) == 0 &&
+        inventory_count_suppressed(inventory, &chain, &ledger, objects, lanes, &count, &failure) ==
+            0;
+    ledger_fini(&ledger);
+
+    /* Damage in the latest chain must not block the restore of another. */
+    if (!complete && failure.status != 0)
+        ops_warn(inventory->observer, "warning: the ledger was not checked for forged entries: %s",
+                 failure.message);
     return count;
 }

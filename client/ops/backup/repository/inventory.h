@@ -93,6 +93,11 @@ struct inventory_moment inventory_moment_of(const struct point *point);
 int inventory_load_ledger_until(const struct inventory *inventory, uint64_t dataset,
                                 struct inventory_moment until, struct ledger *ledger,
                                 uint64_t *saved_ms, struct ops_error *error);
+/* Counts the records at the end of the chain that `ledger` suppresses. It reads the chain if there
+ * are any entries, and returns 0 or the error of that. `lanes` is 0 for the default. */
+int inventory_count_suppressed(const struct inventory *inventory, const struct point_chain *chain,
+                               const struct ledger *ledger, bool objects, unsigned lanes,
+                               uint64_t *ret_count, struct ops_error *error);
 /* Counts the records that the data set's latest point has, although entries that suppress them were
  * saved before it. A genuine erasure would have deleted them. It reads the point's chain if there
  * are any entries, and returns 0 if that fails. `lanes` is 0 for the default. */

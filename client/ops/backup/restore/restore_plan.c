@@ -355,6 +355,48 @@ static int plan_listed(struct restore_plan *plan, const struct inventory_head *h
     return rc;
 }
 
+/* Returns 1 if the saved hold has records that only the target has erased, 0 if not, or an error.
+ * A restore applies no ledger to a hold, so it would bring those records back. */
+static int hold_revives(struct restore_plan *plan, const struct inventory_head *head,
+                        const struct kho_collection_info *hold, struct ops_error *error)
+{
+    const struct inventory *inventory = &plan->inventory;
+    struct connection *connection = plan->remote.connection;
+    const uint64_t dataset = inventory_current(inventory, hold->dataset);
+    struct point_chain chain;
+    int rc = selection_of_listed(inventory, head, hold, 0, &chain, error);
+    if (rc != 0 || chain.last == NULL || ledger_find(connection, dataset, 0) == NULL)
+        return rc;
+
+    struct ledger ledger = {.count = 0};
+    uint64_t saved = 0, all = 0;
+    rc = inventory_load_ledger(inventory, dataset, &ledger, error);
+    if (rc == 0)
+        rc = inventory_count_suppressed(inventory, &chain, &ledger, hold->objects,
+                                        connection->target.lanes, &saved, error);
+    if (rc == 0)
+        rc = ledger_load(&ledger, connection, dataset, error);
+    if (rc == 0)
+        rc = inventory_count_suppressed(inventory, &chain, &ledger, hold->objects,
+                                        connection->target.lanes, &all, error);
+    ledger_fini(&ledger);
+    return rc != 0 ? rc : all > saved;
+}
+
+/* Plans a hold that the target lacks. It may have released it, and emptied the trash since. */
+static int plan_missed_hold(struct restore_plan *plan, const struct inventory_head *head,
+                            const struct kho_collection_info *hold, struct ops_error *error)
+{
+    const int rc = item_find(plan, hold->name) == NULL ? hold_revives(plan, head, hold, error) : 0;
+    if (rc <= 0)
+        return rc < 0 ? rc : plan_listed(plan, head, hold, error);
+
+    struct restore_item *item = item_add(plan, hold->name);
+    item->settings = *hold;
+    item->action = RESTORE_ERASED;
+    return 0;
+}
+
 /* Plans the holds that a head's policy has on the data set. A target that has had the data set gets
  * only those that it has missed, and none that its trash shows as released. */
 static int plan_holds(struct restore_plan *plan, const struct inventory_head *head,
@@ -373,8 +415,10 @@ static int plan_holds(struct restore_plan *plan, const struct inventory_head *he
         const bool is_known = own != NULL
                                   ? collection_in_use(own)
                                   : trash_find(plan->remote.connection, one->name, &released);
-        if (!has_had || !(is_known || KHO_MUTATION(missed_holds_omitted)))
+        if (!has_had)
             rc = plan_listed(plan, head, one, error);
+        else if (!is_known && !KHO_MUTATION(missed_holds_omitted))
+            rc = plan_missed_hold(plan, head, one, error);
     }
     return rc;
 }
@@ -440,13 +484,35 @@ static bool is_covered(const struct restore_plan *plan, uint64_t dataset)
     return covered;
 }
 
+/* Returns true if the target has dropped a collection that has points, and has created another
+ * under its name. That continues the data set, but has none of the saved records. */
+static bool is_created_again(const struct restore_plan *plan, const struct kho_map *map,
+                             const struct kho_collection_info *listed)
+{
+    const struct inventory *inventory = &plan->inventory;
+    const struct catalog_entry *latest = inventory_latest(inventory, listed->dataset);
+    const struct kho_collection_info *own = in_target(plan, listed->name);
+    if (own == NULL || own->dataset != listed->dataset || latest == NULL ||
+        inventory_point(inventory, latest)->header.collection_id != listed->id)
+        return false;
+
+    for (size_t i = 0; i < inventory->catalog.count; i++)
+        if (identity_equal(point_identity(&inventory->points[i].header),
+                           identity_of(map->cluster, own->id)))
+            return false;
+
+    struct kho_map_collection entry = {.id = 0};
+    for (uint32_t i = 0; i < map->collection_count && entry.id != own->id; i++)
+        kho_map_collection(map, i, &entry);
+    return entry.id == own->id && !entry.inherited;
+}
+
 /* Plans what the target lacks of the backup's newest policy, although it has had those data sets.
  * If that policy is its own, it has dropped them on purpose. Otherwise it may have missed changes,
  * as a spare site has. */
 static int plan_missed(struct restore_plan *plan, struct ops_error *error)
 {
     const struct inventory *inventory = &plan->inventory;
-    const struct kho_map map = policy_map(plan->remote.connection);
     const bool is_verified = inventory->newest.collection_count > 0 || inventory->head_count < 2;
     const struct kho_policy *newest =
         is_verified ? &inventory->newest : &inventory->heads[1].policy;
@@ -463,21 +529,25 @@ static int plan_missed(struct restore_plan *plan, struct ops_error *error)
         const bool is_foreign = saver != NULL && has_newest_policy(plan, saver);
         if (is_foreign && inventory_decider(inventory, one->dataset) == target_head(plan))
             rc = plan_holds(plan, saver, one->dataset, error);
-        if (rc != 0 || is_covered(plan, one->dataset))
+
+        /* The check of a hold may replace the client's map. */
+        const struct kho_map map = policy_map(plan->remote.connection);
+        const bool is_taken = is_created_again(plan, &map, one);
+        if (rc != 0 || (is_covered(plan, one->dataset) && !is_taken))
             continue;
 
         /* If the two clusters disagree on the name, the admin must choose one. */
         struct kho_map_collection dropped;
         const bool is_renamed = identity_last_dropped(&map, one->dataset, &dropped) &&
                                 strcmp(dropped.former_name, one->name) != 0;
-        if (is_foreign && !is_renamed && item_find(plan, one->name) == NULL) {
+        if (is_foreign && !is_renamed && !is_taken && item_find(plan, one->name) == NULL) {
             rc = plan_listed(plan, saver, one, error);
             continue;
         }
 
         struct restore_item *item = item_add(plan, one->name);
         item->settings.dataset = inventory_current(inventory, one->dataset);
-        item->action = RESTORE_OMITTED;
+        item->action = is_taken ? RESTORE_TAKEN : RESTORE_OMITTED;
     }
     return rc;
 }

@@ -46,6 +46,7 @@ enum restore_action {
     RESTORE_EXISTS,    /* the target has it, and keeps it */
     RESTORE_DROPPED,   /* it has points, but the newest policy no longer has it */
     RESTORE_OMITTED,   /* the backup's newest policy has it, but the target has dropped it */
+    RESTORE_ERASED,    /* it is a hold that has records which the target has erased */
     RESTORE_RESERVED,  /* it has points, but its name is reserved, so only a copy can get them */
     RESTORE_LEDGER,    /* it is the ledger of a collection without points, and is only stored */
     RESTORE_MISSING,   /* the newest policy has it, but it has no backup */
