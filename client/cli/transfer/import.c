@@ -16,6 +16,7 @@
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/cluster/rules.h"
 #include "client/ops/cluster/topology.h"
+#include "client/ops/collection/rename.h"
 #include "client/ops/copy/collection_name.h"
 #include "client/ops/format/format_reader.h"
 #include "client/ops/identity/identity.h"
@@ -179,10 +180,23 @@ static void print_result(const struct args *args, const struct import_result *re
 }
 
 /* Reads the ledgers of the collection. Returns 0 or an error. */
-static int load_ledger(struct guard *guard, struct ops_error *error)
+static int load_ledger(const struct args *args, const struct import_options *options,
+                       struct ops_error *error)
 {
+    struct guard *guard = options->guard;
     connection_refresh(guard->connection);
-    int rc = guard_check(guard, NULL, 0, error);
+
+    /* An admin may replace a collection by renaming it, and importing its export under the old
+     * name. Only the format "records" shows that a file is an export. */
+    const bool may_replace = options->splitter.format == &format_records &&
+                             role_check(args, "certs", ROLES_ADMIN, &(struct ops_error){0}) == 0;
+    const uint64_t replaced =
+        may_replace ? rename_vacated_by(guard->connection, guard->collection) : 0;
+    int rc = replaced != 0 && replaced != ledger_dataset_of(guard->connection, guard->collection)
+                 ? ledger_load(&guard->view.found, guard->connection, replaced, error)
+                 : 0;
+    if (rc == 0)
+        rc = guard_check(guard, NULL, 0, error);
     if (rc == KHO_EDENIED)
         ops_detail(error,
                    "nothing was imported, because erased records could return; ask an admin for "
@@ -253,7 +267,7 @@ static int import_into_cluster(const struct args *args, struct import_options *o
                             "tool such as 'aws s3 sync'",
                             name);
     } else if (check_writable(args, connection, name, &error) != 0 ||
-               (options->guard != NULL && load_ledger(&guard, &error) != 0)) {
+               (options->guard != NULL && load_ledger(args, options, &error) != 0)) {
         code = report_failure(&error);
     } else {
         /* `erasable` makes each write pass the guard. An insecure cluster cannot erase records, so

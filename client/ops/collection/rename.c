@@ -134,25 +134,35 @@ int rename_check_copy_name(struct connection *connection, uint64_t dataset, uint
     return rc;
 }
 
+/* This suffix says that an original has had erasures under the name, which thus was in service. */
+#define NOTE_ERASED " erased"
+
 /* Notes under the old name which data set has given it up. A take-over gives up only a temporary
  * name, so its note is 0. */
-static void vacancy_store(struct connection *connection, uint64_t dataset,
+static void vacancy_store(struct connection *connection, uint64_t dataset, bool has_erased,
                           const struct rename *rename)
 {
     const bool takes_over = connection_collection(connection, rename->to) != NULL;
     char key[HEALTH_KEY_SIZE];
-    char *text = ops_format("%" PRIx64, takes_over ? 0 : dataset);
+    char *text =
+        ops_format("%" PRIx64 "%s", takes_over ? 0 : dataset, has_erased ? NOTE_ERASED : "");
     (void)reserved_store(connection, health_key(HEALTH_PREFIX_VACATED, rename->from, key), text);
     free(text);
 }
 
-/* Returns the data set whose rename has last given up the name, or 0. */
-static uint64_t vacancy_load(struct connection *connection, const char *name)
+/* Returns the data set whose rename has last given up the name, if its note has the suffix. Returns
+ * 0 otherwise. An empty suffix matches every note. */
+static uint64_t vacancy_load(struct connection *connection, const char *name, const char *suffix)
 {
     char *text = note_load(connection, HEALTH_PREFIX_VACATED, name);
-    uint64_t dataset = text != NULL ? strtoull(text, NULL, 16) : 0;
+    uint64_t dataset = text != NULL && strstr(text, suffix) != NULL ? strtoull(text, NULL, 16) : 0;
     free(text);
     return dataset;
+}
+
+uint64_t rename_vacated_by(struct connection *connection, const char *name)
+{
+    return vacancy_load(connection, name, NOTE_ERASED);
 }
 
 /* --- Checks ----------------------------------------------------------------------------------- */
@@ -241,6 +251,22 @@ static int check_joins_no_copy(const struct connection *connection,
                     rename->to, rename->from);
 }
 
+/* Fails if a mirror's copy would join another data set. It would get that one's erasures, and the
+ * mirror would never notice that records are missing. */
+static int check_mirrored_stays(const struct connection *connection,
+                                const struct kho_collection_info *from, const char *to,
+                                struct ops_error *error)
+{
+    const uint64_t joined = dataset_joined(connection, from, to);
+    if (from->state != KHO_COLLECTION_MIRRORED || joined == 0 || joined == from->dataset)
+        return 0;
+
+    return ops_fail(error, KHO_EDENIED,
+                    "'%s' is a mirror's read-only copy, so it cannot succeed the collection '%s'; "
+                    "choose a name that no collection has had, or promote the copy first",
+                    from->name, to);
+}
+
 /* Works like rename_check_copy_name() for a copy, or for an entry of the trash. */
 static int check_free_name(struct connection *connection, const struct kho_collection_info *from,
                            const char *to, struct ops_error *error)
@@ -279,7 +305,9 @@ int rename_check(struct connection *connection, const struct rename *rename,
     if (holder != NULL && (rc = check_movable(holder, error)) != 0)
         return rc;
 
-    rc = check_leaves_no_hold(connection, from, rename->to, error);
+    rc = check_mirrored_stays(connection, from, rename->to, error);
+    if (rc == 0)
+        rc = check_leaves_no_hold(connection, from, rename->to, error);
     if (rc == 0 && holder == NULL && family_is_root(from->dataset))
         rc = check_joins_no_copy(connection, from, rename, error);
     if (rc != 0 || (from->state != KHO_COLLECTION_TRASHED && family_is_root(from->dataset)))
@@ -325,7 +353,8 @@ static int check_revival(struct ledger *ledger, struct connection *connection, b
         return rc;
 
     /* A dropped copy may keep the name although another collection has had it since. */
-    return revival_check(connection, rename, vacancy_load(connection, rename->to), ledger, error);
+    return revival_check(connection, rename, vacancy_load(connection, rename->to, ""), ledger,
+                         error);
 }
 
 /* Fails if the ledger suppresses a record that a legal hold of either family preserves. */
@@ -458,13 +487,14 @@ static int apply_ledgers(struct ledger *ledger, struct connection *connection,
 
 /* --- The switch ------------------------------------------------------------------------------- */
 
-static int switch_name(struct connection *connection, const uint64_t datasets[2],
+static int switch_name(struct connection *connection, const uint64_t datasets[2], bool has_erased,
                        const struct rename *rename, struct ops_error *error)
 {
     const struct kho_collection_info *from = connection_collection(connection, rename->from);
     if (from != NULL && from->state != KHO_COLLECTION_TRASHED) {
         note_store(connection, from->id, rename);
-        vacancy_store(connection, datasets[TO] != 0 ? datasets[TO] : datasets[FROM], rename);
+        vacancy_store(connection, datasets[TO] != 0 ? datasets[TO] : datasets[FROM], has_erased,
+                      rename);
     }
 
     struct waited_status waited = {.done = false};
@@ -499,6 +529,25 @@ static int finish_switch(struct ledger *ledger, struct connection *connection,
                     rename->to, failure.message);
 }
 
+/* Warns if an entry of the trash returns to the name that it had before a take-over. The admin may
+ * think that this takes back the take-over of a wrong name. */
+static void warn_of_relation(struct connection *connection, uint32_t id,
+                             const struct rename *rename)
+{
+    struct kho_map_collection entry;
+    char taken[KHO_NAME_MAX + 1];
+    if (!trash_find(connection, rename->from, &entry))
+        return;
+
+    snprintf(taken, sizeof taken, "%s", entry.former_name);
+    if (was_renamed(connection, id, rename->to, taken))
+        ops_warn(rename->observer,
+                 "warning: '%s' stays a relative of '%s', so an erasure there also erases its "
+                 "records; if the two are unrelated, export '%s', import it into a new collection, "
+                 "and back that up",
+                 rename->to, taken, rename->to);
+}
+
 static bool map_is_full(const struct connection *connection)
 {
     struct kho_cluster_info info;
@@ -529,6 +578,11 @@ int rename_run(struct connection *connection, const struct rename *rename, struc
 
     /* The calls below may replace the map, and with it `from`. */
     const uint32_t id = from->id, replaced_id = connection_collection_id(connection, rename->to);
+    const bool has_erased =
+        family_is_root(datasets[FROM]) && ledger_find(connection, datasets[FROM], 0) != NULL;
+    if (is_trashed && replaced_id == 0)
+        warn_of_relation(connection, id, rename);
+
     struct ledger ledger = {.count = 0}, merged = {.count = 0};
     int rc = load_former_holders(&merged, connection, datasets[FROM], rename->to, error);
     if (rc == 0)
@@ -538,7 +592,7 @@ int rename_run(struct connection *connection, const struct rename *rename, struc
     const bool merges = merged.count > 0 || (datasets[TO] != 0 && datasets[TO] != datasets[FROM]);
     if (rc == 0 && !merges && !is_trashed && datasets[TO] == 0) {
         ledger_fini(&merged);
-        return switch_name(connection, datasets, rename, error);
+        return switch_name(connection, datasets, has_erased, rename, error);
     }
 
     if (rc == 0)
@@ -553,7 +607,7 @@ int rename_run(struct connection *connection, const struct rename *rename, struc
     if (rc == 0)
         rc = apply_ledgers(&ledger, connection, datasets, rename->from, rename->observer, error);
     if (rc == 0)
-        rc = switch_name(connection, datasets, rename, error);
+        rc = switch_name(connection, datasets, has_erased, rename, error);
 
     const bool has_switched = rc == 0;
     if (has_switched)

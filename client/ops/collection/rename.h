@@ -17,9 +17,10 @@ struct rename {
 /* Checks whether the rename is possible, and changes nothing. Returns 0, -EALREADY if it has been
  * done already, KHO_ENOCOLLECTION, KHO_ECOLLECTIONEXISTS, or OPS_EUSAGE for a collection that
  * is incomplete, a hold or a ledger. -EMEDIUMTYPE means that objects would replace records, or the
- * reverse, and KHO_EHELD that the collection would leave a family with a legal hold. For a copy, it
- * also returns like rename_check_copy_name() and ledger_check_name(). An original gets the name of
- * an unrelated, dropped copy only with `accept_erasures`, and otherwise OPS_EUSAGE. */
+ * reverse, KHO_EHELD that the collection would leave a family with a legal hold, and KHO_EDENIED
+ * that a mirror's copy would join another data set. For a copy, it also returns like
+ * rename_check_copy_name() and ledger_check_name(). An original gets the name of an unrelated,
+ * dropped copy only with `accept_erasures`, and otherwise OPS_EUSAGE. */
 int rename_check(struct connection *connection, const struct rename *rename,
                  struct ops_error *error);
 /* Checks that a copy of the data set's records may get a name that no collection has. `id` is that
@@ -29,6 +30,9 @@ int rename_check(struct connection *connection, const struct rename *rename,
  * records have had the name. */
 int rename_check_copy_name(struct connection *connection, uint64_t dataset, uint32_t id,
                            const char *name, bool had_name, struct ops_error *error);
+/* Returns the data set whose rename has last given up the name, if that is an original which had
+ * erasures by then. Returns 0 otherwise, as for a temporary name. Call it as an admin. */
+uint64_t rename_vacated_by(struct connection *connection, const char *name);
 /* Renames the collection as kho_collection_rename() does, after rename_check() has allowed it. If
  * the collection comes from the trash or succeeds another, the erased records are first removed
  * from it. Returns 0, or an error of libkho. OPS_EUNHEALTHY means that the collection has its new

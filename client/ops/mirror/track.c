@@ -356,12 +356,32 @@ static int match_drop(struct track *track, const struct view *view)
     return rc;
 }
 
+/* Fails if the copy's new name would give it erasures that only the target has. Those are of a
+ * collection that was dropped there. A new copy has passed this check before it began. */
+static int check_free_name(struct track *track, const struct view *view)
+{
+    char staging[COLLECTION_NAME_SIZE];
+    const uint64_t own = track->claim.dataset;
+    const uint64_t named = ledger_dataset_for(session_target(track->mirror), track->name, own);
+    if (named == 0 || family_same_line(named, own) ||
+        strcmp(view->current->name, mirror_staging_name(own, staging)) == 0)
+        return 0;
+
+    /* A recent result without records may be for the old name. */
+    if (track->unshared.count == 0)
+        track->unshared.until_s = 0;
+    int rc = unshared_check(track, view->source);
+    return rc == 0 && track->unshared.count > 0 ? unshared_refuse(track) : rc;
+}
+
 /* Repeats a rename in the source. */
 static int match_name(struct track *track, const struct view *view)
 {
     char aside[COLLECTION_NAME_SIZE];
-    if (view->named == NULL)
-        return rename_to(track->mirror, view->current->name, track->name, false);
+    if (view->named == NULL) {
+        int rc = check_free_name(track, view);
+        return rc != 0 ? rc : rename_to(track->mirror, view->current->name, track->name, false);
+    }
 
     /* If two copies have swapped their names, one must step aside first. */
     aside_name(track, aside);

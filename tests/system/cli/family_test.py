@@ -163,6 +163,26 @@ def test_a_replacement_by_two_renames_brings_back_no_erased_record(main, fate):
         assert values(main, "cases") == left
 
 
+def test_an_export_brings_back_no_erased_record_under_the_name_that_its_collection_has_given_up(main):
+    main.kho("export", "cases", "cases.kho")
+    erase(main, "cases")
+    rename(main, "cases", "cases-old")
+    for flags in ("--create",), ():
+        assert "left out 1 erased record" in main.kho("import", "cases", "cases.kho", *flags).text
+        assert values(main, "cases") == ONLY_SECOND
+
+    say("other files may have the records of an unrelated collection")
+    import_people(main, "cases", "--yes")
+    assert values(main, "cases") == ["p1,An", "p2,Lan"]
+
+    say("a temporary name keeps no erasures")
+    main.kho("import", "incoming", "cases.kho", "--create")
+    rename(main, "incoming", "cars")
+    erase(main, "cars")
+    main.kho("import", "incoming", "cases.kho", "--create")
+    assert values(main, "incoming") == BOTH
+
+
 @pytest.mark.parametrize("way", ("undrop", "take-over"))
 def test_an_original_that_gets_the_name_of_its_copy_leaves_its_erasures_to_its_backups(main, way):
     main.restore("cases", "--as", "trial")
@@ -281,6 +301,26 @@ def test_a_mirrors_copy_takes_no_direct_write(new, ca, secure):
     assert values(spare, "cases") == ONLY_SECOND
 
 
+def test_no_rename_gives_a_mirrors_copy_the_erasures_of_another_collection(main, new):
+    spare = new()
+    mirror(main, spare)
+    fill(spare, "cars", "car")
+    erase(spare, "cars")
+    words = "cases", "cars", "--take-over", "--accept-erasures"
+    assert "mirror's read-only copy" in rename(spare, *words, expect=DENIED)
+    spare.kho("collection", "drop", "cars", "--yes")
+    assert "mirror's read-only copy" in rename(spare, *words, expect=DENIED)
+
+    say("the mirror does not repeat such a rename either, until the source has stored the record again")
+    rename(main, "cases", "cars")
+    assert "only the target has erased this key of cars: p1" in mirror(main, spare, expect=6).text
+    assert values(spare, "cases") == BOTH
+    main.kho("put", "cars", "p1", "real")
+    mirror(main, spare)
+    assert values(spare, "cars") == BOTH
+    spare.kho("verify", "--deep")
+
+
 def test_an_erasure_is_refused_while_a_mirror_maintains_a_relative(main, new):
     spare = new()
     main.restore("cases", "--as", "may")
@@ -390,6 +430,13 @@ def test_the_erasures_of_an_unrelated_name_need_consent(main, holder):
     main.kho("hold", "release", "appeal", "--yes")
     rename(main, *words, "--accept-erasures")
     assert values(main, "cases") == values(main, "permits-may") == ONLY_SECOND
+
+
+def test_taking_back_the_take_over_of_a_wrong_name_warns_that_the_two_stay_related(main):
+    fill(main, "permits", "permit")
+    rename(main, "permits", "cases", "--take-over")
+    assert "warning" not in main.kho("collection", "undrop", "cases", "--take-over", "--yes").text
+    assert "'permits' stays a relative of 'cases'" in main.kho("collection", "undrop", "cases", "--as", "permits").text
 
 
 @pytest.mark.parametrize("held", ("cases", "trial"))
