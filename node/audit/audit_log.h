@@ -112,7 +112,7 @@ bool audit_log_file_lost(struct audit_log *log, struct file_name name);
 void audit_log_step(struct audit_log *log, struct kho_now now);
 /* Keeps the log out of the disk's reserve. While less than 3/4 of the reserve is free, the log
  * stays at the size that it had, or grows to an eighth of the reserve. That leaves space for
- * deletes, which stop at half of it. */
+ * repairs and compaction. */
 void audit_log_set_disk_free(struct audit_log *log, uint64_t free_bytes);
 uint64_t audit_log_deadline(const struct audit_log *log);
 /* Writes a last block that has AUDIT_BLOCK_STOP, and then reaches AUDIT_STOPPED. It has no

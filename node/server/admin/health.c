@@ -51,7 +51,7 @@ static const struct condition {
      ": user writes are refused; free some disk space or add a node",
      "the disk has free space again: user writes are accepted"},
     {STAT_disk_full, UNIT_NONE, "the disk is full",
-     ": deletes and repairs are refused too; " DISK_REMEDY_NO_SPACE,
+     ": repairs are refused too, and deletes soon may be; " DISK_REMEDY_NO_SPACE,
      "the disk is no longer full: deletes and repairs are accepted"},
     {STAT_memory_full, UNIT_NONE, "the memory is full",
      ": new keys or large values are refused; raise --memory or add a node",

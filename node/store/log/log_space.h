@@ -37,6 +37,9 @@ bool log_fits_next(const struct log *log, const struct space_demand *demand);
 bool log_has_space(const struct log *log, uint64_t bytes, uint32_t records, bool use_reserve);
 /* Like log_has_space(), but returns 0, -EAGAIN or KHO_ENOSPACE. */
 int log_check_space(const struct log *log, uint64_t bytes, uint32_t records, bool use_reserve);
+/* Returns true if no next segment could be created, so that the rest of the current one is kept for
+ * deletes and compaction. Nothing is kept on a disk without a reserve. */
+bool log_has_only_last_segment(const struct log *log);
 /* Returns the bytes at the end of the last segment that compaction must leave to deletes. */
 uint64_t log_bytes_kept_for_deletes(const struct log *log);
 /* Returns true if the filling commit cannot accept `records` more records in `blocks` more blocks,

@@ -4,6 +4,7 @@
  * must therefore also keep that segment out of the reclaimable bytes. */
 #include "node/store/maintenance/room.h"
 
+#include "node/store/log/log_space.h"
 #include "node/store/maintenance/victim.h"
 #include "node/store/state/usage.h"
 
@@ -91,7 +92,7 @@ void room_charge(struct room *room, enum room_class class, uint64_t bytes)
 
 /* --- Deciding --------------------------------------------------------------------------------- */
 
-/* Returns the space that a write must leave. */
+/* Returns the space that a put or a copy must leave. */
 static uint64_t floor_bytes(const struct store_state *shared, enum room_class class)
 {
     return class == ROOM_PUT ? shared->options.reserve_bytes : shared->options.reserve_bytes / 2;
@@ -100,10 +101,17 @@ static uint64_t floor_bytes(const struct store_state *shared, enum room_class cl
 int room_check_write(const struct room *room, enum room_class class, bool may_wait)
 {
     const struct store_state *shared = room->shared;
-    if (!state_compaction_will_free(shared, floor_bytes(shared, class)))
-        return shared->disk_free < floor_bytes(shared, class) ? KHO_ENOSPACE : 0;
+
+    /* The shards' next segments can take all free space at once, so it says nothing about deletes.
+     * They go into a segment that exists, of which the log keeps enough for compaction. */
     if (class == ROOM_DELETE && !KHO_MUTATION(deletes_await_compaction))
         return 0;
+
+    if (!state_compaction_will_free(shared, floor_bytes(shared, class))) {
+        bool is_full = shared->disk_free < floor_bytes(shared, class) ||
+                       log_has_only_last_segment(room->compaction->log);
+        return is_full ? KHO_ENOSPACE : 0;
+    }
 
     if (!may_wait && !KHO_MUTATION(earlier_library_deferred))
         return space_is_exhausted(shared) ? KHO_ENOSPACE : 0;

@@ -19,7 +19,8 @@
 
 #include "node/store/maintenance/compaction.h"
 
-/* The kinds of writes. Puts must leave the reserve free, and the others half of it. */
+/* The kinds of writes. Puts must leave the reserve free, and copies half of it. Deletes need only
+ * space in a segment (log_space.c). */
 enum room_class { ROOM_PUT, ROOM_COPY, ROOM_DELETE, ROOM_CLASSES };
 
 struct room {

@@ -621,6 +621,46 @@ static void headroom_grows_with_the_shards(void **state)
 
 /* --- Full disks ------------------------------------------------------------------------------- */
 
+/* Deletes the first `count` records. Returns the first error, or 0. */
+static int delete_first(struct story *s, uint32_t count)
+{
+    static uint32_t numbers[RECORDS];
+    static struct kho_item items[RECORDS];
+    for (uint32_t i = 0; i < count; i++) {
+        numbers[i] = i;
+        items[i] = (struct kho_item){.key = &numbers[i], .key_len = sizeof *numbers};
+    }
+
+    struct call_result call = {0};
+    assert_int_equal(submit_records(&call, s->client, CLIENT_DEL, "records", items, count, 0), 0);
+    return finish_batch(s, &call);
+}
+
+/* Other shards may take the whole reserve for their next segments, and leave none for this one.
+ * Deletes go on, and compaction then makes room for puts. */
+static void deletes_empty_a_full_disk(void **state)
+{
+    (void)state;
+    struct cluster_options options = small_options(1);
+    struct story *s = story_begin(&options, 1);
+    struct vdisk *disk = s->nodes[0].disk;
+    assert_int_equal(put_range(s, 0, RECORDS, 1), 0);
+
+    /* The free space is gone whenever the shard asks for a segment, but not when it checks. */
+    for (uint32_t next = RECORDS; node_stat(&s->nodes[0], STAT_disk_full) == 0; next += BATCH) {
+        leave_free(s, 0, RESERVE_BYTES + 2 * SEGMENT_BYTES);
+        vdisk_faults(disk)->space_max = vdisk_space_used(disk) + MIB;
+        put_range(s, next, next + 1, 1);
+    }
+    leave_free(s, 0, MIB);
+    expect_refused_at_once(s);
+
+    assert_int_equal(delete_first(s, RECORDS), 0);
+    story_run_ms(s, 10000);
+    story_put(s, "new", "1");
+    story_end(s);
+}
+
 /* A put is refused at once if all the dead data would not refill the reserve. */
 static void too_little_dead_data(void **state)
 {
@@ -818,6 +858,7 @@ int main(void)
         cmocka_unit_test(deletes_leave_space_for_the_victim),
         cmocka_unit_test(audit_log_leaves_a_segment_free),
         cmocka_unit_test(headroom_grows_with_the_shards),
+        cmocka_unit_test(deletes_empty_a_full_disk),
         cmocka_unit_test(too_little_dead_data),
         cmocka_unit_test(thinly_spread_dead_data),
         cmocka_unit_test(unused_ends_are_no_room),

@@ -86,9 +86,11 @@ def test_writes_are_refused_in_stages_and_resume_when_space_is_freed(clusters, d
     assert "reserved space" in result.text, "an import reports the full disk: %s" % result
     assert "disk low" in cluster.kho(*STATUS, expect=3).text, "kho status reports the full disk"
 
-    say("less than half of the reserve is free: deletes are refused too")
+    say("less than half of the reserve is free: deletes still succeed, because they need no new segment")
     fill(300 * MIB)
-    wait_refused(cluster, "a del is refused", "del", "records", "key-18")
+    wait_for("kho status reports the full disk", lambda: "disk full" in cluster.kho(*STATUS, expect=3).text)
+    cluster.kho("del", "records", "key-18")
+    cluster.kho("get", "records", "key-18", expect=1)
     assert cluster.kho("get", "records", "key-17").out == b"value 17", "reads still succeed"
 
     say("no space is free: nodes start, and serve the reads that they need not log")

@@ -1,6 +1,7 @@
 /* store_refuse_test.c: tests the writes that a store refuses: below the purge watermark, after a
  * failed write, and without disk space or memory. */
 #include "node/store/format/manifest.h"
+#include "node/store/store_internal.h"
 #include "tests/lib/node/store_records.h"
 
 #include <internal/base/placeholder.h>
@@ -123,7 +124,8 @@ static void write_fails_among_others(void **state)
 }
 
 /* Without space for a segment, writes are refused before they are acknowledged, and resume when
- * there is space (R4). Below the reserve, client writes stop before copies and deletes. */
+ * there is space (R4). Below the reserve, client writes stop first, then copies, and
+ * deletes last. */
 static void disk_full(void **state)
 {
     struct rig *rig = *state;
@@ -161,7 +163,19 @@ static void disk_full(void **state)
     assert_int_equal(rig_put(rig, &key, T0 + 2, 1, RIG_TOMBSTONE, false, NULL), 0);
     rig->disk.free_bytes = 3u << 20;
     rig_pass(rig, 2000);
-    assert_int_equal(rig_put(rig, &key, T0 + 3, 1, RIG_TOMBSTONE, false, NULL), KHO_ENOSPACE);
+    assert_int_equal(rig_put(rig, &key, T0 + 3, 1, 20, true, NULL), KHO_ENOSPACE);
+
+    /* Deletes end when they have filled a quarter of the last segment. */
+    uint64_t counter = T0 + 3;
+    for (status = 0; status == 0 && counter < T0 + 10000; counter++) {
+        status = rig_put(rig, &key, counter, 1, RIG_TOMBSTONE, false, NULL);
+        rig_run(rig);
+    }
+    const struct log *log = &rig->store->log;
+    uint64_t quarter = rig->options.segment_bytes / 4;
+    assert_int_equal(status, KHO_ENOSPACE);
+    assert_int_equal(log->next, LOG_NO_SEGMENT);
+    assert_in_range(log->position, quarter - (64 << 10), quarter);
 }
 
 /* Without space for a new manifest, no segment can be added, so writes are refused instead of
