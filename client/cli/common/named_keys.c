@@ -103,6 +103,8 @@ static const char *line_problem(const char *line, bool escaped)
     for (size_t i = 0; i < KHO_COUNT_OF(quotes); i++)
         if (begins_with(line, quotes[i]))
             return "begins with a quote or an apostrophe";
+    if (begins_with(line, "{\"") || begins_with(line, "[\""))
+        return "seems to be JSON";
 
     return first_column_len(line) < strlen(line) ? "seems to have several columns" : NULL;
 }

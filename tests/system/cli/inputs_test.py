@@ -207,6 +207,7 @@ def test_the_upgrade_notes_find_the_wrong_keys_in_the_receipts_of_an_earlier_rel
     (b'="002"', "begins with a quote"), ("002\u00ad".encode(), "may be invisible"),
     (b"12\r34", "has a carriage return inside it"), (b"002,Lan", "several columns"), (b"002|Lan", "several columns"),
     (b"002 Lan", "several columns"), ("002\u00a0Lan".encode(), "several columns"),
+    (b'{"id":"002"}', "seems to be JSON"), (b'["002"]', "seems to be JSON"),
     (b"002\tLan", "has a tab"), (b"L\xea", "not UTF-8"), ("002".encode("utf-16-le"), "save the file as UTF-8")])
 def test_a_list_with_more_than_keys_is_refused(line, phrase):
     write("keys.txt", b"001\n" + line + b"\n")
