@@ -156,6 +156,17 @@ static int check_restored_copies(const struct track *track, const struct view *v
                     family_is_root(copy->dataset) ? "collection" : "restored copy", copy->name);
 }
 
+/* Fails because `found` is in the way. A collection of the track's data set is so under any name,
+ * and only a live one can be fenced. */
+static int refuse_foreign(const struct track *track, const struct kho_collection_info *found)
+{
+    return ops_fail(track->mirror->error, KHO_ECOLLECTIONEXISTS,
+                    "the target's collection is not a mirror of this cluster; %s%sreplace it with "
+                    "'kho mirror sync --take-over'",
+                    family_same_line(found->dataset, track->claim.dataset) ? "" : "rename it, or ",
+                    found->state == KHO_COLLECTION_LIVE ? "fence it and " : "");
+}
+
 /* Fails unless the mirror may write to or replace the target's collections in `view`. If the
  * copy was promoted, it tells the source, which cannot find that out by itself. */
 static int check_rights(struct track *track, const struct view *view)
@@ -192,20 +203,20 @@ static int check_rights(struct track *track, const struct view *view)
 
     /* The collection is not this mirror's copy. Only a take-over may replace it, and only from a
      * source that is in service. */
+    const struct kho_collection_info *replaced =
+        view->current != NULL ? view->current : view->named;
     if (view->source == NULL || track->promoted)
         cause = "its copy was promoted, so this source is outdated; run 'kho cluster fence' on it "
                 "and fail back as the runbook describes, also after a drill";
     else if (!track->mirror->options->take_over)
-        cause = "the target's collection is not a mirror of this cluster; rename it, or fence it "
-                "and replace it with 'kho mirror sync --take-over'";
+        return refuse_foreign(track, replaced);
     else if (view->source->state != KHO_COLLECTION_LIVE)
         cause = "the source is itself a mirror's copy; check --cluster and --to, or promote it";
     else if (view->source->fenced)
         cause = "the source is fenced, so it may be outdated; check --cluster and --to, and if it "
                 "does have the latest writes, run 'kho cluster unfence' on it";
     else
-        return track_check_replaced(track->mirror, track->claim.dataset,
-                                    view->current != NULL ? view->current : view->named);
+        return track_check_replaced(track->mirror, track->claim.dataset, replaced);
     return ops_fail(track->mirror->error, KHO_ECOLLECTIONEXISTS, "%s", cause);
 }
 
@@ -681,12 +692,14 @@ static int follow_erasures(struct track *track)
     if (old == NULL)
         old = policy_trashed(target, track->claim.dataset);
 
-    /* A source that has only copies records their erasures for a data set without collections. */
-    for (size_t i = 0; old == NULL && i < target->collection_count; i++)
-        if (target->collections[i].kind == KHO_COLLECTION_ORDINARY &&
-            target->collections[i].state == KHO_COLLECTION_TRASHED &&
-            family_reaches(track->claim.dataset, target->collections[i].dataset))
-            old = &target->collections[i];
+    /* The target may have only copies of the data set. A mirrored one is left to its own track. */
+    for (size_t i = 0; old == NULL && i < target->collection_count; i++) {
+        const struct kho_collection_info *one = &target->collections[i];
+        if (one->kind == KHO_COLLECTION_ORDINARY &&
+            (one->state == KHO_COLLECTION_TRASHED || one->state == KHO_COLLECTION_LIVE) &&
+            family_reaches(track->claim.dataset, one->dataset))
+            old = one;
+    }
 
     /* The grants are in the map, so a denied request is repeated only after a map has changed. */
     if (track->denied_serial == mirror->maps_serial)

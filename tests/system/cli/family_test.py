@@ -357,6 +357,40 @@ def test_the_mirror_of_a_copy_passes_an_erasure_on_to_the_whole_family(main, new
     assert values(spare, "cases") == ONLY_SECOND
 
 
+def test_a_mirror_advises_only_the_steps_that_clear_its_way(main, new):
+    spare = new()
+    fill(spare, "cases", "other")
+    assert "; rename it, or fence it and replace it with" in " ".join(mirror(main, spare, expect=6).text.split())
+    rename(spare, "cases", "others")
+
+    say("a rename does not help if the collection is the source's own")
+    spare.restore("cases")
+    assert "; fence it and replace it with" in " ".join(mirror(main, spare, expect=6).text.split())
+    spare.kho("cluster", "fence", "cases", "--yes")
+    mirror(main, spare, "--take-over")
+
+    say("a mirror's copy cannot be fenced")
+    spare.kho("collection", "undrop", "cases", "--take-over", "--yes")
+    assert "; replace it with" in " ".join(mirror(main, spare, expect=6).text.split())
+    mirror(main, spare, "--take-over")
+    assert values(spare, "cases") == BOTH
+
+
+@pytest.mark.parametrize("erased_in", ["cases", "people"])
+def test_a_mirror_repeats_the_erasures_of_a_dropped_original_in_the_copies_that_the_target_has_in_use(main, new, erased_in):
+    spare = new()
+    main.restore("cases", "--as", "people")
+    mirror(main, spare, "cases", "people")
+    main.kho("collection", "drop", "cases", "--yes")
+    main.kho("mirror", "sync", "--to", spare.node.address)
+    spare.kho("collection", "undrop", "cases", "--as", "reports")
+
+    erase(main, erased_in)
+    main.kho("mirror", "sync", "--to", spare.node.address)
+    assert values(spare, "people") == values(spare, "reports") == ONLY_SECOND
+    spare.kho("verify", "--deep")
+
+
 def test_the_mirror_of_a_copy_does_not_begin_to_erase_in_an_original_that_may_be_in_service(main, new):
     trial = new()
     trial.restore("cases", "--as", "people")
