@@ -11,8 +11,6 @@
 
 /* The store saves bandwidth for this much longer, or its zeros would bring the queue back. */
 static const uint64_t SHORTAGE_KEPT_NS = 300000 * MS_NS;
-/* The measurements of the disk's rate lose half of their weight in this time. */
-static const uint64_t HALF_LIFE_NS = 500 * MS_NS;
 
 /* The lowest limit. A tenant with less in the queue has no real part in it. */
 enum { SHORT_QUEUE_BYTES = 64 << 10 };
@@ -78,7 +76,8 @@ static void measure_latency(struct write_queue *queue, const struct request *req
 
 static void measure_rate(struct write_queue *queue, const struct request *request, uint64_t now_ns)
 {
-    uint64_t halvings = kho_min(now_ns / HALF_LIFE_NS - queue->last_done_ns / HALF_LIFE_NS, 63);
+    uint64_t halvings =
+        kho_min(now_ns / KHO_HALF_LIFE_NS - queue->last_done_ns / KHO_HALF_LIFE_NS, 63);
     queue->done.busy_ns >>= halvings;
     queue->done.bytes >>= halvings;
 

@@ -8,11 +8,8 @@
 
 #define MS_NS UINT64_C(1000000)
 
-#define FASTEST_KEPT_NS (60000 * MS_NS)
-#define FENCE_KEPT_NS   (60000 * MS_NS) /* finding a fence again costs a round trip's writes */
-#define LEAD_STEP_NS    (4 * MS_NS * KHO_FEED_LAG_MS) /* one step suffices for a satellite link */
-#define BACKOFF_MIN_NS  (10 * MS_NS)
-#define BACKOFF_MAX_NS  (1000 * MS_NS)
+#define LEAD_STEP_NS   (4 * MS_NS * KHO_FEED_LAG_MS) /* one step suffices for a satellite link */
+#define BACKOFF_MIN_NS (10 * MS_NS)
 /* The limit on the mean pause of a paced window. The longest is half as long again, so every client
  * notices the end of an overload within ten seconds. */
 #define PAUSE_MAX_NS (6000 * MS_NS)
@@ -21,13 +18,9 @@ enum {
     QUEUE_REQUESTS_MIN = 4,   /* fewer unanswered requests cannot be the cause of a delay */
     CAUTIOUS_DIVISOR = 32,    /* slow growth adds this part of itself per round trip */
     RETRY_DIVISOR = 32,       /* a call that has begun pauses for this part of the backoff */
-    LEAD_FACTOR = 2,          /* the last replica may take twice as long as the quorum */
     SLOW_BYTES_PER_MS = 1000, /* on a slower link, a large value needs several steps of lead */
     URGENT_DIVISOR = 16       /* the backoff is at most this part of the time that is left */
 };
-
-/* A delay is suspect or late once it exceeds these parts of the timeout. */
-enum { SUSPECT_DIVISOR = 8, LATE_DIVISOR = 2 };
 
 /* A pace counts in sixteenths. It starts high, because the clients of a crowd make few calls from
  * which to learn. */
@@ -99,7 +92,8 @@ static void grow(struct congestion_window *window, struct window_attempt attempt
     enum window_mode mode = congestion_window_mode(window, now_ns);
     if (mode == WINDOW_PACED || KHO_MUTATION(window_stays))
         return;
-    bool slowly = mode == WINDOW_CAUTIOUS || is_delayed(window, attempt, SUSPECT_DIVISOR, now_ns);
+    bool slowly =
+        mode == WINDOW_CAUTIOUS || is_delayed(window, attempt, WAIT_SUSPECT_DIVISOR, now_ns);
 
     /* A link may let a small burst pass faster than its rate, so a short delay proves little. */
     uint64_t delay_ns = took_ns(attempt, now_ns) + 1;
@@ -130,7 +124,7 @@ void congestion_window_note_held(struct congestion_window *window, uint64_t now_
 void congestion_window_note_warning(struct congestion_window *window, struct window_attempt waiting,
                                     uint64_t now_ns)
 {
-    if (took_ns(waiting, now_ns) >= waiting.timeout_ns / SUSPECT_DIVISOR &&
+    if (took_ns(waiting, now_ns) >= waiting.timeout_ns / WAIT_SUSPECT_DIVISOR &&
         !KHO_MUTATION(warning_limits_nothing))
         leave_open_mode(window, now_ns);
 }
@@ -140,7 +134,7 @@ void congestion_window_note_warning(struct congestion_window *window, struct win
 uint64_t congestion_window_next_lead_ns(uint64_t lead_ns, uint64_t delay_ns, uint32_t bytes)
 {
     uint64_t most_ns = lead_ns + LEAD_STEP_NS + bytes / SLOW_BYTES_PER_MS * MS_NS;
-    return kho_min(LEAD_FACTOR * delay_ns,
+    return kho_min(QUORUM_LAG_FACTOR * delay_ns,
                    KHO_MUTATION(pause_inflates_lead) ? UINT64_MAX : most_ns);
 }
 
@@ -193,17 +187,17 @@ void congestion_window_note_success(struct congestion_window *window, struct win
     bool outdated = now_ns >= window->fastest_until_ns && has_few_requests(window, attempt);
     if (delay_ns <= window->fastest_ns || window->fastest_until_ns == 0 || outdated) {
         window->fastest_ns = delay_ns;
-        window->fastest_until_ns = now_ns + FASTEST_KEPT_NS;
+        window->fastest_until_ns = now_ns + KHO_OBSERVATION_KEPT_NS;
     }
 
     sample_delay(window, attempt, now_ns);
     window->backoff_ns /= 2;
 
-    if (is_delayed(window, attempt, SUSPECT_DIVISOR, now_ns) &&
+    if (is_delayed(window, attempt, WAIT_SUSPECT_DIVISOR, now_ns) &&
         !KHO_MUTATION(window_only_after_loss))
         leave_open_mode(window, now_ns);
 
-    if (is_delayed(window, attempt, LATE_DIVISOR, now_ns)) {
+    if (is_delayed(window, attempt, WAIT_LATE_DIVISOR, now_ns)) {
         /* A shard that sheds limits its queue itself. While all calls fit, a smaller window would
          * then only give this client's share to the others. */
         bool shard_sheds = congestion_window_mode(window, now_ns) == WINDOW_CAUTIOUS;
@@ -217,7 +211,7 @@ void congestion_window_note_success(struct congestion_window *window, struct win
 void congestion_window_note_timeout(struct congestion_window *window, struct window_attempt attempt,
                                     uint64_t now_ns)
 {
-    if (is_delayed(window, attempt, LATE_DIVISOR, now_ns))
+    if (is_delayed(window, attempt, WAIT_LATE_DIVISOR, now_ns))
         note_loss(window, attempt.bytes, now_ns);
 }
 
@@ -231,7 +225,7 @@ void congestion_window_note_overtaken(struct congestion_window *window,
         return;
 
     if (!KHO_MUTATION(ballots_never_lead))
-        window->fenced_until_ns = now_ns + FENCE_KEPT_NS;
+        window->fenced_until_ns = now_ns + KHO_OBSERVATION_KEPT_NS;
     window->least_delay_ns = 0;
     if (sets_lead)
         sample_delay(window, attempt, now_ns);
@@ -252,7 +246,8 @@ void congestion_window_note_shed(struct congestion_window *window, bool failing,
     /* Refusals must stay cheap however many clients there are, so the pause doubles. While all
      * calls may still fit, those that have waited longest try most often. The random part spreads
      * the clients out. */
-    window->backoff_ns = kho_min(kho_max(2 * window->backoff_ns, BACKOFF_MIN_NS), BACKOFF_MAX_NS);
+    window->backoff_ns =
+        kho_min(kho_max(2 * window->backoff_ns, BACKOFF_MIN_NS), WINDOW_BACKOFF_MAX_NS);
     uint64_t pause_ns = window->backoff_ns;
     if (!failing)
         pause_ns = kho_min(pause_ns, BACKOFF_MIN_NS + left_ns / URGENT_DIVISOR);
@@ -293,7 +288,7 @@ void congestion_window_note_response(struct congestion_window *window,
     uint64_t delay_ns = took_ns(attempt, now_ns);
     if (crowded && delay_ns > attempt.timeout_ns && has_few_requests(window, attempt))
         pace_increase(window);
-    else if (!crowded || delay_ns < attempt.timeout_ns / SUSPECT_DIVISOR)
+    else if (!crowded || delay_ns < attempt.timeout_ns / WAIT_SUSPECT_DIVISOR)
         window->pace = window->pace * 3 / 4;
     if (window->pace == 0)
         return;

@@ -42,6 +42,18 @@
 #define WINDOW_STEP_NS (KHO_SHORT_QUEUE_NS / 2)
 /* A younger ballot passes a fence, even if the client misjudges the nodes' time a little. */
 #define WINDOW_HARMLESS_NS (KHO_FEED_LAG_MS * UINT64_C(1000000) / 2)
+/* The limit on the backoff after a shed request, and on the mean pause of a busy key. */
+#define WINDOW_BACKOFF_MAX_NS UINT64_C(1000000000)
+
+/* A healthy replica may take this multiple of the time of a quorum. Leads and hedges allow that. */
+enum { QUORUM_LAG_FACTOR = 2 };
+
+/* Every wait of a call is judged against these parts of its timeout. */
+enum {
+    WAIT_SUSPECT_DIVISOR = 8, /* a longer delay is a sign of a queue */
+    WAIT_LONG_DIVISOR = 4,    /* a held call is then stale, and a silent replica has hung */
+    WAIT_LATE_DIVISOR = 2     /* a response is then a loss, and a held call is hopeless */
+};
 
 enum {
     WINDOW_GROWTH_MAX = 3, /* a window grows by at most this multiple of itself per round trip */

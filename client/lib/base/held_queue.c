@@ -4,11 +4,6 @@
 
 #include <internal/base/mutation.h>
 
-/* A call is stale, or hopeless, once it has waited for this part of its timeout. */
-enum { STALE_DIVISOR = 4, HOPELESS_DIVISOR = 2 };
-/* A caller that has given up says something about the others for this multiple of its wait. */
-enum { FAILURE_KEPT_FACTOR = 2 };
-
 static uint64_t age_ns(const struct call *call, uint64_t now_ns)
 {
     return now_ns - kho_min(call->started_ns, now_ns);
@@ -26,7 +21,7 @@ static bool note_cancellation(struct patience *patience, const struct call *call
         patience->cancel_age_ns = 0;
     }
     patience->cancels_until_ns =
-        kho_max(patience->cancels_until_ns, now_ns + FAILURE_KEPT_FACTOR * waited_ns);
+        kho_max(patience->cancels_until_ns, now_ns + PATIENCE_FACTOR * waited_ns);
     if (call->started_ns < patience->cancels_since_ns && !KHO_MUTATION(one_cancellation_counts))
         return false;
 
@@ -39,12 +34,12 @@ bool patience_note_failure(struct patience *patience, const struct call *call, b
                            uint64_t now_ns)
 {
     uint64_t waited_ns = kho_min(age_ns(call, now_ns), call_timeout_ns(call));
-    if (cancelled && (waited_ns < KHO_SHORT_QUEUE_NS / 2 || KHO_MUTATION(cancellation_ignored)))
+    if (cancelled && (waited_ns < WINDOW_STEP_NS || KHO_MUTATION(cancellation_ignored)))
         return false;
 
     if (!cancelled || note_cancellation(patience, call, now_ns))
         patience->failing_until_ns =
-            kho_max(patience->failing_until_ns, now_ns + FAILURE_KEPT_FACTOR * waited_ns);
+            kho_max(patience->failing_until_ns, now_ns + PATIENCE_FACTOR * waited_ns);
     return true;
 }
 
@@ -53,7 +48,7 @@ uint64_t patience_timeout_ns(const struct patience *patience, const struct call 
 {
     /* A call that has outlived the others by far has a caller that does not cancel. */
     bool may_be_cancelled = now_ns < patience->cancels_until_ns &&
-                            age_ns(call, now_ns) < FAILURE_KEPT_FACTOR * patience->cancel_age_ns;
+                            age_ns(call, now_ns) < PATIENCE_FACTOR * patience->cancel_age_ns;
     return may_be_cancelled ? kho_min(call_timeout_ns(call), patience->cancel_age_ns)
                             : call_timeout_ns(call);
 }
@@ -62,7 +57,7 @@ bool patience_is_hopeless(const struct patience *patience, const struct call *ca
                           uint64_t start_ns)
 {
     return age_ns(call, start_ns) >
-               patience_timeout_ns(patience, call, start_ns) / HOPELESS_DIVISOR &&
+               patience_timeout_ns(patience, call, start_ns) / WAIT_LATE_DIVISOR &&
            !KHO_MUTATION(hopeless_calls_start);
 }
 
@@ -78,7 +73,7 @@ static bool is_stale(const struct patience *patience, const struct call *call, u
     if (call->is_under_way && !KHO_MUTATION(large_call_overtaken))
         return false;
     return fresh_calls_go_first(patience, now_ns) && !KHO_MUTATION(oldest_first) &&
-           age_ns(call, now_ns) > patience_timeout_ns(patience, call, now_ns) / STALE_DIVISOR;
+           age_ns(call, now_ns) > patience_timeout_ns(patience, call, now_ns) / WAIT_LONG_DIVISOR;
 }
 
 struct queue *held_queue_next(struct held_queue *queue, const struct patience *patience,

@@ -12,6 +12,9 @@
 #include "client/lib/base/call.h"
 #include "client/lib/base/congestion_window.h"
 
+/* A caller that has given up says something about the others for this multiple of its wait. */
+enum { PATIENCE_FACTOR = 2 };
+
 /* What a client knows about its callers. A zeroed struct knows of none that has given up. */
 struct patience {
     uint64_t failing_until_ns; /* until this time, the client expects that not all calls fit */

@@ -147,8 +147,8 @@ void key_op_skip(struct client *client, struct key_op *key_op, struct kho_now no
 
     /* The write does not end at once, because only a caller that gives up shows the client that
      * the overload lasts, and how patient its callers are. */
-    proposer_of(key_op)->wake_ns =
-        call->started_ns + 2 * patience_timeout_ns(&client->patience, call, now.mono_ns);
+    uint64_t timeout_ns = patience_timeout_ns(&client->patience, call, now.mono_ns);
+    proposer_of(key_op)->wake_ns = call->started_ns + PATIENCE_FACTOR * timeout_ns;
     kv_call_wake_by(client, key_op->call, proposer_of(key_op)->wake_ns);
 }
 

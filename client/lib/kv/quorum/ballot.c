@@ -42,9 +42,8 @@
  * the time from the first loss to the deadline, or after BALLOT_BACKOFF_HALVING_NS if shorter. */
 #define BALLOT_BACKOFF_ROUND_TRIPS 16u
 #define BALLOT_BACKOFF_HALVING_NS  (1000 * CLIENT_MS_NS)
-/* The nodes forget a contender after 2 s. */
+/* The nodes forget a contender after 2 s. The pause of a busy key is shorter than that too. */
 #define BALLOT_QUEUED_PAUSE_MAX_NS (800 * CLIENT_MS_NS)
-#define BALLOT_BUSY_PAUSE_MAX_NS   (1000 * CLIENT_MS_NS) /* the mean; the longest is 1.5 s */
 #define BALLOT_BUSY_TURNS          25u /* the turns of an overloaded key per timeout */
 /* A write whose condition seems false has little to wait for, so this limits its position. */
 #define BALLOT_READING_POSITION_MAX 16u
@@ -603,7 +602,7 @@ static uint64_t ballot_busy_turn_ns(const struct client *client, const struct ke
         return queued_ns;
 
     uint64_t timeout_ns = patience_timeout_ns(&client->patience, &key_op->call->call, now.mono_ns);
-    return kho_max(queued_ns, kho_min(timeout_ns, BALLOT_BUSY_PAUSE_MAX_NS) / BALLOT_BUSY_TURNS);
+    return kho_max(queued_ns, kho_min(timeout_ns, WINDOW_BACKOFF_MAX_NS) / BALLOT_BUSY_TURNS);
 }
 
 /* Pauses this client's writes of a key for which it has lost to another writer, and returns that
@@ -624,7 +623,7 @@ static uint64_t ballot_pause_busy_key(struct client *client, const struct key_op
     key->writers = (uint8_t)kho_max(ballot->position, failing ? key->writers : 0);
 
     uint64_t mean_ns =
-        kho_min(key->writers * ballot_busy_turn_ns(client, key_op, now), BALLOT_BUSY_PAUSE_MAX_NS);
+        kho_min(key->writers * ballot_busy_turn_ns(client, key_op, now), WINDOW_BACKOFF_MAX_NS);
     uint64_t pause_ns = mean_ns / 2 + kho_random_below(&client->random, mean_ns + 1);
 
     /* While all calls may still fit, the write keeps time for another ballot. */

@@ -16,7 +16,7 @@
  * much slower than the others is chosen last for a while.
  *
  * If a quorum of a key's replicas takes longer than hedge_ms, the cause is a queue or a slow link,
- * and hedges would only add to the load (R18). Both thresholds then rise to HEDGE_LAG_FACTOR times
+ * and hedges would only add to the load (R18). Both thresholds then rise to QUORUM_LAG_FACTOR times
  * that quorum's response time. The same holds if reads are waiting at all of the replicas. A node
  * that hangs is thus still hidden, only later.
  *
@@ -30,17 +30,14 @@
 #include "client/lib/kv/quorum/read.h"
 #include "client/lib/kv/replica/replica_op.h"
 
-#define HEDGE_AFTER_MIN     CLIENT_MS_NS
-#define HEDGE_COST          20u
-#define HEDGE_BURST_MAX     512u
-#define HEDGE_SLOW_FACTOR   4u
-#define HEDGE_LARGE_FACTOR  10u
-#define HEDGE_LAG_FACTOR    2u
-#define HEDGE_LAG_HALVES_NS (500 * CLIENT_MS_NS)
-#define HEDGE_LAG_KEPT_NS   (60000 * CLIENT_MS_NS)
-#define HEDGE_SHED_LAG_NS   (200 * CLIENT_MS_NS)  /* the lag for which a refusal or a mark stands */
-#define HEDGE_SLOW_NS       (2000 * CLIENT_MS_NS) /* how long a slow node is avoided */
-#define HEDGE_LARGE_NS      (600000 * CLIENT_MS_NS) /* how long more large values are expected */
+#define HEDGE_AFTER_MIN    CLIENT_MS_NS
+#define HEDGE_COST         20u
+#define HEDGE_BURST_MAX    512u
+#define HEDGE_SLOW_FACTOR  4u
+#define HEDGE_LARGE_FACTOR 10u
+#define HEDGE_SHED_LAG_NS  (200 * CLIENT_MS_NS)  /* the lag for which a refusal or a mark stands */
+#define HEDGE_SLOW_NS      (2000 * CLIENT_MS_NS) /* how long a slow node is avoided */
+#define HEDGE_LARGE_NS     (600000 * CLIENT_MS_NS) /* how long more large values are expected */
 
 static const enum replica_op_kind hedge_kinds[] = {REPLICA_OP_READ, REPLICA_OP_PROBE};
 
@@ -92,7 +89,8 @@ static bool hedge_may_be_large(struct client *client, const struct replica_op *r
 
 static uint64_t hedge_lag_ns(const struct session *session, struct kho_now now)
 {
-    uint64_t lag_ns = now.mono_ns < session->lag_noted_ns + HEDGE_LAG_KEPT_NS ? session->lag_ns : 0;
+    uint64_t lag_ns =
+        now.mono_ns < session->lag_noted_ns + KHO_OBSERVATION_KEPT_NS ? session->lag_ns : 0;
 
     /* The shard's warning of a long queue counts until a response time has been noted after it. */
     bool warned = session->queued_until_ns >
@@ -109,7 +107,7 @@ static void hedge_note_lag(struct session *session, enum replica_op_kind kind, u
 {
     uint64_t lag_ns = hedge_lag_ns(session, now);
     bool halves =
-        kind == REPLICA_OP_READ && now.mono_ns >= session->lag_noted_ns + HEDGE_LAG_HALVES_NS;
+        kind == REPLICA_OP_READ && now.mono_ns >= session->lag_noted_ns + KHO_HALF_LIFE_NS;
     if (took_ns < lag_ns && !halves)
         return;
     session->lag_ns = kho_max(took_ns, lag_ns / 2);
@@ -147,7 +145,7 @@ static uint64_t hedge_patience_ns(const struct client *client, const struct key_
         KHO_MUTATION(hedge_ignores_lag) ? 0 : hedge_quorum_lag_ns(client, key_op, now);
     if (lag_ns != 0 && KHO_MUTATION(no_late_hedge))
         return 3600000 * CLIENT_MS_NS;
-    return HEDGE_LAG_FACTOR * lag_ns;
+    return QUORUM_LAG_FACTOR * lag_ns;
 }
 
 /* --- Latency statistics ----------------------------------------------------------------------- */
@@ -381,7 +379,7 @@ static void hedge_notice_burst(const struct client *client, struct session *sess
 
     /* Shorter waits are those of ordinary work, which must not delay the hedge for a hung node. */
     if (least_ns >= client->hedge_ns / 4)
-        session->patience_ns = kho_max(session->patience_ns, HEDGE_LAG_FACTOR * least_ns);
+        session->patience_ns = kho_max(session->patience_ns, QUORUM_LAG_FACTOR * least_ns);
 }
 
 void hedge_session(struct client *client, struct session *session, struct kho_now now)

@@ -6,9 +6,6 @@
 
 #include "client/lib/kv/state/proposer.h"
 
-/* A replica has hung if it has been silent for this part of a call's timeout. */
-enum { HUNG_DIVISOR = 4 };
-
 /* --- Attempts --------------------------------------------------------------------------------- */
 
 static enum traffic traffic_of(const struct key_op *key_op)
@@ -140,7 +137,7 @@ static enum room room_at(struct client *client, struct session *session,
     if (congestion_window_mode(window, now.mono_ns) != WINDOW_OPEN &&
         (full || should_stand_back(client, key_op, now)))
         return ROOM_FULL;
-    if (now.mono_ns > waiting.started_ns + waiting.timeout_ns / HUNG_DIVISOR)
+    if (now.mono_ns > waiting.started_ns + waiting.timeout_ns / WAIT_LONG_DIVISOR)
         return ROOM_UNKNOWN;
     return full ? ROOM_FULL : ROOM_FREE;
 }
