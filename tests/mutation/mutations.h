@@ -354,7 +354,6 @@
     X(queued_ballot_given_up, "one refusal sends a write to the end of a long queue again")        \
     X(absent_writer_awaited, "a key stays idle for a writer that pauses for long")                 \
     X(refusals_take_limit, "the refused ballots of a busy key use up the rate limit")              \
-    X(late_success_is_loss, "a worker gives up its share although all calls fit")                  \
     X(overload_blames_tools, "the bulk job of a tool is reported as an overload")                  \
     X(overload_reported_at_once, "a short surge is reported as a lasting overload")                \
     X(overload_blames_bystander, "every service is named as the cause of an overload")             \

@@ -17,7 +17,6 @@
 enum {
     QUEUE_REQUESTS_MIN = 4,   /* fewer unanswered requests cannot be the cause of a delay */
     CAUTIOUS_DIVISOR = 32,    /* slow growth adds this part of itself per round trip */
-    RETRY_DIVISOR = 32,       /* a call that has begun pauses for this part of the backoff */
     SLOW_BYTES_PER_MS = 1000, /* on a slower link, a large value needs several steps of lead */
     URGENT_DIVISOR = 16       /* the backoff is at most this part of the time that is left */
 };
@@ -180,7 +179,7 @@ static bool has_queue_at_fence(const struct congestion_window *window,
 /* --- Outcomes --------------------------------------------------------------------------------- */
 
 void congestion_window_note_success(struct congestion_window *window, struct window_attempt attempt,
-                                    bool failing, uint64_t now_ns)
+                                    uint64_t now_ns)
 {
     /* A link may have become slower, but a standing queue of our own must not pass for that. */
     uint64_t delay_ns = took_ns(attempt, now_ns);
@@ -197,15 +196,10 @@ void congestion_window_note_success(struct congestion_window *window, struct win
         !KHO_MUTATION(window_only_after_loss))
         leave_open_mode(window, now_ns);
 
-    if (is_delayed(window, attempt, WAIT_LATE_DIVISOR, now_ns)) {
-        /* A shard that sheds limits its queue itself. While all calls fit, a smaller window would
-         * then only give this client's share to the others. */
-        bool shard_sheds = congestion_window_mode(window, now_ns) == WINDOW_CAUTIOUS;
-        if (failing || !shard_sheds || KHO_MUTATION(late_success_is_loss))
-            note_loss(window, attempt.bytes / 2, now_ns);
-    } else if (!has_queue_at_fence(window, attempt, now_ns)) {
+    if (is_delayed(window, attempt, WAIT_LATE_DIVISOR, now_ns))
+        note_loss(window, attempt.bytes / 2, now_ns);
+    else if (!has_queue_at_fence(window, attempt, now_ns))
         grow(window, attempt, now_ns);
-    }
 }
 
 void congestion_window_note_timeout(struct congestion_window *window, struct window_attempt attempt,
@@ -254,7 +248,7 @@ void congestion_window_note_shed(struct congestion_window *window, bool failing,
     pause_ns -= kho_random_below(random, pause_ns / 2);
 
     window->reopen_ns = kho_max(window->reopen_ns, now_ns + pause_ns);
-    window->retry_ns = now_ns + kho_max(pause_ns / RETRY_DIVISOR, BACKOFF_MIN_NS / 2);
+    window->retry_ns = now_ns + kho_min(pause_ns, BACKOFF_MIN_NS);
 }
 
 /* --- Pacing ----------------------------------------------------------------------------------- */

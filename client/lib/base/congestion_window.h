@@ -88,7 +88,7 @@ struct congestion_window {
      * and while the delays are harmless. A window with room for one request measures it anew. */
     uint64_t least_delay_ns;
     /* No call starts before `reopen_ns`. If a request was shed, those that have begun repeat their
-     * first round at `retry_ns`, which is earlier. */
+     * first round at `retry_ns`, which is no later. */
     uint64_t reopen_ns, retry_ns;
     uint64_t backoff_ns; /* the latest pause for a shed request, which each success halves */
     uint32_t pace;       /* the pause, in sixteenths of the delay; 0 unless it is paced */
@@ -155,9 +155,9 @@ static inline bool congestion_window_is_at_ease(const struct congestion_window *
                (1 + WINDOW_GROWTH_MAX) * (window->load + bytes);
 }
 
-/* Here and below, `failing` says whether callers have lately given up on other calls. */
+/* Notes that the attempt has got its quorum. */
 void congestion_window_note_success(struct congestion_window *window, struct window_attempt attempt,
-                                    bool failing, uint64_t now_ns);
+                                    uint64_t now_ns);
 /* Notes that the caller has given up before the shard has answered. */
 void congestion_window_note_timeout(struct congestion_window *window, struct window_attempt attempt,
                                     uint64_t now_ns);
@@ -166,8 +166,8 @@ void congestion_window_note_timeout(struct congestion_window *window, struct win
 void congestion_window_note_overtaken(struct congestion_window *window,
                                       struct window_attempt attempt, bool sets_lead,
                                       uint64_t now_ns);
-/* Notes that the shard has shed a request, and pauses. `left_ns` is the time that its call has
- * left. */
+/* Notes that the shard has shed a request, and pauses. `failing` says whether callers have lately
+ * given up, and `left_ns` is the time that the call has left. */
 void congestion_window_note_shed(struct congestion_window *window, bool failing, uint64_t left_ns,
                                  struct kho_random *random, uint64_t now_ns);
 /* Notes that a success was of no use, because the call that followed it has timed out. That is a

@@ -35,8 +35,7 @@
 #define HEDGE_BURST_MAX    512u
 #define HEDGE_SLOW_FACTOR  4u
 #define HEDGE_LARGE_FACTOR 10u
-#define HEDGE_SHED_LAG_NS  (200 * CLIENT_MS_NS)  /* the lag for which a refusal or a mark stands */
-#define HEDGE_SLOW_NS      (2000 * CLIENT_MS_NS) /* how long a slow node is avoided */
+#define HEDGE_SLOW_NS      (2000 * CLIENT_MS_NS)   /* how long a slow node is avoided */
 #define HEDGE_LARGE_NS     (600000 * CLIENT_MS_NS) /* how long more large values are expected */
 
 static const enum replica_op_kind hedge_kinds[] = {REPLICA_OP_READ, REPLICA_OP_PROBE};
@@ -201,7 +200,7 @@ void hedge_frame_ended(struct client *client, struct request_frame *frame, int s
 
     /* A node sheds or marks requests only if it has a queue, however quickly it says so. */
     if (status == KHO_EBUSY || (status == 0 && session->crowded))
-        hedge_note_lag(session, kind, HEDGE_SHED_LAG_NS, now);
+        hedge_note_lag(session, kind, KHO_LONG_QUEUE_NS, now);
 
     /* Large values and signatures always take longer, and would make the node look slow. */
     if (status != 0 || !hedge_is_kind(kind) || frame->had_large_value || frame->attested)

@@ -296,7 +296,6 @@ void congestion_note_success(struct client *client, const struct key_op *key_op,
             continue;
 
         congestion_window_note_success(window, attempt_of(client, key_op, traffic, now),
-                                       patience_is_failing(&client->patience, now.mono_ns),
                                        now.mono_ns);
         held_key_ops_note_window(&client->held, window, now.mono_ns);
     }

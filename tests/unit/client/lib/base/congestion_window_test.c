@@ -11,7 +11,6 @@ struct rig {
     struct congestion_window window;
     struct kho_random random;
     uint64_t now_ns;
-    bool failing;
 };
 
 /* Lets `ms` pass, and returns an attempt that has taken that long. */
@@ -33,7 +32,7 @@ static void round_trip(struct rig *rig, uint32_t count, uint64_t ms)
     struct window_attempt attempt = after(rig, ms);
     set_load(rig, count);
     for (uint32_t i = 0; i < count; i++)
-        congestion_window_note_success(&rig->window, attempt, rig->failing, rig->now_ns);
+        congestion_window_note_success(&rig->window, attempt, rig->now_ns);
 }
 
 /* Returns an open window that has seen one request take `fastest_ms`. */
@@ -129,22 +128,6 @@ static void test_timeouts_take_their_places(void **state)
     for (int i = 0; i < 13; i++)
         congestion_window_note_timeout(&rig.window, attempt, rig.now_ns);
     assert_int_equal(limit(&rig), 3);
-}
-
-/* At a shard that sheds, a late success only stops the growth, until calls fail. */
-static void test_share_is_kept_while_calls_fit(void **state)
-{
-    (void)state;
-    struct rig rig = begin(10);
-    set_load(&rig, 16);
-    congestion_window_note_shed(&rig.window, false, 0, &rig.random, rig.now_ns);
-    round_trip(&rig, 16, TIMEOUT_MS / 2 + 1);
-    assert_int_equal(rig.window.limit, 16 * BYTES);
-
-    rig.failing = true;
-    congestion_window_note_shed(&rig.window, true, 0, &rig.random, rig.now_ns);
-    round_trip(&rig, 16, TIMEOUT_MS / 2 + 1);
-    assert_int_equal(limit(&rig), 8);
 }
 
 /* --- Modes ------------------------------------------------------------------------------------ */
@@ -462,7 +445,6 @@ int main(void)
         cmocka_unit_test(test_unused_limit_stays),
         cmocka_unit_test(test_late_successes_halve),
         cmocka_unit_test(test_timeouts_take_their_places),
-        cmocka_unit_test(test_share_is_kept_while_calls_fit),
         cmocka_unit_test(test_slow_request_is_no_queue),
         cmocka_unit_test(test_limited_while_needed),
         cmocka_unit_test(test_cautious_after_shedding),
