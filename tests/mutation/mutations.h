@@ -354,6 +354,7 @@
     X(queued_ballot_given_up, "one refusal sends a write to the end of a long queue again")        \
     X(absent_writer_awaited, "a key stays idle for a writer that pauses for long")                 \
     X(refusals_take_limit, "the refused ballots of a busy key use up the rate limit")              \
+    X(shed_is_no_loss, "the clients in the queue of a rate limit starve the others")               \
     X(overload_blames_tools, "the bulk job of a tool is reported as an overload")                  \
     X(overload_reported_at_once, "a short surge is reported as a lasting overload")                \
     X(overload_blames_bystander, "every service is named as the cause of an overload")             \

@@ -291,6 +291,7 @@ static const struct known_scenario {
     {MUTATION_absent_writer_awaited, "promises_test"},
     {MUTATION_window_outgrows_lead, "congestion_window_test"},
     {MUTATION_lead_hides_queue, "congestion_window_test"},
+    {MUTATION_shed_is_no_loss, "writer_test"},
     {MUTATION_overload_blames_tools, "overload_report_test"},
     {MUTATION_overload_reported_at_once, "overload_report_test"},
     {MUTATION_overload_blames_bystander, "overload_report_test"},

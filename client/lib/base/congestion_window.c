@@ -230,12 +230,18 @@ void congestion_window_note_overtaken(struct congestion_window *window,
     }
 }
 
-void congestion_window_note_shed(struct congestion_window *window, bool failing, uint64_t left_ns,
-                                 struct kho_random *random, uint64_t now_ns)
+void congestion_window_note_shed(struct congestion_window *window, uint32_t bytes, bool failing,
+                                 uint64_t left_ns, struct kho_random *random, uint64_t now_ns)
 {
     become_cautious(window, now_ns);
     if (window->retry_ns != 0)
         return;
+
+    /* While all calls may still fit, the clients in the shard's queue must make room for the
+     * others. A whole batch is shed together, so only one request counts per pause. A large one
+     * does not count, because slow growth would take too long to make up for it. */
+    if (!failing && bytes < WINDOW_OPEN_BYTES / CAUTIOUS_DIVISOR && !KHO_MUTATION(shed_is_no_loss))
+        note_loss(window, bytes, now_ns);
 
     /* Refusals must stay cheap however many clients there are, so the pause doubles. While all
      * calls may still fit, those that have waited longest try most often. The random part spreads

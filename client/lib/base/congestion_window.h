@@ -6,10 +6,11 @@
  * unanswered requests, and the calls that find it full are held (held_queue.h).
  * kv/replica/congestion.h applies that to gets and puts, and scan/list_window.h to listings.
  *
- * Two rules change the limit. While it is in use, it grows by a part of a short queue per round
+ * Two rules change the limit. While it is in use, it grows by WINDOW_STEP_NS of work per round
  * trip, so it soon fits any link, and a burst cannot flood a slow one. A *loss* is a request that
  * has waited too long in a queue. It takes its bytes from the limit if its caller has given up, and
- * half of them if it has needed half of its timeout, or if a fence has refused it.
+ * half of them if it has needed half of its timeout, or if a fence has refused it. A request that
+ * is shed takes its bytes too, unless the window has just paused for another.
  *
  *              a queue takes an eighth            a shard sheds or
  *              of a timeout                       refuses a request
@@ -166,10 +167,10 @@ void congestion_window_note_timeout(struct congestion_window *window, struct win
 void congestion_window_note_overtaken(struct congestion_window *window,
                                       struct window_attempt attempt, bool sets_lead,
                                       uint64_t now_ns);
-/* Notes that the shard has shed a request, and pauses. `failing` says whether callers have lately
- * given up, and `left_ns` is the time that the call has left. */
-void congestion_window_note_shed(struct congestion_window *window, bool failing, uint64_t left_ns,
-                                 struct kho_random *random, uint64_t now_ns);
+/* Notes that the shard has shed a request of `bytes`, and pauses. `failing` says whether callers
+ * have lately given up, and `left_ns` is the time that the call has left. */
+void congestion_window_note_shed(struct congestion_window *window, uint32_t bytes, bool failing,
+                                 uint64_t left_ns, struct kho_random *random, uint64_t now_ns);
 /* Notes that a success was of no use, because the call that followed it has timed out. That is a
  * loss unless the window is open. If it cannot shrink any further at a `crowded` shard, it is
  * paced, or its pauses become longer. */

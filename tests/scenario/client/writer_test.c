@@ -148,6 +148,21 @@ static void test_bulk_load_repeats_no_ballot(void **state)
     }
 }
 
+/* Fifty clients keep single calls in flight, which need a fifth or a third of the deadline. The
+ * shards shed most of them at first, but no client starves. */
+static void test_many_workers_under_a_limit(void **state)
+{
+    (void)state;
+    for (enum load_kind kind = LOAD_GET; kind <= LOAD_PUT; kind++) {
+        const struct trial_options options = {BOTTLENECK_LIMIT, kind, 50, LONG_MS, 150, 1};
+        struct trial *t = begin_shaped(options, (struct trial_shape){0});
+        load_set_workers(&t->load, kind == LOAD_GET ? 6 : 10);
+        assert_in_range(trial_offer(t, 0, 30), 90, 110);
+        assert_int_equal(t->load.counts.failed, 0);
+        end(t);
+    }
+}
+
 /* --- Large calls and stalls ------------------------------------------------------------------- */
 
 static void expect_goodput_of_large_calls(struct trial *t)
@@ -220,6 +235,7 @@ int main(void)
         cmocka_unit_test(test_bulk_load_on_slow_disks),
         cmocka_unit_test(test_bulk_load_under_a_limit),
         cmocka_unit_test(test_bulk_load_repeats_no_ballot),
+        cmocka_unit_test(test_many_workers_under_a_limit),
         cmocka_unit_test(test_surge_of_batches),
         cmocka_unit_test(test_surge_of_large_puts),
         cmocka_unit_test(test_stall_with_short_deadlines),

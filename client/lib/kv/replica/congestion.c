@@ -381,7 +381,8 @@ void congestion_note_shed(struct client *client, const struct replica_op *replic
 
     bool failing = patience_is_failing(&client->patience, now.mono_ns);
     uint64_t left_ns = kho_max(key_op->call->call.deadline_ns, now.mono_ns) - now.mono_ns;
-    congestion_window_note_shed(&windows[traffic], failing, left_ns, &client->random, now.mono_ns);
+    congestion_window_note_shed(&windows[traffic], congestion_bytes(key_op, traffic), failing,
+                                left_ns, &client->random, now.mono_ns);
     held_key_ops_note_window(&client->held, &windows[traffic], now.mono_ns);
 
     /* A write also sends PROBEs and READs, whose repetition must pause too. */

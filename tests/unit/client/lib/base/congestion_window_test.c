@@ -170,7 +170,7 @@ static void test_cautious_after_shedding(void **state)
     (void)state;
     struct rig rig = begin(10);
     set_load(&rig, 8);
-    congestion_window_note_shed(&rig.window, true, 0, &rig.random, rig.now_ns);
+    congestion_window_note_shed(&rig.window, BYTES, true, 0, &rig.random, rig.now_ns);
     assert_int_equal(mode(&rig), WINDOW_CAUTIOUS);
     rig.window.load = 0;
     assert_true(congestion_window_full(&rig.window, rig.now_ns));
