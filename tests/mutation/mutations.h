@@ -355,6 +355,12 @@
     X(absent_writer_awaited, "a key stays idle for a writer that pauses for long")                 \
     X(refusals_take_limit, "the refused ballots of a busy key use up the rate limit")              \
     X(shed_is_no_loss, "the clients in the queue of a rate limit starve the others")               \
+    X(busy_turn_too_short, "the writers of a busy key leave its winner no time")                   \
+    X(late_write_resumes, "a write that is too late after its pause still takes a turn")           \
+    X(one_request_is_queue, "a window beside a feed stays at one request")                         \
+    X(queue_passes_for_link, "a standing queue passes for the delay of the link")                  \
+    X(contention_is_loss, "a ballot that another writer overtakes shrinks the window")             \
+    X(patient_caller_hurried, "a call that nobody cancels gets the time of those that are")        \
     X(overload_blames_tools, "the bulk job of a tool is reported as an overload")                  \
     X(overload_reported_at_once, "a short surge is reported as a lasting overload")                \
     X(overload_blames_bystander, "every service is named as the cause of an overload")             \

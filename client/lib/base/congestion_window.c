@@ -161,7 +161,8 @@ static void sample_delay(struct congestion_window *window, struct window_attempt
     window->lead_ns = congestion_window_next_lead_ns(window->lead_ns, shorter_ns, attempt.bytes);
 
     /* A window with room for only one request has no queue of its own, however long that takes. */
-    bool admits_one = congestion_window_limit(window, now_ns) < attempt.bytes;
+    bool admits_one = congestion_window_limit(window, now_ns) < attempt.bytes &&
+                      !KHO_MUTATION(one_request_is_queue);
     if (window->least_delay_ns == 0 || longer_ns < window->least_delay_ns || admits_one)
         window->least_delay_ns = longer_ns;
 }
@@ -183,7 +184,8 @@ void congestion_window_note_success(struct congestion_window *window, struct win
 {
     /* A link may have become slower, but a standing queue of our own must not pass for that. */
     uint64_t delay_ns = took_ns(attempt, now_ns);
-    bool outdated = now_ns >= window->fastest_until_ns && has_few_requests(window, attempt);
+    bool outdated = now_ns >= window->fastest_until_ns &&
+                    (has_few_requests(window, attempt) || KHO_MUTATION(queue_passes_for_link));
     if (delay_ns <= window->fastest_ns || window->fastest_until_ns == 0 || outdated) {
         window->fastest_ns = delay_ns;
         window->fastest_until_ns = now_ns + KHO_OBSERVATION_KEPT_NS;
@@ -215,7 +217,7 @@ void congestion_window_note_overtaken(struct congestion_window *window,
 {
     /* A young ballot has lost to another writer, and not to a fence. */
     uint64_t age_ns = took_ns(attempt, now_ns);
-    if (age_ns < WINDOW_HARMLESS_NS)
+    if (age_ns < WINDOW_HARMLESS_NS && !KHO_MUTATION(contention_is_loss))
         return;
 
     if (!KHO_MUTATION(ballots_never_lead))

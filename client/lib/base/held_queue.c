@@ -48,7 +48,8 @@ uint64_t patience_timeout_ns(const struct patience *patience, const struct call 
 {
     /* A call that has outlived the others by far has a caller that does not cancel. */
     bool may_be_cancelled = now_ns < patience->cancels_until_ns &&
-                            age_ns(call, now_ns) < PATIENCE_FACTOR * patience->cancel_age_ns;
+                            (age_ns(call, now_ns) < PATIENCE_FACTOR * patience->cancel_age_ns ||
+                             KHO_MUTATION(patient_caller_hurried));
     return may_be_cancelled ? kho_min(call_timeout_ns(call), patience->cancel_age_ns)
                             : call_timeout_ns(call);
 }

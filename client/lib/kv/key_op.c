@@ -309,7 +309,8 @@ static void on_backoff_timer(struct client *client, struct key_op *key_op, struc
      * a write that is now too late for its turn, unless a replica may have stored it. */
     if (!kv_call_is_write(key_op->call)) {
         key_queue_leave(client, key_op);
-    } else if (!key_op_in_doubt(key_op) && congestion_must_give_way(client, key_op, now)) {
+    } else if (!key_op_in_doubt(key_op) && congestion_must_give_way(client, key_op, now) &&
+               !KHO_MUTATION(late_write_resumes)) {
         key_op_withdraw(client, key_op);
         key_op_enqueue(client, key_op);
         key_op->key_is_late = true;

@@ -1,8 +1,7 @@
 /* late_key_test.c: the rules for an overloaded key cost other writes little, although some callers
  * of their client give up (R18). All times are virtual. */
+#include "client/lib/kv/replica/congestion.h"
 #include "tests/scenario/client/client_story.h"
-
-#include "client/lib/kv/state/types.h"
 
 enum { PROMPT_MS = 100, PATIENT_MS = 10000 };
 
@@ -143,6 +142,34 @@ static void test_pause_outlasts_its_call(void **state)
     story_end(s);
 }
 
+/* Beside a feed, a write gets the lead of its windows, unless its key has other writers. */
+static void test_busy_key_gets_no_lead(void **state)
+{
+    (void)state;
+    struct call_result put;
+    begin();
+    mute(ALL_NODES);
+    story_submit(s, &put, CLIENT_PUT, "k", "slow", PATIENT_MS);
+    story_run_ms(s, 1);
+
+    struct client *client = s->client->client;
+    struct kho_now now = sim_client_now(s->client);
+    const struct kv_call *call = KHO_CONTAINER_OF(client->calls.prev, struct kv_call, call.link);
+    const struct key_op *key_op = &call->key_ops[0];
+    struct congestion_window *window = &key_op->replica_ops[0].session->windows[TRAFFIC_WRITES];
+    window->fenced_until_ns = now.mono_ns + SIM_S;
+    window->sampled_ns = now.mono_ns;
+    window->lead_ns = 500 * SIM_MS;
+    assert_int_equal(congestion_lead_ns(client, key_op, now), 500 * SIM_MS);
+
+    busy_keys_enter(&client->busy_keys, key_op_busy_id(key_op))->resume_ns = now.mono_ns;
+    assert_int_equal(congestion_lead_ns(client, key_op, now), 0);
+
+    heal();
+    assert_int_equal(story_outcome(s, &put).status, 0);
+    story_end(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -151,6 +178,7 @@ int main(void)
         cmocka_unit_test(test_skipped_write_ends_soon),
         cmocka_unit_test(test_late_write_blocks_no_key),
         cmocka_unit_test(test_pause_outlasts_its_call),
+        cmocka_unit_test(test_busy_key_gets_no_lead),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

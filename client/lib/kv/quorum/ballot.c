@@ -598,7 +598,8 @@ static uint64_t ballot_busy_turn_ns(const struct client *client, const struct ke
     uint64_t queued_ns = round_trip_ns - unqueued_ns;
 
     /* The calls that fail may be those of other keys and shards, so a backlog is needed too. */
-    if (!has_backlog || !patience_is_failing(&client->patience, now.mono_ns))
+    if (!has_backlog || !patience_is_failing(&client->patience, now.mono_ns) ||
+        KHO_MUTATION(busy_turn_too_short))
         return queued_ns;
 
     uint64_t timeout_ns = patience_timeout_ns(&client->patience, &key_op->call->call, now.mono_ns);
