@@ -328,8 +328,8 @@ static void line_expire(struct kho_queue *q, uint64_t until_ns, int status)
     lines_advance(q);
 }
 
-/* Cancels a scan's page requests in `q->line` and `q->reserved`. If one were submitted again after
- * the scan has been closed, it would open a new scan that nobody closes. */
+/* Cancels a scan's page requests in `q->line.waiting` and `q->reserved`. If one were submitted
+ * again after the scan has been closed, it would open a new scan that nobody closes. */
 static void line_cancel_scan(struct kho_queue *q, uint64_t scan)
 {
     struct queue *lists[] = {&q->line.waiting, &q->reserved};
