@@ -340,6 +340,7 @@
     X(ballots_never_lead, "each write that is too slow for a feed is sent twice")                  \
     X(pause_inflates_lead, "a pause of the client dates its writes seconds ahead")                 \
     X(lead_stays, "ballots stay ahead of the clock although writes are fast again")                \
+    X(lead_ignores_lag, "a lagging replica refuses the writes beside a feed, which are rewritten") \
     X(cancellation_ignored, "a client learns nothing from calls that are cancelled late")          \
     X(one_cancellation_counts, "one cancellation shortens the time of all other calls")            \
     X(late_write_takes_turn, "each write of a busy key starts just before its deadline")           \

@@ -281,6 +281,7 @@ static const struct known_scenario {
     {MUTATION_cancellation_ignored, "held_queue_test"},
     {MUTATION_late_write_takes_turn, "busy_key_test"},
     {MUTATION_refusals_take_limit, "account_limits_test"},
+    {MUTATION_lead_ignores_lag, "writer_test"},
     {MUTATION_idle_writer_shed, "writer_test"},
     {MUTATION_batch_fills_limit_queue, "writer_test"},
     {MUTATION_late_key_contends, "busy_key_test"},

@@ -68,6 +68,31 @@ static void test_varying_link_beside_a_consumer(void **state)
     end(t);
 }
 
+/* TCP shares a link unequally, so one connection can fall far behind the two that form the quorum.
+ * Its replica still accepts the writes, which would otherwise all be rewritten. */
+static void test_lagging_connection_beside_a_consumer(void **state)
+{
+    (void)state;
+    const struct trial_options options = {BOTTLENECK_LINK, LOAD_APPEND, 1, LONG_MS, 100, 1};
+    struct trial *t = begin_shaped(options, (struct trial_shape){.value_len = PACK_LEN});
+    vnet_options(t->cluster->net)->window_bytes = 16 << 20; /* the delay does not limit the rate */
+    trial_add_consumer(t);
+    load_set_workers(&t->load, 48);
+    load_run(&t->load, 0, 3 * SIM_S);
+
+    for (uint32_t step = 0; step < 30; step++) {
+        vnet_options(t->cluster->net)->uplink_lag_ns += 50 * SIM_MS;
+        load_run(&t->load, 0, 200 * SIM_MS);
+    }
+    load_run(&t->load, 0, 4 * SIM_S);
+
+    uint64_t rewrites = sum_of_clients(t, "cas.rewrites");
+    assert_in_range(trial_offer(t, 0, 8), 90, 110);
+    assert_in_range(sum_of_clients(t, "cas.rewrites") - rewrites, 0, t->load.counts.good / 50);
+    assert_int_equal(sum_of_clients(t, "writes_abandoned"), 0);
+    end(t);
+}
+
 /* Each value needs half a second, which is too long for the fence even without a queue. */
 static void test_large_puts_beside_a_consumer(void **state)
 {
@@ -229,6 +254,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_appends_beside_a_consumer),
         cmocka_unit_test(test_varying_link_beside_a_consumer),
+        cmocka_unit_test(test_lagging_connection_beside_a_consumer),
         cmocka_unit_test(test_large_puts_beside_a_consumer),
         cmocka_unit_test(test_long_link_beside_a_consumer),
         cmocka_unit_test(test_backlog_drains_beside_a_consumer),

@@ -82,7 +82,9 @@ static void uplink_enter(struct vconn *c, size_t len)
                                 len * SIM_S / net->options.uplink_bytes_per_s;
 
     c->flow[CLIENT].on_uplink += len;
-    sim_at(net->sim, net->uplink_busy_until_ns + net->options.distance_ns, uplink_passed, c, len);
+    uint64_t lag_ns = c->client == 0 && c->node == 0 ? net->options.uplink_lag_ns : 0;
+    sim_at(net->sim, net->uplink_busy_until_ns + net->options.distance_ns + lag_ns, uplink_passed,
+           c, len);
 }
 
 uint64_t vnet_uplink_bytes(const struct vnet *net)

@@ -65,6 +65,7 @@ struct vnet_options {
     uint64_t node_delay_ns[VNET_NODES_MAX];
     /* Unless this is 0, the sends of all clients share a link of this rate, in their order. */
     uint64_t uplink_bytes_per_s;
+    uint64_t uplink_lag_ns; /* that link delays what client 0 sends to node 0 by this much more */
 };
 
 struct vnet *vnet_create(struct sim *sim, const struct vnet_options *options,

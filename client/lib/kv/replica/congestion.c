@@ -42,6 +42,26 @@ struct window_attempt congestion_attempt(const struct client *client,
     return attempt_of(client, replica_op->key_op, congestion_traffic(replica_op), now);
 }
 
+/* Returns the lead that the slowest replica needs if `lead_ns` suits the others. A write waits only
+ * for a quorum's windows, so one connection of a shared link can fall behind, and its delay rises
+ * with its load. If it refused the writes, their catch-ups would keep it behind (R8.8). */
+static uint64_t lead_for_lagging_replica_ns(const struct key_op *key_op, uint64_t lead_ns)
+{
+    enum { LAG_FACTOR_MAX = 4 }; /* the load of a replica that hangs keeps rising */
+    if (lead_ns == 0 || key_op->replica_count == 1 || KHO_MUTATION(lead_ignores_lag))
+        return lead_ns;
+
+    /* Smaller loads differ by chance. */
+    uint64_t largest = WINDOW_OPEN_BYTES, second = WINDOW_OPEN_BYTES;
+    REPLICA_FOREACH (r, key_op) {
+        uint64_t load = r->session->unavailable ? 0 : r->session->windows[TRAFFIC_WRITES].load;
+        second = kho_max(second, kho_min(largest, load));
+        largest = kho_max(largest, load);
+    }
+    double factor = (double)kho_min(largest, LAG_FACTOR_MAX * second) / (double)second;
+    return (uint64_t)((double)lead_ns * factor);
+}
+
 uint64_t congestion_lead_ns(const struct client *client, const struct key_op *key_op,
                             struct kho_now now)
 {
@@ -55,7 +75,7 @@ uint64_t congestion_lead_ns(const struct client *client, const struct key_op *ke
         const struct congestion_window *window = &r->session->windows[TRAFFIC_WRITES];
         lead_ns = kho_max(lead_ns, congestion_window_lead_ns(window, now.mono_ns));
     }
-    return lead_ns;
+    return lead_for_lagging_replica_ns(key_op, lead_ns);
 }
 
 /* The last key ops of a large call start late even without an overload, so they never are. */
