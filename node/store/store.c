@@ -667,7 +667,7 @@ static void segment_preallocate(struct store *store, struct kho_now now)
             return;
         env_log(shared->env, EVENT_WARNING,
                 "only %llu bytes of disk space are free, too few for another segment of %llu "
-                "bytes plus the reserve: writes will be refused when the last segment is full",
+                "bytes plus the reserve: writes may be refused until space is freed",
                 (unsigned long long)shared->disk_free,
                 (unsigned long long)shared->options.segment_bytes);
         shared->no_space_logged = true;

@@ -64,6 +64,7 @@
     X(compaction_starves_deletes, "compaction leaves deletes nothing of the last segment")         \
     X(deletes_starve_compaction, "deletes may fill the last segment, which compaction needs")      \
     X(full_disk_starves_deletes, "deletes get nothing of the last segment of a full disk")         \
+    X(free_segment_ignored, "deletes stop at their quarter although compaction has a segment")     \
     X(deferred_put_pauses_session, "a put that must wait holds up its client's other calls")       \
     X(deletes_share_write_window, "deletes wait in the write window of the puts")                  \
     X(deletes_held_behind_puts, "held deletes queue behind puts whose write window is full")       \

@@ -225,6 +225,7 @@ static const struct known_scenario {
     {MUTATION_compaction_starves_deletes, "room_test"},
     {MUTATION_deletes_starve_compaction, "room_test"},
     {MUTATION_full_disk_starves_deletes, "room_test"},
+    {MUTATION_free_segment_ignored, "room_test"},
     {MUTATION_deferred_put_pauses_session, "room_test"},
     {MUTATION_deletes_share_write_window, "room_test"},
     {MUTATION_deletes_held_behind_puts, "room_test"},

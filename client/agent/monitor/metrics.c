@@ -68,7 +68,7 @@ static const struct stat_metric {
     [STAT_suspect] = {"suspect_shards", 1, "Shards whose log may have a damaged end."},
     [STAT_readonly] = {"read_only_shards", 1,
                        "Shards that refuse writes because a disk write failed."},
-    [STAT_disk_full] = {"disk_full_shards", 1, "Shards that have no disk space for any write."},
+    [STAT_disk_full] = {"disk_full_shards", 1, "Shards without disk space for puts and repairs."},
     [STAT_disk_low] = {"disk_low_shards", 1, "Shards whose disk has no room above the reserve."},
     [STAT_memory_full] = {"memory_full_shards", 1,
                           "Shards that refuse new keys for lack of memory."},

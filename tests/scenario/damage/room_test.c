@@ -621,13 +621,13 @@ static void headroom_grows_with_the_shards(void **state)
 
 /* --- Full disks ------------------------------------------------------------------------------- */
 
-/* Deletes the first `count` records. Returns the first error, or 0. */
-static int delete_first(struct story *s, uint32_t count)
+/* Deletes every `stride`-th record, `count` in all. Returns the first error, or 0. */
+static int delete_records(struct story *s, uint32_t count, uint32_t stride)
 {
     static uint32_t numbers[RECORDS];
     static struct kho_item items[RECORDS];
     for (uint32_t i = 0; i < count; i++) {
-        numbers[i] = i;
+        numbers[i] = i * stride;
         items[i] = (struct kho_item){.key = &numbers[i], .key_len = sizeof *numbers};
     }
 
@@ -636,11 +636,10 @@ static int delete_first(struct story *s, uint32_t count)
     return finish_batch(s, &call);
 }
 
-/* Other shards may take the whole reserve for their next segments, and leave none for this one.
- * Deletes go on, and compaction then makes room for puts. */
-static void deletes_empty_a_full_disk(void **state)
+/* Returns a node that puts have filled. Other shards have taken the whole reserve for their next
+ * segments, and left none for this one. */
+static struct story *begin_full(void)
 {
-    (void)state;
     struct cluster_options options = small_options(1);
     struct story *s = story_begin(&options, 1);
     struct vdisk *disk = s->nodes[0].disk;
@@ -654,8 +653,15 @@ static void deletes_empty_a_full_disk(void **state)
     }
     leave_free(s, 0, MIB);
     expect_refused_at_once(s);
+    return s;
+}
 
-    assert_int_equal(delete_first(s, RECORDS), 0);
+/* Deletes go on, and compaction then makes room for puts. */
+static void deletes_empty_a_full_disk(void **state)
+{
+    (void)state;
+    struct story *s = begin_full();
+    assert_int_equal(delete_records(s, RECORDS, 1), 0);
     story_run_ms(s, 10000);
     story_put(s, "new", "1");
     story_end(s);
@@ -723,9 +729,10 @@ static void shortage_has_another_cause(void **state)
     assert_false(state_compaction_will_free(&shared, shared.options.reserve_bytes));
 }
 
-static void set_compact_rate(struct story *s, uint64_t compact_rate)
+static void set_compact_rate(struct story *s, uint64_t compact_rate, uint64_t reserve_bytes)
 {
     const struct shard_tuning tuning = {.compact_rate = compact_rate,
+                                        .reserve_bytes = reserve_bytes,
                                         .audit_bytes_max = 64 * (uint64_t)MIB};
     shard_tune(s->nodes[0].shards[0].shard, &tuning);
 }
@@ -737,14 +744,47 @@ static void compaction_cannot_work(void **state)
     struct cluster_options options = small_options(1);
     options.reserve_bytes = 0;
     struct story *s = begin_aged(options, 4);
-    set_compact_rate(s, 0);
+    set_compact_rate(s, 0, 0);
     leave_free(s, 0, MIB);
     assert_int_equal(put_range(s, RECORDS, 2 * RECORDS, 1), KHO_ENOSPACE);
 
-    set_compact_rate(s, 64 * (uint64_t)MIB);
+    set_compact_rate(s, 64 * (uint64_t)MIB, 0);
     story_run_ms(s, 4000);
     assert_true(node_stat(&s->nodes[0], STAT_compaction_read_bytes) > 0);
     assert_int_equal(put_range(s, 2 * RECORDS, 3 * RECORDS, 1), KHO_ENOSPACE);
+    story_end(s);
+}
+
+/* Deletes records that do not exist, until the node has no space for their tombstones. */
+static void fill_with_tombstones(struct story *s)
+{
+    int status = 0;
+    for (uint32_t i = 0; i < 200 && status == 0; i++) {
+        struct call_result deletes = {0};
+        submit_deletes(s, &deletes, 200, 0);
+        status = finish_batch(s, &deletes);
+    }
+    assert_int_equal(status, KHO_ENOSPACE);
+}
+
+/* If compaction can create a segment, as after it has freed one, it does not need the rest of the
+ * last one. Deletes then go on beyond their quarter, and the node recovers even if they fill it. */
+static void a_free_segment_lets_deletes_go_on(void **state)
+{
+    (void)state;
+    struct story *s = begin_full();
+    fill_with_tombstones(s);
+    set_compact_rate(s, 0, RESERVE_BYTES);
+    leave_free(s, 0, SEGMENT_BYTES + MIB);
+    expect_refused_at_once(s);
+
+    /* No segment becomes empty, so compaction must copy records to free one. */
+    assert_int_equal(delete_records(s, RECORDS / 2, 2), 0);
+    fill_with_tombstones(s);
+
+    set_compact_rate(s, 64 * (uint64_t)MIB, RESERVE_BYTES);
+    story_run_ms(s, 20000);
+    story_put(s, "new", "1");
     story_end(s);
 }
 
@@ -859,6 +899,7 @@ int main(void)
         cmocka_unit_test(audit_log_leaves_a_segment_free),
         cmocka_unit_test(headroom_grows_with_the_shards),
         cmocka_unit_test(deletes_empty_a_full_disk),
+        cmocka_unit_test(a_free_segment_lets_deletes_go_on),
         cmocka_unit_test(too_little_dead_data),
         cmocka_unit_test(thinly_spread_dead_data),
         cmocka_unit_test(unused_ends_are_no_room),
