@@ -63,9 +63,11 @@ static bool needs_track(const struct mirror *mirror, const struct kho_collection
     const struct kho_collection_info *current =
         policy_current(&mirror->source.policy, one->dataset);
 
-    /* Holds and ledgers outlive their collection, and then stand for its data set. */
-    bool is_orphan = one->kind != KHO_COLLECTION_ORDINARY && current == NULL &&
-                     policy_current(&mirror->target.policy, one->dataset) == NULL;
+    /* Holds and ledgers outlive their collection, and then stand for its data set, unless the
+     * target has that in service. */
+    const struct kho_collection_info *kept = policy_current(&mirror->target.policy, one->dataset);
+    bool is_orphan =
+        one->kind != KHO_COLLECTION_ORDINARY && current == NULL && (kept == NULL || kept->fenced);
     bool stands_for_dataset = is_orphan || (one == current && !collection_is_reserved(one->name));
     if (!stands_for_dataset || !collection_names_select(names, one->name) ||
         session_find_track(mirror, one->dataset) != NULL)

@@ -69,6 +69,13 @@ static struct view view_take(struct track *track)
 
 /* --- Whose collection it is ------------------------------------------------------------------- */
 
+/* Returns true if the source has dropped a collection that the target has fenced, as in a failback.
+ * It is not the mirror's copy, so it stays in place, but it gets the erasures. */
+static bool is_left_fenced(const struct view *view)
+{
+    return view->source == NULL && view->current != NULL && !view->owned && view->current->fenced;
+}
+
 /* Returns true if the source's entries would erase records that the target has recovered. */
 static bool source_is_superseded(const struct track *track)
 {
@@ -188,7 +195,7 @@ static int check_rights(struct track *track, const struct view *view)
                         "'kho restore --distrust-erasures-after' in the source too");
     if (view->owned)
         return 0;
-    if (view->current == NULL && view->named == NULL)
+    if ((view->current == NULL && view->named == NULL) || is_left_fenced(view))
         return check_restored_copies(track, view);
 
     /* Not even a take-over may merge two data sets that the source keeps apart. */
@@ -205,7 +212,10 @@ static int check_rights(struct track *track, const struct view *view)
      * source that is in service. */
     const struct kho_collection_info *replaced =
         view->current != NULL ? view->current : view->named;
-    if (view->source == NULL || track->promoted)
+    if (view->source == NULL && replaced->state == KHO_COLLECTION_MIRRORED)
+        cause = "the source has dropped it, but the target has a copy that this mirror does not "
+                "maintain, as after an undrop; drop or promote that copy";
+    else if (view->source == NULL || track->promoted)
         cause = "its copy was promoted, so this source is outdated; run 'kho cluster fence' on it "
                 "and fail back as the runbook describes, also after a drill";
     else if (!track->mirror->options->take_over)
@@ -258,6 +268,11 @@ static int claim(struct track *track)
         state->erasing = 1;
         state->applied = (struct ledger_mark){0};
     }
+
+    /* An earlier run may have left the original's entries to the original's track, which then
+     * failed. This run may have no such track, so the copy's reads all entries again. */
+    if (!family_is_root(track->claim.dataset))
+        state->stored = (struct ledger_mark){0};
 
     /* The earlier process may have stopped just after a switch, so assume that its unapplied
      * entries also concern a replaced collection. */
@@ -352,7 +367,7 @@ static int match_drop(struct track *track, const struct view *view)
      * complete one then goes to the trash. */
     if (view->staging != NULL)
         return session_delete(mirror, view->staging_name);
-    if (view->current == NULL)
+    if (view->current == NULL || is_left_fenced(view))
         return match_trash(track);
 
     char name[COLLECTION_NAME_SIZE];

@@ -1,6 +1,8 @@
 """An erasure reaches every relative of its collection or is refused, and no rename revives a record, lifts a hold or erases
 the records of an unrelated collection. tests/system/upgrade/earlier_erasures.py has the states that only 0.4.0 could create."""
 
+import time
+
 import pytest
 
 from copies import collections
@@ -389,6 +391,42 @@ def test_a_mirror_repeats_the_erasures_of_a_dropped_original_in_the_copies_that_
     main.kho("mirror", "sync", "--to", spare.node.address)
     assert values(spare, "people") == values(spare, "reports") == ONLY_SECOND
     spare.kho("verify", "--deep")
+
+
+def test_a_failback_repeats_the_erasures_of_a_dropped_collection_in_the_fenced_one(main, new):
+    spare = new()
+    fill(main, "cars", "real")
+    mirror(main, spare)
+    main.kho("cluster", "fence", "--yes")
+    spare.kho("mirror", "promote", "--accept-grants", "--yes")
+    erase(spare, "cases")
+    spare.kho("collection", "drop", "cases", "--yes")
+
+    mirror(spare, main, "--take-over")
+    assert values(main, "cases") == ONLY_SECOND
+    main.kho("mirror", "promote", "--accept-grants", "--yes")
+    assert [collections(main)[name]["state"] for name in ("cases", "cars")] == ["fenced", "live"]
+    main.kho("verify", "--deep")
+
+
+def test_the_mirror_of_a_copy_passes_on_the_erasures_that_a_refused_original_has_missed(main, new):
+    spare = new()
+    main.restore("cases", "--as", "people")
+    erase(main, "cases", "p0")
+    mirror(main, spare)
+    main.kho("collection", "drop", "cases", "--yes")
+    mirror(main, spare)
+    spare.kho("collection", "undrop", "cases")
+
+    erase(main, "people")
+    time.sleep(1)  # a feed repeats its latest entries
+    mirror(main, spare, expect=6)  # the target's new ledger voids the mark of this run
+    assert "as after an undrop; drop or promote that copy" in " ".join(mirror(main, spare, expect=6).text.split())
+    assert (values(spare, "cases"), values(spare, "people")) == (BOTH, ONLY_SECOND)
+
+    spare.kho("mirror", "promote", "cases", "--accept-grants", "--yes")
+    mirror(main, spare)
+    assert values(spare, "cases") == ONLY_SECOND
 
 
 def test_the_mirror_of_a_copy_does_not_begin_to_erase_in_an_original_that_may_be_in_service(main, new):
