@@ -20,6 +20,11 @@ static const struct wording item_wordings[] = {
     [RESTORE_FINISHED] = {"finished", "an earlier run has copied it", 0},
     [RESTORE_EMPTY] = {"empty", "it had not been backed up, and is created without records", 0},
     [RESTORE_EXISTS] = {"exists", "the cluster has it, and keeps it as it is", 0},
+    [RESTORE_INACTIVE] = {"inactive",
+                          "the cluster has only a mirror's copy or a fenced collection, which may "
+                          "be outdated; promote or unfence it, and if the backup is newer, then "
+                          "name it and add --take-over",
+                          OPS_EUNHEALTHY},
     [RESTORE_DROPPED] = {"dropped", "the newest policy no longer has it; name it to restore it", 0},
     [RESTORE_OMITTED] = {"dropped",
                          "the backup has it, but this cluster has dropped it; name it to restore "

@@ -563,3 +563,25 @@ def test_the_restore_of_a_cluster_omits_no_collection_of_the_backup_silently(mai
     assert spare.restore() == {"cases": "copy", "cars": "exists"}
     assert values(spare, "cases") == BOTH
     assert (spare.reads("cases", "p1"), spare.reads("cases", "p1", "service/dpo")) == (0, DENIED)
+
+
+def test_the_restore_of_a_cluster_fails_if_it_keeps_a_collection_that_is_out_of_service(main, new):
+    spare = new()
+    mirror(main, spare)
+    fill(main, "cases", "later")
+    back_up(main)
+    assert spare.restore("--plan", expect=8) == spare.restore(expect=8) == {"cases": "inactive"}
+
+    say("a fence counts only against another cluster's backup")
+    spare.kho("mirror", "promote", "--accept-grants", "--yes")
+    for site in main, spare:
+        site.kho("cluster", "fence", "--yes")
+    assert (main.restore(), spare.restore(expect=8)) == ({"cases": "exists"}, {"cases": "inactive"})
+
+    say("the remedy works")
+    spare.kho("cluster", "unfence", "--yes")
+    spare.restore("cases", "--take-over")
+    assert (spare.restore(), values(spare, "cases")) == ({"cases": "exists"}, ["later", "later"])
+
+    rename(spare, "cases", "files")
+    assert "this cluster has cases under the name files" in spare.kho("restore", "backup", *KEY, "--yes").text

@@ -217,12 +217,17 @@ static int refuse_unrecorded(const struct restore_plan *plan, struct ops_error *
 
 /* --- Checking --------------------------------------------------------------------------------- */
 
+static bool is_kept(const struct restore_item *item)
+{
+    return item->action == RESTORE_EXISTS || item->action == RESTORE_INACTIVE;
+}
+
 /* The options apply to the missing collections, so those that exist are no reason to refuse. */
 static void warn_of_kept(const struct restore_plan *plan)
 {
     for (size_t i = 0; i < plan->item_count; i++) {
         const struct restore_item *item = &plan->items[i];
-        if (item->action == RESTORE_EXISTS && item->settings.kind == KHO_COLLECTION_ORDINARY)
+        if (is_kept(item) && item->settings.kind == KHO_COLLECTION_ORDINARY)
             ops_warn(plan->options->observer,
                      "warning: the options do not apply to %s, which the cluster already has; to "
                      "replace its records, name it and add --take-over",
@@ -239,7 +244,7 @@ static int check_origin(struct restore_plan *plan, const struct restore_item *it
 
     /* A collection that is kept may have been renamed, so it is found by its data set. An
      * unfinished copy has the item's name. */
-    if (item->action == RESTORE_EXISTS)
+    if (is_kept(item))
         existing = policy_current(target, item->settings.dataset);
     else if (restore_creates(item))
         existing = policy_collection(target, item->name);

@@ -552,6 +552,22 @@ static int plan_missed(struct restore_plan *plan, struct ops_error *error)
     return rc;
 }
 
+/* Returns the action for a collection that the target keeps. If another cluster has it in service
+ * instead, it may be outdated, and no service can write to it. */
+static enum restore_action action_of_kept(const struct restore_plan *plan, const char *saved_name,
+                                          const struct kho_collection_info *own, uint64_t dataset)
+{
+    if (strcmp(own->name, saved_name) != 0)
+        ops_warn(plan->options->observer, "warning: this cluster has %s under the name %s",
+                 saved_name, own->name);
+
+    const struct inventory_head *saver = saver_of(plan, dataset);
+    const bool is_foreign = saver != NULL && saver != target_head(plan) &&
+                            policy_current(&saver->policy, dataset) != NULL;
+    return is_foreign && (own->fenced || own->state == KHO_COLLECTION_MIRRORED) ? RESTORE_INACTIVE
+                                                                                : RESTORE_EXISTS;
+}
+
 /* Adds an item for each remaining collection of the directory, which the restore leaves out. */
 static void plan_unlisted(struct restore_plan *plan)
 {
@@ -574,10 +590,11 @@ static void plan_unlisted(struct restore_plan *plan)
 
         struct restore_item *item = item_add(plan, point->collection);
         item->settings.dataset = inventory_current(inventory, point->dataset);
+        const struct kho_collection_info *own = policy_current(target, point->dataset);
         if (collection_is_reserved(point->collection))
             item->action = RESTORE_RESERVED;
-        else if (policy_current(target, point->dataset) != NULL)
-            item->action = RESTORE_EXISTS;
+        else if (own != NULL)
+            item->action = action_of_kept(plan, point->collection, own, point->dataset);
         else
             item->action = RESTORE_DROPPED;
     }

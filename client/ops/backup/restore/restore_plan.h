@@ -43,14 +43,15 @@ enum restore_action {
     RESTORE_FINISHED, /* an interrupted restore has already copied it */
     RESTORE_EMPTY,    /* it has no backup, and is created empty */
     /* The actions below create no collection. */
-    RESTORE_EXISTS,    /* the target has it, and keeps it */
-    RESTORE_DROPPED,   /* it has points, but the newest policy no longer has it */
-    RESTORE_OMITTED,   /* the backup's newest policy has it, but the target has dropped it */
-    RESTORE_ERASED,    /* it is a hold that has records which the target has erased */
-    RESTORE_RESERVED,  /* it has points, but its name is reserved, so only a copy can get them */
-    RESTORE_LEDGER,    /* it is the ledger of a collection without points, and is only stored */
-    RESTORE_MISSING,   /* the newest policy has it, but it has no backup */
-    RESTORE_UNUSED,    /* the same, but it is an unused copy (unused_copy.h), which needs none */
+    RESTORE_EXISTS,   /* the target has it, and keeps it */
+    RESTORE_INACTIVE, /* the same, but it is mirrored or fenced, and another cluster has saved it */
+    RESTORE_DROPPED,  /* it has points, but the newest policy no longer has it */
+    RESTORE_OMITTED,  /* the backup's newest policy has it, but the target has dropped it */
+    RESTORE_ERASED,   /* it is a hold that has records which the target has erased */
+    RESTORE_RESERVED, /* it has points, but its name is reserved, so only a copy can get them */
+    RESTORE_LEDGER,   /* it is the ledger of a collection without points, and is only stored */
+    RESTORE_MISSING,  /* the newest policy has it, but it has no backup */
+    RESTORE_UNUSED,   /* the same, but it is an unused copy (unused_copy.h), which needs none */
     RESTORE_SUCCESSOR, /* the same, but it has replaced a collection that has a backup */
     RESTORE_TAKEN      /* another collection of the target has its name */
 };
