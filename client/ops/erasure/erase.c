@@ -86,8 +86,10 @@ static int explain_failure(const struct erase *erase, int status, bool has_recei
                         "have used up their share of the nodes' memory; ask an admin to run this "
                         "command, or to raise the nodes' --memory",
                         name);
-    case KHO_ENOCOLLECTION:
     case KHO_EDENIED:
+        /* The cause need not be a missing right. The caller adds it from kho_denial(). */
+        return ops_fail(erase->error, status, "cannot erase in '%s': access denied", name);
+    case KHO_ENOCOLLECTION:
         return ops_fail(erase->error, status, "%s: %s", name, ops_strerror(status));
     default:
         /* An erasure can simply be repeated, so a write in doubt needs no advice of its own. */

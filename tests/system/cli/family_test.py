@@ -37,7 +37,8 @@ def test_an_erasure_in_a_copy_is_refused_until_the_original_is_out_of_use(main):
         main.restore("cases", "--as", name)
     main.grant("dpo", "one", "erase")
     for who in "admin/lan", "service/dpo":
-        assert "erase in 'cases', which reaches both" in erase(main, "one", who=who, expect=DENIED)
+        refused = erase(main, "one", who=who, expect=DENIED)
+        assert "erase in 'cases', which reaches both" in refused and "lacks a grant" not in refused
     main.kho("del", "two", "p1", who="service/dpo", expect=DENIED)
     assert [values(main, name) for name in ("cases", "one", "two")] == [BOTH] * 3
 
