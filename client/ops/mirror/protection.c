@@ -520,19 +520,36 @@ static int store_entries(struct track *track, struct ledger *entries)
     return rc == 0 ? ledger_store(entries, session_target(mirror), dataset, mirror->error) : rc;
 }
 
-/* Erases what the entries of `original` suppress in the target's collections that they reach. The
- * collections of this mirror's tracks are left to those tracks. */
-static int erase_in_relatives(struct mirror *mirror, struct ledger *entries, uint64_t original)
+/* Returns true if the track applies the erasures of the data set `erased` to the target's
+ * collection, apart from its own copy. A mirrored relative gets them even if it has a track,
+ * because that track may be refused or denied. */
+static bool is_reached(const struct track *track, const struct kho_collection_info *one,
+                       uint64_t erased)
 {
+    if (one->kind != KHO_COLLECTION_ORDINARY || one->state == KHO_COLLECTION_FILLING ||
+        !family_reaches(erased, one->dataset))
+        return false;
+
+    /* The track's own trash gets an original's entries later, as part of track->ledger. */
+    if (one->dataset == track->claim.dataset)
+        return erased == one->dataset && one->state == KHO_COLLECTION_TRASHED;
+
+    /* An original's entries spare a live collection whose own track decides whether the clusters
+     * are swapped (protection_reaches()). */
+    return erased == track->claim.dataset || one->state != KHO_COLLECTION_LIVE ||
+           session_find_track(track->mirror, one->dataset) == NULL;
+}
+
+/* Erases what the entries of the data set `erased` suppress in the track's relatives. */
+static int erase_in_relatives(const struct track *track, struct ledger *entries, uint64_t erased)
+{
+    struct mirror *mirror = track->mirror;
     struct connection *connection = session_target(mirror);
     struct kho_policy policy = policy_of_cluster(connection);
     int rc = 0;
     for (size_t i = 0; rc == 0 && i < policy.collection_count; i++) {
         const struct kho_collection_info *one = &policy.collections[i];
-        if (one->kind == KHO_COLLECTION_ORDINARY && one->state != KHO_COLLECTION_FILLING &&
-            family_reaches(original, one->dataset) &&
-            session_find_track(mirror, one->dataset) == NULL &&
-            connection_has_collection(connection, one->name))
+        if (is_reached(track, one, erased) && connection_has_collection(connection, one->name))
             rc = ledger_apply(entries, connection, one->name, NULL, NULL, mirror->error);
     }
     policy_fini(&policy);
@@ -541,8 +558,9 @@ static int erase_in_relatives(struct mirror *mirror, struct ledger *entries, uin
 
 /* Stores the entries that `original` has got in the source since `since_ms` for that same data set
  * in the target, and applies them to the track's relatives. */
-static int copy_original_ledger(struct mirror *mirror, uint64_t original, uint64_t since_ms)
+static int copy_original_ledger(const struct track *track, uint64_t original, uint64_t since_ms)
 {
+    struct mirror *mirror = track->mirror;
     struct connection *source = mirror->source.remote.connection;
     struct ledger_mark mark = {.identity = ledger_identity(source, original), .until_ms = since_ms};
     struct ledger entries = {0};
@@ -559,7 +577,7 @@ static int copy_original_ledger(struct mirror *mirror, uint64_t original, uint64
         rc = ledger_store(with_heartbeat(&entries, mirror), session_target(mirror), original,
                           mirror->error);
     if (rc == 0 && entries.count > 0)
-        rc = erase_in_relatives(mirror, &entries, original);
+        rc = erase_in_relatives(track, &entries, original);
 
     ledger_fini(&entries);
     return rc;
@@ -602,7 +620,7 @@ static int copy_inherited_ledgers(struct track *track, struct ledger_mark since)
 
     for (size_t i = 0; rc == 0 && (ledger = ledger_find(source, dataset, i)) != NULL; i++)
         if (passes_on(track, ledger))
-            rc = copy_original_ledger(track->mirror, ledger->dataset, since_ms);
+            rc = copy_original_ledger(track, ledger->dataset, since_ms);
     return rc;
 }
 
@@ -671,8 +689,33 @@ int protection_erase(struct track *track, const char *name)
 
     /* A replaced collection can have erased keys that the copy never had. */
     if (rc == 0)
-        rc = ledger_apply_to_copies(&track->ledger, connection, track->claim.dataset, NULL,
-                                    mirror->error);
+        rc = erase_in_relatives(track, &track->ledger, track->claim.dataset);
     track->trash_unerased &= rc != 0;
+    return rc;
+}
+
+int protection_repair_copies(const struct track *track)
+{
+    struct mirror *mirror = track->mirror;
+    struct connection *connection = session_target(mirror);
+    struct kho_policy policy = policy_of_cluster(connection);
+    struct ledger entries = {0};
+    int rc = 0;
+
+    for (size_t i = 0; rc == 0 && i < policy.collection_count; i++) {
+        const struct kho_collection_info *one = &policy.collections[i];
+        if (!is_reached(track, one, track->claim.dataset) || one->dataset == track->claim.dataset ||
+            one->state == KHO_COLLECTION_LIVE)
+            continue;
+
+        if (entries.count == 0)
+            rc = ledger_load(with_heartbeat(&entries, mirror), connection, track->claim.dataset,
+                             mirror->error);
+        if (rc == 0 && connection_has_collection(connection, one->name))
+            rc = ledger_apply(&entries, connection, one->name, NULL, NULL, mirror->error);
+    }
+
+    ledger_fini(&entries);
+    policy_fini(&policy);
     return rc;
 }

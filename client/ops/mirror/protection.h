@@ -36,8 +36,12 @@ int protection_write_page(struct track *track, const struct page *page);
 int protection_copy_ledgers(struct track *track);
 /* Returns true if the erasures that the track copies apply to this data set in the target. */
 bool protection_reaches(const struct track *track, uint64_t dataset);
-/* Erases what track->ledger suppresses in the target's collection `name`, and in the trash. Call it
- * at the end of a round of the feed that began after protection_copy_ledgers(). */
+/* Erases what track->ledger suppresses in the target's collection `name`, in the trash, and in all
+ * copies of the data set, even mirrored ones. Call it at the end of a round of the feed that began
+ * after protection_copy_ledgers(). */
 int protection_erase(struct track *track, const char *name);
+/* Applies the target's ledgers to the mirrored and the dropped copies of the data set, which a
+ * mirror up to 0.4.0 may have skipped. It lists their keys, unless there is no entry. */
+int protection_repair_copies(const struct track *track);
 
 #endif

@@ -249,6 +249,8 @@ static int claim(struct track *track)
 
     struct view view = view_take(track);
     rc = check_rights(track, &view);
+    if (rc == 0 && follows_source(track))
+        rc = protection_repair_copies(track);
     if (rc != 0)
         return rc;
 
@@ -707,11 +709,10 @@ static int follow_erasures(struct track *track)
     if (old == NULL)
         old = policy_trashed(target, track->claim.dataset);
 
-    /* The target may have only copies of the data set. A mirrored one is left to its own track. */
+    /* The target may have only copies of the data set. */
     for (size_t i = 0; old == NULL && i < target->collection_count; i++) {
         const struct kho_collection_info *one = &target->collections[i];
-        if (one->kind == KHO_COLLECTION_ORDINARY &&
-            (one->state == KHO_COLLECTION_TRASHED || one->state == KHO_COLLECTION_LIVE) &&
+        if (one->kind == KHO_COLLECTION_ORDINARY && one->state != KHO_COLLECTION_FILLING &&
             family_reaches(track->claim.dataset, one->dataset))
             old = one;
     }
@@ -732,11 +733,27 @@ static int follow_erasures(struct track *track)
     return name[0] != '\0' ? erase(track, name) : 1;
 }
 
+/* Works like follow(). If the source denies the records, the grant on a relative may still cover
+ * the ledgers, so the complete copy goes on getting the erasures. */
+static int follow_or_erase(struct track *track)
+{
+    int rc = follow(track);
+    if (rc != KHO_EDENIED || track->claim.state.copy_id == 0)
+        return rc;
+
+    const struct ops_error denial = *track->mirror->error;
+    first_copy_stop(track);
+    stream_close(&track->records);
+    (void)follow_erasures(track); /* the next step repeats it */
+    *track->mirror->error = denial;
+    return rc;
+}
+
 int track_step(struct track *track)
 {
     int rc = match(track);
     if (rc == 0)
-        rc = track->records.from_id != 0 ? follow(track) : follow_erasures(track);
+        rc = track->records.from_id != 0 ? follow_or_erase(track) : follow_erasures(track);
 
     /* The quarantine follows the source only once the copy has caught up. */
     int matched = rc > 0 && !track->incomplete ? protection_match_quarantine(track) : 0;

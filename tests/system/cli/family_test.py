@@ -360,6 +360,32 @@ def test_the_mirror_of_a_copy_passes_an_erasure_on_to_the_whole_family(main, new
     assert values(spare, "cases") == ONLY_SECOND
 
 
+@pytest.mark.parametrize("way, followed", [("named", "cases"), ("granted", "cases"), ("granted", "trial"), ("dropped", "cases")])
+def test_an_erasure_reaches_a_mirrored_relative_that_the_mirror_no_longer_follows(main, new, ca, way, followed):
+    spare = new()
+    main.restore("cases", "--as", "trial")
+    mirror(main, spare)
+    if way == "dropped":
+        main.kho("collection", "drop", "cases", "--yes")
+
+    erase(main, "trial" if way == "dropped" else "cases")
+    if way == "granted":
+        ca.issue("service", "mirror")
+        main.grant("mirror", followed, "list", "mirror")
+        assert "name only the other collections" in " ".join(mirror(main, spare, who="service/mirror", expect=DENIED).text.split())
+    else:
+        mirror(main, spare, followed)
+    assert values(spare, "trial") == ONLY_SECOND
+    assert way == "dropped" or values(spare, "cases") == ONLY_SECOND
+
+    say("the copy equals its source, and the mirror can follow it again")
+    main.kho("put", "trial", "p1", "again")
+    assert "warning" not in mirror(main, spare).text
+    mirror(main, spare, followed)
+    assert values(spare, "trial") == values(main, "trial") == ["again", "real"]
+    spare.kho("verify", "--deep")
+
+
 def test_a_mirror_advises_only_the_steps_that_clear_its_way(main, new):
     spare = new()
     fill(spare, "cases", "other")

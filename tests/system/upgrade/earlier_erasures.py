@@ -192,6 +192,25 @@ def test_another_cluster_gets_the_markers(moved, new, way):
     assert target.keys("look") == ["p2", "p3"]
 
 
+def test_the_first_sync_repairs_a_mirrored_copy_and_spreads_no_erasure_of_a_copy_alone(site, new):
+    target = new(OLD)
+    to = "--to", target.node.address, "--to-certs", target.ca.dir + "/admin/lan"
+    for name in "one", "two":
+        site.restore("cases", "--as", name)
+    site.erase("one", "p2")
+    site.kho("mirror", "sync", *to)
+    site.erase("cases", "p1")
+    site.kho("mirror", "sync", "cases", *to)
+    assert target.keys("two") == ["p1", "p2", "p3"]
+
+    for one in site, target:
+        one.upgrade()
+    for names in ("cases",), ("one",), ():
+        site.kho("mirror", "sync", *names, *to)
+        for one in site, target:
+            assert [one.keys(name) for name in ("cases", "one", "two")] == [["p2", "p3"], ["p3"], ["p2", "p3"]]
+
+
 def test_a_copy_in_service_is_restored_as_itself_and_erased_through_its_original(moved, new):
     moved.let_erase("cases")
     moved.back_up()
