@@ -51,7 +51,7 @@ struct tenant {
     uint32_t record_bytes;      /* the mean size of the records in its latest write */
     uint64_t promised_until_ns; /* when the disk will have written the puts that it has begun */
     uint64_t long_wait_ns;      /* when it was last seen to wait long for the CPU (crowding.h) */
-    uint64_t batches_until_ns;  /* until then, it takes turns by cost (fair_queue.h) */
+    uint64_t shares_until_ns;   /* until then, it takes turns by cost (fair_queue.h) */
     uint64_t share_ns;          /* the `share_ns` with which the latest such turn began */
     struct disk_queue reads;    /* counts all of its reads in flight, instead of requests */
     /* Scratch space for fair_queue_sort(). The queues are valid only while `has_line` is set. */

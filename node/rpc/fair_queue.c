@@ -2,7 +2,6 @@
 #include "node/rpc/fair_queue.h"
 
 #include <internal/base/mutation.h>
-#include <internal/base/queue_times.h>
 
 void fair_queue_sort(struct queue *conns, size_t link_offset)
 {
@@ -39,22 +38,17 @@ void fair_queue_sort(struct queue *conns, size_t link_offset)
 void fair_queue_note_turn(struct conn *conn)
 {
     struct tenant *tenant = conn_tenant(conn);
-    uint64_t now_ns = conn->shared->now.mono_ns;
-
-    /* A turn begins when the account has just got out of debt, so the new debt is its cost. */
-    uint64_t cost_ns = account_debt_ns(conn->account, now_ns);
-    if (cost_ns >= KHO_SHORT_QUEUE_NS * 3 / 4)
-        tenant->batches_until_ns = now_ns + KHO_OVERLOAD_KEPT_NS;
-    if (!fair_queue_has_batches(conn) || KHO_MUTATION(turns_ignore_cost))
+    if (!fair_queue_uses_shares(conn) || KHO_MUTATION(turns_ignore_cost))
         return;
 
+    /* A turn begins when the account has just got out of debt, so the new debt is its cost. */
     tenant->share_ns = kho_max(tenant->share_ns, conn->share_ns);
-    conn->share_ns += cost_ns;
+    conn->share_ns += account_debt_ns(conn->account, conn->shared->now.mono_ns);
 }
 
 void fair_queue_pause(struct queue *paused, struct conn *conn)
 {
-    if (conn->wait_reason != CONN_WAIT_RATE || !fair_queue_has_batches(conn)) {
+    if (conn->wait_reason != CONN_WAIT_RATE || !fair_queue_uses_shares(conn)) {
         queue_push(paused, &conn->paused_link);
         return;
     }

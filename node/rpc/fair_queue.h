@@ -5,9 +5,10 @@
  * one turn. The connections of one tenant normally keep their order.
  *
  * A turn at a rate limit can be one record or thousands, so the workers with the largest frames
- * would get most of it, and the calls of the others would time out. While a tenant sends *batches*,
- * whose turns are long, the connection that has had the smallest share therefore goes first. Goyal
- * et al. describe this order in "Start-time Fair Queueing" (SIGCOMM 1996). */
+ * would get most of it, and the calls of the others would time out. While a tenant's gets or puts
+ * wait, the connection that has had the smallest share therefore goes first. Goyal et al. describe
+ * this order in "Start-time Fair Queueing" (SIGCOMM 1996). Listings alone keep their order, because
+ * new ones would otherwise overtake those that have begun. */
 #ifndef KHO_NODE_RPC_FAIR_QUEUE_H
 #define KHO_NODE_RPC_FAIR_QUEUE_H
 
@@ -18,15 +19,15 @@
  * stays there, and a tenant that has just been served comes last. It takes linear time. */
 void fair_queue_sort(struct queue *conns, size_t link_offset);
 
-static inline bool fair_queue_has_batches(const struct conn *conn)
+static inline bool fair_queue_uses_shares(const struct conn *conn)
 {
-    return conn->shared->now.mono_ns < conn_tenant(conn)->batches_until_ns;
+    return conn->shared->now.mono_ns < conn_tenant(conn)->shares_until_ns;
 }
 
 /* Notes that the connection has just had a turn at its rate limit. */
 void fair_queue_note_turn(struct conn *conn);
 /* Adds a connection that must wait to the shard's paused ones. It takes linear time if it waits for
- * the rate limit while its tenant sends batches, and otherwise constant time. */
+ * the rate limit while its tenant uses shares, and otherwise constant time. */
 void fair_queue_pause(struct queue *paused, struct conn *conn);
 
 #endif

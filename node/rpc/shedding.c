@@ -75,6 +75,7 @@ void shedding_note_queued(struct conn *conn, const struct wire_header *header)
         conn->queued_ns = kho_max(conn->queued_ns, KHO_SHORT_QUEUE_NS / BYTE_LIMITED_FRAMES_MAX);
     conn->queued_put = header->type == WIRE_PREPARE;
     account->queued_ns[conn->queued_put] += conn->queued_ns;
+    conn_tenant(conn)->shares_until_ns = conn->shared->now.mono_ns + KHO_OVERLOAD_KEPT_NS;
 }
 
 /* Gets and puts have half of the queue each, so that neither can crowd the other out. Other

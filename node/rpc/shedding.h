@@ -21,7 +21,7 @@ bool shedding_is_first_round(const struct wire_header *header, const uint8_t *bo
 /* Returns true if a frame of the first round must be refused, and then counts it. */
 bool shedding_refuses(struct conn *conn, const struct wire_header *header);
 /* Notes that a frame of the first round has begun to wait for the rate limit. It keeps its place in
- * the queue until conn_end_wait(). */
+ * the queue until conn_end_wait(). Its tenant then takes turns by share (fair_queue.h). */
 void shedding_note_queued(struct conn *conn, const struct wire_header *header);
 
 /* Notes whether a request waits for the disk. Only a READ of the first round is counted. One that

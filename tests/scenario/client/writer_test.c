@@ -188,6 +188,19 @@ static void test_many_workers_under_a_limit(void **state)
     }
 }
 
+/* The puts in flight need half of the deadline. Each turn is short, but the clients whose frames
+ * happen to be larger must not get more of the limit than the others. */
+static void test_many_workers_get_equal_shares(void **state)
+{
+    (void)state;
+    const struct trial_options options = {BOTTLENECK_LIMIT, LOAD_PUT, 50, LONG_MS, 150, 1};
+    struct trial *t = begin_shaped(options, (struct trial_shape){0});
+    load_set_workers(&t->load, 15);
+    assert_in_range(trial_offer(t, 0, 50), 90, 110);
+    assert_int_equal(t->load.counts.failed, 0);
+    end(t);
+}
+
 /* --- Large calls and stalls ------------------------------------------------------------------- */
 
 static void expect_goodput_of_large_calls(struct trial *t)
@@ -262,6 +275,7 @@ int main(void)
         cmocka_unit_test(test_bulk_load_under_a_limit),
         cmocka_unit_test(test_bulk_load_repeats_no_ballot),
         cmocka_unit_test(test_many_workers_under_a_limit),
+        cmocka_unit_test(test_many_workers_get_equal_shares),
         cmocka_unit_test(test_surge_of_batches),
         cmocka_unit_test(test_surge_of_large_puts),
         cmocka_unit_test(test_stall_with_short_deadlines),
