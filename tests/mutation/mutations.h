@@ -228,6 +228,9 @@
     X(ledger_open_to_all, "any right on a collection allows reading and writing its ledger")       \
     X(ledger_forgets, "an entry of a ledger can be deleted, or given an expiry time")              \
     X(ledger_version_unbounded, "a ledger accepts an entry with a version from the future")        \
+    X(lead_escapes_group, "a group's key with a lead is deleted only where it was listed")         \
+    X(lead_escapes_entry, "the ledger does not suppress a copy's record that has a lead")          \
+    X(entry_above_tombstone, "the ledger suppresses a put into a copy after the erasure")          \
     X(receipt_without_entry, "a receipt deletes late keys without an entry in the ledger")         \
     X(boundary_despite_damage, "a replica signs a boundary although it has a damage marker")       \
     X(generation_ignores_damage, "damage does not raise the erasure generation")                   \

@@ -105,12 +105,19 @@ static void prefix_add(struct client *client, struct erasure_call *call,
                        const struct listing *listing, const struct record *record, size_t len)
 {
     const struct receipt_claim *claim = &call->receipt->claim;
-    const struct kho_receipt_key key = {.key = record->key, .key_len = len, .copy = listing->copy};
+    struct kho_receipt_key key = {.key = record->key, .key_len = len};
     KHO_ASSERT(call->step == ERASE_LIST);
     /* A shorter prefix would be a key of another group. */
     KHO_ASSERT(len >= listing->group.key_len && len <= record->key_len);
-    if (call->error == 0 && key_list_find(claim->keys, claim->key_count, key) == NULL)
-        call->error = key_list_add(client, &call->keys, key, (struct version){0});
+
+    /* The group's entry does not suppress a record with a lead. The key's own entry must, so every
+     * collection needs a tombstone (R14.17). */
+    bool everywhere =
+        erasure_meets_lead(call, record->version.counter) && !KHO_MUTATION(lead_escapes_group);
+    uint32_t last = everywhere ? claim->copy_count : listing->copy;
+    for (key.copy = everywhere ? 0 : listing->copy; key.copy <= last; key.copy++)
+        if (call->error == 0 && key_list_find(claim->keys, claim->key_count, key) == NULL)
+            call->error = key_list_add(client, &call->keys, key, (struct version){0});
 }
 
 /* Returns true for a key that this attempt has not deleted, or that has a value again. */

@@ -201,6 +201,21 @@ static enum erasure_pass pass_of(const struct map_collection *collection,
     return collection->objects && suffix == 0 ? ERASE_HEADS : ERASE_OTHER_KEYS;
 }
 
+/* Returns the highest counter of the tombstones that a new erasure has written for this key in the
+ * collections up to `last_copy`, or 0. */
+static uint64_t newest_tombstone(const struct erasure_call *call, struct kho_receipt_key wanted,
+                                 uint32_t last_copy)
+{
+    uint64_t counter = 0;
+    for (wanted.copy = 0; wanted.copy <= last_copy; wanted.copy++) {
+        const struct kho_receipt_key *key =
+            key_list_find(call->keys.entries, call->keys.count, wanted);
+        if (key != NULL && erasure_meets_lead(call, key->version.counter))
+            counter = kho_max(counter, key->version.counter);
+    }
+    return counter;
+}
+
 /* Starts to delete this pass's keys of the next collection. If that has been dropped meanwhile, it
  * forgets its keys instead, because the nodes' recompaction removes all records of a dropped
  * collection. */
@@ -263,7 +278,15 @@ static int delete_start(struct client *client, struct erasure_call *call, struct
         KHO_ASSERT(status == 0);
     }
 
-    return records_start(client, call, deletes, id, now);
+    /* One entry covers all collections, so each tombstone of a key must be above the others. The
+     * key ops first run at the end of the step (R14.17). */
+    uint32_t copies = call->receipt->claim.copy_count;
+    int status = records_start(client, call, deletes, id, now);
+    for (uint32_t i = 0, index = 0; i < count && status > 0; i++)
+        if (pass_of(&collection, &keys[i]) == call->pass && !KHO_MUTATION(entry_above_tombstone))
+            deletes->key_ops[index++].highest_version.counter =
+                newest_tombstone(call, keys[i], copies);
+    return status;
 }
 
 static int delete_ended(const struct client *client, struct erasure_call *call,
@@ -293,6 +316,11 @@ static int delete_ended(const struct client *client, struct erasure_call *call,
             key->version = deletes->results[i].version;
         else
             call->outdated = true;
+
+        /* The entry has the version of the first collection's tombstone. */
+        uint64_t replaced = ballot_of(&deletes->key_ops[i])->highest.counter;
+        if (call->step == ERASE_DELETE && key->copy > 0 && erasure_meets_lead(call, replaced))
+            call->entry_is_too_low |= replaced >= newest_tombstone(call, *key, 0);
         i++;
     }
     return status;

@@ -90,6 +90,7 @@ struct erasure_call {
     struct call *records; /* the stat, delete or put in flight, or NULL */
     bool has_deleted;
     bool has_recorded;                /* an attempt of this new erasure has written its entries */
+    bool entry_is_too_low;            /* a copy had a record above the entry of its key (R14.17) */
     char refusal[CLIENT_DENIAL_SIZE]; /* says why the client refuses the erasure */
 
     struct {
@@ -113,6 +114,16 @@ static inline uint64_t erasure_halfway_ns(const struct erasure_call *call, struc
 {
     uint64_t deadline_ns = call->base.call.deadline_ns;
     return deadline_ns - (deadline_ns - kho_min(now.mono_ns, deadline_ns)) / 2;
+}
+
+/* Returns true if the erasure is new, and a version with this counter is ahead of its time by no
+ * more than a ballot's lead (R18.4) and a restart (R8.3) explain. */
+static inline bool erasure_meets_lead(const struct erasure_call *call, uint64_t counter)
+{
+    enum { LEAD_MAX_MS = 25000 };
+    uint64_t time_ms = call->receipt->claim.time_ms;
+    return !call->started && !call->conditional && counter >= version_counter_at(time_ms) &&
+           counter < version_counter_at(time_ms + LEAD_MAX_MS);
 }
 
 /* --- erase.c ---------------------------------------------------------------------------------- */

@@ -1,5 +1,7 @@
 /* An erasure is recorded in a ledger that no service can misuse, and reaches the trash with one
  * receipt. A feed that starts later does not publish the erased keys. */
+#include <internal/base/family.h>
+
 #include "client/lib/erasure/receipt.h"
 #include "client/lib/feed/feed.h"
 #include "tests/scenario/cas/cas_story.h"
@@ -397,6 +399,84 @@ static void a_receipt_of_a_group_waits_for_a_restore(void **state)
     end();
 }
 
+/* Writes "42/late" with a version that is 9 s ahead of the clocks, and returns its counter. */
+static uint64_t put_ahead(const char *collection)
+{
+    uint64_t counter = version_counter_at(node_now(&s->nodes[0]).wall_ms + 9000);
+    const struct kho_item item = {
+        .key = "42/late", .key_len = 7, .condition = KHO_IF_NEWER, .version = {counter, 0}};
+    assert_int_equal(call_on(s->client, CLIENT_PUT, collection, item), 0);
+    return counter;
+}
+
+/* Returns the counter below which the ledger suppresses "42/late". */
+static uint64_t suppressed_below(void)
+{
+    const struct ledger_entry key =
+        ledger_entry_of(KHO_NO_SEPARATOR, "42/late", 7, (struct version){0});
+    struct call_result result = {0};
+    uint64_t counter = 0;
+    assert_int_equal(submit_list(&result, s->client, ledger_name(), NULL, 100, 0, 0), 0);
+    assert_true(call_result_wait(&result, s->client, 120 * SIM_S));
+    for (size_t i = 0; i < result.count; i++) {
+        struct ledger_entry entry = {0};
+        assert_true(ledger_entry_decode(result.results[i].key, result.results[i].key_len, &entry));
+        if (entry.separator == '/' || memcmp(entry.subject, key.subject, sizeof key.subject) == 0)
+            counter = kho_max(counter, entry.version.counter);
+    }
+    call_result_fini(&result);
+    return counter;
+}
+
+static void erase_after_lead_in(const char *collection, unsigned flags)
+{
+    static const char *const names[] = {"records", "copy"};
+    const struct kho_item item = {.key = "42/late", .key_len = 7};
+    struct call_result result = {0};
+    struct map_collection records;
+    begin();
+    story_grant(s, "tax", RECORDS, KHO_RIGHT_READ); /* the epoch catches up with the preset ids */
+    assert_true(map_find_collection(client_map(s->client->client), RECORDS, &records));
+    const struct kho_collection_info copy = {
+        .name = "copy", .separator = '/', .dataset = family_copy_id(records.dataset, 2)};
+    assert_int_equal(
+        await(&result, s->client, submit_collection_create_with(&result, s->client, &copy, 0)), 0);
+    story_run_ms(s, 100);
+
+    uint64_t written = put_ahead(collection);
+    assert_int_equal(erase(service, "42/late", flags), 0);
+    uint64_t suppressed = suppressed_below();
+    assert_true(suppressed > written);
+
+    for (size_t i = 0; i < KHO_COUNT_OF(names); i++) {
+        assert_int_equal(stat_in(names[i], "42/late"), KHO_ENOTFOUND);
+        assert_int_equal(submit_records(&result, s->client, CLIENT_PUT, names[i], &item, 1, 0), 0);
+        assert_true(call_result_wait(&result, s->client, 120 * SIM_S));
+        assert_int_equal(result.results[0].status, 0);
+        assert_true(result.results[0].version.counter > suppressed);
+        call_result_fini(&result);
+        result = (struct call_result){0};
+    }
+    assert_int_equal(state_after_recompaction(), KHO_RECEIPT_COMPLETE);
+    end();
+}
+
+/* The ledger suppresses a write that had a lead, but no put that follows the erasure. That holds in
+ * both the original and its copy, whichever of them had the write. */
+static void entries_separate_a_lead_in_the_original_from_later_puts(void **state)
+{
+    (void)state;
+    erase_after_lead_in("records", 0);
+    erase_after_lead_in("records", KHO_ERASE_GROUPS);
+}
+
+static void entries_separate_a_lead_in_a_copy_from_later_puts(void **state)
+{
+    (void)state;
+    erase_after_lead_in("copy", 0);
+    erase_after_lead_in("copy", KHO_ERASE_GROUPS);
+}
+
 /* Returns the node's response to an online check of receipts. */
 static int online_check(unsigned node)
 {
@@ -586,6 +666,8 @@ int main(void)
         cmocka_unit_test(a_receipt_without_its_entry_deletes_nothing),
         cmocka_unit_test(a_slow_clock_dates_no_later_write_before_the_erasure),
         cmocka_unit_test(a_receipt_of_a_group_waits_for_a_restore),
+        cmocka_unit_test(entries_separate_a_lead_in_the_original_from_later_puts),
+        cmocka_unit_test(entries_separate_a_lead_in_a_copy_from_later_puts),
         cmocka_unit_test(receipts_fail_until_a_revived_value_has_left_the_files),
         cmocka_unit_test(one_receipt_covers_the_trash),
         cmocka_unit_test(a_replica_that_lacks_a_delete_in_the_trash_keeps_the_receipt_open),
