@@ -195,8 +195,9 @@ static int check_consent(const struct search *search, const struct rename *renam
     if (count > 0) {
         ops_fail(error, OPS_EUSAGE,
                  "'%s' has other values for %s key%s that '%s' has erased and stored again, and "
-                 "those may be the erased values; copy these records again unchanged, or delete "
-                 "them from '%s', and store any converted values after the rename",
+                 "those may be the erased values; check the names, and if they are right, copy "
+                 "these records again unchanged, or delete them from '%s', and store any converted "
+                 "values after the rename",
                  rename->from, human_count(count, &text), plural(count), search->owner,
                  rename->from);
         return name_candidates(search, OWN_OTHER_VALUE, error);
