@@ -296,6 +296,15 @@ REGRESSIONS = {
         "restore_keys people latest 1; take_over people 2; rename people old; restore new latest",
     "a time after a failover does not select the collection that had the name in the other site":
         "back_up; mirror; rename people old; create new people slash; back_up; promote; back_up; lose; restore people t7",
+    "a collection with erased keys does not get the name that another has given up":
+        "rename people old; erase dpo people 1; rename orders people",
+    "a vacated name is refused only while the collection has an erased key":
+        "erase dpo orders 1/a; rename orders old; rename people orders; delete registry people 1/a; rename people orders",
+    "a take-over of the wrong name is refused although the erased keys were stored again":
+        "create cars cars slash; erase dpo people 1/a; write registry people 1/a; take_wrong_name cars people",
+    "a restore of the cluster does not count the copies of a mirror": "back_up; mirror; restore_in_spare; promote",
+    "a failback erases in a fenced collection that the source has dropped":
+        "mirror; promote; erase dpo people 1; erase dpo orders 2/a; drop people; mirror fence; promote; undrop people",
     "a record expires although a restart has put its version ahead":
         "stop main c; erase dpo people 1/b; start main; set people retention 1s; write registry people 1/b; expire",
 }

@@ -3,7 +3,7 @@
 import dataclasses
 from copy import deepcopy
 
-from state import ADMIN, Collection, covers, original
+from state import ADMIN, Collection, covers, original, related
 
 
 class Failover:
@@ -15,6 +15,12 @@ class Failover:
         sources = {dataset: (self.main.identity, origin.identity) for dataset, origin in self.main.collections.items()}
         return [dataset for dataset, collection in self.spare.collections.items() if not self._follows(collection) and
                 (dataset not in sources or sources[dataset] == self.spare.followed.get(dataset))]
+
+    def left_fenced(self):
+        """Returns the outdated collections that the main site has dropped, for which a fence suffices. The model does
+        not cover those with forged entries."""
+        return [dataset for dataset in self.outdated() if dataset not in self.main.collections and self.main.has_had(dataset) and
+                not self.is_old and not any(related(dataset, robbed) for robbed, _ in self.forged)]
 
     def needs_fence(self):
         """Returns the names of the spare site's collections that a take-over replaces only if they are fenced."""
@@ -55,6 +61,22 @@ class Failover:
         """Not even an admin changes a mirror's copy."""
         return "EDENIED"
 
+    def spare_has_the_backup(self):
+        """Tells whether the spare site has a mirror's copy of all that a restore of the cluster would bring."""
+        backups, spare = self.backups, self.spare
+        saved = {dataset for dataset, policy in backups.policies.items() if dataset in policy.collections}
+        return (bool(saved) and saved == backups.policy.collections.keys() == spare.collections.keys() and
+                backups.policy.identity == self.main.identity and not self.mirror_takes_over() and
+                all(policy.holds.keys() <= spare.holds.keys() for policy in backups.policies.values()) and
+                all(entries <= spare.ledger for entries in backups.ledgers.values()) and backups.revoked <= spare.revoked)
+
+    def restore_in_spare(self):
+        """A restore of the cluster does not count a mirror's copies as restored, and leaves them as they are."""
+        self.main, self.spare = self.spare, self.main
+        code = self.restore_cluster()
+        self.main, self.spare = self.spare, self.main
+        return code
+
     def can_mirror(self, dataset):
         """A superseded source is refused. The model does not cover a recovery that only the trash shows."""
         if self.is_old and self.unshared(dataset):
@@ -89,7 +111,8 @@ class Failover:
         spare.generations[dataset] = main.generation(dataset)
         spare.quarantined = spare.quarantined - {dataset} | main.quarantined & {dataset}
 
-    def mirror(self):
+    def mirror(self, way="drop"):
+        """With "fence", the admin drops the collections of left_fenced() only after a first sync. The result is the same."""
         main, spare = self.main, self.spare
         for kind, *words in self.repairs():
             getattr(self, kind)(*words)

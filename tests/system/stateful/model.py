@@ -16,7 +16,7 @@ it ambiguous. Even then it must not succeed with another result than the model's
 from failover import Failover
 from recovery import Recovery
 from state import (ADMIN, FIRST_DATASETS, FIRST_KEYS, GRANTS, KEYS, NOT_FOUND, PARTIAL, SETTINGS, SHORT_RETENTION, USAGE,
-                   Answer, Backups, Collection, Record, Site, State, covers, implied, original, reaches)
+                   Answer, Backups, Collection, Record, Site, State, covers, implied, original, reaches, related)
 from true_history import History
 
 HEADER = "id,value,note"  # of every imported file
@@ -192,7 +192,13 @@ class Model(Recovery, Failover):
         return 0
 
     def rename(self, dataset, name):
-        collection = self.main.collections[dataset]
+        """A collection may be a copy that replaces the one which has given up the name, so it must lack the erased keys."""
+        collection, owner = self.main.collections[dataset], self.main.vacated.get(name, dataset)
+        if not related(owner, dataset) and self.main.revivals(dataset, owner):
+            return USAGE
+
+        if not self.is_old:
+            self.main.vacated[collection.name] = dataset
         returns = collection.moved_aside == (name, collection.name)
         collection.moved_aside = None if returns or self.is_old else (collection.name, name)
         collection.name = name

@@ -267,6 +267,11 @@ class Recovery:
                    not any(self._is_point_of(point, one) for point in self.backups.points[dataset])
                    for dataset, one in self.main.collections.items())
 
+    def _has_inactive(self):
+        """Tells whether the site has only a mirror's copy of a collection that another site has saved."""
+        return any(one.mirrored and dataset in self.backups.points and self._is_foreign(dataset) and
+                   dataset in self._saver(dataset).collections for dataset, one in self.main.collections.items())
+
     def lacking(self):
         """Returns the data sets that a restore of the cluster brings back. Another site's backup also brings the dropped ones."""
         main, newest = self.main, self.backups.policy
@@ -293,7 +298,7 @@ class Recovery:
             if dataset in self.backups.generations:
                 self._adopt_erasures(dataset)
         code = self.main.withdrawal() if self._adopt_revocations() else 0
-        return PARTIAL if self._dropped_since() or self._has_created_again() else code
+        return PARTIAL if self._dropped_since() or self._has_created_again() or self._has_inactive() else code
 
     # --- Undo -------------------------------------------------------------------------------------
 

@@ -154,6 +154,7 @@ class Site:
     unlogged: int = 0  # the latest step in which its audit logs may have had a gap
     accesses: list = field(default_factory=list)  # a (step, party, dataset, key) for each read and write
     followed: dict = field(default_factory=dict)  # per data set, the source of its latest copy
+    vacated: dict = field(default_factory=dict)  # per name, the data set whose rename has last given it up
     offered: "Site" = None  # the source's policy, which waits for the promotion
     shared: "Site" = None  # the policy from which this site was last promoted
 
@@ -228,6 +229,14 @@ class Site:
 
     def never_erased(self, dataset, keys):
         return list(self.without_erased(dataset, dict.fromkeys(keys, Record("older than every erasure", -1))))
+
+    def revivals(self, dataset, owner):
+        """Returns the keys that a collection would bring back under the name of an unrelated data set. Each maps to
+        whether that has stored the key again. Unrelated records never have equal values, and objects are not compared."""
+        incoming, own = self.collections[dataset].records, self.ruler(owner).records
+        newer, stored = self.without_erased(owner, incoming), self.without_erased(owner, own)
+        return {key: key in (own if key in newer else stored) for key in incoming.keys() - self.never_erased(owner, incoming)
+                if not (has_objects(dataset) and key in newer and key in own)}
 
     def apply_ledger(self, dataset, subject="all"):
         """Erases from every copy that is not a hold."""

@@ -29,7 +29,7 @@ THEMES = {
     "files": ("import_file", "export"),
     "audit": ("get", "audit", "create", "replace"),
     "undo": ("undo",),
-    "failover": ("mirror", "promote", "write_copy"),
+    "failover": ("mirror", "promote", "write_copy", "restore_in_spare"),
     "faults": ("stop", "start"),
 }
 THEME_CHANCES = {**dict.fromkeys(THEMES, 0.4), "names": 0.6, "failover": 0.5, "theft": 0.25, "faults": 0.25}
@@ -289,10 +289,11 @@ def choices(model):
                                      for named in subjects(model, dataset)]),
         "restore_cluster": (20 if is_lost else 1, lambda: cluster_restores(model) if can_restore else []),
         "undo": (10, lambda: undos(model)),
-        "mirror": (8 if unmirrored else 3, lambda: [()] if can_mirror else []),
+        "mirror": (8 if unmirrored else 3, lambda: [(), *[("fence",)] * bool(model.left_fenced())] if can_mirror else []),
         "promote": (10 if is_lost else 5, lambda: [()] if can_promote else []),
         "write_copy": (2, lambda: list(product(("put", "delete", "erase"),
                                                [dataset for dataset, one in spare.collections.items() if one.mirrored], KEYS))),
+        "restore_in_spare": (3, lambda: [()] if model.spare_has_the_backup() else []),
         "stop": (3, lambda: [(role, node) for role in ("main", "main", "spare") for node in STOPPABLE
                              if sites[role].collections and not sites[role].down]),
         "start": (3, lambda: [(role,) for role in sites if sites[role].down]),

@@ -7,6 +7,7 @@ their connections open until their cluster is lost.
 import os
 import re
 import time
+from copy import deepcopy
 from dataclasses import replace
 
 import properties
@@ -25,7 +26,8 @@ from steps import Dice, unparse
 
 UNTIL = "2090-01-01"
 SUCCESSES = "OK", 0, NOT_FOUND, PARTIAL  # the outcomes of a step that may have changed something
-SPARE_KINDS = "mirror", "promote", "write_copy", "expire", "sweep", "stop", "start", "upgrade"  # These concern the spare site too.
+# These concern the spare site too.
+SPARE_KINDS = "mirror", "promote", "write_copy", "restore_in_spare", "expire", "sweep", "stop", "start", "upgrade"
 
 
 class Refusal(Exception):
@@ -279,8 +281,9 @@ class World:
         return self.request(self.restoring(dataset, point, self._former_name(dataset))).code
 
     def take_wrong_name(self, dataset, other):
-        return self._refused(Command("collection rename", [self.name(dataset), self.name(other)], ["--take-over", "--yes"]),
-                             "--accept-erasures")
+        # If the other collection has stored all those keys again, no option overrides the refusal.
+        cause = "check the names" if all(self.model.main.revivals(dataset, other).values()) else "--accept-erasures"
+        return self._refused(Command("collection rename", [self.name(dataset), self.name(other)], ["--take-over", "--yes"]), cause)
 
     def replace(self, dataset):
         name, new = self.name(dataset), "new-%d" % (self.model.now + 1)
@@ -454,10 +457,12 @@ class World:
 
     # --- The mirror and faults --------------------------------------------------------------------
 
-    def mirror(self):
+    def mirror(self, way="drop"):
         self.spare = self.spare or Cluster(self.clusters, self.authority, "second-", self.size, self.old)
+        fenced = self.model.left_fenced() if way == "fence" else []
         for dataset in self.model.outdated():
-            self.command("collection drop", [Name(self.model.spare.collections[dataset].name)], "--yes", site=self.spare)
+            self.command("cluster fence" if dataset in fenced else "collection drop",
+                         [Name(self.model.spare.collections[dataset].name)], "--yes", site=self.spare)
         for name in self.model.needs_fence():
             self.command("cluster fence", [Name(name)], "--yes", site=self.spare)
 
@@ -475,13 +480,30 @@ class World:
             for kind, *words in repairs:
                 same("the repair", getattr(self, kind)(*words), "OK")
             command, party = replace(command, slips=[]), ADMIN
-        return self.run(command, party=party).code
+        code = self.run(command, party=party).code
+        if code != 0 or not fenced:
+            return code
+
+        # A fenced collection stays in place, and gets the erasures. The model has no fences, so the admin then drops it.
+        expected = deepcopy(self.model)
+        expected.take(("mirror",))
+        for dataset in fenced:
+            name = self.model.spare.collections[dataset].name
+            same("the records of the fenced '%s'" % name, self.spare.records(name), values(expected.spare.trashed(dataset)[-1]))
+            self.spare.kho("cluster", "unfence", name, "--yes")
+            self.command("collection drop", [Name(name)], "--yes", site=self.spare)
+        return self.run(replace(command.minus("--take-over"), slips=[]), party=party).code
 
     def write_copy(self, verb, dataset, key):
         copy = self.model.spare.collections[dataset]
         return self.spare.call(ADMIN, {"put": lambda client: put(client, copy, key, "slip", 2),
                                        "delete": lambda client: client.delete(copy.name, REAL[key]),
                                        "erase": lambda client: client.erase(copy.name, [REAL[key]])}[verb])
+
+    def restore_in_spare(self):
+        result = self.run(Command("restore", ["backups"], [self.key, "--yes", "--json"]), self.spare)
+        check(result.code != PARTIAL or b'"inactive"' in result.out, "the copies are listed as inactive: %s" % result)
+        return result.code
 
     def promote(self):
         self.main, self.spare = self.spare, self.main
