@@ -104,7 +104,7 @@ static bool has_unknown_keys(const struct kho_request *request)
 
 static uint64_t mark_hash(const struct kho_request *request, enum collection_mark mark)
 {
-    return hash_wide64_seeded(request->collection, strlen(request->collection), mark);
+    return XXH3_64bits_withSeed(request->collection, strlen(request->collection), mark);
 }
 
 /* An erasure names an object, but not its records, so those count under the object's name. */
@@ -113,7 +113,7 @@ static uint64_t item_hash(const struct kho_request *request, const struct kho_it
 {
     bool of_object = (request->flags & REQUEST_OBJECT_RECORDS) != 0;
     size_t len = of_object ? object_key_name_len(item->key, item->key_len) : item->key_len;
-    return hash_wide64_seeded(item->key, len, collection);
+    return XXH3_64bits_withSeed(item->key, len, collection);
 }
 
 int line_order_add(struct line_order *order, const struct kho_heap *heap, struct ticket *ticket,
