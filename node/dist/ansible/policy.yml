@@ -56,4 +56,5 @@
           fail: {msg: "etcd may still accept revoked certificates. Correct the error above, and run this playbook again."}
           when: groups.all | map('extract', hostvars, 'etcd_failed') | select('defined') | select | list | length > 0
       always:
-        - import_tasks: tasks/skipped.yml
+        # Ansible would skip an import here after a task with run_once has failed.
+        - include_tasks: tasks/skipped.yml

@@ -61,4 +61,5 @@
         - import_tasks: tasks/healthy.yml
           tags: jobs
       always:
-        - import_tasks: tasks/skipped.yml
+        # Ansible would skip an import here after a task with run_once has failed.
+        - include_tasks: tasks/skipped.yml
