@@ -43,17 +43,25 @@ struct service_load {
     struct overload_history limit;
 };
 
+/* What the connections of a tenant share (fair_queue.h). */
+enum conn_share {
+    SHARE_OF_RATE, /* the rate limit, in nanoseconds of its tokens */
+    SHARE_OF_DISK, /* the disk's writes, in bytes */
+    CONN_SHARES
+};
+
 /* A *tenant* is either the services or the tools (overload.h) of one principal. Tenants share a
  * busy shard equally, so a bulk job cannot starve its own service, even without certificates. */
 struct tenant {
-    uint64_t write_bytes;       /* its writes that wait for a commit (write_queue.h) */
-    uint32_t write_waiters;     /* its connections that wait for a turn at that queue */
-    uint32_t record_bytes;      /* the mean size of the records in its latest write */
-    uint64_t promised_until_ns; /* when the disk will have written the puts that it has begun */
-    uint64_t long_wait_ns;      /* when it was last seen to wait long for the CPU (crowding.h) */
-    uint64_t shares_until_ns;   /* until then, it takes turns by cost (fair_queue.h) */
-    uint64_t share_ns;          /* the `share_ns` with which the latest such turn began */
-    struct disk_queue reads;    /* counts all of its reads in flight, instead of requests */
+    uint64_t write_bytes;         /* its writes that wait for a commit (write_queue.h) */
+    uint32_t write_waiters;       /* its connections that wait for a turn at that queue */
+    uint32_t record_bytes;        /* the mean size of the records in its latest write */
+    uint64_t promised_until_ns;   /* when the disk will have written the puts that it has begun */
+    uint64_t sheds_until_ns;      /* until then, its puts are shed instead of waiting for turns */
+    uint64_t long_wait_ns;        /* when it was last seen to wait long for the CPU (crowding.h) */
+    uint64_t shares_until_ns;     /* until then, it shares its rate limit by cost (fair_queue.h) */
+    uint64_t shares[CONN_SHARES]; /* the shares with which its connections' latest turns began */
+    struct disk_queue reads;      /* counts all of its reads in flight, instead of requests */
     /* Scratch space for fair_queue_sort(). The queues are valid only while `has_line` is set. */
     struct queue line, link;
     bool has_line;

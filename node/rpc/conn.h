@@ -129,7 +129,7 @@ struct conn {
     uint64_t readable_since_ns, readable_since_turn; /* when it joined that queue */
     uint64_t wait_bytes; /* the memory or store capacity that the waiting frame needs */
     uint32_t wait_records;
-    uint64_t share_ns; /* how much of the rate limit its turns have taken (fair_queue.h) */
+    uint64_t shares[CONN_SHARES]; /* how much of each resource it has taken (fair_queue.h) */
     /* For shedding.c: the time that the rate limit needs for the waiting frame if it is of the
      * first round, and otherwise 0; and the frames that were shed since `shed_since_ns`. */
     uint64_t queued_ns, shed_since_ns;

@@ -35,34 +35,48 @@ void fair_queue_sort(struct queue *conns, size_t link_offset)
     }
 }
 
-void fair_queue_note_turn(struct conn *conn)
+/* Adds `cost` to a connection's share. A connection earns no credit while it is idle, because it
+ * begins no lower than the latest one that had to wait. */
+static void charge(struct conn *conn, enum conn_share share, uint64_t cost)
 {
     struct tenant *tenant = conn_tenant(conn);
-    if (!fair_queue_uses_shares(conn) || KHO_MUTATION(turns_ignore_cost))
-        return;
+    conn->shares[share] = kho_max(conn->shares[share], tenant->shares[share]);
+    if (conn->shared->resuming)
+        tenant->shares[share] = conn->shares[share];
+    conn->shares[share] += cost;
+}
 
+void fair_queue_note_turn(struct conn *conn)
+{
     /* A turn begins when the account has just got out of debt, so the new debt is its cost. */
-    tenant->share_ns = kho_max(tenant->share_ns, conn->share_ns);
-    conn->share_ns += account_debt_ns(conn->account, conn->shared->now.mono_ns);
+    if (fair_queue_uses_shares(conn) && !KHO_MUTATION(turns_ignore_cost))
+        charge(conn, SHARE_OF_RATE, account_debt_ns(conn->account, conn->shared->now.mono_ns));
+}
+
+void fair_queue_note_write(struct conn *conn, uint32_t bytes)
+{
+    if (!KHO_MUTATION(disk_turns_ignore_bytes))
+        charge(conn, SHARE_OF_DISK, bytes);
 }
 
 void fair_queue_pause(struct queue *paused, struct conn *conn)
 {
-    if (conn->wait_reason != CONN_WAIT_RATE || !fair_queue_uses_shares(conn)) {
+    bool awaits_disk = conn->wait_reason == CONN_WAIT_WRITES;
+    if (!awaits_disk && (conn->wait_reason != CONN_WAIT_RATE || !fair_queue_uses_shares(conn))) {
         queue_push(paused, &conn->paused_link);
         return;
     }
 
-    /* A connection earns no credit while it is idle. */
     const struct tenant *tenant = conn_tenant(conn);
-    conn->share_ns = kho_max(conn->share_ns, tenant->share_ns);
+    enum conn_share share = awaits_disk ? SHARE_OF_DISK : SHARE_OF_RATE;
+    conn->shares[share] = kho_max(conn->shares[share], tenant->shares[share]);
 
     struct queue *successor = paused;
     for (struct queue *link = paused->prev; link != paused; link = link->prev) {
         const struct conn *other = KHO_CONTAINER_OF(link, struct conn, paused_link);
-        if (other->wait_reason != CONN_WAIT_RATE || conn_tenant(other) != tenant)
+        if (other->wait_reason != conn->wait_reason || conn_tenant(other) != tenant)
             continue;
-        if (other->share_ns <= conn->share_ns)
+        if (other->shares[share] <= conn->shares[share])
             break;
         successor = link;
     }

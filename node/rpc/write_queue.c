@@ -3,6 +3,7 @@
 #include "node/rpc/write_queue.h"
 
 #include "node/rpc/crowding.h"
+#include "node/rpc/fair_queue.h"
 
 #include <internal/base/mutation.h>
 #include <internal/base/queue_times.h>
@@ -16,6 +17,8 @@ static const uint64_t SHORTAGE_KEPT_NS = 300000 * MS_NS;
 enum { SHORT_QUEUE_BYTES = 64 << 10 };
 /* A queue of this size can get a limit even while the CPU is short. */
 enum { LONG_QUEUE_BYTES = 1 << 20 };
+/* One record from each waiting connection may fill the queue this many times. */
+enum { ROUND_QUEUES_MAX = 4 };
 
 /* A large value has arrived in further frames. */
 static uint32_t bytes_of(const struct request *request)
@@ -56,6 +59,7 @@ void write_queue_add(struct request *request)
     tenant->write_bytes += bytes_of(request);
     tenant->record_bytes = bytes_of(request) / (uint32_t)kho_max(request->count, 1);
     request->in_short_queue = queue->bytes <= SHORT_QUEUE_BYTES;
+    fair_queue_note_write(request->conn, bytes_of(request));
 }
 
 /* Only a short queue shows the disk's latency. The estimate rises gradually, and once per commit,
@@ -153,13 +157,14 @@ bool write_queue_is_full(const struct conn *conn)
 
 /* Returns true if a connection that finds the queue full may still begin a put, and wait for its
  * turn. If it were shed for the writes of others, those that have the disk would keep it. Its
- * client can shrink a batch, but not a record, so the turns must be short with one record each. */
+ * client can shrink a batch, but not a record, so the turns must be short with one record each.
+ * Once they are not, nobody may wait, or those that were shed would never get their place back. */
 static bool may_await_turn(const struct conn *conn)
 {
     const struct tenant *tenant = conn_tenant(conn);
-    return !KHO_MUTATION(idle_writer_shed) &&
+    return conn->shared->now.mono_ns >= tenant->sheds_until_ns && !KHO_MUTATION(idle_writer_shed) &&
            (uint64_t)tenant->write_waiters * tenant->record_bytes <
-               limit_bytes(&server_of(conn)->write_queue);
+               ROUND_QUEUES_MAX * limit_bytes(&server_of(conn)->write_queue);
 }
 
 bool write_queue_admits(const struct conn *conn)
@@ -169,8 +174,11 @@ bool write_queue_admits(const struct conn *conn)
     uint64_t now_ns = conn->shared->now.mono_ns;
     if (now_ns >= queue->limited_until_ns)
         return true;
-    if ((write_queue_is_full(conn) && !may_await_turn(conn)) ||
-        tenant->promised_until_ns >= now_ns + KHO_SHORT_QUEUE_NS) {
+
+    bool has_no_turn = write_queue_is_full(conn) && !may_await_turn(conn);
+    if (has_no_turn && !KHO_MUTATION(waiting_writers_keep_disk))
+        tenant->sheds_until_ns = now_ns + KHO_OVERLOAD_KEPT_NS;
+    if (has_no_turn || tenant->promised_until_ns >= now_ns + KHO_SHORT_QUEUE_NS) {
         queue->has_shed = true;
         return false;
     }

@@ -86,7 +86,8 @@ static void become_cautious(struct congestion_window *window, uint64_t now_ns)
 
 /* All successes of a round trip together add the work of `step_ns`. That includes the time without
  * a queue, so the window of a long link doubles. */
-static void grow(struct congestion_window *window, struct window_attempt attempt, uint64_t now_ns)
+static void grow(struct congestion_window *window, struct window_attempt attempt, uint64_t held_ns,
+                 uint64_t now_ns)
 {
     enum window_mode mode = congestion_window_mode(window, now_ns);
     if (mode == WINDOW_PACED || KHO_MUTATION(window_stays))
@@ -101,12 +102,24 @@ static void grow(struct congestion_window *window, struct window_attempt attempt
                : kho_min(window->fastest_ns + WINDOW_STEP_NS, WINDOW_GROWTH_MAX * delay_ns);
 
     /* The lead takes two round trips to follow, and a fence's lag must cover those. */
-    if (now_ns < window->fenced_until_ns && !KHO_MUTATION(window_outgrows_lead))
+    bool is_fenced = now_ns < window->fenced_until_ns;
+    if (is_fenced && !KHO_MUTATION(window_outgrows_lead))
         step_ns = kho_min(step_ns, WINDOW_HARMLESS_NS);
     double growth = (double)step_ns / (double)delay_ns;
 
-    /* A limit that the load does not reach has not been tested, and would let a burst through. */
+    /* If a write was held for longer than it then stood in a long queue, this client gets less of
+     * the disk than it could. Growth in proportion would take longer than its calls can wait. */
     uint64_t limit = congestion_window_limit(window, now_ns);
+    bool is_write = attempt.bytes > WINDOW_REQUEST_BYTES;
+    bool is_behind = delay_ns > KHO_LONG_QUEUE_NS && held_ns >= took_ns(attempt, now_ns);
+    if (is_write && is_behind && mode != WINDOW_OPEN && !is_fenced &&
+        !KHO_MUTATION(small_window_stays_small)) {
+        double one_write = (double)attempt.bytes / (double)kho_max(limit, attempt.bytes);
+        double least = mode == WINDOW_CAUTIOUS ? one_write : 1;
+        growth = growth > least ? growth : least;
+    }
+
+    /* A limit that the load does not reach has not been tested, and would let a burst through. */
     if ((double)limit < (double)(window->load + attempt.bytes) * (1 + growth) ||
         KHO_MUTATION(unused_window_grows))
         window->limit = limit + (uint64_t)(attempt.bytes * growth + 0.5);
@@ -180,7 +193,7 @@ static bool has_queue_at_fence(const struct congestion_window *window,
 /* --- Outcomes --------------------------------------------------------------------------------- */
 
 void congestion_window_note_success(struct congestion_window *window, struct window_attempt attempt,
-                                    uint64_t now_ns)
+                                    uint64_t held_ns, uint64_t now_ns)
 {
     /* A link may have become slower, but a standing queue of our own must not pass for that. */
     uint64_t delay_ns = took_ns(attempt, now_ns);
@@ -201,7 +214,7 @@ void congestion_window_note_success(struct congestion_window *window, struct win
     if (is_delayed(window, attempt, WAIT_LATE_DIVISOR, now_ns))
         note_loss(window, attempt.bytes / 2, now_ns);
     else if (!has_queue_at_fence(window, attempt, now_ns))
-        grow(window, attempt, now_ns);
+        grow(window, attempt, held_ns, now_ns);
 }
 
 void congestion_window_note_timeout(struct congestion_window *window, struct window_attempt attempt,
@@ -240,10 +253,10 @@ void congestion_window_note_shed(struct congestion_window *window, uint32_t byte
         return;
 
     /* While all calls may still fit, the clients in the shard's queue must make room for the
-     * others. A whole batch is shed together, so only one request counts per pause. A large one
-     * does not count, because slow growth would take too long to make up for it. */
+     * others. A whole batch is shed together, so the limit halves only once per pause. A large
+     * request does not count, because slow growth would take too long to make up for it. */
     if (!failing && bytes < WINDOW_OPEN_BYTES / CAUTIOUS_DIVISOR && !KHO_MUTATION(shed_is_no_loss))
-        note_loss(window, bytes, now_ns);
+        note_loss(window, window->limit / 2, now_ns);
 
     /* Refusals must stay cheap however many clients there are, so the pause doubles. While all
      * calls may still fit, those that have waited longest try most often. The random part spreads

@@ -10,7 +10,7 @@
  * trip, so it soon fits any link, and a burst cannot flood a slow one. A *loss* is a request that
  * has waited too long in a queue. It takes its bytes from the limit if its caller has given up, and
  * half of them if it has needed half of its timeout, or if a fence has refused it. A request that
- * is shed takes its bytes too, unless the window has just paused for another.
+ * is shed halves the limit, unless the window has just paused for another.
  *
  *              a queue takes an eighth            a shard sheds or
  *              of a timeout                       refuses a request
@@ -156,9 +156,10 @@ static inline bool congestion_window_is_at_ease(const struct congestion_window *
                (1 + WINDOW_GROWTH_MAX) * (window->load + bytes);
 }
 
-/* Notes that the attempt has got its quorum. */
+/* Notes that the attempt has got its quorum. `held_ns` is how long its call had waited before it.
+ * That is 0 if callers have lately given up, because a larger window would not save their calls. */
 void congestion_window_note_success(struct congestion_window *window, struct window_attempt attempt,
-                                    uint64_t now_ns);
+                                    uint64_t held_ns, uint64_t now_ns);
 /* Notes that the caller has given up before the shard has answered. */
 void congestion_window_note_timeout(struct congestion_window *window, struct window_attempt attempt,
                                     uint64_t now_ns);

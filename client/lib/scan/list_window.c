@@ -131,7 +131,7 @@ static void note_end(struct client *client, const struct list_ticket *ticket, in
         attempt.timeout_ns = now.mono_ns - ticket->call->started_ns;
         congestion_window_note_timeout(&client->listings.window, attempt, now.mono_ns);
     } else if (status == 0) {
-        congestion_window_note_success(&client->listings.window, attempt, now.mono_ns);
+        congestion_window_note_success(&client->listings.window, attempt, 0, now.mono_ns);
     }
 }
 

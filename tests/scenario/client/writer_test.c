@@ -201,6 +201,37 @@ static void test_many_workers_get_equal_shares(void **state)
     end(t);
 }
 
+/* The puts in flight need up to half of the deadline. Clients whose windows have shrunk at the
+ * start must still get their share of the disk. */
+static void test_many_workers_on_slow_disks(void **state)
+{
+    (void)state;
+    const struct {
+        uint32_t clients, workers;
+    } shapes[] = {{20, 25}, {20, 38}, {32, 23}};
+
+    for (size_t i = 0; i < sizeof shapes / sizeof shapes[0]; i++) {
+        const struct trial_options options = {BOTTLENECK_DISK, LOAD_PUT, shapes[i].clients,
+                                              LONG_MS,         150,      1};
+        struct trial *t = begin_shaped(options, (struct trial_shape){0});
+        load_set_workers(&t->load, shapes[i].workers);
+        assert_in_range(trial_offer(t, 0, 50), 80, 110);
+        assert_int_equal(t->load.counts.failed, 0);
+        end(t);
+    }
+}
+
+/* So many clients write that a round of turns at the disk would take most of their deadline. */
+static void test_too_many_writers_for_turns(void **state)
+{
+    (void)state;
+    const struct trial_options options = {BOTTLENECK_DISK, LOAD_PUT, 200, SHORT_MS, 150, 1};
+    struct trial *t = begin_shaped(options, (struct trial_shape){0});
+    trial_offer(t, 500, 11);
+    assert_in_range(trial_offer(t, 500, 11), 80, 110);
+    end(t);
+}
+
 /* --- Large calls and stalls ------------------------------------------------------------------- */
 
 static void expect_goodput_of_large_calls(struct trial *t)
@@ -276,6 +307,8 @@ int main(void)
         cmocka_unit_test(test_bulk_load_repeats_no_ballot),
         cmocka_unit_test(test_many_workers_under_a_limit),
         cmocka_unit_test(test_many_workers_get_equal_shares),
+        cmocka_unit_test(test_many_workers_on_slow_disks),
+        cmocka_unit_test(test_too_many_writers_for_turns),
         cmocka_unit_test(test_surge_of_batches),
         cmocka_unit_test(test_surge_of_large_puts),
         cmocka_unit_test(test_stall_with_short_deadlines),

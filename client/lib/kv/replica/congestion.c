@@ -306,6 +306,10 @@ void congestion_note_success(struct client *client, const struct key_op *key_op,
     uint64_t delay_ns = now.mono_ns - attempt_started_ns(key_op);
     uint32_t bytes = congestion_bytes(key_op, traffic);
 
+    uint64_t held_ns = 0, age_ns = now.mono_ns - key_op->call->call.started_ns;
+    if (age_ns > delay_ns && !patience_is_failing(&client->patience, now.mono_ns))
+        held_ns = age_ns - delay_ns;
+
     /* A read asks only a quorum. A write's last replica has the same load, and is about to answer.
      */
     REPLICA_FOREACH (r, key_op) {
@@ -315,7 +319,7 @@ void congestion_note_success(struct client *client, const struct key_op *key_op,
         if (congestion_window_is_at_ease(window, delay_ns, bytes, now.mono_ns) || awaited_space(r))
             continue;
 
-        congestion_window_note_success(window, attempt_of(client, key_op, traffic, now),
+        congestion_window_note_success(window, attempt_of(client, key_op, traffic, now), held_ns,
                                        now.mono_ns);
         held_key_ops_note_window(&client->held, window, now.mono_ns);
     }

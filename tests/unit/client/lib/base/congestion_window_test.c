@@ -11,6 +11,7 @@ struct rig {
     struct congestion_window window;
     struct kho_random random;
     uint64_t now_ns;
+    uint64_t held_ns; /* how long each request has waited before its attempt */
 };
 
 /* Lets `ms` pass, and returns an attempt that has taken that long. */
@@ -32,7 +33,7 @@ static void round_trip(struct rig *rig, uint32_t count, uint64_t ms)
     struct window_attempt attempt = after(rig, ms);
     set_load(rig, count);
     for (uint32_t i = 0; i < count; i++)
-        congestion_window_note_success(&rig->window, attempt, rig->now_ns);
+        congestion_window_note_success(&rig->window, attempt, rig->held_ns, rig->now_ns);
 }
 
 /* Returns an open window that has seen one request take `fastest_ms`. */
@@ -184,6 +185,39 @@ static void test_cautious_after_shedding(void **state)
     assert_int_equal(mode(&rig), WINDOW_LIMITED);
     round_trip(&rig, 8, 10);
     assert_true(limit(&rig) > 24);
+}
+
+/* Writes that wait longer in the client than at the shard double the limit. After a shed request,
+ * they add one write per round trip. */
+static void test_held_writes_hasten_growth(void **state)
+{
+    (void)state;
+    struct rig rig = begin(10);
+    rig.held_ns = 2000 * MS;
+    round_trip(&rig, 4, 2000);
+    assert_int_equal(limit(&rig), 8);
+
+    rig.held_ns = 1999 * MS;
+    round_trip(&rig, 8, 2000);
+    assert_int_equal(limit(&rig), 8);
+
+    rig.held_ns = 3000 * MS;
+    congestion_window_note_shed(&rig.window, BYTES, false, 0, &rig.random, rig.now_ns);
+    round_trip(&rig, 8, 2000);
+    assert_int_equal(limit(&rig), 9);
+}
+
+/* Small requests that are shed together halve the limit once, unless callers give up. */
+static void test_shed_requests_halve_once(void **state)
+{
+    (void)state;
+    for (int failing = 0; failing <= 1; failing++) {
+        struct rig rig = begin(10);
+        set_load(&rig, 8);
+        for (int i = 0; i < 3; i++)
+            congestion_window_note_shed(&rig.window, 100, failing, 0, &rig.random, rig.now_ns);
+        assert_int_equal(limit(&rig), failing ? 8 : 4);
+    }
 }
 
 /* Only a marked response after the timeout begins the pauses, and unmarked ones end them. */
@@ -448,6 +482,8 @@ int main(void)
         cmocka_unit_test(test_slow_request_is_no_queue),
         cmocka_unit_test(test_limited_while_needed),
         cmocka_unit_test(test_cautious_after_shedding),
+        cmocka_unit_test(test_held_writes_hasten_growth),
+        cmocka_unit_test(test_shed_requests_halve_once),
         cmocka_unit_test(test_paced_by_a_crowd),
         cmocka_unit_test(test_contention_is_no_loss),
         cmocka_unit_test(test_fence_shortens_a_queue),
