@@ -102,8 +102,7 @@ static void grow(struct congestion_window *window, struct window_attempt attempt
                : kho_min(window->fastest_ns + WINDOW_STEP_NS, WINDOW_GROWTH_MAX * delay_ns);
 
     /* The lead takes two round trips to follow, and a fence's lag must cover those. */
-    bool is_fenced = now_ns < window->fenced_until_ns;
-    if (is_fenced && !KHO_MUTATION(window_outgrows_lead))
+    if (now_ns < window->fenced_until_ns && !KHO_MUTATION(window_outgrows_lead))
         step_ns = kho_min(step_ns, WINDOW_HARMLESS_NS);
     double growth = (double)step_ns / (double)delay_ns;
 
@@ -112,8 +111,7 @@ static void grow(struct congestion_window *window, struct window_attempt attempt
     uint64_t limit = congestion_window_limit(window, now_ns);
     bool is_write = attempt.bytes > WINDOW_REQUEST_BYTES;
     bool is_behind = delay_ns > KHO_LONG_QUEUE_NS && held_ns >= took_ns(attempt, now_ns);
-    if (is_write && is_behind && mode != WINDOW_OPEN && !is_fenced &&
-        !KHO_MUTATION(small_window_stays_small)) {
+    if (is_write && is_behind && mode != WINDOW_OPEN && !KHO_MUTATION(small_window_stays_small)) {
         double one_write = (double)attempt.bytes / (double)kho_max(limit, attempt.bytes);
         double least = mode == WINDOW_CAUTIOUS ? one_write : 1;
         growth = growth > least ? growth : least;

@@ -157,7 +157,7 @@ static inline bool congestion_window_is_at_ease(const struct congestion_window *
 }
 
 /* Notes that the attempt has got its quorum. `held_ns` is how long its call had waited before it.
- * That is 0 if callers have lately given up, because a larger window would not save their calls. */
+ * The caller passes 0 if that is no reason for a larger window. */
 void congestion_window_note_success(struct congestion_window *window, struct window_attempt attempt,
                                     uint64_t held_ns, uint64_t now_ns);
 /* Notes that the caller has given up before the shard has answered. */

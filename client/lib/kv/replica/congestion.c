@@ -300,15 +300,28 @@ static bool awaited_space(const struct replica_op *replica_op)
            replica_op->session->deferred_until_ns > call->call.started_ns;
 }
 
+/* Returns how long the key op has waited before its attempt, if a larger window would have helped.
+ * It would not save the calls of callers that give up. At a fence, it would outgrow the lead, which
+ * all replicas get from the one that has refused a write. */
+static uint64_t needlessly_held_ns(const struct client *client, const struct key_op *key_op,
+                                   struct kho_now now)
+{
+    if (patience_is_failing(&client->patience, now.mono_ns))
+        return 0;
+    REPLICA_FOREACH (r, key_op)
+        if (now.mono_ns < r->session->windows[TRAFFIC_WRITES].fenced_until_ns)
+            return 0;
+
+    uint64_t started_ns = attempt_started_ns(key_op);
+    return started_ns - kho_min(started_ns, key_op->call->call.started_ns);
+}
+
 void congestion_note_success(struct client *client, const struct key_op *key_op, struct kho_now now)
 {
     enum traffic traffic = traffic_of(key_op);
     uint64_t delay_ns = now.mono_ns - attempt_started_ns(key_op);
     uint32_t bytes = congestion_bytes(key_op, traffic);
-
-    uint64_t held_ns = 0, age_ns = now.mono_ns - key_op->call->call.started_ns;
-    if (age_ns > delay_ns && !patience_is_failing(&client->patience, now.mono_ns))
-        held_ns = age_ns - delay_ns;
+    uint64_t held_ns = needlessly_held_ns(client, key_op, now);
 
     /* A read asks only a quorum. A write's last replica has the same load, and is about to answer.
      */
