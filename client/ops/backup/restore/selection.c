@@ -264,7 +264,7 @@ int selection_of_name(const struct inventory *inventory, const char *name, uint3
     const struct point *point = last != NULL ? header_of(inventory, last) : NULL;
 
     /* The caller refuses the points of holds, ledgers and the policy. */
-    bool is_readable = point != NULL && point->id != 0;
+    bool is_readable = last != NULL && point->id != 0;
     if (is_readable && (point->kind != KHO_COLLECTION_ORDINARY || point->collection_id == 0))
         return catalog_chain(&inventory->catalog, last, ret_chain, error);
     if (at_ms != 0)
