@@ -342,7 +342,7 @@ class Step:
 class Nodes:
     """The cluster, with one method per action of the suite."""
 
-    ACTIONS = {"kill", "start", "pause", "resume", "fill_disk", "fail_large_writes",
+    ACTIONS = {"kill", "start", "pause", "resume", "fill_disk", "fill_with_deletes", "fail_large_writes",
               "fail_audit_log", "grant", "grant_erase", "hold", "recompaction"}
 
     def __init__(self, clusters):
@@ -399,6 +399,17 @@ class Nodes:
         self.configure(name, "reserve = 16384G\n")
         self.nodes[name].signal(signal.SIGHUP)
         wait_for(f"the disk of node {name} is full", lambda: "disk_full" in self.cluster.status()[name]["conditions"])
+
+    def fill_with_deletes(self, collection):
+        """Uses up what two nodes with full disks keep for deletes, with ever smaller batches of tombstones."""
+        self.cluster.kho("collection", "create", collection)
+        for count in 1000, 30, 1:
+            for _ in range(200):
+                keys = [os.urandom(500).hex() for _ in range(count)] if count > 1 else [os.urandom(2).hex()]
+                if self.cluster.kho("del", collection, *keys, expect=None).code != 0:
+                    break
+            else:
+                raise AssertionError("the nodes still accept deletes")
 
     def fail_large_writes(self, name):
         """Makes the writes to the log fail, but spares the manifest, which a promise may need."""
