@@ -595,8 +595,8 @@ static int step_next(struct client *client, struct erasure_call *call, struct kh
         /* Without a quorum, a key may have returned unseen, so the attempt is repeated. */
         call->outdated |= !erasure_list_has_quorum(client, call);
 
-        /* The renewal has raised the tombstones, so the next attempt writes higher entries. */
-        call->outdated |= call->entry_is_too_low && !KHO_MUTATION(lead_escapes_entry);
+        /* The next attempt writes higher tombstones, and with them higher entries. */
+        call->outdated |= call->missed_counter != 0 && !KHO_MUTATION(lead_escapes_entry);
         return call->outdated ? ERASE_DONE : recording_ended(client, call);
     case ERASE_BOUNDARIES:
         /* The step repeats while a shard that responds still needs a boundary. The receipt is then

@@ -279,13 +279,16 @@ static int delete_start(struct client *client, struct erasure_call *call, struct
     }
 
     /* One entry covers all collections, so each tombstone of a key must be above the others. The
-     * key ops first run at the end of the step (R14.17). */
+     * key ops first run at the end of the step (R14.17). An attempt may have ended before it
+     * could raise the first collection's tombstones, so the next one must. */
+    uint64_t least = call->has_recorded && call->step == ERASE_DELETE ? call->missed_counter : 0;
+    least = erasure_meets_lead(call, least) ? least : 0;
     uint32_t copies = call->receipt->claim.copy_count;
     int status = records_start(client, call, deletes, id, now);
     for (uint32_t i = 0, index = 0; i < count && status > 0; i++)
         if (pass_of(&collection, &keys[i]) == call->pass && !KHO_MUTATION(entry_above_tombstone))
             deletes->key_ops[index++].highest_version.counter =
-                newest_tombstone(call, keys[i], copies);
+                kho_max(least, newest_tombstone(call, keys[i], copies));
     return status;
 }
 
@@ -319,8 +322,9 @@ static int delete_ended(const struct client *client, struct erasure_call *call,
 
         /* The entry has the version of the first collection's tombstone. */
         uint64_t replaced = ballot_of(&deletes->key_ops[i])->highest.counter;
-        if (call->step == ERASE_DELETE && key->copy > 0 && erasure_meets_lead(call, replaced))
-            call->entry_is_too_low |= replaced >= newest_tombstone(call, *key, 0);
+        if (call->step == ERASE_DELETE && key->copy > 0 && erasure_meets_lead(call, replaced) &&
+            replaced >= newest_tombstone(call, *key, 0))
+            call->missed_counter = kho_max(call->missed_counter, replaced);
         i++;
     }
     return status;

@@ -89,8 +89,8 @@ struct erasure_call {
     uint32_t deleted;     /* how many of the keys that pass has gone through */
     struct call *records; /* the stat, delete or put in flight, or NULL */
     bool has_deleted;
-    bool has_recorded;                /* an attempt of this new erasure has written its entries */
-    bool entry_is_too_low;            /* a copy had a record above the entry of its key (R14.17) */
+    bool has_recorded;       /* an attempt of this new erasure has written its entries */
+    uint64_t missed_counter; /* the highest in a copy that was above its key's entry (R14.17) */
     char refusal[CLIENT_DENIAL_SIZE]; /* says why the client refuses the erasure */
 
     struct {
