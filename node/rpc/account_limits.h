@@ -60,7 +60,7 @@ struct tenant {
     uint64_t sheds_until_ns;      /* until then, its puts are shed instead of waiting for turns */
     uint64_t long_wait_ns;        /* when it was last seen to wait long for the CPU (crowding.h) */
     uint64_t shares_until_ns;     /* until then, it shares its rate limit by cost (fair_queue.h) */
-    uint64_t shares[CONN_SHARES]; /* the shares with which its connections' latest turns began */
+    uint64_t shares[CONN_SHARES]; /* those of its latest connection that had to wait */
     struct disk_queue reads;      /* counts all of its reads in flight, instead of requests */
     /* Scratch space for fair_queue_sort(). The queues are valid only while `has_line` is set. */
     struct queue line, link;

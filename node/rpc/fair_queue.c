@@ -55,7 +55,10 @@ void fair_queue_note_turn(struct conn *conn)
 
 void fair_queue_note_write(struct conn *conn, uint32_t bytes)
 {
-    if (!KHO_MUTATION(disk_turns_ignore_bytes))
+    /* A connection does not pay for what it writes while nobody has to wait. */
+    bool is_alone = !conn->shared->resuming && conn_tenant(conn)->write_waiters == 0 &&
+                    !KHO_MUTATION(lone_writes_are_charged);
+    if (!is_alone && !KHO_MUTATION(disk_turns_ignore_bytes))
         charge(conn, SHARE_OF_DISK, bytes);
 }
 

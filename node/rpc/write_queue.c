@@ -157,14 +157,19 @@ bool write_queue_is_full(const struct conn *conn)
 
 /* Returns true if a connection that finds the queue full may still begin a put, and wait for its
  * turn. If it were shed for the writes of others, those that have the disk would keep it. Its
- * client can shrink a batch, but not a record, so the turns must be short with one record each.
- * Once they are not, nobody may wait, or those that were shed would never get their place back. */
+ * client can shrink a batch, but not a record, so the turns must be short with one record each. */
 static bool may_await_turn(const struct conn *conn)
 {
-    const struct tenant *tenant = conn_tenant(conn);
-    return conn->shared->now.mono_ns >= tenant->sheds_until_ns && !KHO_MUTATION(idle_writer_shed) &&
-           (uint64_t)tenant->write_waiters * tenant->record_bytes <
-               ROUND_QUEUES_MAX * limit_bytes(&server_of(conn)->write_queue);
+    struct tenant *tenant = conn_tenant(conn);
+    uint64_t now_ns = conn->shared->now.mono_ns;
+    bool are_short = (uint64_t)tenant->write_waiters * tenant->record_bytes <
+                     ROUND_QUEUES_MAX * limit_bytes(&server_of(conn)->write_queue);
+
+    /* Once they are not, nobody may wait for a while. Otherwise each free place would be taken at
+     * once, and every write would stand in a long queue. */
+    if (!are_short && !KHO_MUTATION(waiting_writers_keep_disk))
+        tenant->sheds_until_ns = now_ns + KHO_OVERLOAD_KEPT_NS;
+    return are_short && now_ns >= tenant->sheds_until_ns && !KHO_MUTATION(idle_writer_shed);
 }
 
 bool write_queue_admits(const struct conn *conn)
@@ -174,11 +179,8 @@ bool write_queue_admits(const struct conn *conn)
     uint64_t now_ns = conn->shared->now.mono_ns;
     if (now_ns >= queue->limited_until_ns)
         return true;
-
-    bool has_no_turn = write_queue_is_full(conn) && !may_await_turn(conn);
-    if (has_no_turn && !KHO_MUTATION(waiting_writers_keep_disk))
-        tenant->sheds_until_ns = now_ns + KHO_OVERLOAD_KEPT_NS;
-    if (has_no_turn || tenant->promised_until_ns >= now_ns + KHO_SHORT_QUEUE_NS) {
+    if ((write_queue_is_full(conn) && !may_await_turn(conn)) ||
+        tenant->promised_until_ns >= now_ns + KHO_SHORT_QUEUE_NS) {
         queue->has_shed = true;
         return false;
     }

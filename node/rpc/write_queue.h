@@ -7,9 +7,9 @@
  * If the writes have a standing queue, it therefore gets a *limit*, which is what the disk writes
  * in a fraction of a second. Further writes wait in their connections, which take turns. The first
  * round of a put is then shed (shedding.h) only if so many connections wait that even one record
- * from each would fill the queue several times. From then on, it is shed whenever the queue is
- * full, until that has not happened for KHO_OVERLOAD_KEPT_NS. None of this applies to a tenant
- * (account_limits.h) that writes little. */
+ * from each would fill the queue several times. For KHO_OVERLOAD_KEPT_NS after that, it is shed
+ * whenever the queue is full. None of this applies to a tenant (account_limits.h) that writes
+ * little. */
 #ifndef KHO_NODE_RPC_WRITE_QUEUE_H
 #define KHO_NODE_RPC_WRITE_QUEUE_H
 

@@ -361,6 +361,7 @@
     X(refusals_take_limit, "the refused ballots of a busy key use up the rate limit")              \
     X(small_window_stays_small, "a writer whose window has shrunk never regains its share")        \
     X(disk_turns_ignore_bytes, "the writers with the largest frames get most of the disk")         \
+    X(lone_writes_are_charged, "a writer with a long history waits behind all new ones")           \
     X(waiting_writers_keep_disk, "those who wait for the disk keep out those who were shed")       \
     X(shed_is_no_loss, "the clients in the queue of a rate limit starve the others")               \
     X(busy_turn_too_short, "the writers of a busy key leave its winner no time")                   \

@@ -298,6 +298,7 @@ static const struct known_scenario {
     {MUTATION_lead_hides_queue, "congestion_window_test"},
     {MUTATION_small_window_stays_small, "writer_test"},
     {MUTATION_disk_turns_ignore_bytes, "writer_test"},
+    {MUTATION_lone_writes_are_charged, "writer_test"},
     {MUTATION_waiting_writers_keep_disk, "writer_test"},
     {MUTATION_shed_is_no_loss, "writer_test"},
     {MUTATION_busy_turn_too_short, "busy_key_test"},

@@ -107,11 +107,13 @@ static void grow(struct congestion_window *window, struct window_attempt attempt
     double growth = (double)step_ns / (double)delay_ns;
 
     /* If a write was held for longer than it then stood in a long queue, this client gets less of
-     * the disk than it could. Growth in proportion would take longer than its calls can wait. */
+     * the disk than it could. Growth in proportion would take longer than its calls can wait. Only
+     * shedding shows that the queue is the shard's, and not that of the client's own link. */
     uint64_t limit = congestion_window_limit(window, now_ns);
     bool is_write = attempt.bytes > WINDOW_REQUEST_BYTES;
     bool is_behind = delay_ns > KHO_LONG_QUEUE_NS && held_ns >= took_ns(attempt, now_ns);
-    if (is_write && is_behind && mode != WINDOW_OPEN && !KHO_MUTATION(small_window_stays_small)) {
+    if (is_write && is_behind && now_ns < window->shared_until_ns &&
+        !KHO_MUTATION(small_window_stays_small)) {
         double one_write = (double)attempt.bytes / (double)kho_max(limit, attempt.bytes);
         double least = mode == WINDOW_CAUTIOUS ? one_write : 1;
         growth = growth > least ? growth : least;
@@ -247,6 +249,7 @@ void congestion_window_note_shed(struct congestion_window *window, uint32_t byte
                                  uint64_t left_ns, struct kho_random *random, uint64_t now_ns)
 {
     become_cautious(window, now_ns);
+    window->shared_until_ns = now_ns + KHO_OBSERVATION_KEPT_NS;
     if (window->retry_ns != 0)
         return;
 

@@ -82,9 +82,10 @@ struct congestion_window {
     uint64_t load, limit;
     uint64_t limited_until_ns, cautious_until_ns; /* when these modes end */
     uint64_t fastest_ns, fastest_until_ns;        /* how long an attempt takes without a queue */
-    uint64_t fenced_until_ns;                     /* until when a fence is expected */
-    uint64_t lead_ns;                             /* the lead, if a fence is expected */
-    uint64_t sampled_ns, sampled_delay_ns;        /* the latest sample of the delay */
+    uint64_t shared_until_ns;              /* until when the shard is known to have a queue */
+    uint64_t fenced_until_ns;              /* until when a fence is expected */
+    uint64_t lead_ns;                      /* the lead, if a fence is expected */
+    uint64_t sampled_ns, sampled_delay_ns; /* the latest sample of the delay */
     /* The shortest delay within which two successive samples have stayed. It is 0 after a refusal,
      * and while the delays are harmless. A window with room for one request measures it anew. */
     uint64_t least_delay_ns;

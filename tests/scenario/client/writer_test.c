@@ -221,6 +221,23 @@ static void test_many_workers_on_slow_disks(void **state)
     }
 }
 
+/* One client has written for minutes while the disk was idle. That does not count against it when
+ * eleven others begin a bulk load. */
+static void test_old_writer_keeps_its_share(void **state)
+{
+    (void)state;
+    const struct trial_options options = {BOTTLENECK_DISK, LOAD_PUT, 12, LONG_MS, 6, 1};
+    struct trial *t = begin_shaped(options, (struct trial_shape){.batch = 32, .value_len = 8000});
+    t->load.options.clients = 1;
+    load_run(&t->load, 1, 120 * SIM_S);
+
+    t->load.options.clients = 12;
+    load_set_workers(&t->load, 3);
+    assert_in_range(trial_offer(t, 0, 25), 80, 130);
+    assert_int_equal(t->load.counts.failed, 0);
+    end(t);
+}
+
 /* So many clients write that a round of turns at the disk would take most of their deadline. */
 static void test_too_many_writers_for_turns(void **state)
 {
@@ -308,6 +325,7 @@ int main(void)
         cmocka_unit_test(test_many_workers_under_a_limit),
         cmocka_unit_test(test_many_workers_get_equal_shares),
         cmocka_unit_test(test_many_workers_on_slow_disks),
+        cmocka_unit_test(test_old_writer_keeps_its_share),
         cmocka_unit_test(test_too_many_writers_for_turns),
         cmocka_unit_test(test_surge_of_batches),
         cmocka_unit_test(test_surge_of_large_puts),

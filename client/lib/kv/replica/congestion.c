@@ -300,19 +300,14 @@ static bool awaited_space(const struct replica_op *replica_op)
            replica_op->session->deferred_until_ns > call->call.started_ns;
 }
 
-/* Returns how long the key op has waited before its attempt, if a larger window would have helped.
- * It would not save the calls of callers that give up. At a fence, it would outgrow the lead, which
- * all replicas get from the one that has refused a write. */
+/* Returns how long the key op has waited before it started, or 0 if callers give up. A larger
+ * window would not save their calls. */
 static uint64_t needlessly_held_ns(const struct client *client, const struct key_op *key_op,
                                    struct kho_now now)
 {
+    uint64_t started_ns = proposer_of(key_op)->started_ns;
     if (patience_is_failing(&client->patience, now.mono_ns))
         return 0;
-    REPLICA_FOREACH (r, key_op)
-        if (now.mono_ns < r->session->windows[TRAFFIC_WRITES].fenced_until_ns)
-            return 0;
-
-    uint64_t started_ns = attempt_started_ns(key_op);
     return started_ns - kho_min(started_ns, key_op->call->call.started_ns);
 }
 

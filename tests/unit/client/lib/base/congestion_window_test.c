@@ -187,24 +187,26 @@ static void test_cautious_after_shedding(void **state)
     assert_true(limit(&rig) > 24);
 }
 
-/* Writes that wait longer in the client than at the shard double the limit. After a shed request,
- * they add one write per round trip. */
+/* If a shard has shed a request, writes that wait longer in the client than at the shard add one
+ * write per round trip at first, and then double the limit. */
 static void test_held_writes_hasten_growth(void **state)
 {
     (void)state;
     struct rig rig = begin(10);
     rig.held_ns = 2000 * MS;
     round_trip(&rig, 4, 2000);
-    assert_int_equal(limit(&rig), 8);
+    assert_int_equal(limit(&rig), 4);
 
-    rig.held_ns = 1999 * MS;
-    round_trip(&rig, 8, 2000);
-    assert_int_equal(limit(&rig), 8);
+    congestion_window_note_shed(&rig.window, BYTES, false, 0, &rig.random, rig.now_ns);
+    round_trip(&rig, 4, 2000);
+    assert_in_range(rig.window.limit, BYTES * 49 / 10, BYTES * 52 / 10);
+    congestion_window_note_held(&rig.window, rig.now_ns);
 
     rig.held_ns = 3000 * MS;
-    congestion_window_note_shed(&rig.window, BYTES, false, 0, &rig.random, rig.now_ns);
-    round_trip(&rig, 8, 2000);
-    assert_int_equal(limit(&rig), 9);
+    round_trip(&rig, 5, 3000);
+    assert_int_equal(limit(&rig), 10);
+    round_trip(&rig, 10, 3001);
+    assert_int_equal(limit(&rig), 10);
 }
 
 /* Small requests that are shed together halve the limit once, unless callers give up. */
