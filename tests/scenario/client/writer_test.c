@@ -160,7 +160,7 @@ static void test_bulk_load_under_a_limit(void **state)
 static void test_bulk_load_repeats_no_ballot(void **state)
 {
     (void)state;
-    for (uint64_t seed = 1; seed <= 2; seed++) {
+    for (uint64_t seed = 1; seed <= 5; seed++) {
         const struct trial_options options = {BOTTLENECK_LIMIT, LOAD_PUT, 12, LONG_MS, 7, seed};
         struct trial *t = begin_shaped(options, (struct trial_shape){.batch = 256});
         uint64_t retries = sum_of_clients(t, "cas.retries");
@@ -169,6 +169,9 @@ static void test_bulk_load_repeats_no_ballot(void **state)
         assert_in_range(trial_offer(t, 0, 40), 80, 130);
         assert_int_equal(t->load.counts.failed, 0);
         assert_int_equal(sum_of_clients(t, "cas.retries"), retries);
+
+        /* A waiting batch does not get the others shed, which would repeat each record often. */
+        assert_in_range(sum_of_clients(t, "overload.shed"), 0, 40 * 7 * 256);
         end(t);
     }
 }
