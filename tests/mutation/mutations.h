@@ -58,6 +58,8 @@
     X(dead_data_is_no_room, "puts are refused although compaction can free space for them")        \
     X(headroom_ignores_shards, "many shards start to compact as late as a single one")             \
     X(scraps_are_room, "puts wait for dead data that compaction will never free")                  \
+    X(unused_end_compacted, "large values are copied for an end that their copies leave too")      \
+    X(room_taken_as_exact, "a put is refused just before compaction frees a segment for it")       \
     X(blocked_compaction_is_room, "puts wait for a compaction that has no space for its copies")   \
     X(full_disk_defers_puts, "puts wait for a compaction that cannot free enough")                 \
     X(deletes_await_compaction, "deletes wait with the puts until compaction has freed space")     \

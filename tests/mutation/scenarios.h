@@ -222,6 +222,8 @@ static const struct known_scenario {
     {MUTATION_dead_data_is_no_room, "room_test"},
     {MUTATION_headroom_ignores_shards, "room_test"},
     {MUTATION_scraps_are_room, "room_test"},
+    {MUTATION_unused_end_compacted, "room_test"},
+    {MUTATION_room_taken_as_exact, "room_test"},
     {MUTATION_blocked_compaction_is_room, "room_test"},
     {MUTATION_full_disk_defers_puts, "room_test"},
     {MUTATION_deletes_await_compaction, "room_test"},

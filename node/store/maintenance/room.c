@@ -98,6 +98,14 @@ static uint64_t floor_bytes(const struct store_state *shared, enum room_class cl
     return class == ROOM_PUT ? shared->options.reserve_bytes : shared->options.reserve_bytes / 2;
 }
 
+/* Returns true if the room falls short of `bytes` by less than compaction may still add. Free space
+ * changes by whole segments, so even a few dead bytes can decide whether the log needs one more. */
+static bool room_is_in_doubt(const struct store_state *shared, uint64_t bytes)
+{
+    uint64_t least_bytes = bytes - kho_min(shared->options.segment_bytes, bytes);
+    return state_compaction_will_free(shared, least_bytes) && !KHO_MUTATION(room_taken_as_exact);
+}
+
 int room_check_write(const struct room *room, enum room_class class, bool may_wait)
 {
     const struct store_state *shared = room->shared;
@@ -110,7 +118,10 @@ int room_check_write(const struct room *room, enum room_class class, bool may_wa
     if (!state_compaction_will_free(shared, floor_bytes(shared, class))) {
         bool is_full = shared->disk_free < floor_bytes(shared, class) ||
                        log_has_only_last_segment(room->compaction->log);
-        return is_full ? KHO_ENOSPACE : 0;
+        if (!is_full)
+            return 0;
+        return may_wait && room_is_in_doubt(shared, floor_bytes(shared, class)) ? KHO_EBUSY
+                                                                                : KHO_ENOSPACE;
     }
 
     if (!may_wait && !KHO_MUTATION(earlier_library_deferred))

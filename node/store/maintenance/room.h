@@ -4,6 +4,8 @@
  * node. What compaction would free on a low disk is *reclaimable*. The shards of a file system add
  * up those bytes whenever they check its space (OP_SPACE). Free and reclaimable bytes above the
  * reserve are the node's *room*. Only a write that exceeds the room is refused with KHO_ENOSPACE.
+ * The room is exact only to a segment, so a write that misses it by less waits for compaction's
+ * end.
  *
  * If writes outrun compaction, free space runs short although there is room. Compaction frees
  * whole segments, so merely waiting for that would stop all puts for seconds at a time. They are

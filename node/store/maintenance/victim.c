@@ -63,11 +63,16 @@ uint64_t victim_loose_bytes(const struct store_state *shared)
 }
 
 /* Returns the size that a segment has before compaction, for estimating the gain. It is normally
- * the file size. If compaction filled the segment, the unused space at its end does not count,
- * because compacting it again would leave a similar gap. */
+ * the file size. The unused end does not count if the copies would leave a similar one: if it is
+ * too short for the mean record, or if compaction itself has filled the segment. */
 static uint64_t shrinkable_bytes(const struct segment *s)
 {
-    bool filled = s->size - s->end <= kho_min(s->size / 2, 2 * (uint64_t)COMMIT_BYTES_MAX);
+    uint64_t unused_bytes = s->size - s->end;
+    if (s->live_records > 0 && unused_bytes < usage_live_bytes(s) / s->live_records &&
+        !KHO_MUTATION(unused_end_compacted))
+        return s->end;
+
+    bool filled = unused_bytes <= kho_min(s->size / 2, 2 * (uint64_t)COMMIT_BYTES_MAX);
     return mostly_written_by_compaction(s) && filled ? s->end : s->size;
 }
 
@@ -84,22 +89,15 @@ static uint64_t net_gain_bytes(const struct segment *s)
  * full disk all records would be. */
 static uint64_t reclaimable_bytes(const struct segment *s)
 {
-    return mostly_written_by_compaction(s) ? net_gain_bytes(s) : usage_dead_bytes(s);
+    if (mostly_written_by_compaction(s))
+        return net_gain_bytes(s);
+    return usage_dead_bytes(s) - kho_min(s->size - shrinkable_bytes(s), usage_dead_bytes(s));
 }
 
 /* Returns true if a segment has enough dead bytes to be compacted on a low disk. */
 static bool is_worth_copying(const struct segment *s)
 {
     return s->open && reclaimable_bytes(s) >= s->size / 100 * LOW_SPACE_DEAD_PERCENT;
-}
-
-/* Returns the room that compacting a segment with live records is sure to make. An unused end that
- * is too short for its mean record is no room, because the copies would leave such an end too. */
-static uint64_t room_bytes(const struct segment *s)
-{
-    uint64_t gain_bytes = net_gain_bytes(s), end_bytes = shrinkable_bytes(s) - s->end;
-    bool end_is_usable = end_bytes >= usage_live_bytes(s) / s->live_records;
-    return end_is_usable ? gain_bytes : gain_bytes - kho_min(end_bytes, gain_bytes);
 }
 
 uint64_t victim_reclaimable_bytes(const struct store_state *shared, struct kho_now now)
@@ -113,7 +111,7 @@ uint64_t victim_reclaimable_bytes(const struct store_state *shared, struct kho_n
         if (s->live_records == 0)
             bytes += s->size;
         else if (is_worth_copying(s) || KHO_MUTATION(scraps_are_room))
-            bytes += room_bytes(s);
+            bytes += net_gain_bytes(s);
     }
     return bytes;
 }

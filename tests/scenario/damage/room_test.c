@@ -667,6 +667,32 @@ static void deletes_empty_a_full_disk(void **state)
     story_end(s);
 }
 
+/* If the room falls short by less than a segment, a put gets its answer only after compaction. */
+static void a_narrow_miss_waits_for_compaction(void **state)
+{
+    (void)state;
+    struct cluster_options options = small_options(1);
+    options.reserve_bytes = 64 * MIB;
+    struct story *s = begin_aged(options, 4);
+    struct node *node = &s->nodes[0];
+    struct call_result put = {0};
+    delay_reads(s, 0, 3000);
+    leave_free(s, 0, options.reserve_bytes - node_stat(node, STAT_reclaimable_bytes) - MIB);
+
+    story_submit(s, &put, CLIENT_PUT, "new", "1", 30000);
+    story_run_ms(s, 1000);
+    assert_false(put.done);
+
+    /* The answer then follows from the free space, and comes long before the deadline. */
+    delay_reads(s, 0, 0);
+    story_run_ms(s, 8000);
+    assert_true(put.done);
+    assert_int_equal(node_stat(node, STAT_reclaimable_bytes), 0);
+    bool has_room = node_stat(node, STAT_disk_free) >= options.reserve_bytes;
+    assert_int_equal(story_outcome(s, &put).status, has_room ? 0 : KHO_ENOSPACE);
+    story_end(s);
+}
+
 /* A put is refused at once if all the dead data would not refill the reserve. */
 static void too_little_dead_data(void **state)
 {
@@ -712,6 +738,10 @@ static void unused_ends_are_no_room(void **state)
     assert_in_range(node_stat(&s->nodes[0], STAT_reclaimable_bytes), 0, MIB / 4);
     leave_free(s, 0, RESERVE_BYTES - MIB);
     expect_refused_at_once(s);
+
+    /* Nor does compaction copy them in vain, which would take a further segment meanwhile. */
+    story_run_ms(s, 5000);
+    assert_int_equal(node_stat(&s->nodes[0], STAT_compacted_segments), 0);
     story_end(s);
 }
 
@@ -900,6 +930,7 @@ int main(void)
         cmocka_unit_test(headroom_grows_with_the_shards),
         cmocka_unit_test(deletes_empty_a_full_disk),
         cmocka_unit_test(a_free_segment_lets_deletes_go_on),
+        cmocka_unit_test(a_narrow_miss_waits_for_compaction),
         cmocka_unit_test(too_little_dead_data),
         cmocka_unit_test(thinly_spread_dead_data),
         cmocka_unit_test(unused_ends_are_no_room),
