@@ -13,6 +13,7 @@
 #include "client/cli/output/table.h"
 #include "client/cli/transfer/common.h"
 #include "client/ops/base/escape.h"
+#include "client/ops/cluster/collection.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/cluster/rules.h"
 #include "client/ops/cluster/topology.h"
@@ -179,6 +180,33 @@ static void print_result(const struct args *args, const struct import_result *re
         print_counts(&result->counts);
 }
 
+/* An admin may replace a collection by renaming it, and importing its records under the old name.
+ * If the file is an export, and the name was in service, this adds the renamed collection's ledger
+ * to the guard. Otherwise the records may as well be unrelated, so the first import gets a warning.
+ * Returns 0 or an error. */
+static int consider_renamed(struct guard *guard, bool is_export, struct ops_error *error)
+{
+    struct connection *connection = guard->connection;
+    const char *name = guard->collection;
+    const uint64_t renamed = rename_vacated_by(connection, name, false);
+    if (renamed == 0 || renamed == ledger_dataset_of(connection, name))
+        return 0;
+    if (is_export && rename_vacated_by(connection, name, true) == renamed)
+        return ledger_load(&guard->view.found, connection, renamed, error);
+
+    if (ledger_find(connection, renamed, 0) == NULL)
+        return 0;
+    if (connection_collection(connection, name) == NULL ||
+        collection_measure(connection, name).records == 0)
+        ops_warn(&terminal_observer,
+                 "warning: the collection that was renamed from '%s' has erasures, which do not "
+                 "apply to this import; if the file has its records, import them under another "
+                 "name instead, and let that take over the renamed collection with 'kho "
+                 "collection rename --take-over'",
+                 name);
+    return 0;
+}
+
 /* Reads the ledgers of the collection. Returns 0 or an error. */
 static int load_ledger(const struct args *args, const struct import_options *options,
                        struct ops_error *error)
@@ -186,15 +214,10 @@ static int load_ledger(const struct args *args, const struct import_options *opt
     struct guard *guard = options->guard;
     connection_refresh(guard->connection);
 
-    /* An admin may replace a collection by renaming it, and importing its export under the old
-     * name. Only the format "records" shows that a file is an export. */
-    const bool may_replace = options->splitter.format == &format_records &&
-                             role_check(args, "certs", ROLES_ADMIN, &(struct ops_error){0}) == 0;
-    const uint64_t replaced =
-        may_replace ? rename_vacated_by(guard->connection, guard->collection) : 0;
-    int rc = replaced != 0 && replaced != ledger_dataset_of(guard->connection, guard->collection)
-                 ? ledger_load(&guard->view.found, guard->connection, replaced, error)
-                 : 0;
+    /* Only an admin can read the notes on renames. */
+    int rc = 0;
+    if (role_check(args, "certs", ROLES_ADMIN, &(struct ops_error){0}) == 0)
+        rc = consider_renamed(guard, options->splitter.format == &format_records, error);
     if (rc == 0)
         rc = guard_check(guard, NULL, 0, error);
     if (rc == KHO_EDENIED)

@@ -160,9 +160,9 @@ static uint64_t vacancy_load(struct connection *connection, const char *name, co
     return dataset;
 }
 
-uint64_t rename_vacated_by(struct connection *connection, const char *name)
+uint64_t rename_vacated_by(struct connection *connection, const char *name, bool had_erasures)
 {
-    return vacancy_load(connection, name, NOTE_ERASED);
+    return vacancy_load(connection, name, had_erasures ? NOTE_ERASED : "");
 }
 
 /* --- Checks ----------------------------------------------------------------------------------- */

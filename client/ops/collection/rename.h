@@ -30,9 +30,10 @@ int rename_check(struct connection *connection, const struct rename *rename,
  * records have had the name. */
 int rename_check_copy_name(struct connection *connection, uint64_t dataset, uint32_t id,
                            const char *name, bool had_name, struct ops_error *error);
-/* Returns the data set whose rename has last given up the name, if that is an original which had
- * erasures by then. Returns 0 otherwise, as for a temporary name. Call it as an admin. */
-uint64_t rename_vacated_by(struct connection *connection, const char *name);
+/* Returns the data set whose rename has last given up the name, or 0 if there is none or that was a
+ * take-over. With `had_erasures`, it must be an original that had erasures by then, which shows
+ * that the name was not a temporary one. Call it as an admin. */
+uint64_t rename_vacated_by(struct connection *connection, const char *name, bool had_erasures);
 /* Renames the collection as kho_collection_rename() does, after rename_check() has allowed it. If
  * the collection comes from the trash or succeeds another, the erased records are first removed
  * from it. Returns 0, or an error of libkho. OPS_EUNHEALTHY means that the collection has its new

@@ -186,6 +186,23 @@ def test_an_export_brings_back_no_erased_record_under_the_name_that_its_collecti
     assert values(main, "incoming") == BOTH
 
 
+def test_the_first_import_under_a_given_up_name_warns_of_the_erasures_that_it_cannot_apply(main):
+    warning = "has erasures, which do not apply to this import"
+    rename(main, "cases", "cases-old")
+    assert warning not in import_people(main, "cases", "--plan")
+
+    erase(main, "cases-old")
+    assert warning in import_people(main, "cases", "--plan")
+    main.kho("collection", "create", "cases")
+    assert warning in import_people(main, "cases")
+    assert warning not in import_people(main, "cases", "--yes")
+
+    say("the take-over that the warning advises finds the erased person")
+    import_people(main, "cases-new")
+    main.kho("collection", "rename", "cases-new", "cases-old", "--take-over", "--accept-erasures", "--yes")
+    assert values(main, "cases-old") == ["", "p2,Lan"]
+
+
 @pytest.mark.parametrize("way", ("undrop", "take-over"))
 def test_an_original_that_gets_the_name_of_its_copy_leaves_its_erasures_to_its_backups(main, way):
     main.restore("cases", "--as", "trial")
