@@ -250,8 +250,8 @@ const struct command command_undo = {
         "--json, every key is a line, and the last line has the counts. Erased keys are only "
         "counted. 'kho restore --escaped' accepts the keys as they are printed.\n\n"
         "Without --archive, the time of a write is that of its version, which can be 10 s late "
-        "after a node's restart, and more after a clock fault. The keys that were changed that "
-        "soon after the period are listed as undated, and a warning counts "
+        "for a slow write or after a node's restart, and more after a clock fault. The keys that "
+        "were changed that soon after the period are listed as undated, and a warning counts "
         "the keys with still later versions. In both cases, the exit code is 8. This command "
         "undoes mistakes; a hostile writer can disguise its writes.",
     .examples = "kho undo /srv/backup people --since 14:05 --service tax --archive /srv/audit\n"
