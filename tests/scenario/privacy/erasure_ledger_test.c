@@ -2,6 +2,7 @@
  * receipt. A feed that starts later does not publish the erased keys. */
 #include <internal/base/family.h>
 
+#include "client/lib/erasure/erasure_call.h"
 #include "client/lib/erasure/receipt.h"
 #include "client/lib/feed/feed.h"
 #include "tests/scenario/cas/cas_story.h"
@@ -409,11 +410,11 @@ static uint64_t put_ahead(const char *collection)
     return counter;
 }
 
-/* Returns the counter below which the ledger suppresses "42/late". */
-static uint64_t suppressed_below(void)
+/* Returns the counter below which the ledger suppresses a key of the group "42". */
+static uint64_t suppressed_below(const char *name)
 {
     const struct ledger_entry key =
-        ledger_entry_of(KHO_NO_SEPARATOR, "42/late", 7, (struct version){0});
+        ledger_entry_of(KHO_NO_SEPARATOR, name, strlen(name), (struct version){0});
     struct call_result result = {0};
     uint64_t counter = 0;
     assert_int_equal(submit_list(&result, s->client, ledger_name(), NULL, 100, 0, 0), 0);
@@ -428,10 +429,8 @@ static uint64_t suppressed_below(void)
     return counter;
 }
 
-static void erase_after_lead_in(const char *collection, unsigned flags)
+static void begin_with_copy(void)
 {
-    static const char *const names[] = {"records", "copy"};
-    const struct kho_item item = {.key = "42/late", .key_len = 7};
     struct call_result result = {0};
     struct map_collection records;
     begin();
@@ -442,21 +441,33 @@ static void erase_after_lead_in(const char *collection, unsigned flags)
     assert_int_equal(
         await(&result, s->client, submit_collection_create_with(&result, s->client, &copy, 0)), 0);
     story_run_ms(s, 100);
+}
 
-    uint64_t written = put_ahead(collection);
-    assert_int_equal(erase(service, "42/late", flags), 0);
-    uint64_t suppressed = suppressed_below();
-    assert_true(suppressed > written);
-
+/* Checks that an erased key is gone from both collections, and that new puts are above its entry.
+ */
+static void expect_later_puts_survive(const char *key)
+{
+    static const char *const names[] = {"records", "copy"};
+    const struct kho_item item = {.key = key, .key_len = strlen(key)};
+    uint64_t suppressed = suppressed_below(key);
     for (size_t i = 0; i < KHO_COUNT_OF(names); i++) {
-        assert_int_equal(stat_in(names[i], "42/late"), KHO_ENOTFOUND);
+        struct call_result result = {0};
+        assert_int_equal(stat_in(names[i], key), KHO_ENOTFOUND);
         assert_int_equal(submit_records(&result, s->client, CLIENT_PUT, names[i], &item, 1, 0), 0);
         assert_true(call_result_wait(&result, s->client, 120 * SIM_S));
         assert_int_equal(result.results[0].status, 0);
         assert_true(result.results[0].version.counter > suppressed);
         call_result_fini(&result);
-        result = (struct call_result){0};
     }
+}
+
+static void erase_after_lead_in(const char *collection, unsigned flags)
+{
+    begin_with_copy();
+    uint64_t written = put_ahead(collection);
+    assert_int_equal(erase(service, "42/late", flags), 0);
+    assert_true(suppressed_below("42/late") > written);
+    expect_later_puts_survive("42/late");
     assert_int_equal(state_after_recompaction(), KHO_RECEIPT_COMPLETE);
     end();
 }
@@ -475,6 +486,41 @@ static void entries_separate_a_lead_in_a_copy_from_later_puts(void **state)
     (void)state;
     erase_after_lead_in("copy", 0);
     erase_after_lead_in("copy", KHO_ERASE_GROUPS);
+}
+
+static void erase_with_new_map_before_renewal(unsigned flags)
+{
+    const struct kho_item item = {.key = "42/late", .key_len = 7};
+    const struct kho_erasure erasure = {"records", &item, 1, .flags = flags};
+    struct call_result result = {0};
+    begin_with_copy();
+    uint64_t written = put_ahead("copy");
+
+    assert_int_equal(submit_erase(&result, service, &erasure, 60000), 0);
+    const struct erasure_call *call =
+        KHO_CONTAINER_OF(service->client->calls.next, struct erasure_call, base.call.link);
+    while (call->step != ERASE_RECORD)
+        assert_true(sim_step(&s->sim) && !result.done);
+
+    /* The entries are held back until the map has changed, so the attempt ends after them. */
+    reach(s, service->index, 0);
+    story_grant(s, "audit", RECORDS, KHO_RIGHT_READ);
+    reach(s, service->index, ALL_NODES);
+    assert_int_equal(await(&result, service, 0), 0);
+
+    assert_true(suppressed_below("42/late") > written);
+    expect_later_puts_survive("42/late");
+    assert_int_equal(state_after_recompaction(), KHO_RECEIPT_COMPLETE);
+    end();
+}
+
+/* The ledger suppresses a copy's write with a lead even if a new map ends the first attempt before
+ * its second deletes. */
+static void an_entry_covers_a_lead_although_the_renewal_is_cut_short(void **state)
+{
+    (void)state;
+    erase_with_new_map_before_renewal(0);
+    erase_with_new_map_before_renewal(KHO_ERASE_GROUPS);
 }
 
 /* Returns the node's response to an online check of receipts. */
@@ -668,6 +714,7 @@ int main(void)
         cmocka_unit_test(a_receipt_of_a_group_waits_for_a_restore),
         cmocka_unit_test(entries_separate_a_lead_in_the_original_from_later_puts),
         cmocka_unit_test(entries_separate_a_lead_in_a_copy_from_later_puts),
+        cmocka_unit_test(an_entry_covers_a_lead_although_the_renewal_is_cut_short),
         cmocka_unit_test(receipts_fail_until_a_revived_value_has_left_the_files),
         cmocka_unit_test(one_receipt_covers_the_trash),
         cmocka_unit_test(a_replica_that_lacks_a_delete_in_the_trash_keeps_the_receipt_open),
