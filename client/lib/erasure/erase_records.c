@@ -216,6 +216,27 @@ static uint64_t newest_tombstone(const struct erasure_call *call, struct kho_rec
     return counter;
 }
 
+/* Returns the counter that a repeated attempt's tombstones of this key must exceed, or 0. The
+ * earlier attempt may have ended before it could raise the first collection's tombstones. */
+static uint64_t counter_to_cover(const struct client *client, const struct erasure_call *call,
+                                 struct kho_receipt_key wanted)
+{
+    const struct receipt_claim *claim = &call->receipt->claim;
+    if (!call->has_recorded || call->step != ERASE_DELETE ||
+        !erasure_meets_lead(call, call->missed_counter))
+        return 0;
+
+    /* A key with a lead is deleted in all collections. If any other key were raised, its entry
+     * would suppress a later put into a collection that has no tombstone for it. */
+    for (wanted.copy = 0; wanted.copy <= claim->copy_count; wanted.copy++) {
+        uint32_t id = receipt_scheme(claim, wanted.copy).collection;
+        if (key_list_find(call->keys.entries, call->keys.count, wanted) == NULL &&
+            map_collection_by_id(&client->map, id) >= 0 && !KHO_MUTATION(lead_raises_other_keys))
+            return 0;
+    }
+    return call->missed_counter;
+}
+
 /* Starts to delete this pass's keys of the next collection. If that has been dropped meanwhile, it
  * forgets its keys instead, because the nodes' recompaction removes all records of a dropped
  * collection. */
@@ -279,16 +300,13 @@ static int delete_start(struct client *client, struct erasure_call *call, struct
     }
 
     /* One entry covers all collections, so each tombstone of a key must be above the others. The
-     * key ops first run at the end of the step (R14.17). An attempt may have ended before it
-     * could raise the first collection's tombstones, so the next one must. */
-    uint64_t least = call->has_recorded && call->step == ERASE_DELETE ? call->missed_counter : 0;
-    least = erasure_meets_lead(call, least) ? least : 0;
+     * key ops first run at the end of the step (R14.17). */
     uint32_t copies = call->receipt->claim.copy_count;
     int status = records_start(client, call, deletes, id, now);
     for (uint32_t i = 0, index = 0; i < count && status > 0; i++)
         if (pass_of(&collection, &keys[i]) == call->pass && !KHO_MUTATION(entry_above_tombstone))
-            deletes->key_ops[index++].highest_version.counter =
-                kho_max(least, newest_tombstone(call, keys[i], copies));
+            deletes->key_ops[index++].highest_version.counter = kho_max(
+                counter_to_cover(client, call, keys[i]), newest_tombstone(call, keys[i], copies));
     return status;
 }
 

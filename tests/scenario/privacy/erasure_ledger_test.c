@@ -523,6 +523,17 @@ static void an_entry_covers_a_lead_although_the_renewal_is_cut_short(void **stat
     erase_with_new_map_before_renewal(KHO_ERASE_GROUPS);
 }
 
+/* One key's lead does not raise the entry of another key that has no tombstone in the copy. */
+static void a_lead_does_not_suppress_later_puts_of_other_keys(void **state)
+{
+    (void)state;
+    begin_with_copy();
+    put_ahead("copy");
+    assert_int_equal(erase(service, "42/late", KHO_ERASE_GROUPS), 0);
+    expect_later_puts_survive("42/name");
+    end();
+}
+
 /* Returns the node's response to an online check of receipts. */
 static int online_check(unsigned node)
 {
@@ -715,6 +726,7 @@ int main(void)
         cmocka_unit_test(entries_separate_a_lead_in_the_original_from_later_puts),
         cmocka_unit_test(entries_separate_a_lead_in_a_copy_from_later_puts),
         cmocka_unit_test(an_entry_covers_a_lead_although_the_renewal_is_cut_short),
+        cmocka_unit_test(a_lead_does_not_suppress_later_puts_of_other_keys),
         cmocka_unit_test(receipts_fail_until_a_revived_value_has_left_the_files),
         cmocka_unit_test(one_receipt_covers_the_trash),
         cmocka_unit_test(a_replica_that_lacks_a_delete_in_the_trash_keeps_the_receipt_open),
