@@ -173,6 +173,7 @@ struct segment {
         /* Offset and length of the last footer known to be written; persisted only if sealed. */
         footer_bytes;
     uint64_t stored, logical_bytes; /* sizes of all its blocks and of all its records (usage.h) */
+    uint64_t largest_logical_bytes; /* of any record that has been live since startup */
     uint64_t copied_bytes; /* the part of `stored` that compaction wrote, sorted by partition */
     uint64_t loose_bytes;  /* estimated saving from packing its records again (usage.h) */
     uint64_t checked_ms;

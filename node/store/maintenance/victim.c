@@ -4,6 +4,7 @@
  * pack small records. No rule may keep choosing its own output, or compaction would never end. */
 #include "node/store/maintenance/victim.h"
 
+#include "node/store/log/log.h"
 #include "node/store/state/usage.h"
 
 enum {
@@ -63,16 +64,20 @@ uint64_t victim_loose_bytes(const struct store_state *shared)
 }
 
 /* Returns the size that a segment has before compaction, for estimating the gain. It is normally
- * the file size. The unused end does not count if the copies would leave a similar one: if it is
- * too short for the mean record, or if compaction itself has filled the segment. */
+ * the file size. The unused end does not count if the copies would leave a similar one. */
 static uint64_t shrinkable_bytes(const struct segment *s)
 {
     uint64_t unused_bytes = s->size - s->end;
-    if (s->live_records > 0 && unused_bytes < usage_live_bytes(s) / s->live_records &&
-        !KHO_MUTATION(unused_end_compacted))
+    uint64_t record_bytes =
+        s->live_records > 0 ? usage_stored_bytes(s, s->largest_logical_bytes) : 0;
+    if (unused_bytes < record_bytes && !KHO_MUTATION(unused_end_compacted))
         return s->end;
 
-    bool filled = unused_bytes <= kho_min(s->size / 2, 2 * (uint64_t)COMMIT_BYTES_MAX);
+    /* Compaction fills a segment until a commit does not fit. Its output must never be chosen for
+     * that end, so the bound is generous, and assumes no compression. A longer end is that of a
+     * segment that was sealed early. */
+    uint64_t commit_bytes = LOG_COMMIT_TARGET + s->largest_logical_bytes;
+    bool filled = unused_bytes <= kho_min(s->size / 2, 2 * commit_bytes);
     return mostly_written_by_compaction(s) && filled ? s->end : s->size;
 }
 

@@ -46,6 +46,8 @@ static inline void usage_add(struct manifest *manifest, uint32_t collection, uin
     struct segment *segment = manifest_segment(manifest, location_slot(location));
     segment->live_logical_bytes += usage_logical_size(value_bytes);
     segment->live_records++;
+    segment->largest_logical_bytes =
+        kho_max(segment->largest_logical_bytes, usage_logical_size(value_bytes));
     summary_entry_add_live(summary_add(&segment->summary, collection), manifest->env, segment->size,
                            location, usage_logical_size(value_bytes));
 }

@@ -731,6 +731,12 @@ static void unused_ends_are_no_room(void **state)
             .key = &i, .key_len = sizeof i, .value = value, .value_len = sizeof value};
         randomise(value, sizeof value);
         assert_int_equal(put_items(s, &item, 1), 0);
+
+        /* Small records among them do not make the ends usable. */
+        const uint32_t number = RECORDS + i;
+        const struct kho_item small = {
+            .key = &number, .key_len = sizeof number, .value = value, .value_len = 100};
+        assert_int_equal(put_items(s, &small, 1), 0);
     }
 
     story_run_ms(s, 2000);

@@ -1,5 +1,6 @@
 /* victim_test.c: tests that compaction packs loose segments, and applies the compression of each
  * collection. */
+#include "node/store/maintenance/victim.h"
 #include "tests/lib/node/overwrite_rig.h"
 
 enum { RECORDS = 6000, LEN = 60 };
@@ -164,6 +165,37 @@ static void small_zstd_blocks_settle(void **state)
     assert_in_range(settled_bytes(rig), 1, RECORDS * (block_span(BLOCK_ALIGN + 1) + 32));
 }
 
+/* Returns the room in a segment of 32 MiB that compaction has filled with live records up to `end`.
+ */
+static uint64_t room_in_copies(struct rig *rig, uint64_t end, uint64_t largest_bytes)
+{
+    struct store_state *shared = &rig->store->shared;
+    struct segment *segment = manifest_segment(&shared->manifest, shared->manifest.oldest);
+    const struct segment saved = *segment;
+    segment->sealed = true;
+    segment->size = 32 << 20;
+    segment->end = segment->stored = segment->copied_bytes = end;
+    segment->logical_bytes = segment->live_logical_bytes = end;
+    segment->live_records = 20;
+    segment->largest_logical_bytes = largest_bytes;
+
+    uint64_t bytes = victim_reclaimable_bytes(shared, rig->now);
+    *segment = saved;
+    return bytes;
+}
+
+/* An erasure seals a segment early. Its end is room, unless a commit might not have fitted there.
+ */
+static void the_end_of_an_early_seal_is_room(void **state)
+{
+    enum { MIB = 1 << 20 };
+    struct rig *rig = *state;
+    start(rig);
+    assert_in_range(room_in_copies(rig, 20 * MIB, MIB), 11 * MIB, 12 * MIB);
+    assert_int_equal(room_in_copies(rig, 20 * MIB, 11 * MIB), 0);
+    assert_int_equal(room_in_copies(rig, 28 * MIB, 2 * MIB), 0);
+}
+
 int main(void)
 {
 #define VICTIM_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -174,6 +206,7 @@ int main(void)
         VICTIM_TEST(compression_changes_if_encrypted),
         VICTIM_TEST(light_writes_do_not_keep_compaction_running),
         VICTIM_TEST(small_zstd_blocks_settle),
+        VICTIM_TEST(the_end_of_an_early_seal_is_room),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
