@@ -152,6 +152,7 @@ def test_an_outdated_copy_does_not_pass_for_the_archive(clusters, killed_job):
     assert run(KHO, "audit", "verify", path("volume"), "--json").json()["gaps"] == []
 
 
+@pytest.mark.unsanitized
 def test_the_nodes_expose_a_wrong_directory_if_the_cluster_lacks_the_position(clusters):
     """No node frees a block here, so only the acknowledgements tell the directories apart."""
     def report():

@@ -235,7 +235,8 @@ def test_mirror_continues_a_hold(clusters, cluster):
         return cluster.status()["a"]["stats"]["reads"]
 
     slow = start(cluster, "slow", "mirror", "--to", spare.cluster, "--max-rate", "1M")
-    wait_for("a part of the hold", lambda: spare.status()["b"]["stats"]["value_bytes"] > 6 * 10 ** 6, PATIENCE)
+    # A stop cancels the page that is being written. The first two pages have 12.6 MB.
+    wait_for("two pages of the hold", lambda: spare.status()["b"]["stats"]["value_bytes"] > 13 * 10 ** 6, PATIENCE)
     slow.stop()
     before = read()
     cluster.kho("mirror", "sync", "--to", spare.cluster, within=PATIENCE)
