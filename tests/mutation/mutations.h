@@ -233,6 +233,7 @@
     X(lead_escapes_group, "a group's key with a lead is deleted only where it was listed")         \
     X(lead_escapes_entry, "the ledger does not suppress a copy's record that has a lead")          \
     X(entry_above_tombstone, "the ledger suppresses a put into a copy after the erasure")          \
+    X(late_copy_escapes_entry, "the ledger misses a lead in a copy that joins during an erasure")  \
     X(lead_raises_other_keys, "one key's lead makes the ledger suppress later puts of others")     \
     X(receipt_without_entry, "a receipt deletes late keys without an entry in the ledger")         \
     X(boundary_despite_damage, "a replica signs a boundary although it has a damage marker")       \

@@ -204,6 +204,7 @@ static const struct known_scenario {
     {MUTATION_lead_escapes_group, "erasure_ledger_test"},
     {MUTATION_lead_escapes_entry, "erasure_ledger_test"},
     {MUTATION_entry_above_tombstone, "erasure_ledger_test"},
+    {MUTATION_late_copy_escapes_entry, "erasure_ledger_test"},
     {MUTATION_lead_raises_other_keys, "erasure_ledger_test"},
     {MUTATION_receipt_without_entry, "erasure_ledger_test"},
     {MUTATION_receipt_late_keys, "erase_call_test"},

@@ -235,6 +235,13 @@ static int receipt_prepare(struct client *client, struct erasure_call *call, str
     key_list_clear(client, &call->keys); /* discard the keys of an earlier attempt */
     call->deleted = call->catch_up.checked = call->catch_up.lagging = 0;
     call->pass = ERASE_MARKERS;
+
+    /* A collection that has joined since the last attempt may have a record above the entries. The
+     * second deletes and their check are therefore repeated (R14.17). */
+    if (call->has_recorded && !call->started && !erasure_covers_dataset(&client->map, call) &&
+        !KHO_MUTATION(late_copy_escapes_entry))
+        call->has_recorded = false;
+
     int status = call->started ? 0 : receipt_begin(client, call, now);
     if (status != 0)
         return status;
@@ -482,7 +489,8 @@ static int recording_ended(struct client *client, struct erasure_call *call)
 
 /* A restore of keys, an undo or an import may have found no entry yet. Its write depends on an
  * earlier state of the key, so new tombstones defeat it. If it has written first, the erasure
- * starts again. Once is enough, because a later writer finds the entries (R14.11). */
+ * starts again. Once is enough for the same collections, because a later writer finds the entries
+ * (R14.11). */
 static int renewal_begin(struct erasure_call *call)
 {
     call->has_recorded = true;

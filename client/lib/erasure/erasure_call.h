@@ -89,7 +89,7 @@ struct erasure_call {
     uint32_t deleted;     /* how many of the keys that pass has gone through */
     struct call *records; /* the stat, delete or put in flight, or NULL */
     bool has_deleted;
-    bool has_recorded;       /* an attempt of this new erasure has written its entries */
+    bool has_recorded;       /* an attempt on the same collections has written its entries */
     uint64_t missed_counter; /* the highest in a copy that was above its key's entry (R14.17) */
     char refusal[CLIENT_DENIAL_SIZE]; /* says why the client refuses the erasure */
 

@@ -429,11 +429,10 @@ static uint64_t suppressed_below(const char *name)
     return counter;
 }
 
-static void begin_with_copy(void)
+static void create_copy(void)
 {
     struct call_result result = {0};
     struct map_collection records;
-    begin();
     story_grant(s, "tax", RECORDS, KHO_RIGHT_READ); /* the epoch catches up with the preset ids */
     assert_true(map_find_collection(client_map(s->client->client), RECORDS, &records));
     const struct kho_collection_info copy = {
@@ -441,6 +440,12 @@ static void begin_with_copy(void)
     assert_int_equal(
         await(&result, s->client, submit_collection_create_with(&result, s->client, &copy, 0)), 0);
     story_run_ms(s, 100);
+}
+
+static void begin_with_copy(void)
+{
+    begin();
+    create_copy();
 }
 
 /* Checks that an erased key is gone from both collections, and that new puts are above its entry.
@@ -488,13 +493,17 @@ static void entries_separate_a_lead_in_a_copy_from_later_puts(void **state)
     erase_after_lead_in("copy", KHO_ERASE_GROUPS);
 }
 
-static void erase_with_new_map_before_renewal(unsigned flags)
+static void erase_with_new_map_before_renewal(unsigned flags, bool copy_is_late)
 {
     const struct kho_item item = {.key = "42/late", .key_len = 7};
     const struct kho_erasure erasure = {"records", &item, 1, .flags = flags};
     struct call_result result = {0};
-    begin_with_copy();
-    uint64_t written = put_ahead("copy");
+    uint64_t written = 0;
+    begin();
+    if (!copy_is_late) {
+        create_copy();
+        written = put_ahead("copy");
+    }
 
     assert_int_equal(submit_erase(&result, service, &erasure, 60000), 0);
     const struct erasure_call *call =
@@ -504,6 +513,10 @@ static void erase_with_new_map_before_renewal(unsigned flags)
 
     /* The entries are held back until the map has changed, so the attempt ends after them. */
     reach(s, service->index, 0);
+    if (copy_is_late) {
+        create_copy();
+        written = put_ahead("copy");
+    }
     story_grant(s, "audit", RECORDS, KHO_RIGHT_READ);
     reach(s, service->index, ALL_NODES);
     assert_int_equal(await(&result, service, 0), 0);
@@ -519,8 +532,16 @@ static void erase_with_new_map_before_renewal(unsigned flags)
 static void an_entry_covers_a_lead_although_the_renewal_is_cut_short(void **state)
 {
     (void)state;
-    erase_with_new_map_before_renewal(0);
-    erase_with_new_map_before_renewal(KHO_ERASE_GROUPS);
+    erase_with_new_map_before_renewal(0, false);
+    erase_with_new_map_before_renewal(KHO_ERASE_GROUPS, false);
+}
+
+/* It also does if the copy joins the data set only after the first attempt's deletes. */
+static void an_entry_covers_a_lead_in_a_copy_that_joins_meanwhile(void **state)
+{
+    (void)state;
+    erase_with_new_map_before_renewal(0, true);
+    erase_with_new_map_before_renewal(KHO_ERASE_GROUPS, true);
 }
 
 /* One key's lead does not raise the entry of another key that has no tombstone in the copy. */
@@ -726,6 +747,7 @@ int main(void)
         cmocka_unit_test(entries_separate_a_lead_in_the_original_from_later_puts),
         cmocka_unit_test(entries_separate_a_lead_in_a_copy_from_later_puts),
         cmocka_unit_test(an_entry_covers_a_lead_although_the_renewal_is_cut_short),
+        cmocka_unit_test(an_entry_covers_a_lead_in_a_copy_that_joins_meanwhile),
         cmocka_unit_test(a_lead_does_not_suppress_later_puts_of_other_keys),
         cmocka_unit_test(receipts_fail_until_a_revived_value_has_left_the_files),
         cmocka_unit_test(one_receipt_covers_the_trash),
