@@ -160,6 +160,17 @@ static void print_result_json(const struct import_result *result, bool dry_run)
     print_json_result(json, false);
 }
 
+static void warn_of_suspects(const char *name, uint64_t count)
+{
+    struct small_text text;
+    report_message("warning: the file has %s record%s whose key%s erased in the collection that "
+                   "was renamed from '%s', and the import does not leave %s out; if those are the "
+                   "same people, erase them again after the import, with 'kho collection rename %s "
+                   "RENAMED --take-over --accept-erasures', which replaces that collection",
+                   human_count(count, &text), plural(count), count == 1 ? " was" : "s were", name,
+                   count == 1 ? "it" : "them", shell_word(name).text);
+}
+
 static void print_result(const struct args *args, const struct import_result *result)
 {
     bool dry_run = args_flag(args, "plan");
@@ -168,6 +179,8 @@ static void print_result(const struct args *args, const struct import_result *re
         report_message("warning: left out %s erased record%s; to store new records under erased "
                        "keys, import a file with only those, and add --accept-erased",
                        human_count(result->counts.erased, &erased), plural(result->counts.erased));
+    if (result->counts.suspect > 0)
+        warn_of_suspects(args->words[0], result->counts.suspect);
     if (args_flag(args, "json")) {
         print_result_json(result, dry_run);
         return;
@@ -182,29 +195,21 @@ static void print_result(const struct args *args, const struct import_result *re
 
 /* An admin may replace a collection by renaming it, and importing its records under the old name.
  * If the file is an export, and the name was in service, this adds the renamed collection's ledger
- * to the guard. Otherwise the records may as well be unrelated, so the first import gets a warning.
- * Returns 0 or an error. */
-static int consider_renamed(struct guard *guard, bool is_export, struct ops_error *error)
+ * to the guard. Otherwise the records may as well be unrelated, so the import only warns of those
+ * that the ledger covers. Returns 0 or an error. */
+static int consider_renamed(const struct import_options *options, struct ops_error *error)
 {
+    struct guard *guard = options->guard;
     struct connection *connection = guard->connection;
-    const char *name = guard->collection;
-    const uint64_t renamed = rename_vacated_by(connection, name, false);
-    if (renamed == 0 || renamed == ledger_dataset_of(connection, name))
-        return 0;
-    if (is_export && rename_vacated_by(connection, name, true) == renamed)
-        return ledger_load(&guard->view.found, connection, renamed, error);
+    struct rename_vacancy vacancy;
+    int rc = rename_find_vacancy(connection, guard->collection, &vacancy, error);
+    if (rc != 0 || vacancy.dataset == 0 ||
+        vacancy.dataset == ledger_dataset_of(connection, guard->collection))
+        return rc;
 
-    if (ledger_find(connection, renamed, 0) == NULL)
-        return 0;
-    if (connection_collection(connection, name) == NULL ||
-        collection_measure(connection, name).records == 0)
-        ops_warn(&terminal_observer,
-                 "warning: the collection that was renamed from '%s' has erasures, which do not "
-                 "apply to this import; if the file has its records, import them under another "
-                 "name instead, and let that take over the renamed collection with 'kho "
-                 "collection rename --take-over'",
-                 name);
-    return 0;
+    if (options->splitter.format == &format_records && vacancy.had_erasures)
+        return ledger_load(&guard->view.found, connection, vacancy.dataset, error);
+    return ledger_view_update(options->renamed, connection, vacancy.dataset, error);
 }
 
 /* Reads the ledgers of the collection. Returns 0 or an error. */
@@ -217,7 +222,7 @@ static int load_ledger(const struct args *args, const struct import_options *opt
     /* Only an admin can read the notes on renames. */
     int rc = 0;
     if (role_check(args, "certs", ROLES_ADMIN, &(struct ops_error){0}) == 0)
-        rc = consider_renamed(guard, options->splitter.format == &format_records, error);
+        rc = consider_renamed(options, error);
     if (rc == 0)
         rc = guard_check(guard, NULL, 0, error);
     if (rc == KHO_EDENIED)
@@ -277,7 +282,9 @@ static int import_into_cluster(const struct args *args, struct import_options *o
     /* The guard keeps erased records from returning through the import (R14.11). */
     struct guard guard = {
         .connection = connection, .collection = name, .view.observer = &terminal_observer};
+    struct ledger_view renamed = {.observer = &terminal_observer};
     options->guard = args_flag(args, "accept-erased") ? NULL : &guard;
+    options->renamed = &renamed;
     options->create = connection_collection_id(connection, name) == 0;
     if (options->create && !args_flag(args, "create")) {
         code = report_error(
@@ -304,8 +311,10 @@ static int import_into_cluster(const struct args *args, struct import_options *o
         print_result(args, ret_result);
     }
 
-    /* The caller's options outlive `guard`, which is a local variable. */
+    /* The caller's options outlive these local variables. */
     options->guard = NULL;
+    options->renamed = NULL;
+    ledger_view_fini(&renamed);
     guard_fini(&guard);
     connection_close(connection);
     return code;

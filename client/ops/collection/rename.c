@@ -62,27 +62,32 @@ static void note_cb(struct kho *client, const struct kho_result *record, size_t 
     waited_status_cb(client, record->status, &query->waited);
 }
 
-/* Returns the note about a name, which the caller frees, or NULL. */
-static char *note_load(struct connection *connection, const char *prefix, const char *name)
+/* Reads the note about a name into *ret_text, which the caller frees. That is NULL if there is no
+ * note, and after a failure. Returns 0 or an error of the get. */
+static int note_load(struct connection *connection, const char *prefix, const char *name,
+                     char **ret_text)
 {
+    *ret_text = NULL;
     if (connection_collection(connection, HEALTH_COLLECTION) == NULL)
-        return NULL;
+        return 0;
 
     char key[HEALTH_KEY_SIZE];
     const struct kho_item item = reserved_item(health_key(prefix, name, key), NULL);
     struct note_query query = {.text = NULL};
     int rc = kho_get(connection->client, HEALTH_COLLECTION, &item, 1, connection->deadline_ms,
                      note_cb, &query, NULL);
-    (void)connection_await(connection, rc, &query.waited);
-    return query.text;
+    rc = connection_await(connection, rc, &query.waited);
+    *ret_text = query.text;
+    return rc == KHO_ENOTFOUND || rc == KHO_ENOCOLLECTION ? 0 : rc;
 }
 
 /* Returns true if the collection `id` has got the name `to` by a rename from `from`, whose note has
- * the suffix. */
+ * the suffix. An unreadable note does not match, because no erasure depends on these notes. */
 static bool note_matches(struct connection *connection, uint32_t id, const char *from,
                          const char *to, const char *suffix)
 {
-    char *text = note_load(connection, HEALTH_PREFIX_RENAMED, to);
+    char *text;
+    (void)note_load(connection, HEALTH_PREFIX_RENAMED, to, &text);
     char *expected = ops_format("%u %s%s", id, from, suffix);
     bool matches = text != NULL && strcmp(text, expected) == 0;
     free(text);
@@ -138,31 +143,44 @@ int rename_check_copy_name(struct connection *connection, uint64_t dataset, uint
 #define NOTE_ERASED " erased"
 
 /* Notes under the old name which data set has given it up. A take-over gives up only a temporary
- * name, so its note is 0. */
-static void vacancy_store(struct connection *connection, uint64_t dataset, bool has_erased,
-                          const struct rename *rename)
+ * name, so its note is 0, and may be lost. Returns 0 or an error of the put. */
+static int vacancy_store(struct connection *connection, uint64_t dataset, bool has_erased,
+                         const struct rename *rename, struct ops_error *error)
 {
     const bool takes_over = connection_collection(connection, rename->to) != NULL;
     char key[HEALTH_KEY_SIZE];
     char *text =
         ops_format("%" PRIx64 "%s", takes_over ? 0 : dataset, has_erased ? NOTE_ERASED : "");
-    (void)reserved_store(connection, health_key(HEALTH_PREFIX_VACATED, rename->from, key), text);
+    int rc = connection_create_collection(connection, HEALTH_COLLECTION);
+    if (rc == 0)
+        rc = reserved_store(connection, health_key(HEALTH_PREFIX_VACATED, rename->from, key), text);
     free(text);
+    if (rc == 0 || takes_over)
+        return 0;
+
+    /* Without the note, the next collection of that name could bring erased records back. */
+    return ops_fail(error, rc,
+                    "'%s' was not renamed, because its old name cannot be noted in %s: %s",
+                    rename->from, HEALTH_COLLECTION, ops_strerror(rc));
 }
 
-/* Returns the data set whose rename has last given up the name, if its note has the suffix. Returns
- * 0 otherwise. An empty suffix matches every note. */
-static uint64_t vacancy_load(struct connection *connection, const char *name, const char *suffix)
+int rename_find_vacancy(struct connection *connection, const char *name,
+                        struct rename_vacancy *ret_vacancy, struct ops_error *error)
 {
-    char *text = note_load(connection, HEALTH_PREFIX_VACATED, name);
-    uint64_t dataset = text != NULL && strstr(text, suffix) != NULL ? strtoull(text, NULL, 16) : 0;
-    free(text);
-    return dataset;
-}
+    char *text;
+    *ret_vacancy = (struct rename_vacancy){0};
+    int rc = note_load(connection, HEALTH_PREFIX_VACATED, name, &text);
+    if (rc != 0)
+        return ops_fail(
+            error, rc, "cannot read from %s whether a renamed collection has had the name '%s': %s",
+            HEALTH_COLLECTION, name, ops_strerror(rc));
 
-uint64_t rename_vacated_by(struct connection *connection, const char *name, bool had_erasures)
-{
-    return vacancy_load(connection, name, had_erasures ? NOTE_ERASED : "");
+    if (text != NULL) {
+        ret_vacancy->dataset = strtoull(text, NULL, 16);
+        ret_vacancy->had_erasures = strstr(text, NOTE_ERASED) != NULL;
+    }
+    free(text);
+    return 0;
 }
 
 /* --- Checks ----------------------------------------------------------------------------------- */
@@ -353,8 +371,9 @@ static int check_revival(struct ledger *ledger, struct connection *connection, b
         return rc;
 
     /* A dropped copy may keep the name although another collection has had it since. */
-    return revival_check(connection, rename, vacancy_load(connection, rename->to, ""), ledger,
-                         error);
+    struct rename_vacancy vacancy;
+    rc = rename_find_vacancy(connection, rename->to, &vacancy, error);
+    return rc != 0 ? rc : revival_check(connection, rename, vacancy.dataset, ledger, error);
 }
 
 /* Fails if the ledger suppresses a record that a legal hold of either family preserves. */
@@ -493,8 +512,10 @@ static int switch_name(struct connection *connection, const uint64_t datasets[2]
     const struct kho_collection_info *from = connection_collection(connection, rename->from);
     if (from != NULL && from->state != KHO_COLLECTION_TRASHED) {
         note_store(connection, from->id, rename);
-        vacancy_store(connection, datasets[TO] != 0 ? datasets[TO] : datasets[FROM], has_erased,
-                      rename);
+        const uint64_t dataset = datasets[TO] != 0 ? datasets[TO] : datasets[FROM];
+        int rc = vacancy_store(connection, dataset, has_erased, rename, error);
+        if (rc != 0)
+            return rc;
     }
 
     struct waited_status waited = {.done = false};

@@ -14,6 +14,13 @@ struct rename {
     const struct ops_observer *observer;
 };
 
+/* Describes the rename that has last given up a name. */
+struct rename_vacancy {
+    uint64_t dataset; /* 0 if there is no such rename, or if it was a take-over */
+    /* It was an original with a ledger by then, so the name was not a temporary one. */
+    bool had_erasures;
+};
+
 /* Checks whether the rename is possible, and changes nothing. Returns 0, -EALREADY if it has been
  * done already, KHO_ENOCOLLECTION, KHO_ECOLLECTIONEXISTS, or OPS_EUSAGE for a collection that
  * is incomplete, a hold or a ledger. -EMEDIUMTYPE means that objects would replace records, or the
@@ -30,10 +37,10 @@ int rename_check(struct connection *connection, const struct rename *rename,
  * records have had the name. */
 int rename_check_copy_name(struct connection *connection, uint64_t dataset, uint32_t id,
                            const char *name, bool had_name, struct ops_error *error);
-/* Returns the data set whose rename has last given up the name, or 0 if there is none or that was a
- * take-over. With `had_erasures`, it must be an original that had erasures by then, which shows
- * that the name was not a temporary one. Call it as an admin. */
-uint64_t rename_vacated_by(struct connection *connection, const char *name, bool had_erasures);
+/* Finds the rename that has last given up the name. Call it as an admin. Returns 0, or an error of
+ * libkho if the cluster cannot tell. */
+int rename_find_vacancy(struct connection *connection, const char *name,
+                        struct rename_vacancy *ret_vacancy, struct ops_error *error);
 /* Renames the collection as kho_collection_rename() does, after rename_check() has allowed it. If
  * the collection comes from the trash or succeeds another, the erased records are first removed
  * from it. Returns 0, or an error of libkho. OPS_EUNHEALTHY means that the collection has its new

@@ -554,6 +554,15 @@ static void preview_key(const struct import *im, struct import_result *plan)
     plan->keys[i].line = im->record.line;
 }
 
+/* Counts the current record if its key was erased in a collection that has had this name. */
+static void count_suspect(struct import *im)
+{
+    struct ledger_view *renamed = im->options->renamed;
+    if (renamed != NULL && ledger_view_suppresses(renamed, im->record.key, im->record.key_len,
+                                                  (struct kho_version){0}))
+        im->counts.suspect++;
+}
+
 /* Adds the current record to a batch, or skips it as a duplicate. Returns false if it must wait. */
 static bool add_to_batch(struct import *im)
 {
@@ -575,6 +584,9 @@ static bool add_to_batch(struct import *im)
 
     if (im->plan != NULL)
         preview_key(im, im->plan);
+
+    if (!erased)
+        count_suspect(im);
 
     im->have_record = false;
     im->waits_for_batches = false;
@@ -883,6 +895,7 @@ int import_dry_run(const struct import_options *options, struct import_result *r
             count_duplicate(im, "an earlier");
         entry->number = im->counts.records++;
         preview_key(im, ret_result);
+        count_suspect(im);
 
         /* The import creates a collection with the default settings, which allow no expiry. */
         if (options->create && im->record.expires_s != 0 && !options->drop_expiry) {

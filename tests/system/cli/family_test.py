@@ -10,7 +10,7 @@ from harness import say
 from identity_test import back_up, fill, ledgers, mirror, refusal, values
 from restore_test import KEY, ca, new  # noqa: F401 (fixtures)
 
-DENIED = 10
+UNAVAILABLE, DENIED = 3, 10
 KEPT = "a dropped copy has had this name"
 BOTH, ONLY_SECOND = ["real", "real"], ["", "real"]
 
@@ -186,21 +186,36 @@ def test_an_export_brings_back_no_erased_record_under_the_name_that_its_collecti
     assert values(main, "incoming") == BOTH
 
 
-def test_the_first_import_under_a_given_up_name_warns_of_the_erasures_that_it_cannot_apply(main):
-    warning = "has erasures, which do not apply to this import"
+def test_an_import_under_a_given_up_name_warns_of_the_erased_keys_that_it_stores(main):
+    warning = "the file has 1 record whose key was erased in the collection that was renamed from 'cases'"
     rename(main, "cases", "cases-old")
-    assert warning not in import_people(main, "cases", "--plan")
+    erase(main, "cases-old", "p3")
+    assert "warning" not in import_people(main, "cases", "--plan")
 
+    say("a record that a service has put meanwhile does not silence the warning")
     erase(main, "cases-old")
     assert warning in import_people(main, "cases", "--plan")
     main.kho("collection", "create", "cases")
+    main.kho("put", "cases", "p4", "new")
     assert warning in import_people(main, "cases")
-    assert warning not in import_people(main, "cases", "--yes")
+    assert warning in import_people(main, "cases", "--json")
 
-    say("the take-over that the warning advises finds the erased person")
-    import_people(main, "cases-new")
-    main.kho("collection", "rename", "cases-new", "cases-old", "--take-over", "--accept-erasures", "--yes")
-    assert values(main, "cases-old") == ["", "p2,Lan"]
+    say("the take-over that the warning advises erases the person again")
+    rename(main, "cases", "cases-old", "--take-over", "--accept-erasures")
+    rename(main, "cases-old", "cases")
+    assert values(main, "cases") == ["", "p2,Lan"]
+    assert "left out 1 erased record" in import_people(main, "cases")
+
+
+def test_an_import_and_a_rename_fail_if_the_note_on_a_given_up_name_is_out_of_reach(clusters):
+    cluster = clusters.local("cases", service=False)
+    cluster.kho("collection", "create", "cases-new")
+    rename(cluster, "cases", "cases-old")
+    cluster.kill("b", "c")
+
+    unreadable, failing = "whether a renamed collection has had the name 'cases'", {"expect": UNAVAILABLE}
+    assert unreadable in import_people(cluster, "cases", "--plan", "--deadline", "2s", **failing)
+    assert unreadable in rename(cluster, "cases-new", "cases", "--deadline", "2s", **failing)
 
 
 @pytest.mark.parametrize("way", ("undrop", "take-over"))
