@@ -160,15 +160,17 @@ static void print_result_json(const struct import_result *result, bool dry_run)
     print_json_result(json, false);
 }
 
-static void warn_of_suspects(const char *name, uint64_t count)
+static void warn_of_suspects(const char *name, const struct import_counts *counts)
 {
-    struct small_text text;
-    report_message("warning: the file has %s record%s whose key%s erased in the collection that "
-                   "was renamed from '%s', and the import does not leave %s out; if those are the "
-                   "same people, erase them again after the import, with 'kho collection rename %s "
-                   "RENAMED --take-over --accept-erasures', which replaces that collection",
-                   human_count(count, &text), plural(count), count == 1 ? " was" : "s were", name,
-                   count == 1 ? "it" : "them", shell_word(name).text);
+    const bool is_one = counts->suspect == 1;
+    struct small_text count;
+    report_message(
+        "warning: the file has %s record%s whose key%s erased in the collection that "
+        "was renamed from '%s', %sin line %llu, and the import does not leave %s out; if "
+        "those are the same people, repeat their erasures in '%s' after the import",
+        human_count(counts->suspect, &count), plural(counts->suspect), is_one ? " was" : "s were",
+        name, is_one ? "" : "the first ", (unsigned long long)counts->first_suspect_line,
+        is_one ? "it" : "them", name);
 }
 
 static void print_result(const struct args *args, const struct import_result *result)
@@ -180,7 +182,7 @@ static void print_result(const struct args *args, const struct import_result *re
                        "keys, import a file with only those, and add --accept-erased",
                        human_count(result->counts.erased, &erased), plural(result->counts.erased));
     if (result->counts.suspect > 0)
-        warn_of_suspects(args->words[0], result->counts.suspect);
+        warn_of_suspects(args->words[0], &result->counts);
     if (args_flag(args, "json")) {
         print_result_json(result, dry_run);
         return;
@@ -196,8 +198,9 @@ static void print_result(const struct args *args, const struct import_result *re
 /* An admin may replace a collection by renaming it, and importing its records under the old name.
  * If the file is an export, and the name was in service, this adds the renamed collection's ledger
  * to the guard. Otherwise the records may as well be unrelated, so the import only warns of those
- * that the ledger covers. Returns 0 or an error. */
-static int consider_renamed(const struct import_options *options, struct ops_error *error)
+ * that the ledger covers, which goes into `renamed`. Returns 0 or an error. */
+static int consider_renamed(const struct import_options *options, struct ledger *renamed,
+                            struct ops_error *error)
 {
     struct guard *guard = options->guard;
     struct connection *connection = guard->connection;
@@ -207,14 +210,14 @@ static int consider_renamed(const struct import_options *options, struct ops_err
         vacancy.dataset == ledger_dataset_of(connection, guard->collection))
         return rc;
 
-    if (options->splitter.format == &format_records && vacancy.had_erasures)
-        return ledger_load(&guard->view.found, connection, vacancy.dataset, error);
-    return ledger_view_update(options->renamed, connection, vacancy.dataset, error);
+    const bool leaves_out = options->splitter.format == &format_records && vacancy.had_erasures;
+    return ledger_load(leaves_out ? &guard->view.found : renamed, connection, vacancy.dataset,
+                       error);
 }
 
 /* Reads the ledgers of the collection. Returns 0 or an error. */
 static int load_ledger(const struct args *args, const struct import_options *options,
-                       struct ops_error *error)
+                       struct ledger *renamed, struct ops_error *error)
 {
     struct guard *guard = options->guard;
     connection_refresh(guard->connection);
@@ -222,7 +225,7 @@ static int load_ledger(const struct args *args, const struct import_options *opt
     /* Only an admin can read the notes on renames. */
     int rc = 0;
     if (role_check(args, "certs", ROLES_ADMIN, &(struct ops_error){0}) == 0)
-        rc = consider_renamed(options, error);
+        rc = consider_renamed(options, renamed, error);
     if (rc == 0)
         rc = guard_check(guard, NULL, 0, error);
     if (rc == KHO_EDENIED)
@@ -282,7 +285,7 @@ static int import_into_cluster(const struct args *args, struct import_options *o
     /* The guard keeps erased records from returning through the import (R14.11). */
     struct guard guard = {
         .connection = connection, .collection = name, .view.observer = &terminal_observer};
-    struct ledger_view renamed = {.observer = &terminal_observer};
+    struct ledger renamed = {.count = 0};
     options->guard = args_flag(args, "accept-erased") ? NULL : &guard;
     options->renamed = &renamed;
     options->create = connection_collection_id(connection, name) == 0;
@@ -297,7 +300,7 @@ static int import_into_cluster(const struct args *args, struct import_options *o
                             "tool such as 'aws s3 sync'",
                             name);
     } else if (check_writable(args, connection, name, &error) != 0 ||
-               (options->guard != NULL && load_ledger(args, options, &error) != 0)) {
+               (options->guard != NULL && load_ledger(args, options, &renamed, &error) != 0)) {
         code = report_failure(&error);
     } else {
         /* `erasable` makes each write pass the guard. An insecure cluster cannot erase records, so
@@ -314,7 +317,7 @@ static int import_into_cluster(const struct args *args, struct import_options *o
     /* The caller's options outlive these local variables. */
     options->guard = NULL;
     options->renamed = NULL;
-    ledger_view_fini(&renamed);
+    ledger_fini(&renamed);
     guard_fini(&guard);
     connection_close(connection);
     return code;

@@ -142,26 +142,25 @@ int rename_check_copy_name(struct connection *connection, uint64_t dataset, uint
 /* This suffix says that an original has had erasures under the name, which thus was in service. */
 #define NOTE_ERASED " erased"
 
-/* Notes under the old name which data set has given it up. A take-over gives up only a temporary
- * name, so its note is 0, and may be lost. Returns 0 or an error of the put. */
-static int vacancy_store(struct connection *connection, uint64_t dataset, bool has_erased,
-                         const struct rename *rename, struct ops_error *error)
+/* Notes under the old name which data set has given it up. A failure only causes a warning, so that
+ * a cluster with full disks can still rename its collections. */
+static void vacancy_store(struct connection *connection, uint64_t dataset, bool has_erased,
+                          const struct rename *rename)
 {
-    const bool takes_over = connection_collection(connection, rename->to) != NULL;
-    char key[HEALTH_KEY_SIZE];
-    char *text =
-        ops_format("%" PRIx64 "%s", takes_over ? 0 : dataset, has_erased ? NOTE_ERASED : "");
-    int rc = connection_create_collection(connection, HEALTH_COLLECTION);
-    if (rc == 0)
-        rc = reserved_store(connection, health_key(HEALTH_PREFIX_VACATED, rename->from, key), text);
-    free(text);
-    if (rc == 0 || takes_over)
-        return 0;
+    /* A take-over gives up only a temporary name, which keeps the note of its earlier holder. */
+    if (connection_collection(connection, rename->to) != NULL)
+        return;
 
-    /* Without the note, the next collection of that name could bring erased records back. */
-    return ops_fail(error, rc,
-                    "'%s' was not renamed, because its old name cannot be noted in %s: %s",
-                    rename->from, HEALTH_COLLECTION, ops_strerror(rc));
+    char key[HEALTH_KEY_SIZE];
+    char *text = ops_format("%" PRIx64 "%s", dataset, has_erased ? NOTE_ERASED : "");
+    int rc = reserved_store(connection, health_key(HEALTH_PREFIX_VACATED, rename->from, key), text);
+    free(text);
+    if (rc != 0)
+        ops_warn(rename->observer,
+                 "warning: nothing will keep this collection's erased records from returning under "
+                 "the name '%s', so do not import its old files there; %s has taken no note of the "
+                 "rename: %s",
+                 rename->from, HEALTH_COLLECTION, ops_strerror(rc));
 }
 
 int rename_find_vacancy(struct connection *connection, const char *name,
@@ -512,10 +511,8 @@ static int switch_name(struct connection *connection, const uint64_t datasets[2]
     const struct kho_collection_info *from = connection_collection(connection, rename->from);
     if (from != NULL && from->state != KHO_COLLECTION_TRASHED) {
         note_store(connection, from->id, rename);
-        const uint64_t dataset = datasets[TO] != 0 ? datasets[TO] : datasets[FROM];
-        int rc = vacancy_store(connection, dataset, has_erased, rename, error);
-        if (rc != 0)
-            return rc;
+        vacancy_store(connection, datasets[TO] != 0 ? datasets[TO] : datasets[FROM], has_erased,
+                      rename);
     }
 
     struct waited_status waited = {.done = false};

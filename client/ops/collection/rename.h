@@ -14,9 +14,9 @@ struct rename {
     const struct ops_observer *observer;
 };
 
-/* Describes the rename that has last given up a name. */
+/* Describes the rename that has last given up a name. Take-overs do not count. */
 struct rename_vacancy {
-    uint64_t dataset; /* 0 if there is no such rename, or if it was a take-over */
+    uint64_t dataset; /* 0 if there is no such rename */
     /* It was an original with a ledger by then, so the name was not a temporary one. */
     bool had_erasures;
 };

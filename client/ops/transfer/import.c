@@ -554,22 +554,31 @@ static void preview_key(const struct import *im, struct import_result *plan)
     plan->keys[i].line = im->record.line;
 }
 
+/* Returns true if the current record is erased. A file has no versions, so any erasure of the key
+ * counts. */
+static bool record_is_erased(const struct import *im)
+{
+    return im->options->guard != NULL &&
+           guard_knows_erased(im->options->guard, im->record.key, im->record.key_len,
+                              (struct kho_version){0});
+}
+
 /* Counts the current record if its key was erased in a collection that has had this name. */
 static void count_suspect(struct import *im)
 {
-    struct ledger_view *renamed = im->options->renamed;
-    if (renamed != NULL && ledger_view_suppresses(renamed, im->record.key, im->record.key_len,
-                                                  (struct kho_version){0}))
-        im->counts.suspect++;
+    const struct ledger *renamed = im->options->renamed;
+    if (renamed == NULL ||
+        !ledger_suppresses(renamed, im->record.key, im->record.key_len, (struct kho_version){0}))
+        return;
+
+    if (im->counts.suspect++ == 0)
+        im->counts.first_suspect_line = im->record.line;
 }
 
 /* Adds the current record to a batch, or skips it as a duplicate. Returns false if it must wait. */
 static bool add_to_batch(struct import *im)
 {
-    /* A file has no versions, so any erasure of the key counts. */
-    bool erased = im->options->guard != NULL &&
-                  guard_knows_erased(im->options->guard, im->record.key, im->record.key_len,
-                                     (struct kho_version){0});
+    bool erased = record_is_erased(im);
     uint64_t own = 0, repeated_before = im->counts.repeated;
     const struct slot *earlier = NULL;
 
@@ -895,7 +904,10 @@ int import_dry_run(const struct import_options *options, struct import_result *r
             count_duplicate(im, "an earlier");
         entry->number = im->counts.records++;
         preview_key(im, ret_result);
-        count_suspect(im);
+        if (record_is_erased(im))
+            im->counts.erased++;
+        else
+            count_suspect(im);
 
         /* The import creates a collection with the default settings, which allow no expiry. */
         if (options->create && im->record.expires_s != 0 && !options->drop_expiry) {

@@ -27,7 +27,7 @@ struct import_options {
     /* It leaves out the erased keys, and has had a guard_check(). NULL is allowed. */
     struct guard *guard;
     /* The keys that it suppresses are stored, but counted in `suspect`. NULL is allowed. */
-    struct ledger_view *renamed;
+    const struct ledger *renamed;
     bool erasable; /* the collection has or can get erasures, so `guard` must admit each write */
     /* Is called for each failure that does not end the import. failure->status is OPS_EFAILED for
      * an invalid record or a repeated key, OPS_EUNHEALTHY for a record that was stored
@@ -48,6 +48,7 @@ struct import_counts {
     uint64_t bytes;    /* total size of the values stored */
     /* In input that is read only once, the keys whose skipped record equals an earlier row. */
     uint64_t kept_earlier;
+    uint64_t first_suspect_line;
     double seconds;
 };
 

@@ -6,7 +6,7 @@ import time
 import pytest
 
 from copies import collections
-from harness import say
+from harness import KHO, path, run, say
 from identity_test import back_up, fill, ledgers, mirror, refusal, values
 from restore_test import KEY, ca, new  # noqa: F401 (fixtures)
 
@@ -187,7 +187,7 @@ def test_an_export_brings_back_no_erased_record_under_the_name_that_its_collecti
 
 
 def test_an_import_under_a_given_up_name_warns_of_the_erased_keys_that_it_stores(main):
-    warning = "the file has 1 record whose key was erased in the collection that was renamed from 'cases'"
+    warning = "the file has 1 record whose key was erased in the collection that was renamed from 'cases', in line 2"
     rename(main, "cases", "cases-old")
     erase(main, "cases-old", "p3")
     assert "warning" not in import_people(main, "cases", "--plan")
@@ -200,11 +200,30 @@ def test_an_import_under_a_given_up_name_warns_of_the_erased_keys_that_it_stores
     assert warning in import_people(main, "cases")
     assert warning in import_people(main, "cases", "--json")
 
-    say("the take-over that the warning advises erases the person again")
-    rename(main, "cases", "cases-old", "--take-over", "--accept-erasures")
-    rename(main, "cases-old", "cases")
-    assert values(main, "cases") == ["", "p2,Lan"]
+    say("the erasure that the warning advises also holds for later imports")
+    erase(main, "cases")
     assert "left out 1 erased record" in import_people(main, "cases")
+    assert values(main, "cases") == ["", "p2,Lan"]
+
+
+def test_a_take_over_keeps_the_erasures_of_a_given_up_name(main):
+    main.kho("export", "cases", "cases.kho")
+    erase(main, "cases")
+    rename(main, "cases", "cases-old")
+    main.kho("collection", "create", "cases")
+    rename(main, "cases", "cases-old", "--take-over")
+    for flags in ("--plan",), ():
+        assert "left out 1 erased record" in main.kho("import", "cases", "cases.kho", "--create", *flags).text
+    assert values(main, "cases") == ONLY_SECOND
+
+
+def test_a_rename_on_full_disks_warns_that_its_old_name_keeps_no_erasures(clusters):
+    node = clusters.member("a", options=("--reserve", "10000G")).start()
+    run(KHO, "cluster", "init", node.address, "--out", path("map"))
+    kho = KHO, "--cluster", node.address, "collection"
+    run(*kho, "create", "cases")
+    assert "has taken no note of the rename" in " ".join(run(*kho, "rename", "cases", "cases-old", "--yes").text.split())
+    assert "cases-old" in run(*kho, "ls").text
 
 
 def test_an_import_and_a_rename_fail_if_the_note_on_a_given_up_name_is_out_of_reach(clusters):
