@@ -157,10 +157,10 @@ static void vacancy_store(struct connection *connection, uint64_t dataset, bool 
     free(text);
     if (rc != 0)
         ops_warn(rename->observer,
-                 "warning: nothing will keep this collection's erased records from returning under "
-                 "the name '%s', so do not import its old files there; %s has taken no note of the "
-                 "rename: %s",
-                 rename->from, HEALTH_COLLECTION, ops_strerror(rc));
+                 "warning: do not import this collection's old files under the name '%s', because "
+                 "their erased records would return; the rename cannot be recorded in %s: %s",
+                 rename->from, HEALTH_COLLECTION,
+                 rc == KHO_ENOCOLLECTION ? "that collection cannot be created" : ops_strerror(rc));
 }
 
 int rename_find_vacancy(struct connection *connection, const char *name,

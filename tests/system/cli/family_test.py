@@ -222,7 +222,7 @@ def test_a_rename_on_full_disks_warns_that_its_old_name_keeps_no_erasures(cluste
     run(KHO, "cluster", "init", node.address, "--out", path("map"))
     kho = KHO, "--cluster", node.address, "collection"
     run(*kho, "create", "cases")
-    assert "has taken no note of the rename" in " ".join(run(*kho, "rename", "cases", "cases-old", "--yes").text.split())
+    assert "the rename cannot be recorded" in " ".join(run(*kho, "rename", "cases", "cases-old", "--yes").text.split())
     assert "cases-old" in run(*kho, "ls").text
 
 
