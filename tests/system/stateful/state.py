@@ -234,6 +234,10 @@ class Site:
         """Returns the keys that a collection would bring back under the name of an unrelated data set. Each maps to
         whether that has stored the key again. Unrelated records never have equal values, and objects are not compared."""
         incoming, own = self.collections[dataset].records, self.ruler(owner).records
+
+        # The first objects are written after the first records, and so after an entry that is forged for one of those.
+        if has_objects(dataset):
+            incoming = {key: Record(record.value, max(record.written, 0.75)) for key, record in incoming.items()}
         newer, stored = self.without_erased(owner, incoming), self.without_erased(owner, own)
         return {key: key in (own if key in newer else stored) for key in incoming.keys() - self.never_erased(owner, incoming)
                 if not (has_objects(dataset) and key in newer and key in own)}
