@@ -103,40 +103,25 @@ static bool was_renamed(struct connection *connection, uint32_t id, const char *
            note_matches(connection, id, from, to, NOTE_MOVED_ASIDE);
 }
 
-/* If this fails, a repetition of the command is refused, and a copy may get the old name. */
-static void note_store(struct connection *connection, uint32_t id, const struct rename *rename)
+/* Returns true if services may still expect the collection under its old name. One that succeeds
+ * another, or returns to its name, gives up only a temporary one. */
+static bool moves_aside(struct connection *connection, uint32_t id, const struct rename *rename)
+{
+    return ledger_dataset_of(connection, rename->to) == 0 &&
+           !note_matches(connection, id, rename->to, rename->from, NOTE_MOVED_ASIDE);
+}
+
+/* If this fails, a repetition of the command is refused. */
+static void note_store(struct connection *connection, uint32_t id, bool is_aside,
+                       const struct rename *rename)
 {
     if (connection_create_collection(connection, HEALTH_COLLECTION) != 0)
         return;
 
-    /* A collection that succeeds another, or returns to its name, gives up only a temporary one. */
-    bool moves_aside = ledger_dataset_of(connection, rename->to) == 0 &&
-                       !note_matches(connection, id, rename->to, rename->from, NOTE_MOVED_ASIDE);
     char key[HEALTH_KEY_SIZE];
-    char *text = ops_format("%u %s%s", id, rename->from, moves_aside ? NOTE_MOVED_ASIDE : "");
+    char *text = ops_format("%u %s%s", id, rename->from, is_aside ? NOTE_MOVED_ASIDE : "");
     (void)reserved_store(connection, health_key(HEALTH_PREFIX_RENAMED, rename->to, key), text);
     free(text);
-}
-
-int rename_check_copy_name(struct connection *connection, uint64_t dataset, uint32_t id,
-                           const char *name, bool had_name, struct ops_error *error)
-{
-    struct kho_policy policy = policy_of_cluster(connection);
-    int rc = 0;
-    for (size_t i = 0; rc == 0 && i < policy.collection_count; i++) {
-        const struct kho_collection_info *one = &policy.collections[i];
-        if (one->id == id || one->kind != KHO_COLLECTION_ORDINARY || !collection_in_use(one) ||
-            !family_reaches(one->dataset, dataset))
-            continue;
-
-        if (had_name || note_matches(connection, one->id, name, one->name, NOTE_MOVED_ASIDE))
-            rc = ops_fail(error, OPS_EUSAGE,
-                          "a copy cannot get the name '%s' while its original is in use as '%s'; "
-                          "choose another name, or rename '%s' back and add --take-over",
-                          name, one->name, one->name);
-    }
-    policy_fini(&policy);
-    return rc;
 }
 
 /* This suffix says that an original has had erasures under the name, which thus was in service. */
@@ -144,7 +129,7 @@ int rename_check_copy_name(struct connection *connection, uint64_t dataset, uint
 
 /* Notes under the old name which data set has given it up. A failure only causes a warning, so that
  * a cluster with full disks can still rename its collections. */
-static void vacancy_store(struct connection *connection, uint64_t dataset, bool has_erased,
+static void vacancy_store(struct connection *connection, struct rename_vacancy vacancy,
                           const struct rename *rename)
 {
     /* A take-over gives up only a temporary name, which keeps the note of its earlier holder. */
@@ -152,7 +137,9 @@ static void vacancy_store(struct connection *connection, uint64_t dataset, bool 
         return;
 
     char key[HEALTH_KEY_SIZE];
-    char *text = ops_format("%" PRIx64 "%s", dataset, has_erased ? NOTE_ERASED : "");
+    char *text =
+        ops_format("%" PRIx64 "%s%s", vacancy.dataset, vacancy.had_erasures ? NOTE_ERASED : "",
+                   vacancy.moved_aside ? NOTE_MOVED_ASIDE : "");
     int rc = reserved_store(connection, health_key(HEALTH_PREFIX_VACATED, rename->from, key), text);
     free(text);
     if (rc != 0)
@@ -177,9 +164,37 @@ int rename_find_vacancy(struct connection *connection, const char *name,
     if (text != NULL) {
         ret_vacancy->dataset = strtoull(text, NULL, 16);
         ret_vacancy->had_erasures = strstr(text, NOTE_ERASED) != NULL;
+        ret_vacancy->moved_aside = strstr(text, NOTE_MOVED_ASIDE) != NULL;
     }
     free(text);
     return 0;
+}
+
+int rename_check_copy_name(struct connection *connection, uint64_t dataset, uint32_t id,
+                           const char *name, bool had_name, struct ops_error *error)
+{
+    /* The note under the old name outlasts further renames and take-overs of the original. If it is
+     * unreadable, the copy may get the name, because a restore must not depend on that note. */
+    struct rename_vacancy vacancy;
+    (void)rename_find_vacancy(connection, name, &vacancy, NULL);
+
+    struct kho_policy policy = policy_of_cluster(connection);
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < policy.collection_count; i++) {
+        const struct kho_collection_info *one = &policy.collections[i];
+        if (one->id == id || one->kind != KHO_COLLECTION_ORDINARY || !collection_in_use(one) ||
+            !family_reaches(one->dataset, dataset))
+            continue;
+
+        if (had_name || (vacancy.moved_aside && vacancy.dataset == one->dataset) ||
+            note_matches(connection, one->id, name, one->name, NOTE_MOVED_ASIDE))
+            rc = ops_fail(error, OPS_EUSAGE,
+                          "a copy cannot get the name '%s' while its original is in use as '%s'; "
+                          "choose another name, or rename '%s' back and add --take-over",
+                          name, one->name, one->name);
+    }
+    policy_fini(&policy);
+    return rc;
 }
 
 /* --- Checks ----------------------------------------------------------------------------------- */
@@ -510,9 +525,13 @@ static int switch_name(struct connection *connection, const uint64_t datasets[2]
 {
     const struct kho_collection_info *from = connection_collection(connection, rename->from);
     if (from != NULL && from->state != KHO_COLLECTION_TRASHED) {
-        note_store(connection, from->id, rename);
-        vacancy_store(connection, datasets[TO] != 0 ? datasets[TO] : datasets[FROM], has_erased,
-                      rename);
+        const uint32_t id = from->id; /* the calls below may replace the map */
+        const struct rename_vacancy vacancy = {.dataset = datasets[TO] != 0 ? datasets[TO]
+                                                                            : datasets[FROM],
+                                               .had_erasures = has_erased,
+                                               .moved_aside = moves_aside(connection, id, rename)};
+        note_store(connection, id, vacancy.moved_aside, rename);
+        vacancy_store(connection, vacancy, rename);
     }
 
     struct waited_status waited = {.done = false};

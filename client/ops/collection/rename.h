@@ -19,6 +19,7 @@ struct rename_vacancy {
     uint64_t dataset; /* 0 if there is no such rename */
     /* It was an original with a ledger by then, so the name was not a temporary one. */
     bool had_erasures;
+    bool moved_aside; /* it has neither succeeded another collection nor returned to its name */
 };
 
 /* Checks whether the rename is possible, and changes nothing. Returns 0, -EALREADY if it has been
@@ -33,8 +34,8 @@ int rename_check(struct connection *connection, const struct rename *rename,
 /* Checks that a copy of the data set's records may get a name that no collection has. `id` is that
  * of the copy, or 0 if it does not exist yet. Returns 0, or OPS_EUSAGE if an original is in use and
  * has given that name up. Services would then use the copy, in which they cannot erase. The cluster
- * remembers only a collection's last rename, so set `had_name` if something else shows that the
- * records have had the name. */
+ * may not remember that rename, so set `had_name` if something else shows that the records have had
+ * the name. */
 int rename_check_copy_name(struct connection *connection, uint64_t dataset, uint32_t id,
                            const char *name, bool had_name, struct ops_error *error);
 /* Finds the rename that has last given up the name. Call it as an admin. Returns 0, or an error of

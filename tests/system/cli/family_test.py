@@ -263,6 +263,17 @@ def test_a_copy_in_the_trash_does_not_hide_the_erasures_of_the_names_later_owner
     assert values(main, "people") == ["", "p2,Lan"]
 
 
+def test_a_copy_does_not_get_a_name_that_its_original_has_given_up_several_renames_ago(main):
+    main.restore("cases", "--as", "trial")
+    rename(main, "cases", "cases-old")
+    rename(main, "cases-old", "cases-older")
+    assert "a copy cannot get the name 'cases'" in rename(main, "trial", "cases", expect=2)
+
+    say("a name from which the original has returned was only a temporary one")
+    rename(main, "cases-older", "cases-old")
+    rename(main, "trial", "cases-older")
+
+
 def test_a_restored_copy_does_not_absorb_an_unrelated_collection_that_was_dropped_under_its_name(main):
     main.restore("cases", "--as", "people")
     main.kho("backup", "create", "later", "people", *KEY)

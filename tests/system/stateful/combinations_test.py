@@ -300,6 +300,10 @@ REGRESSIONS = {
         "rename people old; erase dpo people 1; rename orders people",
     "a vacated name is refused only while the collection has an erased key":
         "erase dpo orders 1/a; rename orders old; rename people orders; delete registry people 1/a; rename people orders",
+    "a vacated name accepts an object that is newer than a forged entry":
+        "forge dpo people 1/a; rename people old; rename orders people",
+    "a copy does not get a vacated name after its original was replaced and brought back":
+        "rename people old; back_up; copy people latest trial; replace people; undrop people; rename_copy_in people~3",
     "a take-over of the wrong name is refused although the erased keys were stored again":
         "create cars cars slash; erase dpo people 1/a; write registry people 1/a; take_wrong_name cars people",
     "a restore of the cluster does not count the copies of a mirror": "back_up; mirror; restore_in_spare; promote",
