@@ -395,8 +395,9 @@ class Nodes:
         os.kill(self.nodes[name].process.pid, signal.SIGCONT)
 
     def fill_disk(self, name):
-        """Raises the node's reserve above its free space, until the node is restarted."""
-        self.configure(name, "reserve = 16384G\n")
+        """Raises the node's reserve above its free space, until the node is restarted. It also turns compaction off,
+        which would otherwise free the dead data of earlier cases, and so make room for deletes at any time."""
+        self.configure(name, "reserve = 16384G\ncompact-rate = 0\n")
         self.nodes[name].signal(signal.SIGHUP)
         wait_for(f"the disk of node {name} is full", lambda: "disk_full" in self.cluster.status()[name]["conditions"])
 
