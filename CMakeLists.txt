@@ -15,7 +15,7 @@
 #   KHO_LTO       ON compiles the node and libkho a second time with link-time optimisation, as in
 #                 the packages and the archive. That makes a call a few per cent cheaper
 cmake_minimum_required(VERSION 3.20)
-project(kho VERSION 0.5.0 LANGUAGES C DESCRIPTION "Replicated record storage of a data centre")
+project(kho VERSION 0.6.0 LANGUAGES C DESCRIPTION "Replicated record storage of a data centre")
 
 option(KHO_NODE "Build kho-node and kho-bench" ON)
 option(KHO_TOOLS "Build kho, kho-agent, kho-s3 and kho-bench" ON)
