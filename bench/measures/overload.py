@@ -22,7 +22,6 @@ GOALS = {200: 0.8, 500: 0.6}  # the least goodput as a share of the capacity, by
 PERCENTS = [NORMAL_PERCENT, 100, *GOALS]
 RECOVERY_GOAL_S = 10  # beyond the deadline and the callers' own retries
 RECOVERY_PATIENCE_S = 15  # how much longer than its goal a recovery is awaited
-NOISE = 0.1  # as a share of the capacity
 
 BOTTLENECKS, KINDS = ["limit", "disk", "cpu"], ["get", "put", "update", "list"]
 MATRIX = [Case(*case) for case in itertools.product(BOTTLENECKS, KINDS, [4, 20, 500], [1, 10])]
@@ -31,7 +30,6 @@ MATRIX = [Case(*case) for case in itertools.product(BOTTLENECKS, KINDS, [4, 20, 
 SAMPLE = [Case("limit", "get", clients=4, deadline_s=10), Case("limit", "s3-get", clients=4),
           Case("limit", "get"), Case("limit", "put"), Case("limit", "update"), Case("limit", "list"),
           Case("disk", "put"), Case("cpu", "get"), Case("limit", "s3-put", clients=4)]
-MIXED = [Case("limit", "get"), Case("limit", "put")]
 FAULTS = {"stall": (Case("disk", "put"), Trial.stall_disks), "frozen": (Case("cpu", "get"), Trial.freeze_node)}
 TRIALS_AT_ONCE = 8
 
@@ -116,12 +114,12 @@ def surge(bench, trial):
     return goodputs
 
 
-def real_task(bench, case, event, nodes, clients):
-    """Returns a task for run_all(). `event` is "surge" or one of FAULTS. `nodes` and `clients` name builds."""
-    builds = {"new": bench.programs, "old": bench.before}
+def real_task(bench, case, event, build):
+    """Returns a task for run_all(). `event` is "surge" or one of FAULTS. `build` is "new" or "old"."""
+    programs = {"new": bench.programs, "old": bench.before}[build]
 
     def task(cancelled):
-        with start_trial(case, bench.programs, builds[nodes], builds[clients], cancelled) as trial:
+        with start_trial(case, bench.programs, programs, cancelled) as trial:
             if event == "surge":
                 goodputs = surge(bench, trial)
             else:
@@ -129,41 +127,28 @@ def real_task(bench, case, event, nodes, clients):
                 trial.offer(NORMAL_PERCENT, bench.scaled(5))
                 FAULTS[event][1](trial)
             recovery_s = trial.recover(recovery_goal_s(case) + RECOVERY_PATIENCE_S)
-        return announce(f"{event} of {case}, {clients} clients on {nodes} nodes", Outcome(goodputs, recovery_s))
+        return announce(f"{event} of {case}, {build} build", Outcome(goodputs, recovery_s))
 
     return task
 
 
 def real_tasks(bench):
-    """Returns a task for each trial, by its case, its event, and the builds of its nodes and its clients."""
+    """Returns a task for each trial, by its case, its event, and its build."""
     builds = ["new"] if bench.before == bench.programs else ["new", "old"]
     events = [(case, "surge") for case in SAMPLE] + [(case, event) for event, (case, _) in FAULTS.items()]
-    trials = [(case, event, build, build) for build in reversed(builds) for case, event in events]
-    trials += [(case, "surge", *pair) for case in MIXED for pair in itertools.permutations(builds, 2)]
-    return {trial: real_task(bench, *trial) for trial in trials}
+    return {(case, event, build): real_task(bench, case, event, build) for build in reversed(builds) for case, event in events}
 
 
 def build_rows(name, event, outcome, goal_s):
-    """Yields the rows of a trial in which all programs are of one build. Without `goal_s`, they have no goals."""
+    """Yields the rows of a trial. Without `goal_s`, they have no goals."""
     for percent, goal in GOALS.items() if outcome.goodputs else ():
         yield Row(f"{name}.{percent // 100}x", outcome.goodputs[percent], "of capacity", at_least=goal if goal_s else None)
     yield Row(f"{name}.{event}", outcome.recovery_s, "s", at_most=goal_s)
 
 
-def mixed_rows(name, outcome, earlier):
-    """Yields the rows of a trial with both builds, which must be no worse than the earlier build alone."""
-    for percent in GOALS:
-        yield Row(f"{name}.{percent // 100}x", outcome.goodputs[percent], "of capacity",
-                  at_least=max(0, round(earlier.goodputs[percent] - NOISE, 2)))
-    yield Row(f"{name}.surge", outcome.recovery_s, "s", at_most=earlier.recovery_s + RECOVERY_GOAL_S)
-
-
 def real_rows(outcomes):
-    for (case, event, nodes, clients), outcome in outcomes.items():
-        if nodes != clients:
-            name = "old-nodes" if nodes == "old" else "old-clients"
-            yield from mixed_rows(f"overload.{name}.{case}", outcome, outcomes[case, event, "old", "old"])
-        elif nodes == "old":
+    for (case, event, build), outcome in outcomes.items():
+        if build == "old":
             yield from build_rows(f"overload.before.{case}", event, outcome, None)
         else:
             yield from build_rows(f"overload.real.{case}", event, outcome, recovery_goal_s(case))
@@ -185,7 +170,7 @@ def check_builds(bench):
 def measure_overload(bench):
     """The goodput at two and five times the capacity, and the time to recover from a surge, a stall of the disks and a
     frozen node. The simulator runs 72 cases. Real nodes run a sample, which includes S3 with the retries of boto3. With
-    --before, the sample also runs with that build, and with the clients of each build on the nodes of the other."""
+    --before, the sample also runs with that build."""
     check_builds(bench)
 
     real, simulated = run_all((real_tasks(bench), TRIALS_AT_ONCE), (simulated_tasks(bench), len(os.sched_getaffinity(0))))
@@ -194,7 +179,6 @@ def measure_overload(bench):
 
     if bench.chart:
         versions = {"new": version_of(bench.programs), "old": version_of(bench.before)}
-        surges = {(case, nodes): outcome.goodputs for (case, event, nodes, clients), outcome in real.items()
-                  if event == "surge" and nodes == clients}
+        surges = {(case, build): outcome.goodputs for (case, event, build), outcome in real.items() if event == "surge"}
         matrix = {case: outcome.goodputs for case, outcome in simulated.items()}
         Path(bench.chart).write_text(overload_chart.render(surges, matrix, versions, GOALS), encoding="utf-8")

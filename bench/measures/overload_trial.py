@@ -151,9 +151,9 @@ def load_command(case, nodes, tools, clients):
 
 
 @contextlib.contextmanager
-def start_trial(case, tools, programs, clients, cancelled):
-    """Yields a Trial whose clients are connected, and whose bottleneck is in place. `tools`, `programs` and `clients`
-    are the directories bin/ of the builds that supply the load, the nodes with the gateway, and libkho. The trial
+def start_trial(case, tools, programs, cancelled):
+    """Yields a Trial whose clients are connected, and whose bottleneck is in place. `tools` is the directory bin/ of
+    the build that supplies the load, and `programs` that of the build with the nodes, the gateway and libkho. The trial
     fails within a second once the Event `cancelled` is set."""
     def node_variables(scratch):
         # LD_PRELOAD cannot have a path with a space. The programs link libkho statically, so they keep their own.
@@ -161,7 +161,7 @@ def start_trial(case, tools, programs, clients, cancelled):
         return {} if case.bottleneck == "limit" else preload
 
     with local_nodes(programs, "--secure", *["--s3"] * case.is_s3, variables=node_variables) as nodes:
-        command, variables = load_command(case, nodes, tools, clients)
+        command, variables = load_command(case, nodes, tools, programs)
         with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0,
                               env={**os.environ, **variables}) as load:
             trial = Trial(case, nodes, load, cancelled)

@@ -3,9 +3,8 @@
 import json
 import textwrap
 
-from cluster import COPIES
-from results import (COLD_MARK, NOISE_FACTOR, PUBLISHED, Results, capitalise, enumeration, factor, gaps, is_cold, number,
-                     origin, peer_name, rounds_of)
+from results import (COLD_MARK, NOISE_FACTOR, PUBLISHED, capitalise, enumeration, factor, gaps, is_cold, number, origin,
+                     peer_name)
 from saturation import LENGTH_FACTOR
 from script import ROOT
 from systems import CASES, KILLS, PROMOTION_NOTE
@@ -14,16 +13,8 @@ BEGIN = "<!-- bench/compare --update-docs writes the text from here to the next 
 END = "<!-- End of the results of bench/compare. -->\n"
 
 # README.md shows these cases, and any other that kho loses, except the one in which only the peer packs its events.
-SHOWN = ("put.workers", "get.workers", "put.single", "put", "get", "get.uncached", "get.skewed", "append.single", "append.packed")
+SHOWN = ("put.single", "get", "append.packed")
 UNEQUAL = "append"
-
-# README.md gives these likely reasons if kho loses the case.
-LOSS_REASONS = {
-    "put.workers": "kho needs two round trips",
-    "get.workers": "kho asks two nodes, and audits",
-    "get": "kho asks two nodes, and audits",
-    "append.packed": "kho also hashes and encrypts",
-}
 
 
 def _wrap(text, indent=""):
@@ -58,47 +49,33 @@ def _is_lost(row):
     return row["kho"] / row["peer"] <= 1 / NOISE_FACTOR
 
 
-def _verdict(name, row):
+def _verdict(row):
     ratio = row["kho"] / row["peer"]
     if _is_lost(row):
-        reason = f": {LOSS_REASONS[name]}" if name in LOSS_REASONS else ""
-        return f"**{1 / ratio:.1f}× slower**{reason}"
+        return f"**{1 / ratio:.1f}× slower**"
     if is_cold(row):
         return "–"
     return f"{ratio:.1f}× faster" if min(row["ratios"]) >= NOISE_FACTOR else "about as fast"
 
 
-def _processor(matched):
-    return matched["machine"].split(",")[0]
-
-
-def headline(matched):
-    """Returns the saturated rates, for the first screen of README.md."""
+def _headline(matched):
     if "saturated" not in matched:
         return ""
     rates = matched["saturated"]
-    share = COPIES * rates["large_mb"] / rates["disk_mb"]
-    return _wrap(f"Three nodes with TLS, audit and encryption take **{number(rates['puts'])} puts or {number(rates['gets'])} cached "
-                 f"gets per second**, in batches of 1,024 values of 300 bytes. They and the client share {_processor(matched)}, "
-                 f"and one disk. Values of 1 MiB reach {number(rates['large_mb'])} MB/s, so their three copies take "
-                 f"**{share:.1f} of what that disk can write**. Single calls are [far slower](#performance).")
+    return (f"Three secured nodes take **{number(rates['puts'])} puts or {number(rates['gets'])} cached gets per second**, "
+            "in batches of 1,024 values of 300 bytes. ")
 
 
-def brief(results, matched):
+def brief(matched):
     """Returns the section Performance of README.md. All its figures are from `matched`, the content of matched.json."""
-    lines = [["Records per second", "kho", "Peer", "The peer's set-up", "Result for kho"],
-             ["---", "---:", "---:", "---", "---"]]
-    lines += [[row["title"], *_rates(row), f"{peer_name(row)}: {row['setup']}", _verdict(name, row)]
+    lines = [["Load", "Peer", "Result for kho"], ["---"] * 3]
+    lines += [[row["title"], peer_name(row) + COLD_MARK * is_cold(row), _verdict(row)]
               for name, row in matched["cases"].items() if name in SHOWN or (_is_lost(row) and name != UNEQUAL)]
+    processor = matched["machine"].split(",")[0]
     return "\n".join([
-        _wrap("`bench/compare --matched` gives kho and a peer the same calls in flight, with the same 300-byte records. Both keep "
-              "three copies, sync before they acknowledge, and use TLS. Only kho also audits, and encrypts its files. Each peer has "
-              "[the fastest set-up that we found](bench/README.md#on-equal-terms), where the terms are explained. "
-              "In PostgreSQL, each call is a transaction."),
-        _grid(lines),
-        _wrap(f"These are {rounds_of(matched)}, at commit {matched['commit']}, with all processes on {_processor(matched)}. "
-              f"kho gets new nodes in each round.{gaps(matched)} [A separate run](bench/README.md#other-systems) has more peers, "
-              f"without TLS. {results.faster_peers()}")])
+        _wrap(f"{_headline(matched)}All processes shared {processor} and one disk. `bench/compare --matched` measures that, and "
+              f"these loads [on equal terms](bench/README.md#on-equal-terms).{gaps(matched)}"),
+        _grid(lines)])
 
 
 def _saturated_details(matched):
@@ -123,17 +100,11 @@ def matched_table(matched):
     return "\n".join([*parts, _wrap(origin(matched))])
 
 
-def table(results):
-    """Returns the text for bench/README.md."""
-    return "\n".join([
-        _table(results),
-        _wrap(f"Rates are in records per second, and times are the longest pause of writes. {results.provenance()}"),
-        _wrap(f"\\{PROMOTION_NOTE}")])
-
-
 def full(results):
     """Returns the text for the terminal."""
-    parts = [table(results)]
+    parts = [_table(results),
+             _wrap(f"Rates are in records per second, and times are the longest pause of writes. {results.provenance()}"),
+             _wrap(f"\\{PROMOTION_NOTE}")]
     reasons = [_wrap(f"- {reason}", "  ") + "".join(f"  - {win}\n" for win in wins)
                for reason, wins in results.wins().items()]
     if reasons:
@@ -142,21 +113,17 @@ def full(results):
     return "\n".join(parts)
 
 
-def _replace_blocks(path, *texts):
-    """Replaces the text between each pair of comments in a file."""
-    done, rest = "", path.read_text(encoding="utf-8")
-    for text in texts:
-        before, _, rest = rest.partition(BEGIN)
-        _, end, rest = rest.partition(END)
-        if not end:
-            raise RuntimeError(f"{path} has no place for the results; add these lines:\n{BEGIN}{END}")
-        done += f"{before}{BEGIN}{text}{END}"
-    path.write_text(done + rest, encoding="utf-8")
+def _replace_block(path, text):
+    """Replaces the text between the two comments in a file."""
+    before, _, rest = path.read_text(encoding="utf-8").partition(BEGIN)
+    _, end, after = rest.partition(END)
+    if not end:
+        raise RuntimeError(f"{path} has no place for the results; add these lines:\n{BEGIN}{END}")
+    path.write_text(f"{before}{BEGIN}{text}{END}{after}", encoding="utf-8")
 
 
 def update_guides():
     """Writes the published figures into README.md and bench/README.md."""
-    report, matched = (json.loads((PUBLISHED / name).read_bytes()) for name in ("report.json", "matched.json"))
-    results = Results(report)
-    _replace_blocks(ROOT / "README.md", headline(matched), brief(results, matched))
-    _replace_blocks(ROOT / "bench" / "README.md", matched_table(matched), table(results))
+    matched = json.loads((PUBLISHED / "matched.json").read_bytes())
+    _replace_block(ROOT / "README.md", brief(matched))
+    _replace_block(ROOT / "bench" / "README.md", matched_table(matched))

@@ -30,6 +30,8 @@ def parse_options():
     parser.add_argument("--cases", type=selection(CASES), default=list(CASES))
     parser.add_argument("--quick", action="store_true")
     options = parser.parse_args()
+    if options.update_docs:
+        parser.error("the guides show only the comparison on equal terms; add --matched, or omit --update-docs")
     if options.quick:
         options.rounds, options.jvm_warmup, options.warmup = 1, 0, 0.2
         options.seconds = 0.9  # A slow disk may stall for more than 0.3 s.
@@ -102,8 +104,6 @@ def publish(options, report):
     results = Results(report)
     (options.out / "index.html").write_text(page.render(results), encoding="utf-8")
     (options.out / "summary.svg").write_text(chart.summary(results), encoding="utf-8")
-    if options.update_docs:
-        markdown.update_guides()
     print(to_json(report) if options.json else markdown.full(results), end="", flush=True)
     progress(f"report written to {options.out / 'index.html'}")
 

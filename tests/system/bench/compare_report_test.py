@@ -92,7 +92,7 @@ def test_guides_and_chart_are_made_from_the_published_figures(tree):
 def test_guides_get_the_matched_figures_and_claim_no_win_over_a_cold_peer(tree):
     cases = {name: {"title": name, "peer_label": "PostgreSQL with TLS", "setup": "2 connections", "probes": {"a": 1, "b": 2},
                     "kho": 200, "peer": rate, "compiler_cores": cores, "ratios": [200 / rate]}
-             for name, rate, cores in [("put", 25, 0), ("get.single", 400, 0), ("get", 210, 0), ("append", 600, 0),
+             for name, rate, cores in [("put.single", 25, 0), ("get.single", 400, 0), ("get", 210, 0), ("append", 600, 0),
                                        ("overwrite", 100, 0), ("append.packed", 100, 0.5), ("get.workers", 600, 0)]}
     saturated = {"puts": 1234, "gets": 5678, "large_mb": 30, "disk_mb": 100, "disk_share": 0.9, "rounds": {"disk_share": [0.9]}}
     (tree / "bench/report/matched.json").write_text(json.dumps({
@@ -101,18 +101,21 @@ def test_guides_get_the_matched_figures_and_claim_no_win_over_a_cold_peer(tree):
     readme, guide = update_docs(tree)
 
     # The README leaves out a minor case that kho wins, and the unequal one. It shows a minor case that kho loses.
-    assert re.findall(r"\| (.*) \| PostgreSQL: 2 connections \| (.*) \|", readme) == [
-        ("put | 200 | 25.0", "8.0× faster"), ("get.single | 200 | 400", "**2.0× slower**"), ("get | 200 | 210", "about as fast"),
-        ("append.packed | 200 | 100 (still compiling)", "–"),
-        ("get.workers | 200 | 600", "**3.0× slower**: kho asks two nodes, and audits")]
-    opening = " ".join(readme.partition("\n## ")[0].split())
-    assert "1,230 puts or 5,680 cached gets" in opening and "0.9 of what that disk" in opening
-    assert "5 rounds of 7 s, at commit c0ffee, with all processes on an abacus." in " ".join(readme.split())
-    assert guide.index("| append | 200 | 600 | PostgreSQL: 2 connections | 2 | 0.33× |") < guide.index("### Other systems")
+    assert re.findall(r"\| (.*) \| PostgreSQL(.*) \| (.*) \|", readme) == [
+        ("put.single", "", "8.0× faster"), ("get.single", "", "**2.0× slower**"), ("get", "", "about as fast"),
+        ("append.packed", " (still compiling)", "–"), ("get.workers", "", "**3.0× slower**")]
+    assert "1,230 puts or 5,680 cached gets" in " ".join(readme.split()) and "shared an abacus and" in " ".join(readme.split())
+    assert "5 rounds of 7 s, measured on 2026-01-01 with kho at commit c0ffee" in " ".join(guide.split())
+    assert guide.index("| append | 200 | 600 | PostgreSQL: 2 connections | 2 | 0.33× |") < guide.index("### An overload")
 
     texts, widths = read_chart(tree / "bench/report/matched.svg")
-    assert texts.startswith("kho|PostgreSQL|put|records per second|200|25.0|kho|PostgreSQL|get.single|"), texts
+    assert texts.startswith("kho|PostgreSQL|put.single|records per second|200|25.0|kho|PostgreSQL|get.single|"), texts
     assert widths[:4] == pytest.approx([1, 0.125, 0.5, 1], abs=0.002)
+
+
+def test_only_the_matched_figures_can_be_published(tree, report):
+    result = run(str(tree / "bench/compare"), "--from", str(report[1] / "report.json"), "--update-docs", expect=2)
+    assert "add --matched" in result.text and not (tree / "bench/report/report.json").exists()
 
 
 def test_page_opens_with_the_stores_and_names_its_origin(page):

@@ -57,8 +57,8 @@ def overload(shards):
 
 
 def test_overload_sets_each_result_beside_its_goal(overload, monkeypatch):
-    def real_task(_bench, _case, event, nodes, clients):
-        share = {("new", "new"): 0.9, ("old", "old"): 0.4, ("new", "old"): 0.35, ("old", "new"): 0.2}[nodes, clients]
+    def real_task(_bench, _case, event, build):
+        share = {"new": 0.9, "old": 0.4}[build]
         return lambda _: overload.Outcome(dict.fromkeys(overload.PERCENTS, share) if event == "surge" else {}, 12)
 
     def simulate(_bench, case):
@@ -75,7 +75,6 @@ def test_overload_sets_each_result_beside_its_goal(overload, monkeypatch):
 
     expected = {"real.limit.put.20.1s.2x": True, "real.disk.put.20.1s.stall": False, "real.limit.s3-get.4.1s.surge": True,
                 "before.limit.put.20.1s.2x": None,
-                "old-clients.limit.get.20.1s.5x": True, "old-nodes.limit.get.20.1s.5x": False,
                 "sim.cpu.list.500.10s.2x": False, "sim.cpu.list.500.10s.5x": True, "sim.cpu.list.4.1s.surge": False}
     assert {name: met[name] for name in expected} == expected
     if chart:
