@@ -184,14 +184,14 @@ def test_an_erasure_covers_every_key_of_a_list_from_a_spreadsheet(cluster):
     assert keys(cluster, "listed") == ["006", "007"]
 
 
-def test_the_upgrade_notes_find_the_wrong_keys_in_the_receipts_of_an_earlier_release(cluster):
+def test_the_guide_finds_the_wrong_keys_in_the_receipts(cluster):
     wrong = ["%EF%BB%BF001", '"002"', "003 ", " 004", "005\u200b", "006,Lan", "007%09Lan", "m%FCller",
              "010 (old)"]
     cluster.kho("collection", "create", "checked")
     cluster.kho("erase", "checked", "--receipt", "checked", "--keys-from", "-", "--escaped",
                 stdin="\n".join(["008", "009/name", *wrong]).encode())
 
-    command = blocks("upgrade-notes.md", "An erasure has skipped a person")[0]
+    command = blocks("erasure.md", "Check past erasures")[0]
     command = command.replace("kho receipt verify receipts --ca pki", shlex.join(
         [KHO, "receipt", "verify", "checked", "--ca", cluster.ca]))
     found = run("bash", "-c", command).out.decode().splitlines()

@@ -144,10 +144,10 @@ def test_a_copy_does_not_replace_a_new_registration_with_the_erased_value(main):
     assert main.kho("get", "citizens", "2/name").out == b"marker-new"
 
 
-def test_the_upgrade_notes_find_the_records_that_a_copy_has_brought_back(main):
+def test_the_guide_finds_the_records_that_a_copy_has_brought_back(main):
     copy_with_erasures(main)
     main.kho("import", "citizens", "citizens.kho", "--accept-erased")
-    commands = blocks("upgrade-notes.md", "A replaced collection has brought back an erased person")[0]
+    commands = blocks("erasure.md", "Check past erasures")[1]
     text = "".join(main.kho(*line.replace("people", "citizens").split()[1:], expect=code).text
                    for line, code in zip(commands.splitlines(), (0, 8)))
     assert sorted(re.findall(r"(\S+) was erased", text)) == ["001099012345/name", "001099012345/tax", "2/name"]
