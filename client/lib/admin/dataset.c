@@ -275,10 +275,10 @@ static void ledgers_mark(struct map_update_parts *parts, const struct map_collec
     }
 }
 
-/* Call this before a copy gives up its name. Releases up to 0.4.0 could erase in a copy under its
- * original's name, and the earlier points of that name must still get those erasures (R14.13). A
- * map keeps no former names, so the copy's ledger is named as after a drop. Returns that ledger, or
- * NULL if there is none. */
+/* Call this before a copy gives up its name. Its own ledger may have erasures from the time when it
+ * had its original's name, and the earlier points of that name must still get those erasures
+ * (R14.13). A map keeps no former names, so the copy's ledger is named as after a drop. Returns
+ * that ledger, or NULL if there is none. */
 static struct map_collection *ledger_keep_name(struct map_update_parts *parts,
                                                const struct map_collection *copy)
 {

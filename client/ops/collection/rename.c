@@ -18,7 +18,7 @@
 #include "client/ops/cluster/trash.h"
 #include "client/ops/collection/revival.h"
 #include "client/ops/erasure/ledger.h"
-#include "client/ops/identity/identity.h"
+#include "client/ops/identity/former_names.h"
 #include "client/ops/policy/document.h"
 #include "client/ops/transfer/csv_layout.h"
 

@@ -21,7 +21,7 @@
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/cluster/topology.h"
 #include "client/ops/erasure/receipt_call.h"
-#include "client/ops/identity/identity.h"
+#include "client/ops/identity/former_names.h"
 #include "client/ops/policy/document.h"
 
 enum { BATCH_RECORDS = 1024 };
@@ -399,11 +399,9 @@ int ledger_adopt_markers(struct connection *connection, uint64_t dataset, const 
     if (find(connection, dataset, false, 0) == NULL || kho_map_decode(map, len, &view) != 0)
         return 0;
 
-    for (uint32_t i = 0; i < view.collection_count; i++) {
-        struct kho_map_collection one;
-        kho_map_collection(&view, i, &one);
-        if (one.kind != KHO_COLLECTION_LEDGER || one.dataset != dataset ||
-            !name_marker_is(one.name) || connection_collection(connection, one.name) != NULL)
+    struct kho_map_collection one;
+    for (uint32_t at = 0; identity_next_marker(&view, dataset, &at, &one);) {
+        if (connection_collection(connection, one.name) != NULL)
             continue;
 
         /* A full map must not stop a restore, or the copying of erasures. */

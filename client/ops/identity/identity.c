@@ -14,13 +14,7 @@
 #include <internal/proto/erasure.h>
 
 #include "client/ops/base/memory.h"
-
-enum { SECOND_MS = 1000 };
-enum { SUCCESSORS_MAX = 256 }; /* ends a search that forged sightings lead in a circle */
-
-#define SIGHTING_FOREACH(one, timeline)                                                            \
-    for (const struct sighting *one = (timeline)->sightings;                                       \
-         (one) != NULL && (one) < (timeline)->sightings + (timeline)->count; (one)++)
+#include "client/ops/identity/sightings.h"
 
 struct identity identity_of(const uint8_t cluster[16], uint32_t id)
 {
@@ -29,19 +23,9 @@ struct identity identity_of(const uint8_t cluster[16], uint32_t id)
     return identity;
 }
 
-static bool same_cluster(struct identity a, struct identity b)
-{
-    return memcmp(a.cluster, b.cluster, sizeof a.cluster) == 0;
-}
-
 bool identity_equal(struct identity a, struct identity b)
 {
     return a.id == b.id && same_cluster(a, b);
-}
-
-static bool is_complete(uint8_t kind, uint8_t state)
-{
-    return kind == KHO_COLLECTION_ORDINARY && state != KHO_COLLECTION_FILLING;
 }
 
 /* --- One map ---------------------------------------------------------------------------------- */
@@ -119,52 +103,11 @@ bool identity_is_name_of_copy(const struct kho_map *map, const char *name)
     return dataset != 0 && !family_is_root(dataset);
 }
 
-/* Returns true if the map shows that the ledger's data set has had the name. */
-static bool had_name(const struct kho_map *map, const struct kho_map_collection *ledger,
-                     const char *name)
-{
-    for (uint32_t i = 0; i < map->collection_count; i++) {
-        struct kho_map_collection one;
-        kho_map_collection(map, i, &one);
-        if (one.dataset == ledger->dataset && strcmp(one.former_name, name) == 0)
-            return true;
-    }
-    return ledger_is_orphan_of(ledger->name, name) ||
-           name_marker_records(ledger->name, name, ledger->dataset);
-}
-
-static void dataset_note(struct datasets *datasets, uint64_t dataset)
-{
-    for (size_t i = 0; i < datasets->count; i++)
-        if (datasets->ids[i] == dataset)
-            return;
-    *ARRAY_PUSH(datasets->ids, datasets->count) = dataset;
-}
-
-struct datasets identity_former_holders(const struct kho_map *map, uint64_t dataset,
-                                        const char *name)
-{
-    struct datasets found = {.count = 0};
-    for (uint32_t i = 0; i < map->collection_count; i++) {
-        struct kho_map_collection one;
-        kho_map_collection(map, i, &one);
-        if (one.kind == KHO_COLLECTION_LEDGER && family_same(one.dataset, dataset) &&
-            !family_reaches(one.dataset, dataset) && had_name(map, &one, name))
-            dataset_note(&found, one.dataset);
-    }
-    return found;
-}
-
 /* --- Collecting sightings --------------------------------------------------------------------- */
 
 void timeline_add(struct timeline *timeline, const struct sighting *sighting)
 {
     *ARRAY_PUSH(timeline->sightings, timeline->count) = *sighting;
-}
-
-static bool is_trashed(const struct sighting *sighting)
-{
-    return sighting->state == KHO_COLLECTION_TRASHED;
 }
 
 /* Returns a time up to which an entry of the trash was certainly in use. Two entries of one name
@@ -226,17 +169,6 @@ void timeline_fini(struct timeline *timeline)
 
 /* --- Names and data sets ---------------------------------------------------------------------- */
 
-static bool counts(const struct sighting *sighting)
-{
-    return is_complete(sighting->kind, sighting->state);
-}
-
-static bool seen_later(const struct sighting *a, const struct sighting *b)
-{
-    return same_cluster(a->collection, b->collection) ? a->epoch > b->epoch
-                                                      : a->seen_ms > b->seen_ms;
-}
-
 /* Returns the later of two sightings. `known` may be NULL. Within one map, a collection in use is
  * later than those in the trash, which are ordered by their times. */
 static const struct sighting *later_of(const struct sighting *known, const struct sighting *other)
@@ -290,8 +222,7 @@ static const struct sighting *successor_find(const struct timeline *timeline, ui
     return merged != NULL && !family_is_copy(merged->dataset, last->dataset) ? merged : renewed;
 }
 
-/* Returns the data set that directly continues `dataset`, or 0. */
-static uint64_t successor_of(const struct timeline *timeline, uint64_t dataset)
+uint64_t timeline_successor(const struct timeline *timeline, uint64_t dataset)
 {
     const struct sighting *successor =
         successor_find(timeline, dataset, timeline_last_of(timeline, dataset));
@@ -301,7 +232,7 @@ static uint64_t successor_of(const struct timeline *timeline, uint64_t dataset)
 uint64_t timeline_last_successor(const struct timeline *timeline, uint64_t dataset)
 {
     for (unsigned i = 0; i < SUCCESSORS_MAX; i++) {
-        uint64_t successor = successor_of(timeline, dataset);
+        uint64_t successor = timeline_successor(timeline, dataset);
         if (successor == 0)
             break;
         dataset = successor;
@@ -338,7 +269,7 @@ struct datasets timeline_successors(const struct timeline *timeline,
     uint64_t dataset = sighting->dataset;
     for (unsigned i = 0; dataset != 0 && i <= SUCCESSORS_MAX; i++) {
         dataset_note(&successors, dataset);
-        dataset = successor_of(timeline, dataset);
+        dataset = timeline_successor(timeline, dataset);
     }
 
     /* The collection itself may have left its data set, which has then continued without it. */
@@ -361,101 +292,6 @@ const struct sighting *timeline_displaced(const struct timeline *timeline, uint6
 }
 
 /* --- Names that have passed on ---------------------------------------------------------------- */
-
-/* Returns true if the collection in `one` was still in use after the sighting `earlier`. An entry
- * of the trash is seen long after its use has ended. */
-static bool used_after(const struct sighting *one, const struct sighting *earlier)
-{
-    return seen_later(one, earlier) &&
-           (!is_trashed(one) || one->until_ms + SECOND_MS > earlier->from_ms);
-}
-
-/* Returns the first sighting of the data set's line under each of its names and ids. */
-static struct timeline names_of(const struct timeline *timeline, uint64_t dataset)
-{
-    struct timeline names = {.count = 0};
-    SIGHTING_FOREACH (one, timeline) {
-        if (!counts(one) || !family_same_line(one->dataset, dataset))
-            continue;
-
-        size_t at = 0;
-        while (at < names.count && (names.sightings[at].dataset != one->dataset ||
-                                    strcmp(names.sightings[at].name, one->name) != 0))
-            at++;
-        if (at == names.count)
-            timeline_add(&names, one);
-        else if (seen_later(&names.sightings[at], one))
-            names.sightings[at] = *one;
-    }
-    return names;
-}
-
-/* Returns true if no sighting up to `earlier` has this ledger's name. A ledger stays for ever, so
- * only its first sighting under a name dates the drop or the rename that the name records. */
-static bool named_after(const struct timeline *timeline, const struct sighting *ledger,
-                        const struct sighting *earlier)
-{
-    SIGHTING_FOREACH (one, timeline)
-        if (strcmp(one->name, ledger->name) == 0 && !seen_later(one, earlier))
-            return false;
-    return true;
-}
-
-/* Returns true if `one` shows that a copy in the family of `earlier` had its name after that
- * sighting. If no saved map lists the copy under that name, a ledger's name is the only trace. */
-static bool got_name(const struct timeline *timeline, const struct sighting *one,
-                     const struct sighting *earlier)
-{
-    const bool is_copy = !family_is_root(one->dataset) &&
-                         name_marker_family(one->dataset) == name_marker_family(earlier->dataset);
-    if (counts(one))
-        return is_copy && strcmp(one->name, earlier->name) == 0 && used_after(one, earlier);
-    if (one->kind != KHO_COLLECTION_LEDGER)
-        return false;
-
-    const bool was_dropped = is_copy && ledger_is_orphan_of(one->name, earlier->name);
-    const bool was_renamed = name_marker_records(one->name, earlier->name, earlier->dataset);
-    return (was_dropped || was_renamed) && named_after(timeline, one, earlier);
-}
-
-/* Notes the copies that have got a name of the data set. */
-static void holders_note(const struct timeline *timeline, uint64_t dataset, struct datasets *found)
-{
-    struct timeline names = names_of(timeline, dataset);
-    SIGHTING_FOREACH (one, timeline) {
-        if (family_same_line(one->dataset, dataset))
-            continue;
-
-        SIGHTING_FOREACH (former, &names)
-            if (got_name(timeline, one, former))
-                dataset_note(found, one->dataset);
-    }
-    timeline_fini(&names);
-}
-
-struct datasets timeline_former_holders(const struct timeline *timeline, uint64_t dataset)
-{
-    /* The list begins with the data set and those that continue it, which are removed below. */
-    struct datasets found = {.count = 0};
-    for (unsigned i = 0; dataset != 0 && i <= SUCCESSORS_MAX; i++) {
-        dataset_note(&found, dataset);
-        dataset = successor_of(timeline, dataset);
-    }
-    const size_t own = found.count;
-
-    /* A copy can be moved aside or merged in its turn, so the list grows while it is read. */
-    for (size_t i = 0; i < found.count; i++) {
-        uint64_t successor = i >= own ? successor_of(timeline, found.ids[i]) : 0;
-        if (successor != 0)
-            dataset_note(&found, successor);
-        holders_note(timeline, found.ids[i], &found);
-    }
-
-    found.count -= own;
-    if (found.count > 0)
-        memmove(found.ids, found.ids + own, found.count * sizeof *found.ids);
-    return found;
-}
 
 /* Returns the latest point of each collection that has any. */
 static struct timeline latest_points(const struct timeline *timeline)

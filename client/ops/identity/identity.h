@@ -43,10 +43,6 @@ struct datasets {
     uint64_t *ids; /* distinct; the caller frees them */
     size_t count;
 };
-/* Returns the copies in the family of `dataset` that have given up the name, and have a ledger that
- * does not apply to `dataset`. Only releases up to 0.4.0 could erase in such a copy alone. */
-struct datasets identity_former_holders(const struct kho_map *map, uint64_t dataset,
-                                        const char *name);
 
 /* --- Several maps and points ------------------------------------------------------------------ */
 
@@ -85,6 +81,8 @@ const struct sighting *timeline_last_named(const struct timeline *timeline, cons
 /* Returns the latest sighting of the data set's line, which has the data set's latest name. */
 const struct sighting *timeline_last_of(const struct timeline *timeline, uint64_t dataset);
 
+/* Returns the data set that directly continues `dataset`, or 0. */
+uint64_t timeline_successor(const struct timeline *timeline, uint64_t dataset);
 /* Returns the data set that continues `dataset` today, which is usually that one itself. A data set
  * is continued by one into which a take-over has merged it. If it has vanished, it is continued by
  * the next one that was backed up under its last name. A rename passes nothing on. */
@@ -102,12 +100,6 @@ const struct sighting *timeline_doubtful_successor(const struct timeline *timeli
  * originals of a copy are not listed, because its id names them (family_reaches()). */
 struct datasets timeline_successors(const struct timeline *timeline,
                                     const struct sighting *sighting);
-
-/* Returns the copies that have got one of the data set's names, and the data sets that continue
- * those. Up to release 0.4.0, an erasure in such a copy reached no ledger of the original, but it
- * concerns the earlier points of that name. A copy that has had the name only between two maps is
- * known by the name of a ledger. */
-struct datasets timeline_former_holders(const struct timeline *timeline, uint64_t dataset);
 
 /* If a collection has taken over the data set of `point`, which is that data set's latest point,
  * and has points only from before that, this returns a sighting of that collection. */

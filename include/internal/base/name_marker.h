@@ -1,9 +1,9 @@
-/* name_marker.h: reads the trace that release 0.4.0 left when a copy gave up its name (R14.13).
+/* name_marker.h: reads the stored trace of a name that a copy has given up (R14.13).
  *
- * That release could erase in a copy that had the name of its original, and those erasures also
- * concern the earlier backups of that name. A *name marker* is an ordinary, empty ledger of the
- * copy, whose name records the fact. Its first appearance in a saved map dates the rename. Later
- * releases create no marker, but carry the existing ones along with their data set.
+ * A copy's own ledger can have erasures from the time when it had the name of its original. Those
+ * also concern the earlier backups of that name. A *name marker* is an ordinary, empty ledger of
+ * the copy, whose name records the fact. Its first appearance in a saved map dates the rename. No
+ * rename creates a marker, but the existing ones are carried along with their data set.
  *
  * The name is NAME_MARKER_PREFIX, a hash of the former name and the copy's family (family.h), a
  * dot, the rest of the data set's id, a dot, and a number that counts equal renames. It is the same

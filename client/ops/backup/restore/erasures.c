@@ -16,6 +16,7 @@
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
 #include "client/ops/erasure/forgery.h"
+#include "client/ops/identity/former_names.h"
 
 static void note_dataset(uint64_t **datasets, size_t *count, uint64_t dataset)
 {
@@ -44,14 +45,8 @@ static void note_successors(const struct restore_plan *plan, const struct restor
     const struct sighting saved = inventory_sighting(inventory, item->chain.last);
     note_all(inventory, timeline_successors(timeline, &saved), datasets, count);
 
-    /* What an earlier release has erased in a copy concerns the name that the copy had. It spares
-     * the original, if the admin means that by its present name (R14.13). */
     const char *asked = plan->options->collection != NULL ? plan->options->collection : item->name;
-    const uint64_t original = timeline_last_successor(timeline, saved.dataset);
-    const char *present = timeline_last_of(timeline, original)->name;
-    const struct sighting *holder = timeline_last_named(timeline, present);
-    if ((strcmp(present, asked) != 0 && strcmp(present, item->name) != 0) ||
-        (!family_same_line(holder->dataset, original) && family_same(holder->dataset, original)))
+    if (timeline_former_holders_apply(timeline, saved.dataset, asked, item->name))
         note_all(inventory, timeline_former_holders(timeline, saved.dataset), datasets, count);
 }
 

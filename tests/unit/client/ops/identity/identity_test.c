@@ -3,7 +3,7 @@
 #include <internal/base/family.h>
 #include <internal/proto/erasure.h>
 
-#include "client/ops/identity/identity.h"
+#include "client/ops/identity/former_names.h"
 #include "tests/lib/unit.h"
 
 #define FIRST  UINT64_C(0x1100000001)
