@@ -19,7 +19,7 @@ jobs:
         # that takes over half of its timeout. tests/lib/workflows checks that each stage is here once.
         include:
           - name: changes
-            stages: build core library system format docs abi parts newcomer features upgrade models asan tsan
+            stages: build core library system format new-code docs abi parts newcomer features upgrade models asan tsan
           - name: slow-tests
             stages: system-long posix
           - name: year
@@ -59,7 +59,7 @@ jobs:
           echo 28 > /proc/sys/vm/mmap_rnd_bits # for the sanitizers of clang 14
       - uses: actions/checkout@v4
         with:
-          fetch-depth: 0 # tests/upgrade builds the releases from the history
+          fetch-depth: 0 # tests/upgrade and tests/lib/new-code need the history
       - uses: mamba-org/setup-micromamba@v2 # for MinIO and its client, which Debian lacks
         with:
           init-shell: none

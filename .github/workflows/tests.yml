@@ -19,7 +19,7 @@ jobs:
         # Each stage builds what it needs. tests/lib/workflows checks that each stage is here once.
         include:
           - name: static
-            stages: format docs abi parts models
+            stages: format new-code docs abi parts models
           - name: newcomer
             stages: newcomer
           - name: features
@@ -49,7 +49,7 @@ jobs:
           echo 28 > /proc/sys/vm/mmap_rnd_bits # for the sanitizers of clang 14
       - uses: actions/checkout@v4
         with:
-          fetch-depth: 0 # tests/upgrade builds the releases from the history
+          fetch-depth: 0 # tests/upgrade and tests/lib/new-code need the history
       - uses: mamba-org/setup-micromamba@v2 # for MinIO and its client, which Debian lacks
         with:
           init-shell: none

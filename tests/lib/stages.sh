@@ -8,6 +8,7 @@ core              quick  unit tests, scenarios, simulator, crash states and fuzz
 library           quick  the cores do no I/O; the installed library works
 system            quick  real processes, and the clients in all languages
 format            ci     clang-format, and the static checks of shell, Python, Go and Java
+new-code          ci     clang-tidy, strict mypy, ESLint and ansible-lint on the files that are new since 0.5.0
 docs              ci     the guides and the reference build into a site without a broken link
 abi               ci     the binary interface of libkho is unchanged, and no program needs too new a library
 parts             ci     libkho, the node and the tools build alone, and each program loads only its own libraries
@@ -28,7 +29,7 @@ mutations         full   the tests find every deliberate bug
 seeds             full   150 seeds that cover every fault, and 150 new ones
 coverage          full   the tests take 95 % of the branches of the critical modules
 fuzz              full   each fuzzer for three seconds
-tidy              full   clang-tidy
+tidy              full   clang-tidy on all sources
 portable          full   builds with Make and for arm64; libkho with musl and glibc 2.28
 oldest            full   both commands of the README, with libraries and tools as old as those of RHEL 9
 newest            full   the same with those of Debian testing, and with the Rust coreutils
@@ -157,6 +158,11 @@ stage_format() {
     for script in tests/bindings/{go,java}/run; do
         if reason=$($script check); then $script lint; else echo "SKIPPED $script lint: $reason"; fi
     done
+}
+
+stage_new_code() {
+    build_release
+    tests/lib/new-code "$release"
 }
 
 stage_docs() {
