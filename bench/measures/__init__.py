@@ -156,7 +156,6 @@ class Bench:
     before: str  # that of an earlier build, or the same
     size: float
     chart: str = None  # the file for a measure's chart
-    tools: str = None  # the directory of the load of the measure sustained, unless that is `programs`
 
     def scaled(self, count):
         return max(1, round(count * self.size))

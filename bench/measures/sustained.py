@@ -140,7 +140,7 @@ def start_sized_nodes(bench, programs, live_share):
     live_bytes = records * STORED_BYTES
     disk_bytes = max(round(live_bytes / live_share), live_bytes + FIXED_DISK_BYTES)
     memory_bytes = max(SHARDS * SHARD_MEMORY_BYTES + records * KEY_MEMORY_BYTES, SHARDS * SHARD_MEMORY_BYTES_MIN)
-    return start_nodes(programs, bench.tools or bench.programs, records, memory_bytes, disk_bytes)
+    return start_nodes(programs, bench.programs, records, memory_bytes, disk_bytes)
 
 
 def failure_rows(name, failures, goal):
@@ -205,10 +205,9 @@ def run_build(bench, programs, name):
 
 
 def check_builds(bench):
-    tools = bench.tools or bench.programs
     for tool in "sustained_load", "../lib/libsmall_disk.so":
-        if not os.path.exists(f"{tools}/{tool}"):
-            raise RuntimeError(f"there is no {tools}/{tool}; name a build that has it with --tools")
+        if not os.path.exists(f"{bench.programs}/{tool}"):
+            raise RuntimeError(f"there is no {bench.programs}/{tool}; build all of that directory")
 
     # Without this library, the load would use that of its own build.
     for programs in bench.programs, bench.before:
