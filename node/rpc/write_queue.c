@@ -131,7 +131,8 @@ void write_queue_remove(const struct request *request)
     if (!request->in_write_queue)
         return;
 
-    measure_latency(queue, request, now_ns);
+    if (!KHO_MUTATION(latency_passes_for_queue))
+        measure_latency(queue, request, now_ns);
     measure_rate(queue, request, now_ns);
 
     update_limit(request, now_ns);

@@ -350,13 +350,10 @@
     X(lead_stays, "ballots stay ahead of the clock although writes are fast again")                \
     X(lead_ignores_lag, "a lagging replica refuses the writes beside a feed, which are rewritten") \
     X(cancellation_ignored, "a client learns nothing from calls that are cancelled late")          \
-    X(one_cancellation_counts, "one cancellation shortens the time of all other calls")            \
     X(late_write_takes_turn, "each write of a busy key starts just before its deadline")           \
     X(idle_writer_shed, "a worker is shed for the writes of the other workers")                    \
     X(batch_fills_limit_queue, "one worker's batch gets the others shed at a rate limit")          \
     X(late_key_contends, "the writers of an overloaded key spend its capacity on lost ballots")    \
-    X(window_outgrows_lead, "a window grows faster than the lead of its ballots can follow")       \
-    X(lead_hides_queue, "a writer beside a feed lets its queue grow, and its lead with it")        \
     X(pause_ends_with_call, "each new write of a busy key competes for it at once")                \
     X(busy_key_leads, "the writers of a busy key overtake each other with their leads")            \
     X(turns_ignore_cost, "the workers with the largest frames get most of a rate limit")           \
@@ -370,10 +367,9 @@
     X(shed_is_no_loss, "the clients in the queue of a rate limit starve the others")               \
     X(busy_turn_too_short, "the writers of a busy key leave its winner no time")                   \
     X(late_write_resumes, "a write that is too late after its pause still takes a turn")           \
-    X(one_request_is_queue, "a window beside a feed stays at one request")                         \
     X(queue_passes_for_link, "a standing queue passes for the delay of the link")                  \
+    X(latency_passes_for_queue, "the latency of a disk passes for a queue of writes")              \
     X(contention_is_loss, "a ballot that another writer overtakes shrinks the window")             \
-    X(patient_caller_hurried, "a call that nobody cancels gets the time of those that are")        \
     X(overload_blames_tools, "the bulk job of a tool is reported as an overload")                  \
     X(overload_reported_at_once, "a short surge is reported as a lasting overload")                \
     X(overload_blames_bystander, "every service is named as the cause of an overload")             \

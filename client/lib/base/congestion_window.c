@@ -100,10 +100,6 @@ static void grow(struct congestion_window *window, struct window_attempt attempt
     uint64_t step_ns =
         slowly ? delay_ns / CAUTIOUS_DIVISOR
                : kho_min(window->fastest_ns + WINDOW_STEP_NS, WINDOW_GROWTH_MAX * delay_ns);
-
-    /* The lead takes two round trips to follow, and a fence's lag must cover those. */
-    if (now_ns < window->fenced_until_ns && !KHO_MUTATION(window_outgrows_lead))
-        step_ns = kho_min(step_ns, WINDOW_HARMLESS_NS);
     double growth = (double)step_ns / (double)delay_ns;
 
     /* If a write was held for longer than it then stood in a long queue, this client gets less of
@@ -166,28 +162,11 @@ static void sample_delay(struct congestion_window *window, struct window_attempt
     window->sampled_ns = now_ns;
 
     /* Without a lead, appends need no promises (R8.10). */
-    if (longer_ns < WINDOW_HARMLESS_NS) {
-        window->lead_ns = window->least_delay_ns = 0;
-        return;
-    }
-
-    window->lead_ns = congestion_window_next_lead_ns(window->lead_ns, shorter_ns, attempt.bytes);
-
-    /* A window with room for only one request has no queue of its own, however long that takes. */
-    bool admits_one = congestion_window_limit(window, now_ns) < attempt.bytes &&
-                      !KHO_MUTATION(one_request_is_queue);
-    if (window->least_delay_ns == 0 || longer_ns < window->least_delay_ns || admits_one)
-        window->least_delay_ns = longer_ns;
-}
-
-/* Returns true if a larger window would only lengthen the queue, and with it the lead. The fastest
- * attempt is no measure here, because other clients may have slowed down all writes since. */
-static bool has_queue_at_fence(const struct congestion_window *window,
-                               struct window_attempt attempt, uint64_t now_ns)
-{
-    return now_ns < window->fenced_until_ns && window->least_delay_ns != 0 &&
-           took_ns(attempt, now_ns) > window->least_delay_ns * 3 / 2 &&
-           !KHO_MUTATION(lead_hides_queue);
+    if (longer_ns < WINDOW_HARMLESS_NS)
+        window->lead_ns = 0;
+    else
+        window->lead_ns =
+            congestion_window_next_lead_ns(window->lead_ns, shorter_ns, attempt.bytes);
 }
 
 /* --- Outcomes --------------------------------------------------------------------------------- */
@@ -213,7 +192,7 @@ void congestion_window_note_success(struct congestion_window *window, struct win
 
     if (is_delayed(window, attempt, WAIT_LATE_DIVISOR, now_ns))
         note_loss(window, attempt.bytes / 2, now_ns);
-    else if (!has_queue_at_fence(window, attempt, now_ns))
+    else
         grow(window, attempt, held_ns, now_ns);
 }
 
@@ -235,7 +214,6 @@ void congestion_window_note_overtaken(struct congestion_window *window,
 
     if (!KHO_MUTATION(ballots_never_lead))
         window->fenced_until_ns = now_ns + KHO_OBSERVATION_KEPT_NS;
-    window->least_delay_ns = 0;
     if (sets_lead)
         sample_delay(window, attempt, now_ns);
 

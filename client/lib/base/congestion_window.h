@@ -30,8 +30,7 @@
  * A limit alone cannot keep all writes young enough for a fence. Delays vary, the last replica lags
  * the others, and a write on a long link is too slow even without a queue. For a minute after a
  * fence has refused a write, the window therefore has a *lead*. Ballots are drawn ahead of the
- * clock by twice the time that writes now take. The limit then stops growing at a short queue, so
- * that the lead stays short too. */
+ * clock by twice the time that writes now take. */
 #ifndef KHO_CLIENT_LIB_BASE_CONGESTION_WINDOW_H
 #define KHO_CLIENT_LIB_BASE_CONGESTION_WINDOW_H
 
@@ -86,9 +85,6 @@ struct congestion_window {
     uint64_t fenced_until_ns;              /* until when a fence is expected */
     uint64_t lead_ns;                      /* the lead, if a fence is expected */
     uint64_t sampled_ns, sampled_delay_ns; /* the latest sample of the delay */
-    /* The shortest delay within which two successive samples have stayed. It is 0 after a refusal,
-     * and while the delays are harmless. A window with room for one request measures it anew. */
-    uint64_t least_delay_ns;
     /* No call starts before `reopen_ns`. If a request was shed, those that have begun repeat their
      * first round at `retry_ns`, which is no later. */
     uint64_t reopen_ns, retry_ns;

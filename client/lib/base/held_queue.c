@@ -11,23 +11,16 @@ static uint64_t age_ns(const struct call *call, uint64_t now_ns)
 
 /* --- Patience --------------------------------------------------------------------------------- */
 
-/* Returns true if callers keep cancelling. A single event, such as the end of a user's session,
- * may cancel many calls, and says nothing about the later ones. */
-static bool note_cancellation(struct patience *patience, const struct call *call, uint64_t now_ns)
+static void note_cancellation(struct patience *patience, const struct call *call, uint64_t now_ns)
 {
     uint64_t waited_ns = age_ns(call, now_ns);
-    if (now_ns >= patience->cancels_until_ns) {
-        patience->cancels_since_ns = now_ns;
+    if (now_ns >= patience->cancels_until_ns)
         patience->cancel_age_ns = 0;
-    }
     patience->cancels_until_ns =
         kho_max(patience->cancels_until_ns, now_ns + PATIENCE_FACTOR * waited_ns);
-    if (call->started_ns < patience->cancels_since_ns && !KHO_MUTATION(one_cancellation_counts))
-        return false;
 
     /* If callers differ, the estimate stays near the most patient ones. */
     patience->cancel_age_ns = kho_max(waited_ns, patience->cancel_age_ns * 7 / 8);
-    return true;
 }
 
 bool patience_note_failure(struct patience *patience, const struct call *call, bool cancelled,
@@ -37,19 +30,17 @@ bool patience_note_failure(struct patience *patience, const struct call *call, b
     if (cancelled && (waited_ns < WINDOW_STEP_NS || KHO_MUTATION(cancellation_ignored)))
         return false;
 
-    if (!cancelled || note_cancellation(patience, call, now_ns))
-        patience->failing_until_ns =
-            kho_max(patience->failing_until_ns, now_ns + PATIENCE_FACTOR * waited_ns);
+    if (cancelled)
+        note_cancellation(patience, call, now_ns);
+    patience->failing_until_ns =
+        kho_max(patience->failing_until_ns, now_ns + PATIENCE_FACTOR * waited_ns);
     return true;
 }
 
 uint64_t patience_timeout_ns(const struct patience *patience, const struct call *call,
                              uint64_t now_ns)
 {
-    /* A call that has outlived the others by far has a caller that does not cancel. */
-    bool may_be_cancelled = now_ns < patience->cancels_until_ns &&
-                            (age_ns(call, now_ns) < PATIENCE_FACTOR * patience->cancel_age_ns ||
-                             KHO_MUTATION(patient_caller_hurried));
+    bool may_be_cancelled = now_ns < patience->cancels_until_ns;
     return may_be_cancelled ? kho_min(call_timeout_ns(call), patience->cancel_age_ns)
                             : call_timeout_ns(call);
 }

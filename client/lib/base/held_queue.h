@@ -18,9 +18,9 @@ enum { PATIENCE_FACTOR = 2 };
 /* What a client knows about its callers. A zeroed struct knows of none that has given up. */
 struct patience {
     uint64_t failing_until_ns; /* until this time, the client expects that not all calls fit */
-    /* The latest series of cancellations, and the age at which its calls are cancelled. The age is
-     * 0 until a call that began during the series has confirmed it. */
-    uint64_t cancels_since_ns, cancels_until_ns, cancel_age_ns;
+    /* When the latest series of cancellations ends, and the age at which its calls are cancelled.
+     */
+    uint64_t cancels_until_ns, cancel_age_ns;
 };
 
 /* Notes that the call has reached its deadline, or was cancelled. Returns false, and ignores it, if

@@ -40,6 +40,21 @@ static void test_gets_beyond_a_limit(void **state)
     end(t);
 }
 
+/* Each write takes the disks 70 ms, even without a queue. A node that took this for a queue would
+ * leave its disk idle, and fail calls at half of the capacity. */
+static void test_disks_with_long_latency(void **state)
+{
+    (void)state;
+    struct trial *t =
+        trial_create(&(struct trial_options){BOTTLENECK_DISK, LOAD_PUT, 20, 5000, 100, 1});
+    for (uint32_t i = 0; i < t->cluster->options.nodes; i++)
+        vdisk_faults(t->cluster->nodes[i].disk)->write_delay_ns = 70 * SIM_MS;
+
+    assert_in_range(trial_offer(t, 50, 20), 45, 55);
+    assert_int_equal(t->load.counts.failed, 0);
+    end(t);
+}
+
 /* A node sheds nothing for its CPU, so only the clients can keep that queue short. */
 static void test_puts_beyond_the_cpus(void **state)
 {
@@ -275,6 +290,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_puts_beyond_a_limit),
         cmocka_unit_test(test_gets_beyond_a_limit),
+        cmocka_unit_test(test_disks_with_long_latency),
         cmocka_unit_test(test_puts_beyond_the_cpus),
         cmocka_unit_test(test_surge_beyond_the_cpus),
         cmocka_unit_test(test_many_clients_beyond_the_cpus),

@@ -103,6 +103,8 @@ static uint64_t op_latency(struct vdisk *disk, uint8_t kind)
                                     kind == OP_READ ? disk->faults.read_ns : disk->faults.write_ns);
     if (kind == OP_READ)
         latency_ns += disk->faults.read_delay_ns;
+    else
+        latency_ns += disk->faults.write_delay_ns;
     struct kho_random *slow = &disk->rng[SIM_FAULT_slow_disk];
     if (rng_chance(slow, disk->faults.slow)) {
         sim_fault(disk->sim, SIM_FAULT_slow_disk);

@@ -34,6 +34,7 @@ struct vdisk_faults {
     uint64_t tight_bytes;
     uint64_t write_ns, read_ns; /* typical latencies, which have a long tail */
     uint64_t read_delay_ns;     /* added to every read, without any variation */
+    uint64_t write_delay_ns;    /* the same for every other operation */
     /* The disk's throughput, which reads and writes share. Beyond it, they queue in the order of
      * their submission. A rate of 0 is infinite. */
     uint64_t operations_per_s, bytes_per_s;

@@ -384,81 +384,6 @@ static void test_step_depends_on_the_size(void **state)
     assert_int_equal(congestion_window_next_lead_ns(0, 2000 * MS, 4 << 20), 4000 * MS);
 }
 
-/* Lets a writer fill its window for `seconds`, on a link that needs `ms` for each write. The
- * ballots never get too old for the fence. Returns the longest delay. */
-static uint64_t saturate_beside_a_fence(struct rig *rig, uint64_t ms, uint64_t seconds)
-{
-    uint64_t longest_ms = 0;
-    for (uint64_t end_ns = rig->now_ns + seconds * 1000 * MS; rig->now_ns < end_ns;) {
-        uint32_t admitted = limit(rig) + 1;
-        assert_in_range(admitted * ms, 0, lead_ms(rig) + KHO_FEED_LAG_MS);
-        longest_ms = kho_max(longest_ms, admitted * ms);
-
-        round_trip(rig, admitted, admitted * ms);
-        congestion_window_note_held(&rig->window, rig->now_ns);
-    }
-    return longest_ms;
-}
-
-/* Each write needs 500 ms of the link. The lead covers two of them, so no third is let through. */
-static void test_limit_stays_within_the_lead(void **state)
-{
-    (void)state;
-    struct rig rig = begin(1);
-    overtake(&rig, 1, 500);
-    overtake(&rig, 1, 500);
-    assert_int_equal(saturate_beside_a_fence(&rig, 500, 50), 1000);
-}
-
-/* A long link's window would more than double per round trip, which the lead could not follow. */
-static void test_limit_grows_in_steps_at_a_fence(void **state)
-{
-    (void)state;
-    struct rig rig = begin(400);
-    overtake(&rig, 16, 400);
-    round_trip(&rig, 16, 400);
-    assert_int_equal(limit(&rig), 20);
-}
-
-/* The lead would let any queue pass the fence, but the limit stops once the delay exceeds 150 ms.
- */
-static void test_lead_hides_no_queue(void **state)
-{
-    (void)state;
-    struct rig rig = begin(10);
-    overtake(&rig, 20, 200);
-    assert_int_equal(saturate_beside_a_fence(&rig, 10, 50), 160);
-
-    /* If other clients make all writes slow, the window still recovers from a loss. */
-    overtake(&rig, 16, 600);
-    for (int i = 0; i < 50; i++)
-        round_trip(&rig, limit(&rig), 600);
-    assert_true(limit(&rig) > 16);
-}
-
-/* A stall takes the whole limit, and other clients then keep all writes slow. A single request
- * cannot be the cause of that delay, so the window grows again. */
-static void test_one_request_is_no_queue_at_a_fence(void **state)
-{
-    (void)state;
-    struct rig rig = begin(10);
-    overtake(&rig, 16, 200);
-    round_trip(&rig, 8, 200);
-
-    struct window_attempt stalled = after(&rig, TIMEOUT_MS);
-    for (int i = 0; i < 16; i++)
-        congestion_window_note_timeout(&rig.window, stalled, rig.now_ns);
-    assert_int_equal(rig.window.limit, 0);
-
-    uint32_t in_flight = 1;
-    for (int i = 0; i < 40; i++) {
-        congestion_window_note_held(&rig.window, rig.now_ns);
-        round_trip(&rig, in_flight, 400);
-        in_flight = limit(&rig) + 1;
-    }
-    assert_true(limit(&rig) > 16);
-}
-
 /* A standing queue never passes for the link's own delay, but a slower link does after a minute. */
 static void test_fastest_follows_the_link(void **state)
 {
@@ -496,10 +421,6 @@ int main(void)
         cmocka_unit_test(test_pause_is_not_in_the_lead),
         cmocka_unit_test(test_pauses_add_one_step),
         cmocka_unit_test(test_step_depends_on_the_size),
-        cmocka_unit_test(test_limit_stays_within_the_lead),
-        cmocka_unit_test(test_limit_grows_in_steps_at_a_fence),
-        cmocka_unit_test(test_lead_hides_no_queue),
-        cmocka_unit_test(test_one_request_is_no_queue_at_a_fence),
         cmocka_unit_test(test_fastest_follows_the_link),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -31,22 +31,19 @@ static void test_hopeless_after_half_of_the_time(void **state)
     assert_true(patience_is_hopeless(&patience, &call, 5000 * MS + 1));
 }
 
-/* Neither early cancellations nor many at one moment say anything about other calls. */
+/* Early cancellations say nothing about other calls. */
 static void test_chance_cancellations(void **state)
 {
     (void)state;
     struct patience patience = {0};
     for (uint64_t ms = 1000; ms < 2000; ms += 10)
         assert_false(cancel(&patience, ms - 10, ms));
-    for (uint64_t ms = 1000; ms < 1900; ms += 10)
-        assert_true(cancel(&patience, ms, 2000));
 
     assert_false(patience_is_failing(&patience, 2000 * MS));
     assert_int_equal(timeout_ms(&patience, 2000, 2000), 10000);
 }
 
-/* Callers that keep cancelling after a second count as having that deadline, until they stop. A
- * call that has long outlived it keeps its own. */
+/* Callers that cancel after a second count as having that deadline, until they stop. */
 static void test_patience_is_learnt(void **state)
 {
     (void)state;
@@ -55,7 +52,6 @@ static void test_patience_is_learnt(void **state)
     cancel(&patience, 11000, 12000);
     assert_true(patience_is_failing(&patience, 12000 * MS));
     assert_int_equal(timeout_ms(&patience, 12000, 12000), 1000);
-    assert_int_equal(timeout_ms(&patience, 10000, 12000), 10000);
 
     assert_false(patience_is_failing(&patience, 14000 * MS));
     assert_int_equal(timeout_ms(&patience, 14000, 14000), 10000);
