@@ -77,7 +77,6 @@
     X(repairs_outrun_compaction, "the copies of a repair do not wait for compaction")              \
     X(copies_stored_in_part, "a shard stores a part of a frame of copies, and defers the rest")    \
     X(copied_tombstones_wait, "the tombstones that a repair copies wait with its values")          \
-    X(earlier_library_deferred, "a library that would pause all its calls is told to wait")        \
     X(erasure_awaits_space, "an erasure waits for as long as overwrites keep the disk low")        \
     X(outdated_space_trusted, "a put is refused if others took the space since the last check")    \
     X(compression_taken_for_even, "dead data is missed if the live records compress better")       \

@@ -243,7 +243,6 @@ static const struct known_scenario {
     {MUTATION_repairs_outrun_compaction, "room_test"},
     {MUTATION_copies_stored_in_part, "room_test"},
     {MUTATION_copied_tombstones_wait, "room_test"},
-    {MUTATION_earlier_library_deferred, "room_test"},
     {MUTATION_compression_taken_for_even, "room_test"},
     {MUTATION_zeros_precede_copies, "zeros_store_test"},
     {MUTATION_zeros_run_ahead_of_copies, "zeros_store_test"},

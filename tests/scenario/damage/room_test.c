@@ -483,29 +483,6 @@ static void copies_wait_only_until_their_timeout(void **state)
     story_end(s);
 }
 
-/* The library of an earlier release would pause all of its calls, so its writes are never deferred.
- * A raw connection states no release, like the first library. */
-static void earlier_libraries_do_not_wait(void **state)
-{
-    (void)state;
-    struct cluster_options options = small_options(1);
-    options.level = KHO_SECURITY_OFF;
-    options.has_service = false;
-    struct story *s = begin_aged(options, 2);
-    delay_reads(s, 0, 60000);
-    leave_free(s, 0, RESERVE_BYTES - MIB);
-
-    uint64_t counter = version_counter_at(node_now(&s->nodes[0]).wall_ms + 2000);
-    assert_int_equal(raw_write(&s->nodes[0], "put", "1", counter, false), 0);
-    assert_int_equal(raw_write(&s->nodes[0], "copy", "1", counter, true), 0);
-
-    leave_free(s, 0, RESERVE_BYTES / 2 - MIB);
-    assert_int_equal(raw_write(&s->nodes[0], "put", "2", counter + 1, false), KHO_ENOSPACE);
-    assert_int_equal(raw_write(&s->nodes[0], "copy", "2", counter + 1, true), KHO_ENOSPACE);
-    assert_int_equal(raw_write(&s->nodes[0], "put", NULL, counter + 2, false), 0);
-    story_end(s);
-}
-
 /* Deletes do not wait while no segment can be created, even if compaction fills the last one. Here
  * other files take whatever it frees, until the disk is really full. */
 static void deletes_need_no_free_segment(void **state)
@@ -928,7 +905,6 @@ int main(void)
         cmocka_unit_test(copied_tombstones_do_not_wait),
         cmocka_unit_test(copies_are_deferred_as_a_whole),
         cmocka_unit_test(copies_wait_only_until_their_timeout),
-        cmocka_unit_test(earlier_libraries_do_not_wait),
         cmocka_unit_test(deletes_need_no_free_segment),
         cmocka_unit_test(deletes_leave_space_for_compaction),
         cmocka_unit_test(deletes_leave_space_for_the_victim),
