@@ -4,7 +4,7 @@ kho_sources(KHO_CLIENT_DRIVER lib/api lib/io)
 kho_sources(KHO_CLIENT_CORE lib)
 list(REMOVE_ITEM KHO_CLIENT_CORE ${KHO_CLIENT_DRIVER})
 
-add_library(kho_client_core STATIC ${KHO_CLIENT_CORE} ${PROJECT_SOURCE_DIR}/include/internal/base/release.c)
+add_library(kho_client_core STATIC ${KHO_CLIENT_CORE})
 set_target_properties(kho_client_core PROPERTIES C_VISIBILITY_PRESET hidden LINKER_LANGUAGE C)
 target_link_libraries(kho_client_core PRIVATE kho_flags PUBLIC PkgConfig::LZ4 PkgConfig::XXHASH)
 

@@ -26,8 +26,7 @@ add_dependencies(kho_object kho_streams)
 target_link_libraries(kho_agent PUBLIC kho_backup_core)
 target_link_libraries(kho_ops PUBLIC PkgConfig::SQLITE PkgConfig::ZLIB PkgConfig::ZSTD)
 target_link_libraries(kho_http PUBLIC PkgConfig::MICROHTTPD PkgConfig::GNUTLS)
-target_sources(kho_ops PRIVATE ${PROJECT_SOURCE_DIR}/include/internal/proto/map_changes.c
-  ${PROJECT_SOURCE_DIR}/include/internal/base/release.c)
+target_sources(kho_ops PRIVATE ${PROJECT_SOURCE_DIR}/include/internal/proto/map_changes.c)
 
 # The files of the monitor's status page are compiled into kho-agent.
 file(GLOB KHO_PAGE CONFIGURE_DEPENDS agent/monitor/page/*.html agent/monitor/page/*.css agent/monitor/page/*.js)

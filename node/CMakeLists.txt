@@ -6,8 +6,7 @@ list(FILTER KHO_NODE_DRIVER EXCLUDE REGEX "/daemon/main\\.c$")
 kho_sources(KHO_NODE_CORE server rpc audit store base)
 list(APPEND KHO_NODE_CORE ${CMAKE_CURRENT_SOURCE_DIR}/shard.c)
 
-list(APPEND KHO_NODE_CORE ${PROJECT_SOURCE_DIR}/include/internal/proto/map_changes.c
-  ${PROJECT_SOURCE_DIR}/include/internal/base/release.c)
+list(APPEND KHO_NODE_CORE ${PROJECT_SOURCE_DIR}/include/internal/proto/map_changes.c)
 add_library(kho_node_core STATIC ${KHO_NODE_CORE})
 target_link_libraries(kho_node_core PRIVATE kho_flags PUBLIC PkgConfig::LZ4 PkgConfig::ZSTD
   PkgConfig::XXHASH)

@@ -73,7 +73,7 @@ def generated(bench, days, gets_per_day, keys_per_request, *options):
 
 
 def measure_archive_size(bench):
-    """The closed volumes and their indexes, with the feature `archive` over without it."""
+    """The closed volumes and their indexes, compressed over uncompressed."""
     def size(*workload):
         with generated(bench, 1, *workload) as archive:
             return sum(index.stat().st_size + index.with_suffix(".log").stat().st_size

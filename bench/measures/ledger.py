@@ -64,7 +64,6 @@ def costs(bench, erased):
         citizens = iter(range(erased, 3 * erased))
         checked = Path(backup[0], "checked")
         checked.touch()
-        checked.with_name("findings-checked").touch()
 
         def check():
             checked.unlink()

@@ -13,8 +13,7 @@
  * Each line of the output is a JSON object. One per second has the totals so far. The last one has
  * the summary, under "summary". Failed calls and bad records are reported there, and leave the exit
  * code at 0. It is 1 if a process could not do its work. The children die with their parent.
- *
- * The program also runs with the library of 0.4.0, so it must use no later function. */
+ * */
 #include <err.h>
 #include <poll.h>
 #include <signal.h>

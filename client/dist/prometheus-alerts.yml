@@ -147,16 +147,13 @@ groups:
           runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khomonitordown
 
       # These five come from the backup job itself, so an admin of the cluster cannot silence them.
-      # A job of release 0.2.0 names no collections, and has only kho_backup_alarms.
       - alert: KhoBackupAlarm
-        expr: >-
-          kho_backup_alarm_info{kind!="gone"}
-          or ignoring (collection, last_point) kho_backup_alarms{kind!="gone"} > 0
+        expr: kho_backup_alarm_info{kind!="gone"}
         labels: {severity: critical}
         annotations:
           summary: >-
             The backup job at {{ $labels.instance }} has noticed a loss of data
-            {{- with $labels.collection }} in {{ . }}{{ end }} ({{ $labels.kind }}).
+            in {{ $labels.collection }} ({{ $labels.kind }}).
           runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khobackupalarm
 
       - alert: KhoBackupFinding
@@ -168,12 +165,10 @@ groups:
           runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khobackupfinding
 
       - alert: KhoCollectionGone
-        expr: >-
-          kho_backup_alarm_info{kind="gone"}
-          or ignoring (collection, last_point) kho_backup_alarms{kind="gone"} > 0
+        expr: kho_backup_alarm_info{kind="gone"}
         labels: {severity: warning}
         annotations:
-          summary: The backup job at {{ $labels.instance }} has noticed that {{ or $labels.collection "a collection" }} is gone.
+          summary: The backup job at {{ $labels.instance }} has noticed that {{ $labels.collection }} is gone.
           runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khocollectiongone
 
       - alert: KhoBackupStalled

@@ -352,8 +352,8 @@ static void client_close_check(struct client *client, struct kho_now now)
     queue_push(&client->ended, &client->closing_call.link);
 }
 
-/* If certificate errors make all seed nodes unusable, no map can arrive. This function then makes
- * the waiting calls time out at once, so that they report `map_error`. */
+/* If refusals (rpc/cause.h) make all seed nodes unusable, no map can arrive. This function then
+ * makes the waiting calls time out at once, so that they report `map_error`. */
 static void client_refusal_check(struct client *client, struct kho_now now)
 {
     int refusal = seeds_refusal(client);
@@ -505,7 +505,7 @@ static void client_release_delivered(struct client *client)
     call->kind->release(client, call);
 }
 
-/* Returns the certificate or signature error (rpc/cause.h) that caused `status`, else `status`. */
+/* Returns the refusal (rpc/cause.h) that caused `status`, else `status`. */
 static int client_precise_status(const struct client *client, int status)
 {
     int refusal = 0;

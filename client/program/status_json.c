@@ -72,7 +72,7 @@ static void add_failure(json_t *json, const struct snapshot_node *node)
     add(json, "message", text(kho_strerror(node->status)));
     add(json, "cause",
         json_pack("{s:s, s:s}", "code", status_code_name(node->cause), "message",
-                  peers_describe_error(node->cause)));
+                  peers_describe(node->cause, node->series, &(struct mismatch_text){0})));
     if (node->moved_to[0] != '\0')
         add(json, "moved_to", text(node->moved_to));
 }

@@ -73,8 +73,8 @@ enum kho_error_class {
     X(EMALFORMED, -1012, OTHER, "the message or data is malformed")                                \
     X(ECHECKSUM, -1013, DAMAGED, "the data is corrupt: it does not match its checksum")            \
     X(EVERSION, -1014, MISCONFIGURED,                                                              \
-      "the peer or file has another format version than this program; use the later version of "   \
-      "kho on both sides")                                                                         \
+      "the node or file is of a release that this program does not work with; upgrade whichever "  \
+      "is older")                                                                                  \
     X(ECLUSTER, -1015, MISCONFIGURED, "the node belongs to another cluster; check its address")    \
     X(EINCARNATION, -1016, MISCONFIGURED,                                                          \
       "the node's data directory is not the one that the cluster map names; if it was "            \
@@ -277,8 +277,7 @@ enum kho_error_class {
       "this process was forked after the client was opened; open a new client in each child "      \
       "process")                                                                                   \
     X(EFEATURE, -1150, MISCONFIGURED,                                                              \
-      "a feature of a later version of kho is needed; upgrade the program, library or node that "  \
-      "lacks it")
+      "the cluster or file has a feature of a later release of kho; upgrade this program")
 
 enum kho_error {
 #define KHO_ERROR_ENUM(name, code, error_class, sentence) KHO_##name = (code),

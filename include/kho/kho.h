@@ -417,8 +417,7 @@ struct kho_collection_info {
     uint32_t keep_deletes_s; /* how long a feed cursor stays valid; 0 for the minimum, one day */
     int expiry;              /* 1 if items may set expires_s */
     enum kho_compression compression;
-    /* 1 if it needs a feature of a later version of this library. All calls on it then fail with
-     * KHO_EFEATURE, and so does creating a collection with these settings. */
+    /* Always 0. A library refuses the whole cluster if that needs a later release. */
     uint16_t unsupported;
     /* 1 if a restore has distrusted its erasures, and no admin has reopened it since. Services can
      * then only erase it, back it up and mirror it. */

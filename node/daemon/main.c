@@ -403,8 +403,8 @@ static int run(int argc, char **argv)
     signals_ignored(&ignored);
     sigprocmask(SIG_BLOCK, &ignored, NULL);
 
-    logger_write(LEVEL_INFO, "kho-node %s (protocol %u) is starting with pid %d",
-                 this_release.version, KHO_PROTOCOL, (int)getpid());
+    logger_write(LEVEL_INFO, "kho-node %s (protocol %u) is starting with pid %d", KHO_VERSION,
+                 KHO_PROTOCOL, (int)getpid());
     int result = credentials_check(options);
     if (result != EXIT_DONE)
         return result;
@@ -506,7 +506,7 @@ int main(int argc, char **argv)
     if (strcmp(command, "version") == 0 || strcmp(command, "--version") == 0) {
         if (argc > 2)
             return usage_refuse("too many arguments: kho-node version");
-        printf("kho-node %s (protocol %u, data format %d)\n", this_release.version, KHO_PROTOCOL,
+        printf("kho-node %s (protocol %u, data format %d)\n", KHO_VERSION, KHO_PROTOCOL,
                DATADIR_FORMAT);
         return fflush(stdout) == 0 ? EXIT_DONE : EXIT_FAILED;
     }

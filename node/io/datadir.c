@@ -685,21 +685,22 @@ static int datadir_list(const char *path, struct shard_dir *shard, bool inspecti
     return result;
 }
 
-/* Returns the feature level that the shard's map needs. It is 0 if the map cannot be read, which is
- * left for recovery to report. */
-static unsigned shard_feature_level(const struct shard_dir *shard)
+/* Returns true if the shard's map has a feature that this release lacks. A map that cannot be read
+ * is left for recovery to report. */
+static bool shard_is_too_new(const struct shard_dir *shard)
 {
-    struct map map = {0};
+    struct map map;
     int fd = openat(shard->fd, file_kind_name(FILE_MAP), O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
     if (fd < 0)
-        return 0;
+        return false;
     uint8_t *bytes = malloc(KHO_MAP_SIZE_MAX);
     ssize_t len = bytes != NULL ? read(fd, bytes, KHO_MAP_SIZE_MAX) : 0;
-    if (len >= (ssize_t)KHO_MAP_HEADER)
-        (void)map_decode(bytes, kho_min((size_t)len, kho_load32(bytes + 76)), &map);
+    bool too_new =
+        len >= (ssize_t)KHO_MAP_HEADER &&
+        map_decode(bytes, kho_min((size_t)len, kho_load32(bytes + 76)), &map) == KHO_EFEATURE;
     free(bytes);
     close(fd);
-    return map.additions.feature_level;
+    return too_new;
 }
 
 uint32_t datadir_first_on_volume(const struct datadir *datadir, uint32_t shard)
@@ -739,11 +740,11 @@ static int shard_open(const char *path, struct datadir *datadir, uint32_t number
 
     /* A starting node inspects its directory first, so a version that is too old refuses it before
      * it has changed anything. */
-    if (inspecting && shard_feature_level(shard) > this_release.feature_level) {
+    if (inspecting && shard_is_too_new(shard)) {
         snprintf(error, DATADIR_ERROR_MAX,
                  "%s/%s uses a feature that kho-node %s lacks. Nothing was changed. Install the "
                  "version that the other nodes run",
-                 path, shard->name, this_release.version);
+                 path, shard->name, KHO_VERSION);
         return -EBADMSG;
     }
 

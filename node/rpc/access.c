@@ -238,6 +238,17 @@ void access_peer_refused(struct server *server, struct account *account, int sta
     denial_log(server, account, &account->principal, 0, what);
 }
 
+void access_release_refused(struct server *server, struct account *account, uint32_t release)
+{
+    char what[160];
+    if (!denial_count(server, account))
+        return;
+    snprintf(what, sizeof what,
+             "was refused: it runs kho %s and this node runs %s, so upgrade that client",
+             release_format(release, &(struct release_text){0}), KHO_VERSION);
+    denial_log(server, account, &account->principal, 0, what);
+}
+
 static void close_refused(struct conn *conn, int status)
 {
     if (status == 0 || !conn->admitted || conn->phase == CONN_CLOSING)

@@ -45,6 +45,8 @@ bool access_restricted(const struct conn *conn);
 int access_check_peer(const struct server *server, const struct principal *peer);
 /* Counts and logs that a connection was refused or closed with a status of access_check_peer(). */
 void access_peer_refused(struct server *server, struct account *account, int status);
+/* Does the same for a client whose release_number() is too old, and logs both releases. */
+void access_release_refused(struct server *server, struct account *account, uint32_t release);
 /* Closes the connection if its certificate has expired. */
 void access_close_expired(struct conn *conn);
 /* Does the same for all connections. It visits them only if a certificate may have expired. */

@@ -90,7 +90,6 @@ struct account {
     uint64_t memory_bytes;           /* scratch space for admission_reclaim_memory() */
     /* Scratch space for handle_principals(): the lowest values among its connections. */
     uint32_t release;
-    uint16_t feature_level;
 };
 
 struct accounts {

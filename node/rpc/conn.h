@@ -111,10 +111,9 @@ struct conn {
     /* The waiting frame is a repair or admin request, so it may use the capacity that
      * user requests must leave free. */
     bool wait_may_use_reserve;
-    struct principal peer;  /* its role is KHO_ROLE_NONE without TLS */
-    uint64_t purpose;       /* the id of the purpose that the client stated in its HELLO */
-    uint32_t release;       /* the version of the client's library; see release_number() */
-    uint16_t feature_level; /* the highest feature that the client supports */
+    struct principal peer; /* its role is KHO_ROLE_NONE without TLS */
+    uint64_t purpose;      /* the id of the purpose that the client stated in its HELLO */
+    uint32_t release;      /* the version of the client's library; see release_number() */
     struct account *account;
     struct conn_rights rights;
     struct conn_audit audit;

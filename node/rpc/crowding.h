@@ -15,7 +15,7 @@
  * that waits long, with a marked heartbeat.
  *
  * The mark alone changes nothing. A client pauses only if its calls also fail
- * (client/lib/base/congestion_window.h). Released libraries ignore the mark. */
+ * (client/lib/base/congestion_window.h). */
 #ifndef KHO_NODE_RPC_CROWDING_H
 #define KHO_NODE_RPC_CROWDING_H
 

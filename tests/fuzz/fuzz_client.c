@@ -459,7 +459,7 @@ static void frame_seal(uint8_t *bytes, size_t len)
 static void hello(int at, int node)
 {
     uint8_t bytes[KHO_HELLO_NODE_SIZE];
-    struct wire_hello_node hello = {.protocol = KHO_PROTOCOL,
+    struct wire_hello_node hello = {WIRE_HELLO_NODE_OWN,
                                     .shard_count = 1,
                                     .cluster = {{9}},
                                     .incarnation = {{(uint8_t)(node + 1)}},

@@ -78,16 +78,19 @@ static void encode_again(const struct map *map)
                               .since = g_since,
                               .previous = map->previous,
                               .previous_count = map->previous_count,
-                              .additions = map->additions,
+                              .feature_level = map->feature_level,
                               .security = map->security};
     struct map again;
-    KHO_ASSERT(map_size(&parts) == map->length);
+    const size_t length = map_size(&parts);
+    KHO_ASSERT(length - features_size(map->feature_level) ==
+               map->length - kho_load16(map->bytes + 6));
+    if (length > KHO_MAP_SIZE_MAX)
+        return;
     map_encode(&parts, g_again);
-    KHO_ASSERT(map_decode(g_again, map->length, &again) == 0);
+    KHO_ASSERT(map_decode(g_again, length, &again) == 0);
     size_t entries = (size_t)map->partitions * map->width;
     KHO_ASSERT(memcmp(again.table, map->table, entries * 6) == 0);
-    KHO_ASSERT(memcmp(again.additions.bytes, map->additions.bytes, map->additions.len) == 0);
-    g_sink += features_lacking(&map->additions, FEATURE_USERS, 1);
+    KHO_ASSERT(again.feature_level == map->feature_level);
     size_t unsigned_size = map_security_size(&map->security) - map->security.signature_len;
     KHO_ASSERT(!map_is_signed(map) || memcmp(again.security.grants, map->security.grants,
                                              unsigned_size - MAP_SECURITY_HEADER) == 0);
@@ -122,14 +125,13 @@ static void check_placement(const struct map *map)
 static void read_security(const struct map *map)
 {
     const struct map_security *s = &map->security;
-    uint32_t available = map_rights_available(&map->additions);
     for (uint32_t i = 0; i < s->grant_count; i++) {
         struct kho_grant grant;
         map_grant(s, i, &grant);
         uint64_t purpose = purpose_id(grant.purpose, strlen(grant.purpose));
         uint32_t rights = map_granted(map, grant.service, purpose, grant.collection, NOW_S);
         KHO_ASSERT(purpose != 0 && (rights & ~KHO_RIGHTS_ALL) == 0);
-        KHO_ASSERT(grant.until_s <= NOW_S || (grant.rights & available & ~rights) == 0);
+        KHO_ASSERT(grant.until_s <= NOW_S || (grant.rights & KHO_RIGHTS_ALL & ~rights) == 0);
         KHO_ASSERT(map_granted(map, "", 0, grant.collection, NOW_S) == 0);
     }
     for (uint32_t i = 0; i < s->limit_count; i++) {
@@ -254,7 +256,6 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
         1, 3, 2, [SIGNED_SEED] = 3, [PRIVACY_SEED] = 3, [HELD_SEED] = 1};
     if (n >= KHO_COUNT_OF(replicas))
         return 0;
-    static uint8_t additions[UINT16_MAX];
     struct map_node nodes[3] = {0};
     struct map_collection collections[2] = {
         {.name = "population", .id = 1, .separator = KHO_NO_SEPARATOR},
@@ -292,10 +293,7 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
     collections[1].zstd = n == PRIVACY_SEED;
     collections[0].kind = n >= PRIVACY_SEED ? KHO_COLLECTION_HOLD : KHO_COLLECTION_ORDINARY;
     collections[1].unaudited = n >= PRIVACY_SEED;
-    if (n >= PRIVACY_SEED)
-        KHO_ASSERT(additions_append(
-            &parts.additions, (struct addition){1, FEATURE_USERS, 2, 3, (const uint8_t *)"new"},
-            additions));
+    parts.feature_level = n >= PRIVACY_SEED ? FEATURE_LEVEL : 0;
     if (n == SIGNED_SEED || n == PRIVACY_SEED)
         return seed_signed(parts, n == PRIVACY_SEED, to, max);
     size_t length = map_size(&parts);

@@ -505,7 +505,7 @@ static size_t seed_repair(unsigned n, uint8_t *to)
         return seed_stream_response(to);
     default:
         wire_principal_encode(
-            &(struct wire_principal){"tax", KHO_ROLE_SERVICE, true, 5, 2, 6, 1, 9, 3, 4}, to);
+            &(struct wire_principal){"tax", KHO_ROLE_SERVICE, true, 2, 6, 1, 9, 3, 4}, to);
         return WIRE_PRINCIPAL_ENTRY;
     }
 }

@@ -6,6 +6,7 @@
 
 #include <internal/proto/map_signature.h>
 
+#include "client/ops/audit/archive/index.h"
 #include "client/ops/audit/archive/seal.h"
 
 #define SITE_SEED 42u
@@ -71,8 +72,31 @@ void site_fini(struct site *site)
     writer_close(&site->writer);
 }
 
+/* Gives an ended volume the index of an uncompressed one, so that the sealing leaves it alone. */
+static void index_uncompressed(const struct writer *writer, uint32_t number)
+{
+    struct path path;
+    struct crypto_bytes volume;
+    if (access(index_path(writer->dir, number, &path), F_OK) == 0)
+        return;
+
+    (void)archive_map_volume(writer->dir, &writer->head, NULL, number, VOLUME_MAX, &volume);
+    if (checkpoint_size(volume) != 0) {
+        size_t len;
+        uint8_t *index = index_build(volume, number, &len);
+        FILE *out = fopen(path.text, "w");
+        KHO_ASSERT(out != NULL && fwrite(index, 1, len, out) == len && fclose(out) == 0);
+        free(index);
+    }
+    file_unmap(&volume);
+}
+
 static int site_seal(const struct site *site)
 {
+    const struct checkpoint *head = &site->writer.head;
+    for (uint32_t number = head->first_volume; !site->compact && number < head->volume; number++)
+        index_uncompressed(&site->writer, number);
+
     struct sealing sealing;
     sealing_init(&sealing, &site->writer);
     return sealing_run(&sealing);
@@ -113,8 +137,7 @@ void site_map(struct site *site)
                               .since = since,
                               .security = {.level = KHO_SECURITY_ENFORCED}};
     struct map map;
-    static uint8_t additions[UINT16_MAX];
-    KHO_ASSERT(!site->compact || feature_turn_on(&parts.additions, FEATURE_ARCHIVE, additions));
+    parts.feature_level = site->compact ? FEATURE_LEVEL : 0;
     map_parts_set_signer(&parts, site->parties.admin);
     size_t len = map_size(&parts);
     uint8_t *bytes = malloc(len);

@@ -33,7 +33,7 @@ struct site {
     struct map_collection collections[SITE_COLLECTIONS];
     uint16_t collection_count;
     uint64_t epoch;
-    bool compact; /* FEATURE_ARCHIVE */
+    bool compact; /* false imitates a stored archive from before FEATURE_ARCHIVE */
 
     /* The header of each node's next block, which a test may change. */
     struct audit_header headers[SITE_NODES];

@@ -14,7 +14,7 @@ abi               ci     the binary interface of libkho is unchanged, and no pro
 parts             ci     libkho, the node and the tools build alone, and each program loads only its own libraries
 newcomer          ci     the quick tier and its lengthy tests, without privileges, in an awkward environment
 features          ci     the system tests of every feature
-upgrade           ci     an upgrade from the last release and back, under load
+upgrade           ci     an upgrade from the last release, under load
 models            ci     the exhaustive models of the protocol that take seconds
 asan              ci     unit tests and fuzz replays with ASan and UBSan
 tsan              ci     the tests of threads with ThreadSanitizer
@@ -40,7 +40,7 @@ image             full   the container image under podman, with and without its 
 deployment        full   the Ansible playbooks, on servers with systemd and under load
 archive           full   the archive on the oldest glibc, and the playbooks on servers without apt
 nas               full   the jobs wait for a real NFS server with root_squash, and work on it
-rollout           full   the playbooks upgrade two sites of the last release, and roll them back'
+rollout           full   the playbooks upgrade two sites of the last release'
 
 release=$KHO_ROOT/build-release asan=$KHO_ROOT/build-asan tsan=$KHO_ROOT/build-tsan
 
@@ -197,7 +197,7 @@ stage_upgrade() {
     if [ "$tier" = full ]; then
         tests/upgrade "$release"
     else
-        PYTEST_ADDOPTS="-m 'not slow'" tests/upgrade --last "$release"
+        PYTEST_ADDOPTS="-m 'not slow'" tests/upgrade "$release"
     fi
 }
 

@@ -60,25 +60,3 @@ target_link_libraries(lost_responses PRIVATE ${CMAKE_DL_LIBS})
 foreach(name bottleneck old_uring)
   target_include_directories(${name} SYSTEM PRIVATE ${URING_INCLUDE_DIRS})
 endforeach()
-
-# A node that supports no feature. A cluster that is created with it resembles an upgraded one.
-add_executable(featureless-kho-node ${PROJECT_SOURCE_DIR}/node/daemon/main.c lib/featureless.c)
-target_link_libraries(featureless-kho-node PRIVATE kho_flags kho_node_driver)
-
-# The programs of an imaginary next release (upgrade/next/next.h), which only tests/upgrade builds.
-# libkho.a hides its internal symbols, so the clients link its objects instead.
-add_executable(next-kho-node EXCLUDE_FROM_ALL ${PROJECT_SOURCE_DIR}/node/daemon/main.c
-  upgrade/next/release.c upgrade/next/node.c)
-target_link_libraries(next-kho-node PRIVATE kho_flags kho_node_driver)
-foreach(name state_map_adopt manifest_encode manifest_decode manifest_key_id handle_principals
-    handle_write handle_read)
-  target_link_options(next-kho-node PRIVATE LINKER:--wrap=${name})
-endforeach()
-function(next_client name directory)
-  add_executable(${name} EXCLUDE_FROM_ALL ${PROJECT_SOURCE_DIR}/client/${directory}/main.c
-    upgrade/next/release.c upgrade/next/client.c $<TARGET_OBJECTS:kho_driver> $<TARGET_OBJECTS:kho_streams>)
-  target_link_libraries(${name} PRIVATE kho_flags kho_commands kho_client_core kho_agent)
-  target_link_options(${name} PRIVATE LINKER:--wrap=map_draft_encode LINKER:--wrap=request_send)
-endfunction()
-next_client(next-kho cli)
-next_client(next-kho-agent agent)

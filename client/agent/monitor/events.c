@@ -75,7 +75,7 @@ static void compare_node(const struct change *change, const struct snapshot_node
     if (after->status != 0) {
         if (was_up)
             add(change, LEVEL_WARNING, "node_down", name, NULL, "Node %s is down: %s.", name,
-                peers_describe_error(after->cause));
+                peers_describe(after->cause, after->series, &(struct mismatch_text){0}));
         return;
     }
 

@@ -23,7 +23,7 @@ void cluster_log_node(struct kho *client, const struct watched_node *node)
     else if (node_watch_is_unreachable(node->status) && peer != NULL)
         logger_event(LEVEL_WARNING, "node_unreachable", KHO_EUNAVAILABLE, facts,
                      "node %s is unreachable at %s: %s", node->name, peer->address,
-                     peers_describe_error(peer->cause));
+                     peers_describe(peer->cause, peer->series, &(struct mismatch_text){0}));
     else if (node_watch_is_unreachable(node->status))
         logger_event(LEVEL_WARNING, "node_unreachable", KHO_EUNAVAILABLE, facts,
                      "node %s is unreachable", node->name);

@@ -44,7 +44,6 @@ struct cluster_init {
     uint32_t identified_count, stored_count;
     uint8_t *body; /* the MAP_PUSH body: a header, then the map; NULL until the map is built */
     size_t map_len;
-    uint8_t additions[UINT16_MAX]; /* the buffer for feature_turn_on() */
     char message[CLIENT_INIT_MESSAGE_SIZE];
 };
 
@@ -161,20 +160,6 @@ static uint64_t init_signing_time_ms(const struct client *client, const struct c
     return kho_max(time_ms, client->crypto->self.not_before_s * 1000);
 }
 
-/* Returns the features that this client and all nodes support. `init` holds their bytes. */
-static struct additions init_features(struct cluster_init *init)
-{
-    struct additions features = {0};
-    uint64_t level = this_release.feature_level;
-    for (uint32_t i = 0; i < init->plan.node_count; i++)
-        level = kho_min(level, init->nodes[i].adhoc->sessions[0]->hello.feature_level);
-    for (uint64_t feature = 1; feature <= level; feature++) {
-        bool fits = feature_turn_on(&features, (uint16_t)feature, init->additions);
-        KHO_ASSERT(fits);
-    }
-    return features;
-}
-
 /* Builds the first map in init->body, signs it if the client has a certificate, and makes it the
  * client's current map. Returns 0 or an error. */
 static int init_encode_and_install_map(struct client *client, struct cluster_init *init,
@@ -188,7 +173,7 @@ static int init_encode_and_install_map(struct client *client, struct cluster_ini
     const struct kho_id seed = client_random_id(client);
     parts.seed = kho_load64(seed.bytes);
     parts.changed_ms = now.wall_ms;
-    parts.additions = init_features(init);
+    parts.feature_level = FEATURE_LEVEL;
     if (client->crypto != NULL) {
         parts.security.level = KHO_SECURITY_ENFORCED;
         parts.changed_ms = init_signing_time_ms(client, init, now);

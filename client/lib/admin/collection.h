@@ -5,7 +5,7 @@
 #include "client/lib/base/result.h"
 #include "client/lib/map/map_update.h"
 
-/* Returns 0 if each member of `settings` is in range, else KHO_ECOLLECTIONNAME, KHO_EFEATURE or
+/* Returns 0 if each member of `settings` is in range, else KHO_ECOLLECTIONNAME or
  * -EINVAL. */
 int client_collection_check(const struct kho_collection_info *settings);
 /* Creates a collection in `parts`, a draft of `map`. If its name exists, it gets all the settings

@@ -172,13 +172,6 @@ static void status_frame(struct client *client, struct request *request,
     uint64_t *stats = node->stats;
     (void)now;
 
-    /* A node that lacks a feature refuses our map, so it must not count as a working replica. */
-    status->results[query->node].feature_level = request->session->hello.feature_level;
-    if (request->session->hello.feature_level < client->map.additions.feature_level) {
-        status->results[query->node].status = KHO_EFEATURE;
-        return;
-    }
-
     /* Most statistics are sums over the shards. The others describe the whole node or its worst
      * shard, and the quota's collection comes from the shard that is nearest to a quota. */
     status_metrics_add(&node->metrics, header->count, body, len);
@@ -390,10 +383,7 @@ int client_status(struct client *client, uint32_t deadline_ms, void *context, st
 int client_audit_status(struct client *client, uint32_t deadline_ms, void *context,
                         struct kho_now now, kho_call_id *ret_call)
 {
-    /* Old nodes report their backlog only in a STATUS, so whoever may send that does. */
-    bool restricted = denial_certain(client, CLIENT_STATUS);
-    return status_submit(client, restricted ? CLIENT_AUDIT_STATUS : CLIENT_STATUS, deadline_ms,
-                         context, now, ret_call);
+    return status_submit(client, CLIENT_AUDIT_STATUS, deadline_ms, context, now, ret_call);
 }
 
 int client_rollback_status(struct client *client, uint32_t deadline_ms, void *context,

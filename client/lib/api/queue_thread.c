@@ -61,7 +61,8 @@ static void ticket_blame_peers(struct ticket *ticket)
 
         /* A sentence has its remedy after a semicolon. That is cut off, so that semicolons separate
          * only the peers. */
-        const char *cause = cause_sentence(peer->cause);
+        struct mismatch_text mismatch;
+        const char *cause = cause_describe(peer->cause, peer->series, &mismatch);
         len += (size_t)snprintf(text + len, sizeof text - len, "%s%s %s%s%s: %.*s",
                                 len > 0 ? "; " : "", kinds[peer->kind], peer->name,
                                 peer->name[0] != '\0' ? " at " : "", peer->address,

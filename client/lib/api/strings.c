@@ -11,7 +11,7 @@
 
 const char *kho_version_string(void)
 {
-    return this_release.version;
+    return KHO_VERSION;
 }
 
 const char *kho_strerror(int code)

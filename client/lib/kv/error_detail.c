@@ -103,7 +103,9 @@ static size_t culprits_format(const struct culprits *culprits, char ret_text[DET
     size_t len = culprits->limit != NULL ? limit_format(culprits->limit, ret_text) : 0;
     for (uint32_t i = 0; i < culprits->count; i++) {
         struct endpoint_text peer;
-        const char *cause = cause_sentence(culprits->list[i].cause);
+        struct mismatch_text mismatch;
+        const char *cause = cause_describe(culprits->list[i].cause,
+                                           endpoint_series(culprits->list[i].endpoint), &mismatch);
         int added = snprintf(
             ret_text + len, DETAIL_SIZE_MAX - len, "%s%s: %.*s", len > 0 ? "; " : "",
             endpoint_format(culprits->list[i].endpoint, &peer), (int)strcspn(cause, ";"), cause);

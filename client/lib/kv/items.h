@@ -17,7 +17,7 @@ int items_set(struct client *client, struct kv_call *call, uint32_t index,
 /* Returns true if the call is an unfinished copy that the option copy_into_live forbids now. */
 bool items_copy_is_late(const struct client *client, const struct kv_call *call,
                         const struct map_collection *collection);
-/* Checks that the collection can do what the call's items ask for. Returns 0, KHO_EFEATURE,
+/* Checks that the collection can do what the call's items ask for. Returns 0,
  * KHO_ENOEXPIRY, KHO_EOBJECTS, KHO_EHELD or KHO_ECOLLECTIONGONE. */
 int items_check_collection(const struct client *client, const struct kv_call *call,
                            const struct map_collection *collection);

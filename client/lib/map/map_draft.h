@@ -21,7 +21,7 @@ int map_draft_add_ledger(struct map_update_parts *parts, uint32_t id);
  * erasure may begin (map_family.h). */
 int map_draft_add_root_ledger(struct map_update_parts *parts, uint32_t id);
 /* Encodes the draft into update->body, and signs it if it has a security level. Returns 0, -ENOMEM,
- * KHO_ETOOLARGE, KHO_EFEATURE, or an error of map_decode(), signing_complete() or signing_sign().
+ * KHO_ETOOLARGE, or an error of map_decode(), signing_complete() or signing_sign().
  */
 int map_draft_encode(struct client *client, struct map_update *update,
                      struct map_update_parts *parts, struct kho_now now);

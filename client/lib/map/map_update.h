@@ -19,7 +19,6 @@ struct map_update_parts {
     struct signing_entries entries; /* the editable security entries; all NULL for a non-admin */
     struct map_node nodes[KHO_MAP_NODES_MAX];
     struct map_collection collections[KHO_MAP_COLLECTIONS_MAX + 1];
-    uint8_t additions[UINT16_MAX]; /* the buffer for additions_append() */
 };
 
 /* Edits `parts`, a copy of the current map whose epoch is already raised. Returns 0, or why the

@@ -104,7 +104,8 @@ static bool next_node_event(struct client *client, struct endpoint *endpoint,
     if (outage_began(&observed->outage, cause != 0, now_ns))
         return event_make(
             ret_event, (struct event_head){"node_down", KHO_EVENT_WARNING, cause, name},
-            "%s is unreachable: %s", endpoint_format(endpoint, &node), cause_sentence(cause));
+            "%s is unreachable: %s", endpoint_format(endpoint, &node),
+            cause_describe(cause, endpoint_series(endpoint), &(struct mismatch_text){0}));
     if (outage_ended(&observed->outage, cause == 0 && endpoint_connected(endpoint)))
         return event_make(ret_event, (struct event_head){"node_up", KHO_EVENT_INFO, 0, name},
                           "%s is reachable again", endpoint_format(endpoint, &node));

@@ -2,6 +2,8 @@
 #ifndef KHO_CLIENT_LIB_RPC_CAUSE_H
 #define KHO_CLIENT_LIB_RPC_CAUSE_H
 
+#include <internal/base/release.h>
+
 #include "client/lib/rpc/types.h"
 
 /* Returns the error that explains why the session is not up. The result is never 0. */
@@ -16,15 +18,20 @@ bool endpoint_connected(const struct endpoint *endpoint);
 
 /* Returns a static description of an error at one peer. Any remedy follows a semicolon. */
 const char *cause_sentence(int cause);
+/* Does the same for a node of `series`, and names both releases if they are the cause. */
+const char *cause_describe(int cause, uint16_t series, struct mismatch_text *text);
+/* Returns the series of a node whose release does not match this library's, else 0. */
+uint16_t endpoint_series(const struct endpoint *endpoint);
 
 /* Returns true if `cause` means that a node has refused this client's certificate. */
 bool cause_is_own_certificate(int cause);
-/* Returns true for a refusal: an error about a certificate, a missing certificate or the map's
- * signature. Only an admin can fix it, so the first such error makes the node unusable. */
+/* Returns true for a refusal: an error about a certificate, a missing certificate, the map's
+ * signature or a release. Only an admin can fix it, so the first such error makes the node
+ * unusable. */
 bool cause_is_refusal(int cause);
-/* Returns the certificate or signature error that has made the session unusable, or 0. */
+/* Returns the refusal that has made the session unusable, or 0. */
 int session_refusal(const struct session *session);
-/* Returns a node's certificate or signature error if such errors can prevent a quorum, else 0. */
+/* Returns a node's refusal if the refusals can prevent a quorum, else 0. */
 int nodes_refusal(const struct client *client);
 
 /* Returns true if every node would deny a call of type `verb` to this client's role. The call must

@@ -36,14 +36,14 @@ uint64_t session_not_serving_since(const struct session *session)
 }
 
 /* Returns true if the peer was refused for a reason that only an admin can fix: its cluster id,
- * incarnation or shard count differs from the map's, it was rolled back (R2), or its protocol is
+ * incarnation or shard count differs from the map's, it was rolled back (R2), or its release is
  * incompatible. Returns false while the client is fetching a newer map from a peer with another
  * incarnation, because that map may list the new incarnation. */
 static bool wrong_node(const struct session *session)
 {
     int error = session->state == SESSION_UP ? 0 : session->error;
     return error == KHO_EINCARNATION || error == KHO_EROLLEDBACK || error == KHO_ECLUSTER ||
-           error == KHO_EVERSION || error == KHO_ESHARD;
+           cause_is_release(error) || error == KHO_ESHARD;
 }
 
 int session_unavailable_error(const struct session *session)

@@ -4,7 +4,7 @@
  * attempt has then failed: it was refused, or got no response for REACHABILITY_ATTEMPT_NS. The node
  * stays unreachable until it responds to a HELLO. Calls that need it fail at once in the meantime.
  *
- * One attempt is enough if it fails because of a certificate (cause_is_refusal()).
+ * One attempt is enough if it fails because of a certificate or a release (cause_is_refusal()).
  *
  * A heartbeat counts as a response, and so does a HELLO that is refused because the node is
  * overloaded. A connection is also kept while its shard has warned of a long queue. These periods

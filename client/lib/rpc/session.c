@@ -10,7 +10,8 @@
  * and the session reconnects after the backoff. The session also breaks if the peer is not the
  * map's node, because it has another incarnation or cluster, or its durable sequence has decreased
  * (R2). It is retried too, because an operator may fix the problem. If either side refuses the
- * other's certificate (trust.h), the session retries only rarely (refusal.h). */
+ * other's certificate (trust.h) or release (base/release.h), the session retries only rarely
+ * (refusal.h). */
 #include "client/lib/rpc/session.h"
 
 #include "client/lib/base/send_buffer.h"
@@ -311,7 +312,7 @@ void session_break(struct client *client, struct session *session, int error, st
 
     /* Quick retries are of no use if only an admin can fix the cause, or if the peer is a seed and
      * the client already has a map. */
-    if ((session->state != SESSION_UP && cause_is_refusal(error)) ||
+    if ((session->state != SESSION_UP && cause_is_refusal(error)) || cause_is_release(error) ||
         (seed && client_has_map(client)))
         session_give_up(session);
 
@@ -346,10 +347,7 @@ static void session_closed(struct client *client, struct session *session, struc
 
 static void session_hello_send(struct client *client, struct session *session, struct kho_now now)
 {
-    struct wire_hello_client hello = {.protocol = KHO_PROTOCOL,
-                                      .feature_level = this_release.feature_level,
-                                      .release = release_number(this_release.version),
-                                      .shard = session->shard};
+    struct wire_hello_client hello = {WIRE_HELLO_CLIENT_OWN, .shard = session->shard};
     /* A connection to a seed is flagged as an admin connection. It is brief, and an admin tool
      * needs one to get the map before it can make any call. */
     bool admin = session->endpoint->seed || session_serves_admin(client);
@@ -441,6 +439,8 @@ static int session_hello_check(const struct client *client, struct session *sess
     const struct endpoint *endpoint = session->endpoint;
     if (hello->status != 0)
         return hello->status;
+    if (hello->series < SERIES_OWN)
+        return KHO_EVERSION;
     if (endpoint->adhoc)
         return 0; /* any node is acceptable */
     if (endpoint->seed && kho_id_is_zero(&hello->cluster))

@@ -34,8 +34,8 @@ typedef void (*request_frame_fn)(struct client *client, struct request *request,
  * - KHO_EUNAVAILABLE: the node is unreachable, or serves a newer epoch than the client uses
  *   (epoch.h), or the connection broke after the request was sent. In the last case the request may
  *   have been executed.
- * - KHO_EINCARNATION, KHO_EROLLEDBACK, KHO_ECLUSTER or KHO_EVERSION: the peer is not the node that
- *   the map names.
+ * - KHO_EINCARNATION, KHO_EROLLEDBACK or KHO_ECLUSTER: the peer is not the node that the map names.
+ * - KHO_EVERSION or KHO_EFEATURE: its release does not work with this one.
  * - KHO_EEPOCHOLD: a newer map has been installed, possibly one that this node sent.
  * - KHO_EBEHIND or KHO_ENOMAP: the node has an older map, or none.
  * - KHO_EMALFORMED or -ENOMEM. */

@@ -14,8 +14,7 @@ bool archive_is_foreign(struct connection *connection, const char *dir,
 
 /* Returns true if `dir` lacks a block that the connection's auditor has acknowledged, which proves
  * that another directory has that block. It waits for every shard that is reachable, and no other
- * audit request may be in flight. A node of 0.3.0 reveals only the blocks that it has freed, and
- * only if `dir` has earlier ones. */
+ * audit request may be in flight. */
 bool archive_lacks_acknowledged(struct connection *connection, const char *dir);
 
 #endif

@@ -11,9 +11,7 @@
  * The connection remembers that, so a job does not wait again for each of its collections.
  *
  * A job does not wait if no auditor is listed, or for a node that does not respond or has no
- * partitions. If all nodes fall silent while a log is filling up, it waits for up to 30 s.
- * With a service's certificate, it cannot see the backlog of a node of release 0.3.0.
- * Such a node refuses that service before the others, because it has used the most of the log. */
+ * partitions. If all nodes fall silent while a log is filling up, it waits for up to 30 s. */
 #ifndef KHO_CLIENT_OPS_CLUSTER_AUDIT_PACER_H
 #define KHO_CLIENT_OPS_CLUSTER_AUDIT_PACER_H
 

@@ -228,8 +228,15 @@ static void describe_open_failure(const struct connection *connection, int statu
     struct peers peers =
         connection->client != NULL ? peers_get(connection->client) : (struct peers){.count = 0};
 
+    const struct kho_peer_error *refusing = NULL;
+    for (size_t i = 0; i < peers.count && refusing == NULL; i++)
+        refusing = peers.errors[i].cause == status ? &peers.errors[i] : NULL;
+
     /* A denial names its own cause, so the peers are listed only if one has failed differently. */
-    if (kho_error_classify(status) == KHO_CLASS_DENIED) {
+    if (cause_is_release(status) && refusing != NULL) {
+        ops_fail(error, status, "cannot use the node at %s: %s", refusing->address,
+                 release_mismatch(refusing->series, &(struct mismatch_text){0}));
+    } else if (kho_error_classify(status) == KHO_CLASS_DENIED) {
         bool other_causes = false;
         ops_fail(error, status, "cannot connect to %s: %s", connection->cluster,
                  kho_strerror(status));

@@ -47,6 +47,11 @@ const char *peers_describe_error(int cause)
     }
 }
 
+const char *peers_describe(int cause, uint16_t series, struct mismatch_text *text)
+{
+    return cause_is_release(cause) ? release_mismatch(series, text) : peers_describe_error(cause);
+}
+
 /* Returns the remedy for a node that responds but is refused, or NULL for any other peer. */
 static const char *refused_remedy(const struct kho_peer_error *peer, struct remedy_text *text)
 {
@@ -101,6 +106,7 @@ void peers_explain(const struct peers *failed, const struct peers *located, stru
             continue;
 
         struct remedy_text remedy;
+        struct mismatch_text mismatch;
         if (refused_remedy(peer, &remedy) != NULL)
             ops_detail(
                 error,
@@ -108,12 +114,12 @@ void peers_explain(const struct peers *failed, const struct peers *located, stru
                 peer->name, peer->address, remedy.text);
         else if (peer->kind == KHO_PEER_NODE)
             ops_detail(error, "node %s (%s): %s", peer->name, peer->address,
-                       peers_describe_error(peer->cause));
+                       peers_describe(peer->cause, peer->series, &mismatch));
         else if (peer->kind != KHO_PEER_SEED && peer->cause == KHO_EDENIED)
             ops_detail(error, "etcd member %s: " ETCD_DENIED, peer->address);
         else
             ops_detail(error, "%s %s: %s", peer->kind == KHO_PEER_SEED ? "seed" : "etcd member",
-                       peer->address, peers_describe_error(peer->cause));
+                       peer->address, peers_describe(peer->cause, peer->series, &mismatch));
     }
 
     if (lines > LINES_MAX)

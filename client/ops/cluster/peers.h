@@ -3,6 +3,8 @@
 #ifndef KHO_CLIENT_OPS_CLUSTER_PEERS_H
 #define KHO_CLIENT_OPS_CLUSTER_PEERS_H
 
+#include <internal/base/release.h>
+
 #include "client/ops/cluster/connection.h"
 
 /* The error message, with its remedy, for a KHO_EDENIED that comes from etcd. */
@@ -23,6 +25,8 @@ const struct kho_peer_error *peers_find(const struct peers *peers, const char *n
 /* Returns a static sentence with the meaning of a connection error, and its remedy if one is
  * known. */
 const char *peers_describe_error(int cause);
+/* Does the same for a node of `series`, and names both releases if they are the cause. */
+const char *peers_describe(int cause, uint16_t series, struct mismatch_text *text);
 struct remedy_text {
     char text[256];
 };

@@ -457,11 +457,7 @@ static int find_missing(const struct ledger *ledger, struct connection *connecti
             items_add(&batch, key, sizeof key);
     }
 
-    /* Releases up to 0.4.0 do not apply the default root's ledger to the real root, so that needs
-     * the entries in its own. */
-    const bool inherits = !family_is_root(dataset);
-    for (size_t i = 0; status == 0 && (found = find(connection, dataset, inherits, i)) != NULL;
-         i++) {
+    for (size_t i = 0; status == 0 && (found = ledger_find(connection, dataset, i)) != NULL; i++) {
         /* The name is copied, because the map can be replaced during the walk. */
         char name[KHO_NAME_MAX + 1];
         snprintf(name, sizeof name, "%s", found->name);

@@ -1,7 +1,7 @@
 /* alarm_report.h: what monitoring learns about the alarms of a backup directory (alarm.h).
  *
  * The report has one summary per collection and kind. In the reserved collection, it is the member
- * "alarms" of a struct run_record. The job of release 0.2.0 writes no such member. */
+ * "alarms" of a struct run_record. */
 #ifndef KHO_CLIENT_OPS_HEALTH_ALARM_REPORT_H
 #define KHO_CLIENT_OPS_HEALTH_ALARM_REPORT_H
 

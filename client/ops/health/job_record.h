@@ -97,7 +97,7 @@ struct mirror_record {
 
 /* The key of a collection's report has its name, which may pass to another collection. The report
  * therefore names the data set too. This returns false if that member, `reported`, shows that the
- * report is not about `dataset`. It is 0 in other reports, and in those of release 0.3.0. */
+ * report is not about `dataset`. It is 0 in a report that names no data set. */
 bool job_report_is_of(uint64_t reported, uint64_t dataset);
 
 /* These return the stored form, for the caller to free. */

@@ -17,8 +17,8 @@
 
 /* --- Advice for nodes that did not respond ---------------------------------------------------- */
 
-/* Gives advice and returns true if certificates, this machine or a recreated cluster explain the
- * error `cause` of `node`. `node` is NULL if the client has no map. */
+/* Gives advice and returns true if certificates, releases, this machine or a recreated cluster
+ * explain the error `cause` of `node`. `node` is NULL if the client has no map. */
 static bool advise_on_refusal(const struct snapshot *snapshot, struct finding *problem,
                               const struct snapshot_node *node, int cause)
 {
@@ -28,6 +28,11 @@ static bool advise_on_refusal(const struct snapshot *snapshot, struct finding *p
     if (strncmp(status_code_name(cause), "ECERT", strlen("ECERT")) == 0 ||
         cause == KHO_EPLAINTEXT) {
         finding_advise(snapshot, problem, REMEDY_check_certificate, NULL);
+    } else if (cause_is_release(cause) && problem->node != NULL &&
+               problem->node->series < SERIES_OWN) {
+        finding_advise(snapshot, problem, REMEDY_upgrade_node, NULL);
+    } else if (cause_is_release(cause)) {
+        finding_advise(snapshot, problem, REMEDY_match_releases, NULL);
     } else if (cause == KHO_EUNSIGNED) {
         finding_advise(snapshot, problem, REMEDY_sign_unsigned, NULL);
     } else if (cause == KHO_ENODEEXPIRED) {
@@ -136,10 +141,7 @@ static void advise_on_rollback(const struct snapshot *snapshot, struct finding *
 
 static void advise_on_error(const struct snapshot *snapshot, struct finding *problem)
 {
-    if (problem->node->status == KHO_EFEATURE)
-        finding_advise(snapshot, problem, REMEDY_upgrade_node, NULL);
-    else
-        finding_advise(snapshot, problem, REMEDY_check_node, NULL);
+    finding_advise(snapshot, problem, REMEDY_check_node, NULL);
 }
 
 /* --- Problems --------------------------------------------------------------------------------- */
@@ -190,7 +192,10 @@ static void add_failure(struct snapshot *snapshot, const struct snapshot_node *n
     bool recent = snapshot->taken_at_ms - node->down_since_at_ms < UINT64_C(12) * 3600 * 1000;
     const char *since =
         node->down_since_at_ms != 0 ? clock_time(node->down_since_at_ms, !recent, &time) : NULL;
-    char *cause = summary_of(peers_describe_error(node->cause));
+    struct mismatch_text mismatch;
+    const char *detail = peers_describe(node->cause, node->series, &mismatch);
+    const char *error = cause_is_release(node->cause) ? detail : kho_strerror(node->status);
+    char *cause = summary_of(detail);
     char *move = ops_format("%s %s", node->name, node->moved_to);
 
     /* These facts serve all kinds of failure, whose texts each use only some of them. If several
@@ -198,7 +203,7 @@ static void add_failure(struct snapshot *snapshot, const struct snapshot_node *n
     struct finding *problem = finding_add(
         snapshot, failures[failure].code, node,
         FACTS({"since", since}, {"owner", node->owner != NULL ? node->owner->name : NULL},
-              {"cause", cause}, {"error", kho_strerror(node->status)}, {"address", node->moved_to},
+              {"cause", cause}, {"error", error}, {"address", node->moved_to},
               {"moved", moved > 1 ? "--all" : move}));
     free(cause);
     free(move);
@@ -305,7 +310,7 @@ static void add_etcd_failure(struct snapshot *snapshot, const struct kho_peer_er
 
 /* Returns the code of reading the map from etcd, or "" if it is unknown. The repair daemon's report
  * stands in for a client that lacks the address of etcd, or an account there. A daemon that has
- * just started, or is of version 0.1.0, reports no code. */
+ * just started reports no code. */
 static const char *etcd_code(const struct snapshot *snapshot)
 {
     int own = snapshot->etcd_status;
@@ -439,12 +444,14 @@ void problems_conclude(struct snapshot *snapshot)
             snapshot->next = warning;
 }
 
-void problems_conclude_no_map(struct snapshot *snapshot, const char *seeds, int status)
+void problems_conclude_no_map(struct snapshot *snapshot, const char *seeds, int status,
+                              const char *refusal)
 {
     int cause = status == KHO_EDEADLINE ? -ETIMEDOUT : status;
     struct finding *problem =
         finding_add(snapshot, FINDING_no_response, NULL,
-                    FACTS({"seeds", seeds}, {"cause", peers_describe_error(cause)}));
+                    FACTS({"seeds", seeds},
+                          {"cause", refusal != NULL ? refusal : peers_describe_error(cause)}));
     problem->cause = cause;
     advise_on_no_response(snapshot, problem);
     snapshot->next = problem;

@@ -7,7 +7,9 @@
 /* Lists the problems and the warnings (warnings.h), and chooses the next step. Any problem makes
  * the verdict at best degraded, and a failed probe makes it unavailable. */
 void problems_conclude(struct snapshot *snapshot);
-/* Like problems_conclude(), for a snapshot without a map. `status` is why no seed returned one. */
-void problems_conclude_no_map(struct snapshot *snapshot, const char *seeds, int status);
+/* Like problems_conclude(), for a snapshot without a map. `status` is why no seed returned one.
+ * `refusal` is the error message if the nodes are of an unsuitable release, else NULL. */
+void problems_conclude_no_map(struct snapshot *snapshot, const char *seeds, int status,
+                              const char *refusal);
 
 #endif

@@ -37,6 +37,7 @@ struct snapshot_node {
     int status; /* 0 if the node responded */
     /* These are zero if the node responded. */
     int cause;                         /* the connection's error, such as -ECONNREFUSED */
+    uint16_t series;                   /* as in struct kho_peer_error */
     char moved_to[KHO_ADDRESS_SIZE];   /* where the node was found instead, or "" */
     const struct snapshot_node *owner; /* the other node on whose directory it runs, or NULL */
     uint64_t down_since_at_ms;         /* 0 if it is unknown; see downtime.h */
@@ -44,7 +45,6 @@ struct snapshot_node {
     char incarnation[33];
     char key_id[9]; /* the start of its master key's id in hex, or "" */
     uint64_t epoch;
-    uint16_t feature_level;
     bool map_conflict;
     bool disk_slow; /* see slow_disk.h */
     uint64_t stats[STAT_COUNT];

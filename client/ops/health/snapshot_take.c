@@ -399,6 +399,7 @@ struct snapshot *collect_snapshot(const struct target *target, struct connection
                                   const struct snapshot_options *options,
                                   const struct snapshot *previous, struct ops_error *error)
 {
+    error = error != NULL ? error : &(struct ops_error){0};
     int rc = *connection != NULL ? 0 : connection_create(target, connection, error);
     struct collector collector = {
         .connection = *connection, .options = options, .previous = previous};
@@ -409,7 +410,8 @@ struct snapshot *collect_snapshot(const struct target *target, struct connection
         struct snapshot *empty = abort_if_null(calloc(1, sizeof *empty));
         empty->taken_at_ms = wall_clock_ms();
         empty->reader = options->reader;
-        problems_conclude_no_map(empty, target->seeds, rc);
+        bool is_refused = *connection == NULL && cause_is_release(rc);
+        problems_conclude_no_map(empty, target->seeds, rc, is_refused ? error->message : NULL);
         return empty;
     }
 

@@ -33,12 +33,12 @@ static void copy_node(struct snapshot_node *node, const struct kho_node_status *
         node->cause = peer != NULL                  ? peer->cause
                       : snapshot_node_is_down(node) ? -ETIMEDOUT
                                                     : node->status;
+        node->series = peer != NULL ? peer->series : 0;
         return;
     }
 
     hex_encode(from->incarnation, sizeof from->incarnation, node->incarnation);
     node->epoch = from->epoch;
-    node->feature_level = from->feature_level;
     node->map_conflict = from->map_conflict;
     memcpy(node->stats, from->stats, sizeof node->stats);
     if (node->stats[STAT_encrypted] > 0)

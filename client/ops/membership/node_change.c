@@ -49,7 +49,7 @@ static void unreachable_cb(struct kho *client, int status, const struct kho_node
 {
     struct unreachable_query *query = arg;
     for (size_t i = 0; status == 0 && i < count; i++)
-        if (nodes[i].status != 0 && nodes[i].status != KHO_EFEATURE)
+        if (nodes[i].status != 0)
             name_list_add(&query->names, nodes[i].name);
     waited_status_cb(client, status, &query->waited);
 }

@@ -24,9 +24,6 @@ int protection_source_adds_erasures(const struct track *track);
 int protection_load_ledgers(struct track *track, uint64_t dataset);
 /* Does the same with only the entries that an earlier process has left unapplied. */
 int protection_load_unapplied(struct track *track);
-/* If the track's data set is a root, stores for it what the target has erased among its copies
- * before it arrived. Releases up to 0.4.0 would not apply those entries to it. */
-int protection_adopt_default_root(struct track *track);
 /* Frees the track's entries, which the target has stored. */
 void protection_forget_ledgers(struct track *track);
 /* Writes a page of the collection to its copy, without the records that any entry suppresses. */
@@ -40,8 +37,8 @@ bool protection_reaches(const struct track *track, uint64_t dataset);
  * copies of the data set, even mirrored ones. Call it at the end of a round of the feed that began
  * after protection_copy_ledgers(). */
 int protection_erase(struct track *track, const char *name);
-/* Applies the target's ledgers to the mirrored and the dropped copies of the data set, which a
- * mirror up to 0.4.0 may have skipped. It lists their keys, unless there is no entry. */
+/* Applies the target's ledgers to the mirrored and the dropped copies of the data set, which may
+ * have been stored without that. It lists their keys, unless there is no entry. */
 int protection_repair_copies(const struct track *track);
 
 #endif

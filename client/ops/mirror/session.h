@@ -23,7 +23,7 @@ struct side {
     uint64_t epoch; /* the epoch of `map`; 0 if it must be fetched again */
     double fetched_s;
     struct kho_policy policy; /* the policy of `map` */
-    uint64_t policy_serial;   /* counts the changes of `policy`, and of the map's additions */
+    uint64_t policy_serial;   /* counts the changes of `policy` */
 };
 
 /* Reads the feed of a collection in the source for a collection in the target. */

@@ -430,9 +430,7 @@ static int publish(struct track *track, const struct view *view)
 
     /* Apply the ledgers before the switch, and note that they must be applied again after it
      * (R14.12). */
-    int rc = protection_adopt_default_root(track);
-    if (rc == 0)
-        rc = protection_load_ledgers(track, holder->dataset);
+    int rc = protection_load_ledgers(track, holder->dataset);
     if (rc == 0)
         rc = protection_erase(track, view->staging_name);
     if (rc != 0)

@@ -48,7 +48,7 @@ struct policy_plan {
  * connection_refresh(), and calls policy_plan_fini() even after an error. Returns 0, or:
  * - OPS_EUSAGE: a collection cannot get its replicas, separator or kind.
  * - KHO_EUNSIGNED: the cluster is insecure, but the policy has more than collections.
- * - KHO_EFEATURE, KHO_ETOOLARGE: the cluster cannot take the policy (fit.h).
+ * - KHO_ETOOLARGE: the cluster cannot take the policy (fit.h).
  * - -EPERM: the policy revokes this admin's key, or one that a node uses. */
 int policy_plan_init(struct policy_plan *plan, struct connection *connection,
                      const struct kho_policy *wanted, unsigned flags, struct ops_error *error);

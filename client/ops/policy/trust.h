@@ -34,8 +34,8 @@ bool policy_is_newer(const struct policy_source *a, const struct policy_source *
  * refused map that claims to be newer.
  *
  * An insecure cluster has no CA, so it takes the newest well-formed map, and only its collections.
- * Returns 0, KHO_EUNSIGNED (no map qualifies, or signers revoke each other), KHO_EFEATURE (the
- * chosen map needs a later release), or an error of credentials_load_cas(). */
+ * Returns 0, KHO_EUNSIGNED (no map qualifies, or signers revoke each other), KHO_EFEATURE (a
+ * map needs a later release), or an error of credentials_load_cas(). */
 int policy_choose(struct connection *connection, struct policy_source *sources, size_t count,
                   size_t *ret_chosen, struct kho_policy *ret_policy, struct ops_error *error);
 

@@ -244,7 +244,7 @@ static void watch_first(struct audit_state *state, struct connection *connection
     if (archive_is_foreign(connection, dir, crypto))
         return;
 
-    /* If the report is lost or comes from an earlier release, only the nodes know how far the real
+    /* If the report is lost or has no position, only the nodes know how far the real
      * archive has come. */
     state->volumes.lacks_acknowledged =
         is_listed(state, connection) &&

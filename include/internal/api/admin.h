@@ -10,6 +10,7 @@
 #include <internal/api/repair.h>
 #include <internal/api/security.h>
 #include <internal/base/feature.h>
+#include <internal/base/release.h>
 
 /* --- The cluster map -------------------------------------------------------------------------- */
 
@@ -38,10 +39,9 @@ struct kho_map {
     unsigned replicas;
     uint32_t node_count;
     uint32_t collection_count;
-    uint32_t authority; /* index of the node that commits map changes, unless in_etcd is set */
-    int in_etcd;        /* 1 if etcd commits map changes */
-    struct additions additions; /* the features that are on */
-    uint64_t opaque[48];        /* private to the library */
+    uint32_t authority;  /* index of the node that commits map changes, unless in_etcd is set */
+    int in_etcd;         /* 1 if etcd commits map changes */
+    uint64_t opaque[48]; /* private to the library */
 };
 
 enum kho_node_state {
@@ -176,10 +176,7 @@ struct kho_node_status {
     const char *address;
     uint16_t port;
     const char *zone;
-    /* 0, the reason why the node could not be queried, or KHO_EFEATURE if it lacks a feature that
-     * is on. */
-    int status;
-    uint16_t feature_level;
+    int status; /* 0, or the reason why the node could not be queried */
     uint8_t incarnation[16];
     uint64_t epoch; /* the epoch of the node's map */
     /* The node's state in the client's map: "member", "joining", "draining" or "out". */
@@ -210,7 +207,7 @@ KHO_API int kho_status(struct kho *client, uint32_t deadline_ms, kho_status_cb c
  * of this many milliseconds (R13). */
 #define KHO_AUDIT_LAG_MS 100u
 /* Like kho_status, but needs no right. A service gets only the statistics audit_limit_bytes,
- * audit_percent and audit_backlog_bytes. All others are 0, and so are these on an old node. */
+ * audit_percent and audit_backlog_bytes. All others are 0. */
 KHO_API int kho_audit_status(struct kho *client, uint32_t deadline_ms, kho_status_cb cb, void *arg);
 /* Like kho_status, but needs no right, and fetches no statistics. A node's status is
  * KHO_EROLLEDBACK if it is refused as a snapshot, and KHO_ENOTDELETED if it was one and has not yet
@@ -516,7 +513,6 @@ typedef void (*kho_node_change_cb)(struct kho *client, int status,
  * - KHO_EADDRESS: the address cannot work from other machines.
  * - -EADDRINUSE: another node of the map has the address.
  * - KHO_ECLUSTER: the node at the address belongs to another cluster.
- * - KHO_EFEATURE: that node, or this program, lacks a feature that is on.
  * - KHO_EINCARNATION: for SET_ADDRESS, the data directory at the address has held other data.
  * - KHO_EAUTHORITYUNREACHABLE: the authority node does not respond.
  * - KHO_ETOOLARGE: the new map would exceed KHO_MAP_SIZE_MAX. */
@@ -587,10 +583,7 @@ enum kho_security_action {
      * the call ends with KHO_ECHANGED, possibly after its own change was committed, and the caller
      * compares the policy with the new map. It can also fail like kho_collection_create and
      * kho_collection_set. An insecure cluster accepts a policy that has only collections. */
-    KHO_SECURITY_POLICY,
-    /* Turns `feature` on, also in an insecure cluster. Ends with KHO_EFEATURE if a node lacks it,
-     * and with KHO_EUNAVAILABLE if one does not respond. */
-    KHO_SECURITY_FEATURE
+    KHO_SECURITY_POLICY
 };
 struct kho_security_change {
     enum kho_security_action action;
@@ -606,7 +599,6 @@ struct kho_security_change {
     uint8_t incarnation[16];
     const struct kho_policy *policy; /* borrowed, with its arrays, until the call ends */
     uint64_t map_hash;
-    uint16_t feature; /* the number of a feature of this release */
 };
 /* Commits one change of the map; `change` is copied. It ends with 0 when a majority of the nodes
  * has the new map, or if the map already contains the change. KHO_SECURITY_SIGN and
@@ -618,7 +610,6 @@ struct kho_security_change {
  * - KHO_ECERTEXPIRED, KHO_ECERTREVOKED: the nodes would refuse this admin's signature.
  * - KHO_EUNSIGNED: the cluster is insecure, or too few nodes hold the map (see `force`).
  * - KHO_ENOCOLLECTION: the grant's collection does not exist.
- * - KHO_EFEATURE: `grant` has a right whose feature is off.
  * - KHO_ETOOLARGE: grants and limits would exceed their room (proto/map_grants.h), the map already
  *   lists KHO_AUDITORS_MAX auditors, or it is full.
  * - -EPERM: the revocation names this client's own key.
@@ -649,9 +640,8 @@ struct kho_principal {
     /* 1 for an auditor that the map no longer lists, but for which a shard keeps entries that take
      * a quarter of its audit log (R13). */
     int fills_audit_log;
-    /* The oldest library among its connections (base/release.h). Both are 0 without any. */
+    /* The oldest library among its connections (base/release.h), or 0 without any. */
     uint32_t release;
-    uint16_t feature_level;
     struct kho_overload overloads[KHO_RESOURCES];
 };
 typedef void (*kho_principals_cb)(struct kho *client, int status,

@@ -16,8 +16,7 @@
 #define KHO_ACTOR_SWEEP "kho sweep"
 
 /* A value for `first` that fetches no block. The result's `oldest` is then the first block that the
- * caller has not acknowledged, and its `next` is this value. A node of 0.3.0 reports the bounds of
- * its log instead. */
+ * caller has not acknowledged, and its `next` is this value. */
 #define KHO_AUDIT_UNACKNOWLEDGED UINT64_MAX
 
 struct kho_audit_request {

@@ -23,6 +23,7 @@ struct kho_peer_error {
     /* KHO_ERESOLVE, KHO_ERESOLVER, KHO_ENOTKHO, KHO_ECLUSTER, KHO_EINCARNATION, -ECONNREFUSED,
      * -ETIMEDOUT, -EMFILE, or another code that the node or the kernel reported. */
     int cause;
+    uint16_t series;                 /* of the node, if cause_is_release() (base/release.h) */
     char name[33];                   /* the node's name in the map; empty for other peers */
     char address[KHO_ADDRESS_SIZE];  /* "HOST:PORT", or the URL of an etcd member */
     char found_at[KHO_ADDRESS_SIZE]; /* where kho_locate found the node instead; otherwise empty */

@@ -125,8 +125,7 @@ static inline uint64_t stat_percent(uint64_t used, uint64_t limit)
 
 /* Returns a node's *room*: the bytes that further records may take on its disk. That is the free
  * space above the reserve, plus the dead data that compaction will free. An aged node keeps little
- * space free, so every check, warning and forecast must use the room. A node of an earlier release
- * reports no reclaimable bytes, and has only its free space. */
+ * space free, so every check, warning and forecast must use the room. */
 static inline uint64_t stat_disk_room(const uint64_t stats[STAT_COUNT])
 {
     uint64_t available = stats[STAT_disk_free] + stats[STAT_reclaimable_bytes];

@@ -481,9 +481,10 @@ static void privacy_compare(struct changes *changes)
 
 static void features_compare(struct changes *changes)
 {
-    const struct additions *old = &changes->before->additions, *all = &changes->after->additions;
-    if (old->len != all->len || memcmp(old->bytes, all->bytes, all->len) != 0)
-        add(changes, "features changed, and nodes need the feature level %u", all->feature_level);
+    const struct map *before = changes->before, *after = changes->after;
+    if (before->feature_level != after->feature_level ||
+        kho_load16(before->bytes + 6) != kho_load16(after->bytes + 6))
+        add(changes, "features changed to the level %u", after->feature_level);
 }
 
 /* Reports the remaining fields of the nodes. `indexes` is as in placement_compare(). */

@@ -66,6 +66,8 @@ struct map_security {
     const uint8_t *grants, *limits, *revocations, *auditors, *lost, *chain; /* still encoded */
     /* NULL, or the summary of the grants and limits that a receipt has removed from its map. */
     const uint8_t *removed_rules;
+    /* The rights that the encoded grants may name, but do not give (base/feature.h). */
+    uint32_t dormant_rights;
 };
 
 static inline void map_get_text(char *to, const uint8_t *from, size_t len)
@@ -91,6 +93,7 @@ static inline bool map_padded_text_valid(const uint8_t *p, size_t len)
     return true;
 }
 
+/* Decodes a grant without its dormant rights, so it may have none left. */
 static inline void map_grant(const struct map_security *s, uint32_t index, struct kho_grant *ret)
 {
     KHO_ASSERT(index < s->grant_count);
@@ -98,7 +101,7 @@ static inline void map_grant(const struct map_security *s, uint32_t index, struc
     map_get_text(ret->service, p, KHO_PRINCIPAL_NAME_MAX);
     map_get_text(ret->purpose, p + 32, KHO_PURPOSE_MAX);
     ret->collection = kho_load32(p + 80);
-    ret->rights = kho_load32(p + 84);
+    ret->rights = kho_load32(p + 84) & ~s->dormant_rights;
     ret->until_s = kho_load64(p + 88);
 }
 static inline void map_grant_encode(const struct kho_grant *grant, uint8_t to[MAP_GRANT])

@@ -76,7 +76,7 @@ static inline void wire_hello_node_encode(const struct wire_hello_node *h, uint8
     kho_store64(to + 80, h->durable);
     kho_store64(to + 88, h->wall_ms);
     kho_store64(to + 96, h->machine);
-    kho_store16(to + 102, h->feature_level);
+    kho_store16(to + 102, h->series);
     memcpy(to + 104, h->key_id.bytes, 16);
     kho_store64(to + 120, XXH3_64bits(to, 120));
 }
@@ -95,7 +95,7 @@ static inline int wire_hello_node_decode(const uint8_t *from, struct wire_hello_
         .durable = kho_load64(from + 80),
         .wall_ms = kho_load64(from + 88),
         .machine = kho_load64(from + 94) >> 16,
-        .feature_level = kho_load16(from + 102),
+        .series = kho_load16(from + 102),
     };
     memcpy(h.cluster.bytes, from + 16, 16);
     memcpy(h.incarnation.bytes, from + 32, 16);
@@ -690,7 +690,7 @@ static inline void wire_principal_encode(const struct wire_principal *e, uint8_t
     memcpy(to, e->name, strlen(e->name));
     to[32] = e->role;
     to[33] = e->fills_audit_log;
-    kho_store16(to + 34, e->feature_level);
+    kho_store16(to + 34, 0);
     kho_store32(to + 36, e->connections);
     kho_store64(to + 40, e->not_before_s);
     kho_store64(to + 48, e->not_after_s);
@@ -703,7 +703,6 @@ static inline bool wire_principal_decode(const uint8_t *from, struct wire_princi
 {
     struct wire_principal e = {.role = from[32],
                                .fills_audit_log = from[33] != 0,
-                               .feature_level = kho_load16(from + 34),
                                .connections = kho_load32(from + 36),
                                .not_before_s = kho_load64(from + 40),
                                .not_after_s = kho_load64(from + 48),

@@ -111,8 +111,7 @@ enum coroutine_result handle_audit_run(struct request *request)
             return audit_finish(request, 0);
 
         /* The highest sequence asks where the auditor's archive ends, so that a collector notices
-         * if it has been started in another directory. The response repeats that sequence, which
-         * tells it from that of a node of 0.3.0. */
+         * if it has been started in another directory. */
         if (request->sequence == UINT64_MAX) {
             request->mark = UINT64_MAX;
             request->after =

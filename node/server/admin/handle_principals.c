@@ -44,7 +44,6 @@ static void principal_write(struct conn *conn, uint64_t request, const struct ac
     struct wire_principal entry = {.role = account->principal.role,
                                    .connections = account->connections,
                                    .release = account->release,
-                                   .feature_level = account->feature_level,
                                    .not_before_s = account->principal.not_before_s,
                                    .not_after_s = account->principal.not_after_s,
                                    .denials = account->denials,
@@ -82,7 +81,6 @@ static void summarise_connections(struct conn_shared *shared)
         struct account *account = &shared->accounts.table[i];
         bool connected = account->connections > 0;
         account->release = connected ? UINT32_MAX : 0;
-        account->feature_level = connected ? UINT16_MAX : 0;
         if (connected)
             account->principal.not_after_s = UINT64_MAX;
     }
@@ -95,7 +93,6 @@ static void summarise_connections(struct conn_shared *shared)
         if (conn->peer.not_after_s <= account->principal.not_after_s)
             account->principal = conn->peer;
         account->release = (uint32_t)kho_min(account->release, conn->release);
-        account->feature_level = (uint16_t)kho_min(account->feature_level, conn->feature_level);
     }
 }
 

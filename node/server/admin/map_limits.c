@@ -166,8 +166,8 @@ static const char *fields_refusal(const struct map *current, const struct map *n
         return reason;
 
     /* Only the map keeps an older node away from the files that a feature has changed. */
-    if (next->additions.feature_level < current->additions.feature_level)
-        return "it turns a feature off, which 'kho feature enable' must turn on again";
+    if (next->feature_level < current->feature_level)
+        return "it lowers the feature level";
     if (is_fork(current, next))
         return "its authority has returned to a snapshot, and must be reinitialised";
 

@@ -17,8 +17,6 @@ int state_map_copy(struct store_state *shared, const uint8_t *bytes, size_t leng
         return -ENOMEM;
 
     int error = map_copy_indexed(bytes, length, copy, ret_map);
-    if (error == 0 && !features_known(&ret_map->additions))
-        error = KHO_EFEATURE;
     if (error != 0)
         env_release(shared->env, copy, map_indexed_size(length));
     return error;

@@ -159,7 +159,7 @@ void state_atomic_file_init(struct store_state *shared, struct atomic_file *writ
                             enum file_kind kind, int32_t file);
 
 /* Copies and decodes a map without making it current. Returns 0, -ENOMEM or an error of
- * map_decode(), or KHO_EFEATURE. The caller must pass *ret_map to state_map_adopt() or
+ * map_decode(). The caller must pass *ret_map to state_map_adopt() or
  * state_map_release(). */
 int state_map_copy(struct store_state *shared, const uint8_t *bytes, size_t length,
                    struct map *ret_map);

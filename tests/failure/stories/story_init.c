@@ -35,7 +35,7 @@ static void respond(struct scene *s, const struct client_op *op)
     uint8_t bytes[KHO_HELLO_NODE_SIZE > KHO_FRAME_HEADER ? KHO_HELLO_NODE_SIZE : KHO_FRAME_HEADER];
     int32_t conn = op->conn;
     if (!s->handshake_done[conn]) {
-        struct wire_hello_node hello = {.protocol = KHO_PROTOCOL, .shard_count = 1};
+        struct wire_hello_node hello = {WIRE_HELLO_NODE_OWN, .shard_count = 1};
         memset(hello.incarnation.bytes, 0x10 + conn, 16);
         wire_hello_node_encode(&hello, bytes);
         s->handshake_done[conn] = true;

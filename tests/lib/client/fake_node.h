@@ -740,11 +740,8 @@ static void fake_hello(struct fake_cluster *cluster, struct fake_conn *conn)
     uint8_t bytes[KHO_HELLO_NODE_SIZE];
     assert_int_equal(wire_hello_client_decode(conn->in, &request), 0);
     struct wire_hello_node hello = {
-        .protocol = KHO_PROTOCOL,
-        .shard_count = cluster->shards,
-        .incarnation = node->incarnation,
-        .durable = node->durable,
-        .wall_ms = node->wall_ms,
+        WIRE_HELLO_NODE_OWN,      .shard_count = cluster->shards, .incarnation = node->incarnation,
+        .durable = node->durable, .wall_ms = node->wall_ms,
     };
     if (node->map != NULL) {
         memcpy(hello.cluster.bytes, node->map + 8, 16);

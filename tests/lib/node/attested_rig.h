@@ -15,7 +15,7 @@ static struct fake_crypto attested_nodes[3], attested_admin, attested_reader;
 static inline void attested_connect(struct serving *s, int32_t conn,
                                     const struct fake_crypto *party)
 {
-    struct wire_hello_client hello = {.protocol = KHO_PROTOCOL};
+    struct wire_hello_client hello = {WIRE_HELLO_CLIENT_OWN};
     s->conns[conn] = (struct serving_conn){.open = true, .taken = KHO_HELLO_NODE_SIZE};
     shard_accepted(s->shard, conn, &hello, &party->crypto.self, s->now);
     serving_step(s);

@@ -213,8 +213,8 @@ static inline void serving_release_send(struct serving *s, int32_t conn)
 static inline void serving_hello(struct serving *s, int32_t conn, const struct kho_id *cluster,
                                  uint32_t shard, struct wire_hello_node *ret)
 {
-    struct wire_hello_client hello = {
-        .protocol = KHO_PROTOCOL, .shard = shard, .flags = s->client_flags};
+    struct wire_hello_client hello = {WIRE_HELLO_CLIENT_OWN, .shard = shard,
+                                      .flags = s->client_flags};
     if (cluster != NULL)
         hello.cluster = *cluster;
     struct serving_conn *c = &s->conns[conn];

@@ -303,8 +303,6 @@ int story_security_change(struct sim_client *sim_client, struct kho_security_cha
 
 void story_grant(struct story *s, const char *service, uint32_t collection, uint32_t rights)
 {
-    if (rights == KHO_RIGHTS_ALL && !s->cluster->options.has_features)
-        rights &= ~KHO_RIGHT_GROUP;
     struct kho_security_change change = {.action = KHO_SECURITY_GRANT,
                                          .grant = {.purpose = "test",
                                                    .collection = collection,

@@ -113,8 +113,7 @@ int story_change(struct story *s, struct kho_node_change change);
 int story_repair(struct story *s, struct kho_repair_result *ret_result);
 /* Has a client commit a change of the map's security section, and returns the status. */
 int story_security_change(struct sim_client *sim_client, struct kho_security_change change);
-/* Grants a service rights on a collection, for the purpose "test". KHO_RIGHTS_ALL stands for
- * those that the cluster's features allow. */
+/* Grants a service rights on a collection, for the purpose "test". */
 void story_grant(struct story *s, const char *service, uint32_t collection, uint32_t rights);
 /* Grants the default service its rights on a collection that was created during the story. */
 void story_admit(struct story *s, const char *collection);

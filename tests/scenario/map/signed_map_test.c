@@ -665,17 +665,32 @@ static void fill_with_grants(struct story *s)
     assert_int_equal(status, KHO_ETOOLARGE);
 }
 
-/* Without FEATURE_GRANTS, grants stop at 64 KiB, and a key can still be revoked then. */
+/* The grants of a map with a large placement stop at 64 KiB, and a key can still be revoked then.
+ */
 static void test_grants_are_bounded(void **state)
 {
     (void)state;
     struct cluster_options options = enforcing();
-    options.nodes = options.replicas = 1;
+    options.nodes = options.replicas = 7;
+    options.partitions = 4096;
     struct story *s = begin_with(options, 62);
     fill_with_grants(s);
     assert_int_equal(node_map(s, 0)->security.grant_count, 65536 / MAP_GRANT);
     assert_int_equal(revoke_key(s->client, &other), 0);
     story_end(s);
+}
+
+/* Adds grants and collections until only the map's reserve is left. */
+static void fill_map(struct story *s)
+{
+    int status = 0;
+    fill_with_grants(s);
+    for (unsigned i = 0; status == 0 && i < 100; i++) {
+        char name[16];
+        snprintf(name, sizeof name, "more%u", i);
+        status = create(s->client, name);
+    }
+    assert_int_equal(status, KHO_ETOOLARGE);
 }
 
 /* Only revocations may use the last 4 KiB of a map. */
@@ -685,9 +700,9 @@ static void test_reserve_for_revocations(void **state)
     struct cluster_options options = enforcing();
     options.nodes = options.replicas = 5;
     options.partitions = 8192;
-    options.filler_collections = 80;
+    options.filler_collections = 50;
     struct story *s = begin_with(options, 64);
-    fill_with_grants(s);
+    fill_map(s);
     assert_true(node_map(s, 0)->length <= KHO_MAP_SIZE_MAX - 4096);
     for (uint64_t key = 0; key < 3; key++) {
         fake_crypto_init(&other, KHO_ROLE_ADMIN, "other", key);
@@ -764,10 +779,10 @@ static void test_readmission_loses_directory(void **state)
     struct cluster_options options = enforcing();
     options.nodes = options.replicas = 5;
     options.partitions = 8192;
-    options.filler_collections = 80;
+    options.filler_collections = 50;
     struct story *s = begin_with(options, 66);
     struct kho_id old = incarnation_of(s, "n2");
-    fill_with_grants(s);
+    fill_map(s);
     for (unsigned i = 0; change_auditor(s, KHO_SECURITY_ADD_AUDITOR, i) == 0; i++)
         assert_true(i < 3);
     readmit_wiped(s, 2);

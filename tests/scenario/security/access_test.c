@@ -419,32 +419,42 @@ static void a_state_limits_the_right_for_a_group(void **state)
     }
 }
 
-/* An older tool may copy a grant of `group` into a cluster whose feature is off. It allows nothing
- * there, on old and new nodes alike. */
-static void the_right_for_a_group_waits_for_its_feature(void **state)
+static int list_group_as(struct story *s, const char *service)
 {
-    struct cluster_options options = secured(KHO_SECURITY_ENFORCED);
-    struct story *s = story_begin(&options, 1);
-    struct kho_policy_grant copied = {
-        .collection = "records",
-        .grant = {"desk", "test", RECORDS, KHO_RIGHT_GROUP, FAKE_FOREVER_S}};
-    const struct kho_policy policy = {.grants = &copied, .grant_count = 1};
-    const struct kho_security_change changes[] = {
-        {.action = KHO_SECURITY_POLICY, .policy = &policy, .map_hash = first_map(s->cluster)->hash},
-        {.action = KHO_SECURITY_FEATURE, .feature = FEATURE_GRANTS}};
-    struct fake_crypto desk;
+    struct fake_crypto party;
+    struct raw raw;
+    fake_crypto_init(&party, KHO_ROLE_SERVICE, service, 0);
+    open_as(s, &raw, &party);
+    const struct message m = group_of(s, RECORDS, "k", 0);
+    int status = ask(&raw, &m).header.status;
+    raw_close(&raw);
+    return status;
+}
+
+/* A stored map without FEATURE_GRANTS may name the right `group`. That right allows nothing, also
+ * after the first change of the map has raised the level. A new grant of it works at once. */
+static void a_dormant_right_never_comes_into_force(void **state)
+{
     (void)state;
-    fake_crypto_init(&desk, KHO_ROLE_SERVICE, "desk", 0);
-    for (size_t i = 0; i < KHO_COUNT_OF(changes); i++) {
-        struct raw raw;
-        assert_int_equal(story_security_change(s->admin, changes[i]), 0);
+    for (uint32_t other = 0; other <= KHO_RIGHT_WRITE; other += KHO_RIGHT_WRITE) {
+        struct cluster_options options = secured(KHO_SECURITY_ENFORCED);
+        options.has_service = true;
+        options.service_rights = KHO_RIGHT_GROUP | other;
+        struct story *s = story_begin(&options, 1);
+        assert_int_equal(first_map(s->cluster)->feature_level, 0);
+        assert_int_equal(list_group_as(s, CLUSTER_SERVICE), KHO_EDENIED);
+
+        story_grant(s, "desk", RECORDS, KHO_RIGHT_GROUP);
         story_run_ms(s, 100);
-        open_as(s, &raw, &desk);
-        const struct message m = group_of(s, RECORDS, "k", 0);
-        assert_int_equal(ask(&raw, &m).header.status, i == 0 ? KHO_EDENIED : 0);
-        raw_close(&raw);
+        const struct map *map = first_map(s->cluster);
+        assert_int_equal(map->feature_level, FEATURE_LEVEL);
+        assert_int_equal(map->security.grant_count, 1 + (other != 0 ? CLUSTER_COLLECTIONS : 0));
+        assert_int_equal(map_granted(map, CLUSTER_SERVICE, 0, RECORDS, 0),
+                         kho_rights_implied(other));
+        assert_int_equal(list_group_as(s, CLUSTER_SERVICE), KHO_EDENIED);
+        assert_int_equal(list_group_as(s, "desk"), 0);
+        story_end(s);
     }
-    story_end(s);
 }
 
 /* --- Rights ----------------------------------------------------------------------------------- */
@@ -1021,7 +1031,7 @@ int main(void)
         cmocka_unit_test(only_a_lister_gets_the_sums_of_objects),
         cmocka_unit_test(a_state_limits_the_rights),
         cmocka_unit_test(a_state_limits_the_right_for_a_group),
-        cmocka_unit_test(the_right_for_a_group_waits_for_its_feature),
+        cmocka_unit_test(a_dormant_right_never_comes_into_force),
         cmocka_unit_test(a_frame_may_mix_collections),
         cmocka_unit_test(a_hash_does_not_reach_another_collection),
         cmocka_unit_test(erase_learns_nothing_about_values),

@@ -87,6 +87,7 @@ struct cluster_options {
     uint32_t hedge_ms;
     uint64_t inflight_bytes_max, retained_bytes_max;
     struct vnet_options net;
+    uint32_t service_rights; /* in the first map, instead of CLUSTER_SERVICE_RIGHTS; or 0 */
     bool has_features;   /* the first map has all features of this release, like a new cluster */
     bool push_first_map; /* push a first map to the nodes at creation */
     /* In a secured cluster, each node has a certificate and a master key of its own. Clients and

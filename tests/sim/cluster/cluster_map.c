@@ -57,13 +57,11 @@ uint64_t cluster_first_epoch(const struct cluster_options *options)
 }
 
 /* Gives the service its grants. `security` borrows `bytes` for them. */
-static void grant_service(struct map_security *security,
+static void grant_service(struct map_security *security, uint32_t rights,
                           uint8_t bytes[CLUSTER_COLLECTIONS * MAP_GRANT])
 {
-    struct kho_grant grant = {.service = CLUSTER_SERVICE,
-                              .purpose = "test",
-                              .rights = CLUSTER_SERVICE_RIGHTS,
-                              .until_s = FAKE_FOREVER_S};
+    struct kho_grant grant = {
+        .service = CLUSTER_SERVICE, .purpose = "test", .rights = rights, .until_s = FAKE_FOREVER_S};
     security->grants = bytes;
     for (grant.collection = 1; grant.collection <= CLUSTER_COLLECTIONS; grant.collection++)
         map_grant_encode(&grant, bytes + (size_t)security->grant_count++ * MAP_GRANT);
@@ -133,13 +131,12 @@ uint8_t *cluster_map_make(struct cluster *cluster, uint64_t epoch, size_t *ret_l
                               .collections = collections,
                               .table = table,
                               .since = since};
-    uint8_t additions[UINT16_MAX];
-    for (uint16_t n = 1; o->has_features && n <= this_release.feature_level; n++)
-        KHO_ASSERT(feature_turn_on(&parts.additions, n, additions));
+    parts.feature_level = o->has_features ? FEATURE_LEVEL : 0;
     parts.security.level = (uint8_t)o->level;
     uint8_t grants[CLUSTER_COLLECTIONS * MAP_GRANT];
     if (o->has_service)
-        grant_service(&parts.security, grants);
+        grant_service(&parts.security,
+                      o->service_rights != 0 ? o->service_rights : CLUSTER_SERVICE_RIGHTS, grants);
     map_parts_set_signer(&parts, &cluster->admin.crypto);
     size_t len = map_size(&parts);
     uint8_t *bytes = malloc(len);

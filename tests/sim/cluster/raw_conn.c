@@ -29,6 +29,10 @@ int raw_open_as(struct raw *raw, struct node *node, struct wire_hello_client hel
 {
     uint8_t bytes[KHO_HELLO_CLIENT_SIZE];
     hello.protocol = KHO_PROTOCOL;
+    if (hello.release == 0) {
+        hello.release = release_number(KHO_VERSION);
+        hello.feature_level = FEATURE_LEVEL;
+    }
     *raw = (struct raw){.cluster = node->cluster};
     raw->conn = vnet_raw_connect(node->cluster->net, node->index);
     if (raw->conn == NULL)

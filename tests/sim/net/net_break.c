@@ -247,7 +247,7 @@ void vnet_open_idle_connections(struct vnet *net, uint32_t node, uint32_t shard,
                                 uint64_t ns)
 {
     uint8_t bytes[KHO_HELLO_CLIENT_SIZE];
-    struct wire_hello_client hello = {.protocol = KHO_PROTOCOL, .shard = shard};
+    struct wire_hello_client hello = {WIRE_HELLO_CLIENT_OWN, .shard = shard};
     if (net->callbacks.node_listening(net->owner, node) != 1)
         return;
     sim_trace(net->sim, "fault: %u idle clients connect to shard %u of node %u", count, shard,

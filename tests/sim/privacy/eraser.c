@@ -385,10 +385,9 @@ static void hold_advance(struct eraser *e, const struct map *map)
         call_started(e, submit_records(call_prepare(e, ACTION_HOLD_PUT), e->admin, CLIENT_PUT,
                                        ERASER_HOLD, &held_item, 1, deadline_ms(e)));
     } else if (map_granted(map, SPY_SERVICE, 0, hold.id, 0) == 0) {
-        const struct kho_security_change change = {.action = KHO_SECURITY_GRANT,
-                                                   .grant = {SPY_SERVICE, SPY_PURPOSE, hold.id,
-                                                             map_rights_available(&map->additions),
-                                                             FAKE_FOREVER_S}};
+        const struct kho_security_change change = {
+            .action = KHO_SECURITY_GRANT,
+            .grant = {SPY_SERVICE, SPY_PURPOSE, hold.id, KHO_RIGHTS_ALL, FAKE_FOREVER_S}};
         call_started(e, submit_security_change(call_prepare(e, ACTION_MAP_CHANGE), e->admin,
                                                &change, deadline_ms(e)));
     } else {

@@ -119,7 +119,7 @@ void inject_bad_request(struct injector *injector)
     struct cluster *cluster = injector->workload->cluster;
     uint8_t bytes[KHO_HELLO_CLIENT_SIZE];
     struct wire_hello_client hello = {
-        .protocol = KHO_PROTOCOL,
+        WIRE_HELLO_CLIENT_OWN,
         .shard = (uint32_t)rng_below(&injector->rng, cluster->options.shards)};
     struct vconn *conn =
         vnet_raw_connect(cluster->net, (uint32_t)rng_below(&injector->rng, cluster->options.nodes));

@@ -192,7 +192,7 @@ def test_one_record_that_vanishes_is_noticed(site):
     assert "people" in site.prune() and alarms() == {("people", "vanished")}
 
 
-def test_a_rename_to_a_used_name_hides_no_loss_and_links_keep_all_pieces(site):
+def test_a_rename_to_a_used_name_hides_no_loss(site):
     site.create("people")
     load(site, "people", range(100, 10000), "first")
     site.kho("collection", "create", "decoy")
@@ -212,13 +212,20 @@ def test_a_rename_to_a_used_name_hides_no_loss_and_links_keep_all_pieces(site):
     with site.after_a_round():
         assert alarms() == {("people", "vanished")}
 
-    say("a release that knows no alarms prunes the chain")
-    for name in glob.glob(path("backup", "people.*")):
-        os.remove(name)
-    run("cp", "-lf", *glob.glob(path("backup", "alarm.*.links", "*")), path("backup"))
     last, = (one["last_point"] for one in run(KHO, "backup", "status", path("backup"), "--json", expect=8).json()["alarms"])
     site.kho("restore", *site.backup, "people", "--point", str(last), "--as", "copy")
-    check_equal(records(site, "copy"), expected, "the links have the chain")
+    check_equal(records(site, "copy"), expected, "the alarm's point has the records")
+
+
+def test_the_job_removes_stored_links_to_points(site):
+    """Such a directory would keep the records of a pruned point for ever."""
+    site.create("people")
+    site.back_up()
+    links = path("backup", "alarm.vanished.1.2.people.links")
+    os.mkdir(links)
+    os.link(path("backup", "people.000001.full"), links + "/people.000001.full")
+    with site.after_a_round():
+        assert not os.path.exists(links) and os.stat(path("backup", "people.000001.full")).st_nlink == 1
 
 
 def test_the_release_of_one_restored_hold_is_noticed(site, clusters):
@@ -431,7 +438,7 @@ def test_each_further_alarm_is_news(site):
             assert ('kho_backup_alarm_info{collection="%(collection)s",kind="%(kind)s",last_point="%(last_point)d"} 1'
                     % subject) in site.scrape()
 
-    say("a report that names nothing, as in 0.2.0, or nothing valid, is still a problem")
+    say("a report that names nothing, or nothing valid, is still a problem")
     report = json.loads(site.kho("get", "kho.health", "backup/alarm:1").out)
     valid = report.pop("alarms")[0]
     raw = connect(site.cluster, issue("admin", "raw"))

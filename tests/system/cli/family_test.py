@@ -1,5 +1,5 @@
 """An erasure reaches every relative of its collection or is refused, and no rename revives a record, lifts a hold or erases
-the records of an unrelated collection. tests/system/upgrade/earlier_erasures.py has the states that only 0.4.0 could create."""
+the records of an unrelated collection. tests/system/upgrade/erased_in_copy_test.py has the states that only 0.4.0 could create."""
 
 import time
 

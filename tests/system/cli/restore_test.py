@@ -448,12 +448,12 @@ def test_interrupted_restore_of_an_older_release_is_not_advised_to_drop_its_opti
     old.back_up()
     trust, target = ("--trust-until", moment()), new()
 
-    # Like any restore of 0.2.0, this one leaves no record of its options.
+    # This restore leaves no record of its options.
     interrupt(target, (), ("kho.restore", "people")).wait(expect=-signal.SIGKILL)
 
     for words in trust, ("--no-rules",):
         refusal = target.kho("restore", DIR, *KEY, "--yes", *words, expect=2).text
-        assert "began with " + words[0] in refusal and "finish it with that version" in refusal
+        assert "began with " + words[0] in refusal and "restore into a new cluster" in refusal
 
 
 def test_job_and_status_say_how_a_recreated_collection_gets_its_backup(old):

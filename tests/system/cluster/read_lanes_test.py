@@ -3,14 +3,12 @@
 import json
 import os
 import signal
-from types import SimpleNamespace
 
 import pytest
 
 from copies import check_equal, records
 from harness import AGENT, KHO, Program, path, run, say, wait_for
 from passing_time import Job
-from raw_objects import connect
 
 RECORDS = 12000
 
@@ -58,8 +56,7 @@ def test_exports_and_verifications(main, values):
     main.kho("export", "missing", path("all.json"), *lanes, expect=7)
 
 
-@pytest.mark.parametrize("rolled_back", [False, pytest.param(True, marks=pytest.mark.unsanitized)])
-def test_a_killed_first_copy_continues(clusters, main, rolled_back):
+def test_a_killed_first_copy_continues(clusters, main):
     spare = one_node(clusters, "b", "other")
     mirror = "records", "--cluster", main.cluster, "--certs", main.service, "--to", spare.cluster, "--to-certs", os.environ["KHO_CERTS"]
 
@@ -75,15 +72,10 @@ def test_a_killed_first_copy_continues(clusters, main, rolled_back):
     assert len(finished_lanes()) == 8 and not all(finished_lanes())
     main.kho("del", "records", *("k%d" % number for number in range(100)))
     main.kho("put", "records", "k100", "changed")
-    if rolled_back:  # Release 0.1.0 ignores and drops the lanes' cursors.
-        (key, state), = states(spare)
-        del state["lane_cursors"]
-        client = connect(SimpleNamespace(seeds=lambda: spare.cluster), os.environ["KHO_CERTS"])
-        client.put("kho.mirror", key, json.dumps(state).encode())
-    copied = run(KHO, "mirror", "sync", *mirror, "--lanes", "1" if rolled_back else "3", "--json", within=120)
+    copied = run(KHO, "mirror", "sync", *mirror, "--lanes", "3", "--json", within=120)
     check_equal(records(spare, "records"), records(main, "records"), "the copy")
     assert finished_lanes() == []
-    assert rolled_back or json.loads(copied.out.splitlines()[-1])["records"] < RECORDS - 1000
+    assert json.loads(copied.out.splitlines()[-1])["records"] < RECORDS - 1000
 
 
 @pytest.mark.threads

@@ -66,7 +66,7 @@ def test_commands_that_need_all_nodes_wait_for_a_slow_one(cluster):
     auditor = cluster.issue("auditor", "main")
     cluster.kho("auditor", "add", "main")
     await_replicas(cluster)
-    commands = (("verify",), ("verify", "--deep"), ("repair",), ("feature", "ls"),
+    commands = (("verify",), ("verify", "--deep"), ("repair",),
                 ("audit", "collect", "archive", "--certs", auditor), ("status", "--no-probe", "--json"))
 
     cluster.pause("c")

@@ -13,8 +13,7 @@ from harness import check
 
 def mark_checked(directory):
     """Makes the backup job believe that it has just done its weekly check."""
-    for name in "checked", "findings-checked":
-        Path(directory, name).touch()
+    Path(directory, "checked").touch()
 
 
 def load(cluster, name, numbers, tag):

@@ -550,14 +550,14 @@ def flip_bit(files, needle):
 _xxhash = None
 
 
-def hello(shard=0, protocol=9):
+def hello(shard=0, protocol=9, release=(255, 0, 0), level=0xFFFF):
     """Returns the 64 bytes of a client's HELLO (include/internal/proto/wire.h)."""
     global _xxhash
     if _xxhash is None:
         _xxhash = ctypes.CDLL("libxxhash.so.0")
         _xxhash.XXH3_64bits.restype = ctypes.c_uint64
         _xxhash.XXH3_64bits.argtypes = [ctypes.c_char_p, ctypes.c_size_t]
-    header = struct.pack("<IHH16sIIQ16s", 0x486F686B, protocol, 0, bytes(16), shard, 0, 0, bytes(16))
+    header = struct.pack("<IHH16sIx3BQ16s", 0x486F686B, protocol, level, bytes(16), shard, *release[::-1], 0, bytes(16))
     return header + struct.pack("<Q", _xxhash.XXH3_64bits(header, len(header)))
 
 

@@ -11,7 +11,7 @@
  * ready, the program prints a line per second about the calls that have ended: how many succeeded,
  * how many failed, and the total seconds of the former. It exits at the end of its input.
  *
- * The program also runs with the library of 0.3.0, so it must use no later function. */
+ * The program also runs with the library of the last release, so it must use no later function. */
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>

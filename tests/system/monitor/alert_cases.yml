@@ -329,7 +329,6 @@ tests:
     input_series:
       - {series: 'kho_backup_alarms{instance="b", kind="shrunk"}', values: 0 1 2}
       - {series: 'kho_backup_alarms{instance="b", kind="gone"}', values: 1 1 1}
-      - {series: 'kho_backup_alarms{instance="old", kind="gone"}', values: 1 1 1}
       - {series: 'kho_backup_alarm_info{instance="b", collection="drafts", kind="gone", last_point="3"}', values: 1 1 1}
       - {series: 'kho_backup_alarm_info{instance="b", collection="queue", kind="shrunk", last_point="4"}', values: _ 1 1}
       - {series: 'kho_backup_alarm_info{instance="b", collection="people", kind="shrunk", last_point="5"}', values: _ _ 1}
@@ -343,10 +342,6 @@ tests:
           - exp_labels: {severity: warning, instance: b, collection: drafts, kind: gone, last_point: 3}
             exp_annotations:
               summary: The backup job at b has noticed that drafts is gone.
-              runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khocollectiongone
-          - exp_labels: {severity: warning, instance: old, kind: gone}
-            exp_annotations:
-              summary: The backup job at old has noticed that a collection is gone.
               runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khocollectiongone
       - alertname: KhoBackupAlarm
         eval_time: 2m
@@ -370,7 +365,7 @@ tests:
   - name: KhoBackupAlarm fires at once, and KhoBackupStalled after two hours without a success
     interval: 1m
     input_series:
-      - {series: 'kho_backup_alarms{instance="b", kind="vanished"}', values: 0 0 1}
+      - {series: 'kho_backup_alarm_info{instance="b", collection="people", kind="vanished", last_point="2"}', values: _ _ 1}
       - {series: 'kho_backup_success_timestamp_seconds{instance="b"}', values: 0+0x130}
       - {series: 'kho_backup_success_timestamp_seconds{instance="c"}', values: 0+60x130}
     alert_rule_test:
@@ -378,9 +373,9 @@ tests:
       - alertname: KhoBackupAlarm
         eval_time: 2m
         exp_alerts:
-          - exp_labels: {severity: critical, instance: b, kind: vanished}
+          - exp_labels: {severity: critical, instance: b, collection: people, kind: vanished, last_point: 2}
             exp_annotations:
-              summary: The backup job at b has noticed a loss of data (vanished).
+              summary: The backup job at b has noticed a loss of data in people (vanished).
               runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khobackupalarm
       - {alertname: KhoBackupStalled, eval_time: 110m}
       - alertname: KhoBackupStalled

@@ -192,7 +192,7 @@ def test_descriptions_give_the_golden_vectors(golden):
                             (64, 8, "epoch", 7),
                             (72, 8, "map_hash", map_hash), (80, 8, "durable", 42),
                             (88, 8, "wall_ms", WALL_MS), (96, 6, "machine", 0x464544434241),
-                            (102, 2, "feature_level", 6)),
+                            (102, 2, "series", 6)),
         "map": cluster_map(),
         "record": record(b"key", b"value"),
         "tombstone": record(b"key", None),
@@ -219,7 +219,7 @@ def test_descriptions_give_the_golden_vectors(golden):
 def test_node_accepts_the_golden_vectors(golden):
     """A node without a map responds to MAP with an empty frame, and to WRITE with ENOMAP."""
     connection = connect(Node("a").start().port)
-    connection.sendall(hello(64, PROTOCOL))
+    connection.sendall(hello(64, PROTOCOL, (29, 3, "release", 0xFF0000)))
     response = receive(connection, 128)
     assert response[120:] == xxh64(response[:120]).to_bytes(8, "little"), "the hash of the node's HELLO"
     for name, status in (("map_request", 0), ("write_request", -1020), ("labelled_request", -1020)):

@@ -277,8 +277,7 @@ def test_a_restart_does_not_lose_a_forgery_that_the_rotation_could_not_report(li
     wait_for("the end of the rotation", lambda: not position.exists(), within=90)
 
 
-@pytest.mark.parametrize("upgraded", [False, True])
-def test_a_forgery_stands_until_its_own_collection_has_passed(cluster, upgraded):
+def test_a_forgery_stands_until_its_own_collection_has_passed(cluster):
     """The thief forges the mark, and the rotation is already past the collection, so neither looks at the entry."""
     def check_again():
         Path(path("backup", "checked")).unlink(missing_ok=True)
@@ -290,14 +289,6 @@ def test_a_forgery_stands_until_its_own_collection_has_passed(cluster, upgraded)
     forge(cluster, "1/a")
     moment()
     assert check_again() == "ERECEIPT"
-
-    if upgraded:  # Release 0.2.0 leaves only a report without a subject.
-        finding, = Path(path("backup")).glob("finding.*")
-        finding.unlink()
-        report = cluster.kho("get", "kho.health", "job/check").json()
-        del report["subject"]
-        with raw_objects.connect(cluster, cluster.admin) as client:
-            client.put("kho.health", "job/check", json.dumps(report))
 
     key, = (key for key in records(cluster, "kho.health") if key.startswith("job/check/") and "rotation" not in key)
     mark = cluster.kho("get", "kho.health", key).json()

@@ -1,10 +1,9 @@
-"""The files, certificates, cursors, tokens and requests of every release stay valid.
+"""The files, certificates, cursors and tokens of every release stay valid, and so do the requests of the last one.
 
 create_samples.py has made the files. If a test fails, correct the product, and never the samples.
 """
 
 import json
-import lzma
 import os
 import pathlib
 import shutil
@@ -12,8 +11,9 @@ import shutil
 import pytest
 
 from harness import KHO, STATUS, moment, path, run, wait_for
-from passing_time import DAY, Clock, Job
-from released import MODEST, PASSPHRASES, ROWS, SAMPLES, VERSIONS, digest, is_at_least
+from passing_time import DAY, Job
+from released import LAST_RELEASE, MODEST, PASSPHRASES, ROWS, SAMPLES, VERSIONS, digest, is_at_least
+from stored import set_date, unpack_archive
 from wire import replay
 
 pytestmark = pytest.mark.quick
@@ -34,18 +34,7 @@ def keys(listing):
 
 
 def unpack(name):
-    """Unpacks an archive into the sandbox, and returns the facts that were noted with it."""
-    # Unlike tar, Python needs no further package for xz.
-    archive = lzma.decompress(pathlib.Path(path("sample", name + ".tar.xz")).read_bytes())
-    run("tar", "--extract", "--file=-", "--same-permissions", "--no-same-owner", "--touch", stdin=archive)
-    return json.loads(pathlib.Path(path("facts.json")).read_text())
-
-
-def set_date(seconds):
-    """Returns a clock that gives the programs this date, whatever the machine's date is."""
-    clock = Clock()
-    clock.offsets_ns[0] = int(seconds * 1e9) - int(run("date", "+%s%N").out)
-    return clock
+    return unpack_archive(path("sample", name + ".tar.xz"))
 
 
 @pytest.fixture
@@ -104,6 +93,12 @@ def test_data_directory_is_served_with_its_certificates_cursor_and_tokens(cluste
         assert "clerk-7" in run(KHO, "audit", "who", "audit", "people", "1/name", "--json").text
         run(KHO, "cert", "issue", "service", "registry", "--ca", "pki", "--renew")
     run(KHO, "put", "people", "new", "value", *service)
+
+    # The first sample's map has no feature, but needs no command to get them.
+    assert {one["state"] for one in run(KHO, "feature", "ls", "--json").json()["features"]} == {"on"}
+    if node.security:
+        run(KHO, "grant", "add", "registry", "people", "group", "--purpose", "test", "--until", "1y")
+        assert keys(run(KHO, "ls", "people", "--group", "1", *service)) == [b"1/name", b"1/photo"]
 
 
 @pytest.mark.lengthy
@@ -211,7 +206,8 @@ def test_a_restore_gets_the_csv_header_and_the_erasures_of_a_renamed_copy(sample
 
 
 @pytest.mark.lengthy
-def test_recorded_requests_get_the_recorded_responses(clusters):
+@pytest.mark.parametrize("sample", [LAST_RELEASE], indirect=True)
+def test_recorded_requests_get_the_recorded_responses(clusters, sample):
     facts = unpack("wire")
     clock = set_date(facts["time"])
     replay(facts["exchanges"], start_node(clusters), clock)

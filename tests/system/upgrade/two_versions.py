@@ -24,12 +24,12 @@ def certs(role, name):
 
 
 class Version:
-    """The files of one version. The names of its programs start with `prefix`."""
+    """The files of one version."""
 
-    def __init__(self, directory, source, prefix=""):
+    def __init__(self, directory, source):
         self.bin, self.library = directory, directory + "/../lib/libkho.so.1"
         self.kho, self.node, self.agent, self.s3 = (
-            f"{directory}/{prefix}{name}" for name in ("kho", "kho-node", "kho-agent", "kho-s3"))
+            f"{directory}/{name}" for name in ("kho", "kho-node", "kho-agent", "kho-s3"))
         self.python = source + "/client/bindings/python/src"
 
     @functools.cached_property
@@ -49,7 +49,6 @@ class Site:
         os.environ["KHO_CERTS"] = certs("admin", "lan")[1]
         self.nodes = [self.member(name) for name in "abc"]
         self.cluster = self.form(self.nodes, "people")
-        self.old_features = self.features(self.old)
         self.old(*PROBE, expect=None)  # This creates kho.health.
         self.old("key", "add", path("backup.keys"))
         self.backup = (path("backup"), "--key-file", path("backup.keys"))
@@ -73,29 +72,18 @@ class Site:
     def warnings(self):
         return {one["code"]: one["message"] for one in self.status()["warnings"]}
 
-    def features(self, tool=None):
-        listing = (tool or self.next)("feature", "ls", "--json").json()
-        return {one["name"]: one["state"] for one in listing["features"]}
-
-    def new_features(self):
-        return {name: state for name, state in self.features().items() if name not in self.old_features}
-
     def install(self, node, program, meanwhile=lambda: None):
         wait_for("permission to stop", lambda: self.old("node", "ok-to-stop", node.name, expect=None).code == 0)
         node.stop()
         meanwhile()
         node.program = program
         node.start()
-        self.repair(self.next)
+        self.repair(self.old)
 
     @staticmethod
     def repair(tool):
         """Repeats the command as the guide does, because a repair under load may give up on a slow node."""
         wait_for("a repair", lambda: tool("repair", expect=None).code == 0, 120)
-
-    def upgrade(self):
-        for node in self.nodes:
-            self.install(node, self.newer.node)
 
 
 class SmallSite(Site):
@@ -104,12 +92,6 @@ class SmallSite(Site):
     def member(self, name):
         return self.clusters.member(name, shards=2, certs=certs("node", name)[1], program=self.older.node,
                                     data=os.path.join(disk(name, 800 << 20), "data"), options=(*MODEST, "--audit-max", "8M"))
-
-
-def refuses(tool, *args, code="EFEATURE"):
-    result = tool(*args, "--json", expect=None)
-    assert result.code > 0 and '"%s"' % code in result.text, str(result)
-    return result.text
 
 
 class Load:

@@ -142,7 +142,7 @@ def stable_body(kind, frames):
 def stable_parts(frames):
     """Returns the parts of a response that depend neither on time and chance, nor on the node's version."""
     first = frames[0]
-    if first.startswith(b"khoH"):  # This omits the flags, `boot`, and all from `durable` to `feature_level`.
+    if first.startswith(b"khoH"):  # This omits the flags, `boot`, and all from `durable` to `series`.
         return [first[:6], first[8:48], first[64:80], first[104:120]]
     kind, request_and_map, status = first[4:5], first[16:40], first[56:60]
     return [kind, request_and_map, status, *stable_body(first[4], frames)]

@@ -522,9 +522,8 @@ static bool choose_write(struct backup_core *core)
     if (choose_report(core))
         return true;
 
-    /* Each write below makes the next process skip some work. It needs the findings in the cluster
-     * too, because that process may be of 0.2.0, which does not read their files. */
-    const bool settled = unsaved == NULL && !core->report.news;
+    /* Each write below makes the next process skip some work. That process needs the findings. */
+    const bool settled = unsaved == NULL;
 
     const struct backup_finding *closed = finding_set_first_closed(&core->findings);
     if (closed != NULL && settled &&

@@ -59,7 +59,8 @@ size_t client_peer_errors(const struct client *client, struct kho_peer_error *re
     for (uint32_t i = 0; i < (seeds ? client->seed_count : client->endpoint_count); i++) {
         const struct endpoint *endpoint = seeds ? client->seeds[i] : client->endpoints[i];
         struct kho_peer_error error = {.kind = seeds ? KHO_PEER_SEED : KHO_PEER_NODE,
-                                       .cause = endpoint_error(endpoint, now)};
+                                       .cause = endpoint_error(endpoint, now),
+                                       .series = endpoint_series(endpoint)};
         copy_address(error.address, endpoint->address, endpoint->port);
 
         /* A node that responds at another address is still reported, with the error of its address

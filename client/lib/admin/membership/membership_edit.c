@@ -780,8 +780,6 @@ static int member_edit_subject(struct client *client, struct member *member,
     bool identified = member->subject->identified;
     if (member->verb == KHO_NODE_REMOVE && parts->parts.node_count == 1)
         return parts_find_node(parts, member->subject->name) < 0 ? -ENOENT : -EINVAL;
-    if (identified && member->subject->hello.feature_level < client->map.additions.feature_level)
-        return KHO_EFEATURE;
     int rc = identified ? member_certificate_check(client, member) : 0;
     if (rc == 0)
         rc = member_edit_nodes(member, parts);

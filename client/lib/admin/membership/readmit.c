@@ -13,7 +13,6 @@
  * - -ENOENT: there is no such node.
  * - -EALREADY: the map already names this incarnation, and the node has a map.
  * - KHO_ECLUSTER: the node belongs to another cluster.
- * - KHO_EFEATURE: the node lacks a feature that is on.
  * - -EEXIST: another node of the map responds at the address.
  * - KHO_EINCARNATION: the node runs on an outdated data directory. */
 #include "client/lib/admin/membership/readmit.h"
@@ -151,8 +150,6 @@ static int admin_edit_readmit(struct client *client, struct map_update *change,
         return -EALREADY;
     if (other >= 0)
         return -EEXIST; /* the address has another node, or a copy of that node's data */
-    if (admin->hello.feature_level < client->map.additions.feature_level)
-        return KHO_EFEATURE;
     int status = map_is_signed(&client->map) ? signing_check_node(&admin->hello) : 0;
     if (status != 0)
         return status;

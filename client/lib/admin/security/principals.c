@@ -62,10 +62,8 @@ static void entry_merge(struct kho_principal *sum, const struct kho_principal *e
         sum->not_before_s = entry->not_before_s;
         sum->not_after_s = entry->not_after_s;
     }
-    if (connected && (sum->connections == 0 || entry->release < sum->release)) {
+    if (connected && (sum->connections == 0 || entry->release < sum->release))
         sum->release = entry->release;
-        sum->feature_level = entry->feature_level;
-    }
     sum->connections += entry->connections;
     sum->fills_audit_log |= entry->fills_audit_log;
     sum->denials += entry->denials;
@@ -164,7 +162,6 @@ static void query_frame(struct client *client, struct request *request,
                                       .not_after_s = received.not_after_s,
                                       .connections = received.connections,
                                       .release = received.release,
-                                      .feature_level = received.feature_level,
                                       .denials = received.denials,
                                       .fills_audit_log = received.fills_audit_log,
                                       .throttled_ms = received.throttled_ms};

@@ -50,7 +50,7 @@ int item_authenticate(const struct crypto *crypto, const struct kho_id *cluster,
     if (!kho_id_equal(&header->cluster, cluster) || header->shard != item->shard ||
         !kho_id_equal(&header->incarnation, &item->incarnation))
         status = KHO_ESIGNATURE;
-    else if (!maps->compact || !is_covered_by(item, next))
+    else if (maps->feature_level < FEATURE_ARCHIVE || !is_covered_by(item, next))
         status = signature_verify(crypto, maps, item, &statement);
     item->flaws = status != 0 ? FLAW_FORGED : 0;
     return status == KHO_ESIGNATURE ? 0 : status;

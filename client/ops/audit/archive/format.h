@@ -57,7 +57,7 @@
  * A volume starts with the checkpoint that ended the previous volume, so it can be verified without
  * that one. Items follow, in the order in which they were collected.
  *
- * With FEATURE_ARCHIVE, a volume that has ended is replaced by a pack (pack.h) of the same bytes.
+ * A volume that has ended is replaced by a pack (pack.h) of the same bytes.
  * Part n of the pack ends with the first item that reaches the offset (n + 1) * VOLUME_PART.
  *
  * Item: one block, and the rules that it broke when it was collected (its flaws)

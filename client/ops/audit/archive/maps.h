@@ -37,12 +37,11 @@ struct maps {
     size_t collection_count;
     struct unaudited_period *unaudited;
     size_t unaudited_count;
-    uint16_t additions_len; /* of the latest map; the archive must show which features are on */
-    bool compact;           /* FEATURE_ARCHIVE is on */
+    uint16_t feature_level; /* the highest of any map */
 };
 
 /* Adds the keys, the names and the audit settings of a map. Returns true if one of them is new, or
- * if the length of its additions has changed, as when a feature is turned on. */
+ * if it raises the feature level. */
 bool maps_add(struct maps *maps, const struct map *map);
 /* Adds the committed maps in `file` to `maps`. If `crypto` is not NULL, each needs an admin's
  * signature, and together they must match head->maps_hash. Returns 0, -ENOMEM, KHO_ECHECKSUM for a

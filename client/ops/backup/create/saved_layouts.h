@@ -2,7 +2,7 @@
  *
  * They are the records of the points of the policy, with the keys and values that they have in the
  * point's cluster. Those points are thus all that must be encrypted, copied and pruned for them.
- * Releases up to 0.3.0 verify such records, but do not use them, and write points without any. */
+ * A stored point may have none of them. */
 #ifndef KHO_CLIENT_OPS_BACKUP_CREATE_SAVED_LAYOUTS_H
 #define KHO_CLIENT_OPS_BACKUP_CREATE_SAVED_LAYOUTS_H
 

@@ -3,7 +3,7 @@
  * A finding is the empty file finding.KIND.STATUS.ID.SUBJECT.open in the backup directory. STATUS
  * and ID are decimal numbers without a sign. Like an alarm (alarm.h), a finding thus needs no key,
  * usually fits on a full disk, and cannot be removed through the cluster. Unlike an alarm, it ends
- * without an admin's command. Releases up to 0.2.0 ignore these files.
+ * without an admin's command.
  *
  * The functions that take an `error` return 0 or -errno. */
 #ifndef KHO_CLIENT_OPS_BACKUP_REPOSITORY_FINDING_H

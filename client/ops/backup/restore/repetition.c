@@ -209,9 +209,7 @@ static int refuse_unrecorded(const struct restore_plan *plan, struct ops_error *
              "began with %s",
              plan->options->trust_until_ms != 0 ? "--trust-until" : "--no-rules");
     ops_detail(error,
-               "if kho 0.2.0 or older began it with that option, finish it with that version");
-    ops_detail(error, "otherwise, to apply the option, restore into a new cluster with empty data "
-                      "directories");
+               "to apply the option, restore into a new cluster with empty data directories");
     return error->status;
 }
 
@@ -281,7 +279,7 @@ static int check_cluster(struct restore_plan *plan, const struct restore_options
     bool other_time = options->at_ms != earlier->at_ms;
     bool other_rules = declines_rules(plan) != earlier->without_rules;
 
-    /* Releases up to 0.2.0 record no options, so their runs look like one with the defaults. */
+    /* A run that has recorded no options looks like one with the defaults. */
     bool is_recorded =
         earlier->trust_until_ms != 0 || earlier->at_ms != 0 || earlier->without_rules;
     if (!is_recorded && is_unfinished(plan) && (other_trust || other_rules))

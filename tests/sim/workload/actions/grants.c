@@ -175,8 +175,7 @@ static struct kho_security_change disturbance_begin(struct grants *g)
         change.grant.until_s = now_s + rng_below(&g->rng, 2);
         break;
     case 2:
-        change.grant.rights =
-            g->w->cluster->options.has_features ? KHO_RIGHT_GROUP : KHO_RIGHT_READ;
+        change.grant.rights = KHO_RIGHT_GROUP;
         break;
     case 3:
         return revoke_some(g, spy);

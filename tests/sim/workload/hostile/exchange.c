@@ -117,8 +117,7 @@ static bool link_open(struct hostile *h, struct node_shard *shard, struct link *
     if (link->conn == NULL)
         return false;
     const char *purpose = link->identity.purpose != NULL ? link->identity.purpose : "";
-    struct wire_hello_client hello = {.protocol = KHO_PROTOCOL,
-                                      .shard = shard->number,
+    struct wire_hello_client hello = {WIRE_HELLO_CLIENT_OWN, .shard = shard->number,
                                       .flags = hostile_one_in(h, 2) ? KHO_CLIENT_ADMIN : 0,
                                       .purpose = purpose_id(purpose, strlen(purpose))};
     uint8_t bytes[KHO_HELLO_CLIENT_SIZE];

@@ -80,7 +80,7 @@ static void client_finish(struct client *client, uint32_t shard)
         assert_int_equal(tls_receive(client->tls, &input, hello, sizeof hello), 0);
     }
 
-    wire_hello_client_encode(&(struct wire_hello_client){.protocol = KHO_PROTOCOL, .shard = shard},
+    wire_hello_client_encode(&(struct wire_hello_client){WIRE_HELLO_CLIENT_OWN, .shard = shard},
                              hello);
     assert_int_equal(tls_send(client->tls, hello, sizeof hello), 0);
     assert_true(listen_flush(client->fd, client->tls));

@@ -42,7 +42,7 @@ static void fixture_init(struct fixture *s)
     s->now = (struct kho_now){.mono_ns = 5000000000u, .wall_ms = 1700000000000u};
     for (uint8_t i = 0; i < NODES; i++) {
         struct wire_hello_node *hello = &s->nodes[i].hello;
-        hello->protocol = KHO_PROTOCOL;
+        *hello = (struct wire_hello_node){WIRE_HELLO_NODE_OWN};
         hello->shard_count = i + 1u;
         memset(hello->incarnation.bytes, 0x10 + i, 16);
     }

@@ -46,27 +46,23 @@ static void test_unknown_error(void **state)
     fake_destroy(cluster);
 }
 
-/* Gives the nodes a map in which the collection 1 needs a feature of a later release. */
+/* Gives the nodes a map with a feature of a later release. */
 static void require_feature(struct fake_cluster *cluster)
 {
-    static uint8_t buffer[UINT16_MAX];
-    struct additions all = {0};
-    const struct addition one = {
-        .feature = UINT16_MAX, .required_of = FEATURE_USERS, .collection = 1};
-    assert_true(additions_append(&all, one, buffer));
+    const size_t added = features_size(FEATURE_LEVEL + 1);
     for (struct fake_node *node = cluster->nodes; node < cluster->nodes + FAKE_NODES; node++) {
-        node->map = realloc(node->map, node->map_len + all.len);
+        node->map = realloc(node->map, node->map_len + added);
         assert_non_null(node->map);
-        memcpy(node->map + node->map_len, all.bytes, all.len);
-        node->map_len += all.len;
-        kho_store16(node->map + 6, all.len);
+        features_encode(FEATURE_LEVEL + 1, memset(node->map + node->map_len, 0, added));
+        node->map_len += added;
+        kho_store16(node->map + 6, (uint16_t)added);
         kho_store64(node->map + 24, kho_load64(node->map + 24) + 1);
         kho_store32(node->map + 76, (uint32_t)node->map_len);
         memcpy(node->map + 32, map_hash(node->map, node->map_len).bytes, 16);
     }
 }
 
-/* A call ends if it learns that its collection needs an unknown feature, and so do later calls. */
+/* A call ends if it learns that the map has an unknown feature, and so do later calls. */
 static void test_feature_during_call(void **state)
 {
     (void)state;

@@ -12,6 +12,7 @@ enum lie {
     OTHER_CLUSTER,
     OTHER_SHARDS,
     OTHER_PROTOCOL,
+    EARLIER_SERIES,
     BAD_CHECKSUM,
     ROLLED_BACK,
     ROLLED_BACK_AND_SAYS_SO,
@@ -49,6 +50,9 @@ static void lie_in(struct fake_conn *conn, enum lie lie)
         break;
     case OTHER_PROTOCOL:
         hello.protocol++;
+        break;
+    case EARLIER_SERIES:
+        hello.series--;
         break;
     case ROLLED_BACK_AND_SAYS_SO:
         hello.flags |= KHO_HELLO_DAMAGED;
@@ -99,6 +103,7 @@ static void test_lies(void **state)
         [OTHER_SHARDS] = KHO_ESHARD,     [OTHER_PROTOCOL] = KHO_EVERSION,
         [BAD_CHECKSUM] = KHO_EMALFORMED, [ROLLED_BACK] = KHO_EROLLEDBACK,
         [NO_FRAME] = KHO_EMALFORMED,     [HALF_AND_NO_FRAME] = KHO_EMALFORMED,
+        [EARLIER_SERIES] = KHO_EVERSION,
     };
     (void)state;
     for (enum lie lie = TRUTH; lie < LIES; lie++) {
@@ -141,9 +146,8 @@ static void test_lying_seeds(void **state)
     /* The client cannot check the shard count before it has a map, so it accepts OTHER_SHARDS from
      * a seed. It can check the cluster id because this test configures one. */
     static const int errors[LIES] = {
-        [REFUSES] = KHO_ESTOPPING,
-        [OTHER_CLUSTER] = KHO_ECLUSTER,
-        [OTHER_PROTOCOL] = KHO_EVERSION,
+        [REFUSES] = KHO_ESTOPPING,       [OTHER_CLUSTER] = KHO_ECLUSTER,
+        [OTHER_PROTOCOL] = KHO_EVERSION, [EARLIER_SERIES] = KHO_EVERSION,
         [BAD_CHECKSUM] = KHO_EMALFORMED,
     };
     (void)state;

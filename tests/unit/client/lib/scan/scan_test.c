@@ -529,31 +529,22 @@ static void test_outdated_first_map(void **state)
 
 /* How a new map differs from the first one, in which "people" is collection 1. */
 struct change {
-    bool renamed;     /* collection 1 has another name */
-    bool replaced;    /* collection 2 has the name "people" */
-    bool trashed;     /* collection 1 is in the trash */
-    bool objects;     /* collection 1 holds objects */
-    bool unsupported; /* collection 1 needs a feature of a later release */
+    bool renamed;  /* collection 1 has another name */
+    bool replaced; /* collection 2 has the name "people" */
+    bool trashed;  /* collection 1 is in the trash */
+    bool objects;  /* collection 1 holds objects */
 };
 
 /* Gives the nodes and the client a map of the next epoch. */
 static void change_map(struct fake_cluster *cluster, struct change change)
 {
     enum { OBJECTS_OFFSET = 69, SEPARATOR_OFFSET = 70, STATE_OFFSET = 121 };
-    static uint8_t buffer[UINT16_MAX];
-    const struct addition feature = {
-        .feature = UINT16_MAX, .required_of = FEATURE_USERS, .collection = 1};
-    struct additions additions = {0};
-    if (change.unsupported)
-        assert_true(additions_append(&additions, feature, buffer));
     fake_run(cluster, 100, NULL);
     cluster->names_swapped = change.replaced;
     for (int i = 0; i < FAKE_NODES; i++) {
         struct fake_node *node = &cluster->nodes[i];
         struct map map = {0};
         fake_node_map(cluster, i, cluster->client->map.epoch + 1);
-        node->map = realloc(node->map, node->map_len + additions.len);
-        assert_non_null(node->map);
         assert_int_equal(map_decode(node->map, node->map_len, &map), 0);
         uint8_t *collection = node->map + (map.collections - map.bytes);
         if (change.renamed)
@@ -564,10 +555,6 @@ static void change_map(struct fake_cluster *cluster, struct change change)
             collection[OBJECTS_OFFSET] = 1;
             kho_store16(collection + SEPARATOR_OFFSET, '/');
         }
-        memcpy(node->map + node->map_len, buffer, additions.len);
-        node->map_len += additions.len;
-        kho_store16(node->map + 6, additions.len);
-        kho_store32(node->map + 76, (uint32_t)node->map_len);
         memcpy(node->map + 32, map_hash(node->map, node->map_len).bytes, 16);
     }
     const struct fake_node *first = &cluster->nodes[0];
@@ -584,8 +571,8 @@ static void begin_before_stream(struct scanning *s)
     assert_int_equal(s->scan->phase, SCAN_INDEX);
 }
 
-/* A running scan streams nothing from a collection that is in the trash or needs an unknown
- * feature. If the collection becomes usable again, the scan continues and loses no record. */
+/* A running scan streams nothing from a collection that is in the trash.
+ * If the collection becomes usable again, the scan continues and loses no record. */
 static void test_collection_unusable(void **state)
 {
     (void)state;
@@ -595,8 +582,6 @@ static void test_collection_unusable(void **state)
     } cases[] = {
         {{.trashed = true}, KHO_ENOCOLLECTION},
         {{.trashed = true, .replaced = true}, KHO_ECOLLECTIONGONE},
-        {{.unsupported = true}, KHO_EFEATURE},
-        {{.unsupported = true, .renamed = true}, KHO_EFEATURE},
     };
     for (size_t i = 0; i < KHO_COUNT_OF(cases); i++) {
         struct scanning s;
@@ -646,17 +631,13 @@ static void test_trash_name(void **state)
     fake_destroy(s.cluster);
 }
 
-/* The first page fails if the collection needs an unknown feature, or holds objects that the caller
- * must not see. */
+/* The first page fails if the collection holds objects that the caller must not see. */
 static void test_collection_refused(void **state)
 {
     (void)state;
     struct scanning s;
     begin(&s, LIE_NONE, false);
     struct client *client = s.cluster->client;
-    change_map(s.cluster, (struct change){.unsupported = true});
-    assert_int_equal(page(&s), KHO_EFEATURE);
-
     change_map(s.cluster, (struct change){.objects = true});
     client->refuse_objects = true;
     for (int allowed = 0; allowed < 2; allowed++) {

@@ -415,63 +415,61 @@ static void test_long_hosts(void **state)
     free(made.bytes);
 }
 
-/* A map keeps unknown additions, which stop only those of whom they are required. */
-static void test_additions(void **state)
+/* A map has one level, and is refused as a whole if that is above this release's. */
+static void test_feature_level(void **state)
 {
     (void)state;
-    static uint8_t buffer[UINT16_MAX];
-    const uint16_t next = this_release.feature_level + 1;
-    const struct addition additions[] = {{next + 1, FEATURE_AUDITORS, 0, 0, NULL},
-                                         {next, 0x8000, 1, 0, NULL},
-                                         {next, FEATURE_USERS, 2, 3, (const uint8_t *)"new"}};
     struct made made;
     struct map m = {0};
     make_parts(&made);
-    struct additions *all = &made.parts.additions;
-    for (size_t i = 0; i < KHO_COUNT_OF(additions); i++)
-        assert_true(additions_append(all, additions[i], buffer));
-    static const uint8_t too_long[UINT16_MAX - 42];
-    assert_false(
-        additions_append(all, (struct addition){1, 0, 0, sizeof too_long, too_long}, buffer));
-    assert_int_equal(encode_and_decode(&made, &m), 0);
-    assert_memory_equal(made.bytes + made.length - 11, "\1\0\2\0\0\0\3\0new", 11);
-    assert_int_equal(m.additions.feature_level, next + 1);
-    assert_true(feature_is_on(&m.additions, next) && !feature_is_on(&m.additions, next + 2u));
-    assert_true(!map_collection_unsupported(&m, 1) && map_collection_unsupported(&m, 2));
-    assert_true(features_lacking(&m.additions, FEATURE_AUDITORS, 1));
-    assert_false(features_lacking(&m.additions, FEATURE_ADMINS, FEATURE_ANYWHERE));
-    while (--all->len > 2 * ADDITION_HEADER)
-        assert_int_equal(encode_and_decode(&made, &m), KHO_EMAP);
-    kho_store16(buffer, 0);
-    assert_int_equal(encode_and_decode(&made, &m), KHO_EMAP);
+    for (uint16_t level = 0; level <= FEATURE_LEVEL; level++) {
+        made.parts.feature_level = level;
+        assert_int_equal(encode_and_decode(&made, &m), 0);
+        assert_int_equal(m.feature_level, level);
+    }
+    made.parts.feature_level = FEATURE_LEVEL + 1;
+    assert_int_equal(encode_and_decode(&made, &m), KHO_EFEATURE);
     free(made.bytes);
 }
 
+/* Stored maps list their features in any order, and may have the second without the first. */
+static void test_stored_additions(void **state)
+{
+    (void)state;
+    static const uint8_t both[] = {2, 0, 4, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0};
+    static const uint8_t zero[ADDITION_SIZE], long_value[ADDITION_SIZE] = {1, [8] = 1};
+    struct features features;
+    assert_true(features_decode(both, sizeof both, &features));
+    assert_true(features.level == 2 && features.has_grants);
+    assert_true(features_decode(both, ADDITION_SIZE, &features));
+    assert_true(features.level == 2 && !features.has_grants);
+
+    assert_false(features_decode(both, sizeof both - 1, &features));
+    assert_false(features_decode(zero, sizeof zero, &features));
+    assert_false(features_decode(long_value, sizeof long_value, &features));
+}
+
 /* Returns how many grants fit into the cluster of node/doc/sizing.md, with this placement. */
-static size_t grants_max(size_t partitions, size_t replicas, const struct additions *features)
+static size_t grants_max(size_t partitions, size_t replicas)
 {
     const struct map_usage usage = {.other = KHO_MAP_HEADER + 24 * (KHO_MAP_NODE + 20) +
                                              55 * KHO_MAP_COLLECTION + partitions * replicas * 6};
-    return map_rules_room(usage, features) / MAP_GRANT;
+    return map_rules_room(usage) / MAP_GRANT;
 }
 
 /* Grants have the room that the sizing guide states, and can always be withdrawn. */
 static void test_room_for_grants(void **state)
 {
-    static uint8_t buffer[UINT16_MAX];
-    struct additions features = {0};
     (void)state;
-    assert_int_equal(grants_max(4096, 3, &features), 682);
-    assert_true(feature_turn_on(&features, FEATURE_GRANTS, buffer));
-    assert_in_range(grants_max(4096, 3, &features), 1590, 1599);
-    assert_in_range(grants_max(4096, 5, &features), 1080, 1089);
-    assert_in_range(grants_max(8192, 3, &features), 820, 829);
-    assert_int_equal(grants_max(4096, 7, &features), 682);
-    assert_int_equal(grants_max(8192, 5, &features), 0);
+    assert_in_range(grants_max(4096, 3), 1590, 1599);
+    assert_in_range(grants_max(4096, 5), 1080, 1089);
+    assert_in_range(grants_max(8192, 3), 820, 829);
+    assert_int_equal(grants_max(4096, 7), 682);
+    assert_int_equal(grants_max(8192, 5), 0);
     const struct map_usage full = {.rules = 160000, .other = 100000};
     const struct map_usage less = {.rules = full.rules - MAP_GRANT, .other = full.other};
-    assert_int_equal(map_excess(full, less, &features, MAP_RESERVE_BYTES), 0);
-    assert_true(map_excess(less, full, &features, MAP_RESERVE_BYTES) > 0);
+    assert_int_equal(map_excess(full, less, MAP_RESERVE_BYTES), 0);
+    assert_true(map_excess(less, full, MAP_RESERVE_BYTES) > 0);
 }
 
 int main(void)
@@ -487,7 +485,8 @@ int main(void)
         cmocka_unit_test(test_previous_rules),
         cmocka_unit_test(test_watermark),
         cmocka_unit_test(test_long_hosts),
-        cmocka_unit_test(test_additions),
+        cmocka_unit_test(test_feature_level),
+        cmocka_unit_test(test_stored_additions),
         cmocka_unit_test(test_room_for_grants),
     };
     return cmocka_run_group_tests_name("map", tests, NULL, NULL);

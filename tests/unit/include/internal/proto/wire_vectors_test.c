@@ -82,7 +82,7 @@ static void hellos(void **state)
                                    .map_hash = golden_map_hash(),
                                    .durable = 42,
                                    .machine = 0x464544434241,
-                                   .feature_level = 6,
+                                   .series = 6,
                                    .wall_ms = WALL_MS};
     wire_hello_client_encode(&client, bytes);
     expect_vector("hello_client", bytes, KHO_HELLO_CLIENT_SIZE);

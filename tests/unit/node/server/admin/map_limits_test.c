@@ -192,11 +192,10 @@ static void replica_count_needs_a_rebalance(void **state)
 static void test_features(void **state)
 {
     (void)state;
-    static uint8_t buffer[UINT16_MAX];
     struct draft off, on;
     draft_init(&off, 5);
     draft_init(&on, 6);
-    assert_true(additions_append(&on.parts.additions, (struct addition){.feature = 1}, buffer));
+    on.parts.feature_level = 1;
     assert_int_equal(push(&off, &on, MAP_PROPOSED), 0);
     off.parts.epoch = 9;
     assert_int_equal(push(&on, &off, MAP_COMMITTED), KHO_EMAPLIMIT);

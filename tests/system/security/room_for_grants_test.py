@@ -1,16 +1,12 @@
-"""The feature `grants`: the room that it gives, and what happens in a cluster that lacks it."""
+"""The room for grants in the map, and what a full map still allows."""
 
 import os
 import pathlib
 import re
 
-import pytest
-
 from clusters import issue
 from copies import refused
-from harness import BIN, NODE, path
-
-ENABLE = "kho feature enable grants"
+from harness import path
 
 
 def apply(cluster, count, *options, rights="list,write,erase", collections=27, expect=0):
@@ -39,36 +35,6 @@ def revoke(cluster, count):
 def try_grant(cluster, rights):
     return cluster.kho("grant", "add", "tax", "records", rights, "--purpose", "test", "--until", "1y", "--json",
                        expect=None)
-
-
-def rights_of_tax(cluster):
-    return [grant["rights"] for grant in cluster.kho("grant", "ls", "tax", "--json").json()["grants"]]
-
-
-def state(cluster):
-    return cluster.kho("feature", "ls", "--json").json()["features"][0]["state"]
-
-
-@pytest.fixture
-def upgraded(clusters):
-    """A cluster whose node lacked the feature when the cluster was created."""
-    node = clusters.member("u", program=os.path.join(BIN, "featureless-kho-node"))
-    cluster = clusters.of([node], partitions=16)
-    assert state(cluster) == "unavailable"
-    node.stop()
-    node.program = NODE
-    node.start()
-    assert state(cluster) == "available"
-    return cluster
-
-
-@pytest.fixture
-def new(clusters):
-    cluster = clusters.of([clusters.member("n")], "people", partitions=16)
-    assert state(cluster) == "on"
-    cluster.kho("put", "people", "1", "An")
-    cluster.grant("tax", "people", "group")
-    return cluster
 
 
 def test_plan_knows_the_room_and_a_full_map_can_revoke_and_rebalance(clusters):
@@ -113,53 +79,3 @@ def test_equal_cluster_recovers_a_policy_whose_revocations_have_used_the_reserve
     cramped = clusters.of([clusters.member("d")], partitions=4096)
     refused(cramped.kho("restore", "backup", "--yes", "--json", expect=None), "ETOOLARGE", "--no-rules")
     cramped.kho("restore", "backup", "--no-rules", "--yes")
-
-
-def test_upgraded_cluster_needs_the_feature_for_the_right_and_the_room(upgraded):
-    refused(try_grant(upgraded, "group"), "EFEATURE", ENABLE)
-    refused(apply(upgraded, 1, "--plan", rights="group", expect=None), "EFEATURE", "s0", ENABLE)
-    refused(apply(upgraded, 683, "--plan", expect=None), "ETOOLARGE", ENABLE)
-    apply(upgraded, 682)
-    refused(try_grant(upgraded, "read"), "ETOOLARGE", ENABLE)
-    upgraded.kho("feature", "enable", "grants", "--yes")
-    apply(upgraded, 683, rights="group")
-    assert upgraded.kho("policy", "export").text.count(" rights=group ") == 683
-
-
-def test_restore_asks_for_the_feature_before_it_changes_anything(new, upgraded):
-    new.kho("backup", "create", "backup", "--unencrypted")
-    before = upgraded.kho("policy", "export").out
-    refused(upgraded.kho("restore", "backup", "--yes", "--json", expect=None), "EFEATURE", ENABLE)
-    assert upgraded.kho("policy", "export").out == before
-    upgraded.kho("feature", "enable", "grants", "--yes")
-    upgraded.kho("restore", "backup", "--yes")
-    assert rights_of_tax(upgraded) == [["group"]]
-
-
-@pytest.mark.parametrize("right", ["read", "group"])
-def test_mirror_narrows_and_promotes_with_or_without_the_feature(new, upgraded, right):
-    sync = "mirror", "sync", "people", "--to", upgraded.cluster, "--to-certs", os.environ["KHO_CERTS"]
-    if right == "group":
-        upgraded.kho("feature", "enable", "grants", "--yes")
-    new.grant("tax", "people", "list")
-    new.kho(*sync)
-    upgraded.grant("tax", "people", "list")
-    new.grant("tax", "people", "group")
-    assert (ENABLE in new.kho(*sync).text) == (right == "read")
-    assert rights_of_tax(upgraded) == [[right]]
-    upgraded.kho("grant", "rm", "tax", "people")
-    assert (ENABLE in upgraded.kho("mirror", "promote", "--accept-grants", "--yes").text) == (right == "read")
-    assert rights_of_tax(upgraded) == [[right]]
-
-
-def test_failover_without_the_feature_names_the_rights_and_a_failback_widens_none(new, upgraded):
-    sync = "mirror", "sync", "people", "--to-certs", os.environ["KHO_CERTS"], "--to"
-    new.grant("tax", "people", "group,write")
-    new.kho(*sync, upgraded.cluster)
-    warning = upgraded.kho("mirror", "promote", "--accept-grants", "--yes").text
-    assert "tax gets only 'write'" in warning and "grant 'group,write' again" in warning
-    upgraded.grant("tax", "people", "list,write")
-    new.kho("cluster", "fence", "people", "--yes")
-    upgraded.kho(*sync, new.cluster, "--take-over")
-    new.kho("mirror", "promote", "--yes")
-    assert rights_of_tax(new) == [["group", "write"]]
