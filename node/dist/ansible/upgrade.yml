@@ -1,6 +1,24 @@
 # Installs the packages or the archive in kho_packages on one server at a time, and then on the machines of
-# the jobs and the gateways. The version may be an older one. It stops at the first failure.
+# the jobs and the gateways. It stops at the first failure.
 - import_playbook: check.yml
+
+- name: Check the admin's tools
+  hosts: localhost
+  gather_facts: false
+  environment: {KHO_CONFIG: /dev/null}
+  tasks:
+    - name: Ask the nodes for their state
+      command: "{{ kho }} status --json --no-probe"
+      register: nodes_state
+      changed_when: false
+      failed_when: false
+
+    - name: Refuse tools that cannot manage every node
+      fail:
+        msg: >-
+          This machine's kho does not work with the release of every node. Install the kho-tools of the oldest
+          node here, run this playbook again, and upgrade this machine last.
+      when: "'\"EVERSION\"' in nodes_state.stdout"
 
 - name: Find the machines that respond
   hosts: all
@@ -16,7 +34,7 @@
       when: found.nodes.values() | rejectattr('runs') | list | length > 0
       changed_when: false
 
-# After a failed upgrade, no other server can be restarted until the failed one has gone back.
+# After a failed upgrade, no other server can be restarted until the failed one runs again.
 - name: Upgrade the servers
   hosts: "{{ groups.stopped | default([]) + ['servers'] }}"
   gather_facts: false
@@ -27,7 +45,7 @@
   tasks:
     - meta: end_host
       when: is_down
-    # 'kho feature enable' asks only the running programs, so install none that cannot be started now.
+    # A node could otherwise start with the new version at an unknown time.
     - import_tasks: tasks/ok-to-stop.yml
     - import_tasks: tasks/install.yml
     - import_tasks: tasks/restart.yml

@@ -9,7 +9,7 @@ that the files had when that was stored. It therefore sees neither an unfinished
 is ever deleted.
 
 One of the listed files is checksums-HASH.gz, where HASH is its own SHA-256. It is a JSON object, in which "sha256" has
-the checksum of each other file, and "previous" has the date of the previous manifest. Release 0.2.0 writes no such
+the checksum of each other file, and "previous" has the date of the previous manifest. A stored copy may have no such
 file, and fetches it like any other.
 
 MinIO lets any writer backdate a version, but starts its lock at the real time. A fetch therefore skips each manifest
@@ -278,7 +278,7 @@ def copy(directory, remote, lock_days):
 
 # --- Reading earlier versions ---
 
-# `checksums` is empty for a copy of release 0.2.0. `previous` is None for such a copy, and for the first one.
+# `checksums` is empty if the manifest has none. `previous` is None for such a copy, and for the first one.
 Manifest = collections.namedtuple("Manifest", "date sizes checksums previous")
 
 
@@ -476,7 +476,7 @@ def manifest_by_succession(history, until_s, lock_days, margin_s):
         if seconds(date) <= safe_s:
             warn(f"skipped {MANIFEST} of {date}: it is backdated, according to its lock or to another manifest")
 
-        # If this one is genuine, either it is the first copy, and all older ones are forged, or it is of release 0.2.0,
+        # If this one is genuine, either it is the first copy, and all older ones are forged, or it has no checksums,
         # and exposes no forgery in spite of the margin.
         ends_succession = manifest.previous is None and (manifest.checksums or margin_s > 0)
         if ends_succession and seconds(date) <= until_s and not missed_extension(history, date, until_s, lock_days):

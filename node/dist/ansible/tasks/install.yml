@@ -1,4 +1,4 @@
-# Installs the version in kho_packages, also over a newer one. That restarts no service.
+# Installs the version in kho_packages. That restarts no service.
 - name: Create a directory for the installation
   file: {path: /var/cache/kho, state: directory, mode: "755"}
 

@@ -21,10 +21,6 @@
       file: {src: kho-rclone, dest: /usr/local/bin/rclone, state: link, force: true}
       when: uses_archive
 
-    # The package has this file too, but a rollback of the package must not end the copies.
-    - name: Install the program that copies
-      copy: {src: offsite.py, dest: /usr/local/lib/kho-offsite.py, mode: "644"}
-
     - name: Install the bucket's access key
       copy: {src: "{{ cluster_dir }}/offsite.conf", dest: /etc/kho/offsite.conf, mode: "600"}
       diff: false

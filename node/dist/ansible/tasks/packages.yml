@@ -18,7 +18,7 @@
   shell: |
     set -e
     rm -rf new
-    set -- apt-get install --yes --allow-downgrades --no-install-recommends --option Dpkg::Options::=--force-confold \
+    set -- apt-get install --yes --no-install-recommends --option Dpkg::Options::=--force-confold \
         --option DPkg::Lock::Timeout=300 openssl e2fsprogs ./{{ packages | join('.deb ./') }}.deb
     "$@" || { apt-get update; "$@"; }
   args: {chdir: /var/cache/kho}
