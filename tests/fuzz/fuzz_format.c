@@ -34,11 +34,12 @@ static void check_fit(const struct splitter *s, const struct format_record *reco
 {
     struct splitter judge;
     struct splitter_options options = s->options;
-    /* Skip CSV files that have a header row and a --key. The check sees no header row, so it would
-     * read --key as a column number, while the import may have matched it with a column name such
-     * as "2". */
-    if (format_is_csv(options.format) && options.key_field != NULL && !options.no_header)
-        return;
+    char key[KEY_TEMPLATE_SIZE];
+
+    /* The check sees no header row, so it needs the numbers of the key's columns. */
+    if (format_is_csv(options.format) && key_template_by_columns(&s->key_template, s->columns, key))
+        options.key_field = key;
+    options.checks_export = true;
     if (options.format == &format_json)
         options.format = &format_jsonl;
     options.no_header = true;
@@ -199,10 +200,10 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
         "\x02\x03\xEF\xBB\xBFsep=;\rid;name\r1;\"H\xC3\xA0,\rx\"\r",
         "\x02\x03id;price, EUR\n1;2,5\n2;3\n",
         "\x42\x06id\tname\n1\t\"x\n2\t\"y\" z\n",
+        "\x02\x01Title,,\n,,\nn,ID,x\n'=1,7,\"''@\"\nSum,,7\n",
         "\x02\xC1id,name\n1,Vi\xEA\xF2t",
     };
-    /* Each seed is generated in three forms: unchanged, compressed with gzip, and in UTF-16 without
-     * a byte order mark. */
+    /* Each seed is generated in three forms: unchanged, compressed with gzip, and in UTF-16. */
     size_t kind = n / KHO_COUNT_OF(seeds);
     const char *seed = seeds[n % KHO_COUNT_OF(seeds)];
     struct fuzz_input file = {(const uint8_t *)seed + 2, strlen(seed) - 2};
@@ -211,7 +212,6 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
     } else if (kind == 2) {
         file.len = detect_utf8_prefix(file.bytes, file.len);
         file = to_utf16(file, n % 2 == 0);
-        fuzz_take(&file, 2);
     }
     if (kind > 2 || 2 + file.len > max)
         return 0;

@@ -19,6 +19,16 @@ bool transfer_has_gzip_suffix(const char *file)
     return len > 3 && strcasecmp(file + len - 3, ".gz") == 0;
 }
 
+bool transfer_is_workbook(const char *file)
+{
+    static const char *const suffixes[] = {".xlsx", ".xlsm", ".xlsb", ".xls", ".ods", ".numbers"};
+    const char *suffix = strrchr(file, '.');
+    for (size_t i = 0; suffix != NULL && i < KHO_COUNT_OF(suffixes); i++)
+        if (strcasecmp(suffix, suffixes[i]) == 0)
+            return true;
+    return false;
+}
+
 static const struct format *guess_format(const char *file, bool has_delimiter)
 {
     char *name =
@@ -31,8 +41,9 @@ static const struct format *guess_format(const char *file, bool has_delimiter)
 /* Returns an option of either command that is given although only CSV and TSV use it, or NULL. */
 static const char *unused_csv_option(const struct args *args, const struct format *format)
 {
-    static const char *const csv_options[] = {"delimiter", "header",  "no-header",
-                                              "no-quotes", "columns", "accept-ragged"};
+    static const char *const csv_options[] = {"delimiter",        "header",    "no-header",
+                                              "accept-multiline", "no-quotes", "columns",
+                                              "accept-ragged"};
     for (size_t i = 0; !format_is_csv(format) && i < KHO_COUNT_OF(csv_options); i++)
         if (args_flag(args, csv_options[i]))
             return csv_options[i];
@@ -49,9 +60,9 @@ const struct format *transfer_format(const struct args *args, const char *file,
     *ret_delimiter = delimiter != NULL ? csv_delimiter_parse(delimiter) : 0;
 
     if (delimiter != NULL && *ret_delimiter == 0)
-        report_message(
-            "invalid delimiter '%s': use one ASCII character other than a quote, or tab, or none",
-            delimiter);
+        report_message("invalid delimiter '%s': use one ASCII character other than a quote or an "
+                       "apostrophe, or tab, or none",
+                       delimiter);
     else if (format == NULL && name != NULL)
         report_message("unknown format '%s'; --format takes one of %s", name, format_names());
     else if (format == NULL)

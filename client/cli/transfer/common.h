@@ -12,6 +12,8 @@
 const struct format *transfer_format(const struct args *args, const char *file,
                                      uint8_t *ret_delimiter);
 bool transfer_has_gzip_suffix(const char *file);
+/* Returns true if a file has the suffix of a spreadsheet program's own format. */
+bool transfer_is_workbook(const char *file);
 
 /* The records that have failed so far. Zero it first. */
 struct record_failures {

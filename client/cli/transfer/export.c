@@ -16,12 +16,12 @@ static void print_totals(const struct args *args, const struct export_counts *co
 {
     struct small_text count, size;
     if (args_flag(args, "json") && to_file)
-        print_json_result(json_pack("{s:I, s:I, s:I, s:I, s:I, s:I}", "records",
+        print_json_result(json_pack("{s:I, s:I, s:I, s:I, s:I, s:i, s:I}", "records",
                                     (json_int_t)counts->records, "bytes", (json_int_t)counts->bytes,
                                     "invalid", (json_int_t)counts->invalid, "failed",
                                     (json_int_t)counts->failed, "other_keys",
-                                    (json_int_t)counts->other_keys, "other_layouts",
-                                    (json_int_t)counts->other_layouts),
+                                    (json_int_t)counts->other_keys, "other_layouts", 0, "marked",
+                                    (json_int_t)counts->marked),
                           false);
     else if (to_file)
         printf("%s record%s, %s\n", human_count(counts->records, &count), plural(counts->records),
@@ -39,10 +39,11 @@ static void print_totals(const struct args *args, const struct export_counts *co
         report_message("%s record%s will get another key when this is imported, because the key "
                        "field (--key) differs from the stored key",
                        human_count(counts->other_keys, &count), plural(counts->other_keys));
-    if (counts->other_layouts > 0)
-        report_message("%s row%s of earlier imports had another layout, so an import of this file "
-                       "may refuse or alter them; for an exact copy, use --format records",
-                       human_count(counts->other_layouts, &count), plural(counts->other_layouts));
+    if (counts->marked > 0)
+        report_message(
+            "marked %s cell%s with an apostrophe, so that a spreadsheet runs no formula; "
+            "an import removes the marks, and --literal writes none",
+            human_count(counts->marked, &count), plural(counts->marked));
 }
 
 static int export_command(const struct args *args)
@@ -58,6 +59,7 @@ static int export_command(const struct args *args)
                                      .header = args_text(args, "columns"),
                                      .allow_ragged = args_flag(args, "accept-ragged"),
                                      .no_header = args_flag(args, "no-header"),
+                                     .literal = args_flag(args, "literal"),
                                      .failed = record_failed_cb,
                                      .arg = &failures,
                                      .observer = &terminal_observer};
@@ -74,7 +76,12 @@ static int export_command(const struct args *args)
             OPS_EUSAGE,
             "%s: an export is not compressed; export to - with --format, and pipe that into gzip",
             file);
+    if (transfer_is_workbook(file))
+        return report_error(OPS_EUSAGE, "%s: an export cannot write a workbook; name a .csv file",
+                            file);
     options.format = transfer_format(args, file, &options.delimiter);
+    if (options.format != NULL && options.literal && !format_is_csv(options.format))
+        return report_error(OPS_EUSAGE, "--literal applies only to csv and tsv; omit it");
     if (options.format == NULL || !args_size(args, "memory", &options.memory) ||
         (to_file && !confirm_overwrite(args, file)))
         return EXIT_USAGE;
@@ -109,7 +116,10 @@ static const struct option_spec export_options[] = {
     {"delimiter", "CHAR",
      "CSV: the delimiter that the stored rows use, if no import has recorded one (default: "
      "comma)."},
-    {"accept-ragged", NULL, "CSV: accept rows with more columns than the header."},
+    {"accept-ragged", NULL, "CSV: accept rows with more or fewer columns than the header."},
+    {"literal", NULL,
+     "CSV: write the exact bytes, even of cells that a spreadsheet would run as formulas. Import "
+     "the file with --literal."},
     {"no-header", NULL, "CSV: write no header row. Import the file with --no-header."},
     BULK_RATE_OPTION,
     LANES_OPTION,
@@ -132,6 +142,8 @@ const struct command command_export = {
                "name and line number. A record that is not valid in the format is reported and "
                "omitted, and the exit code is 6. A failed or incomplete export never replaces "
                "FILE, but it may leave FILE.part.\n\n"
+               "In CSV, each row must contain its key. A cell that a spreadsheet would run as a "
+               "formula gets an apostrophe, which an import removes.\n\n"
                "The format 'records' (.kho) holds any key and value, but no versions or settings. "
                "For a backup, use 'kho backup create'.",
     .examples = "kho export notes notes.kho\n"

@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -24,15 +25,38 @@
 #include "client/ops/transfer/import.h"
 #include "client/program/key_options.h"
 
+/* Fails if the file's name does not show how to read it, although it is a known kind of file. */
+static bool check_name(const struct args *args, const char *file)
+{
+    const size_t len = strlen(file) - (transfer_has_gzip_suffix(file) ? strlen(".gz") : 0);
+    if (args_flag(args, "format") || args_flag(args, "delimiter"))
+        return true;
+
+    if (transfer_is_workbook(file))
+        return args_fail(args, "%s is a workbook; save its sheet as \"CSV UTF-8\", and import that",
+                         file);
+    if (len >= 4 && strncasecmp(file + len - 4, ".txt", 4) == 0)
+        return args_fail(args,
+                         "%s may be a table or plain text; give --format csv for a table with any "
+                         "delimiter, or --format lines to store each line under its number",
+                         file);
+    return true;
+}
+
 /* Fills in the options that say how to parse the file. Returns false after printing an error. */
 static bool parse_format_options(const struct args *args, struct import_options *options)
 {
     struct splitter_options *splitter = &options->splitter;
     splitter->source = args->words[1];
+    if (!check_name(args, splitter->source))
+        return false;
+
     splitter->format = transfer_format(args, splitter->source, &splitter->csv.delimiter);
     splitter->key_field = args_text(args, "key");
     splitter->no_header = args_flag(args, "no-header");
     splitter->force_header = args_flag(args, "header");
+    splitter->allow_multiline = args_flag(args, "accept-multiline");
+    splitter->literal = args_flag(args, "literal");
     splitter->csv.no_quotes = args_flag(args, "no-quotes");
     splitter->csv.allow_ragged = args_flag(args, "accept-ragged");
     options->encoding = args_text(args, "encoding");
@@ -271,6 +295,30 @@ static int check_writable(const struct args *args, struct connection *connection
     return role_check(args, "certs", ROLES_ADMIN, error);
 }
 
+/* Lets the saved header of a CSV collection name the key's column, unless the options do. The name
+ * goes into `buffer`. Returns 0 or an error of the cluster. */
+static int adopt_saved_key(struct connection *connection, struct import_options *options,
+                           char buffer[KEY_TEMPLATE_SIZE], struct ops_error *error)
+{
+    struct splitter_options *splitter = &options->splitter;
+    const char *key = splitter->key_field;
+    if (!format_is_csv(splitter->format) || options->create || splitter->no_header ||
+        (key != NULL && (splitter->force_header || strpbrk(key, "0123456789") == NULL)))
+        return 0;
+
+    struct csv_layout layout;
+    int rc = csv_layout_load(connection, options->collection, &layout, error);
+    if (csv_layout_name_key(&layout, key, buffer))
+        splitter->key_field = buffer;
+    free(layout.header);
+
+    /* A service may import without a grant on the headers. */
+    if (rc == 0 || rc == KHO_EDENIED)
+        return 0;
+    return ops_fail(error, rc, "cannot read the saved header of %s: %s; name the key with --key",
+                    options->collection, kho_strerror(rc));
+}
+
 /* Connects to the cluster, imports the file and prints the result. Returns an exit code. */
 static int import_into_cluster(const struct args *args, struct import_options *options,
                                struct import_result *ret_result)
@@ -286,21 +334,23 @@ static int import_into_cluster(const struct args *args, struct import_options *o
     struct guard guard = {
         .connection = connection, .collection = name, .view.observer = &terminal_observer};
     struct ledger renamed = {.count = 0};
+    char saved_key[KEY_TEMPLATE_SIZE];
     options->guard = args_flag(args, "accept-erased") ? NULL : &guard;
     options->renamed = &renamed;
     options->create = connection_collection_id(connection, name) == 0;
     if (options->create && !args_flag(args, "create")) {
         code = report_error(
             KHO_ENOCOLLECTION,
-            "the cluster has no collection %s: add --create, or run 'kho collection create %s'",
-            name, shell_word(name).text);
+            "the cluster has no collection %s: add --create, or run 'kho collection create %s%s'",
+            name, shell_dashes(name), shell_word(name).text);
     } else if (!options->create && connection_has_objects(connection, name)) {
         code = report_error(OPS_EUSAGE,
                             "%s holds objects, which cannot be imported; use 'kho put', or an S3 "
                             "tool such as 'aws s3 sync'",
                             name);
     } else if (check_writable(args, connection, name, &error) != 0 ||
-               (options->guard != NULL && load_ledger(args, options, &renamed, &error) != 0)) {
+               (options->guard != NULL && load_ledger(args, options, &renamed, &error) != 0) ||
+               adopt_saved_key(connection, options, saved_key, &error) != 0) {
         code = report_failure(&error);
     } else {
         /* `erasable` makes each write pass the guard. An insecure cluster cannot erase records, so
@@ -317,6 +367,7 @@ static int import_into_cluster(const struct args *args, struct import_options *o
     /* The caller's options outlive these local variables. */
     options->guard = NULL;
     options->renamed = NULL;
+    options->splitter.key_field = NULL;
     ledger_fini(&renamed);
     guard_fini(&guard);
     connection_close(connection);
@@ -367,21 +418,28 @@ static int import_command(const struct args *args)
 static const struct option_spec import_options_table[] = {
     {"format", "FORMAT", "One of the formats above (default: guessed from the name of FILE)."},
     {"key", "FIELD",
-     "The field that holds the key. In JSON it may be a path such as doc.code. A template such as "
+     "The field that holds the key (default: id, or the column of the collection's last CSV "
+     "import). In JSON it may be a path such as doc.code. A template such as "
      "'{citizen}/tax/{year}' composes the key from several fields. It also replaces the keys of a "
      "JSON export."},
     {"plan", NULL,
      "Check the file, show its first keys, and compare it with the collection if a cluster is "
      "given. Nothing is written."},
     {"accept-duplicates", NULL, "Accept repeated keys, and keep the last record of each."},
-    {"encoding", "NAME", "For example WINDOWS-1252, or binary (default: UTF-8 or UTF-16)."},
-    {"delimiter", "CHAR", "CSV: one character, tab or none (default: detected)."},
+    {"literal", NULL,
+     "Take each key exactly as it is written. In CSV, also keep the apostrophe before a formula."},
+    {"encoding", "NAME",
+     "For example WINDOWS-1258, or binary (default: UTF-8, or that of a byte order mark)."},
+    {"delimiter", "CHAR",
+     "CSV: one character, tab or none (default: the comma, semicolon, tab or | of the header)."},
     {"header", NULL,
-     "CSV: the first row is the header, even if it looks like a record, or a later row like "
-     "another header."},
-    {"no-header", NULL, "CSV: the first row is a record, and --key is a column number."},
+     "CSV: all rows below the header are records, even if one looks like a footer or another "
+     "header. If --key is a column number, the first row is the header."},
+    {"no-header", NULL,
+     "CSV: the first row is a record, and --key is a column number (default: 1)."},
+    {"accept-multiline", NULL, "CSV: accept a quoted field whose lines look like complete rows."},
     {"no-quotes", NULL, "CSV: treat a quote as an ordinary character."},
-    {"accept-ragged", NULL, "CSV: accept rows with more columns than the first."},
+    {"accept-ragged", NULL, "CSV: accept rows with more or fewer columns than the header."},
     {"create", NULL, "Create the collection if it does not exist."},
     {"no-expiry", NULL, "Drop the expiry times that a file of the format records has."},
     {"rate", "N", "Import at most N records per second."},
@@ -405,10 +463,12 @@ const struct command command_import = {
         "deb822\tDebian control stanzas, separated by empty lines. The key is the Package field, "
         "or --key.\n"
         "json, jsonl\tJSON lines or a top-level array. The key is the member id, or --key.\n"
-        "csv, tsv\tDelimited text with a header row. The key is the first column, or --key.\n"
-        "lines\tPlain lines. The key is the file name and the line number, such as notes.txt:17.\n"
+        "csv, tsv\tDelimited text. The key is the column id, or --key. The header is the first row "
+        "with that name, within 64 KiB.\n"
+        "lines\tPlain lines. The key is the file name and the line number, such as notes.log:17.\n"
         "records\tKeys and values as 'kho export' writes them (.kho).\n\n"
-        "The file may be compressed with gzip. Invalid records are reported and skipped. If "
+        "A file, but not a pipe, may be compressed with gzip. Keys are trimmed, and one that a "
+        "spreadsheet has altered is invalid. Invalid records are reported and skipped. If "
         "several records have the same key, only the last is kept. In both cases the exit code is "
         "6.\n\n"
         "Records that the cluster already has with the same value are skipped, so a second "
@@ -421,6 +481,7 @@ const struct command command_import = {
                 "kho import notes notes.kho",
     .options = import_options_table,
     .rules = OPTION_RULES({"header", OPTION_EXCLUDES, "no-header"},
+                          {"accept-multiline", OPTION_EXCLUDES, "no-quotes"},
                           {"if-absent", OPTION_EXCLUDES, "yes"},
                           {"if-absent", OPTION_EXCLUDES, "no-compare"}),
     .run = import_command,

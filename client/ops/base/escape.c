@@ -136,6 +136,13 @@ struct key_text shell_word(const char *text)
     return word;
 }
 
+struct key_text shell_path(const char *path)
+{
+    struct key_text text;
+    snprintf(text.text, sizeof text.text, "%s%s", *path == '-' ? "./" : "", path);
+    return shell_word(text.text);
+}
+
 static int hex_digit(char c)
 {
     if (c >= '0' && c <= '9')

@@ -32,6 +32,14 @@ const char *key_shell_word(const void *key, size_t len, struct key_text *text, b
 /* Formats text as one shell word, in quotes if it needs them. Every printed command must use this
  * for free text, such as a path or a purpose. A word that does not fit is cut short. */
 struct key_text shell_word(const char *text);
+/* Does the same for a path. One that begins with '-' gets "./", so that it is no option. */
+struct key_text shell_path(const char *path);
+/* Returns the "-- " that must precede a command's argument if it begins with '-', or else "". The
+ * command's options must come before it. */
+static inline const char *shell_dashes(const char *argument)
+{
+    return *argument == '-' ? "-- " : "";
+}
 /* Reverses key_escape(). Returns the key's length, -EINVAL if a '%' lacks its two hex digits, or
  * -E2BIG if the key has more than `max` bytes. */
 int key_unescape(const char *text, uint8_t *to, size_t max);

@@ -18,9 +18,10 @@
 #include <internal/base/base.h>
 #include <kho/error.h>
 
+#include "client/ops/format/key_field.h"
+
 /* Allowance for the terminators after a value: "\r\n", plus an empty line for deb822. */
 enum { TERMINATORS_MAX = 8 };
-enum { FIRST_LINE_MAX = 4096 };
 
 static const struct format *const formats[] = {&format_deb822, &format_json, &format_jsonl,
                                                &format_csv,    &format_tsv,  &format_lines,
@@ -77,7 +78,9 @@ void splitter_init(struct splitter *s, const struct splitter_options *options)
     if (s->options.value_max == 0)
         s->options.value_max = KHO_VALUE_MAX;
     if (s->options.key_field == NULL)
-        s->options.key_field = options->format->default_key;
+        s->options.key_field = format_is_csv(options->format) && options->no_header
+                                   ? "1"
+                                   : options->format->default_key;
     if (s->options.source == NULL)
         s->options.source = "-";
     bool valid = key_template_parse(&s->key_template, s->options.key_field);
@@ -187,19 +190,6 @@ const uint8_t *format_find_line_end(const uint8_t *from, const uint8_t *to)
     return to;
 }
 
-bool splitter_first_line(const struct splitter *s, const uint8_t **ret_line, size_t *ret_len)
-{
-    size_t buffered = s->end - s->begin;
-    const uint8_t *line = s->bytes + s->begin;
-    const uint8_t *limit = line + (buffered < FIRST_LINE_MAX ? buffered : FIRST_LINE_MAX);
-    while (line < limit && (*line == ' ' || format_is_line_end(*line)))
-        line++;
-    const uint8_t *end = format_find_line_end(line, limit);
-    *ret_line = line;
-    *ret_len = (size_t)(end - line);
-    return end < limit || buffered >= FIRST_LINE_MAX || s->ended;
-}
-
 void splitter_skip(struct splitter *s, size_t to)
 {
     count_lines(s, s->bytes + s->begin, s->bytes + to);
@@ -288,9 +278,19 @@ int splitter_add_key_field(struct splitter *s, struct format_record *record, siz
     const struct key_template *key = &s->key_template;
     const char *after = key->literals[index + 1];
 
-    /* If the key is one field without a template, its name is the option's own string.
-     * splitter_set_key() then reports the empty key instead. */
-    if (len == 0 && key->fields[index] != s->options.key_field)
+    if (!s->options.literal && len <= KHO_KEY_MAX) {
+        text = key_field_trim(text, &len);
+        const char *problem = len > 0 ? key_field_problem(text, len) : NULL;
+        if (problem != NULL)
+            return splitter_fail(s, record->line, KHO_EMALFORMED,
+                                 "the key %.*s %s, or give --literal if the key is meant so",
+                                 (int)kho_min(len, 60), (const char *)text, problem);
+    }
+
+    /* A key without a template has the option's own string as its name, and needs no copy. */
+    if (key->fields[index] == s->options.key_field)
+        return splitter_set_key(s, record, text, len);
+    if (len == 0)
         return splitter_fail(s, record->line, KHO_EKEYSIZE,
                              "the key's field \"%.60s\" is empty; choose another field with --key",
                              key->fields[index]);
@@ -327,10 +327,11 @@ static int inspect_file_start(struct splitter *s)
     const struct format *format = s->options.format;
     if (s->stage == SPLITTER_BYTE_ORDER_MARK) {
         size_t buffered = s->end < 3 ? s->end : 3;
-        bool matches = memcmp(s->bytes, "\xEF\xBB\xBF", buffered) == 0;
+        bool matches = memcmp(s->bytes, FORMAT_BOM, buffered) == 0;
         if (matches && buffered < 3 && !s->ended)
             return 0;
-        if (matches && buffered == 3)
+        s->has_bom = matches && buffered == 3;
+        if (s->has_bom)
             splitter_skip(s, buffered);
         s->stage = SPLITTER_START;
     }
@@ -474,21 +475,4 @@ enum format_fit format_fit(struct splitter *s, const struct format_record *recor
         return FORMAT_FITS; /* this format stores no keys, so there is no key to compare */
     return kho_bytes_equal(got.key, got.key_len, record->key, record->key_len) ? FORMAT_FITS
                                                                                : FORMAT_OTHER_KEY;
-}
-
-uint8_t csv_delimiter_parse(const char *text)
-{
-    if (strcmp(text, "tab") == 0 || strcmp(text, "\\t") == 0)
-        return '\t';
-    if (strcmp(text, "none") == 0)
-        return CSV_NO_DELIMITER;
-    uint8_t c = (uint8_t)text[0];
-    return strlen(text) == 1 && c < 0x80 && c != '"' && !format_is_line_end(c) ? c : 0;
-}
-
-const char *csv_delimiter_name(uint8_t delimiter, char buffer[2])
-{
-    buffer[0] = (char)delimiter;
-    buffer[1] = '\0';
-    return delimiter == '\t' ? "tab" : delimiter == CSV_NO_DELIMITER ? "none" : buffer;
 }

@@ -22,13 +22,15 @@
 
 #include <kho/limits.h>
 
+#include "client/ops/format/csv_row.h"
 #include "client/ops/format/format_json_text.h"
 #include "client/ops/format/key_template.h"
 
-enum {
+#define FORMAT_BOM "\xEF\xBB\xBF" /* the byte order mark of UTF-8 */
 
+enum {
     FORMAT_PREFIX_MAX = KHO_KEY_MAX + 64,
-    FORMAT_MESSAGE_MAX = 400,
+    FORMAT_MESSAGE_MAX = 900,
     FORMAT_CHUNK = 256 << 10 /* minimum space that splitter_reserve() returns */
 };
 
@@ -103,42 +105,20 @@ static inline bool format_is_line_end(uint8_t c)
     return c == '\n' || c == '\r';
 }
 
-/* The delimiter of a file with a single column. It cannot occur between the fields of a row. */
-enum { CSV_NO_DELIMITER = '\n' };
-
-/* How the rows of a CSV or TSV file are written. */
-struct csv_dialect {
-    uint8_t delimiter; /* 0: not known yet */
-    bool no_quotes;    /* a quote is an ordinary character */
-    bool allow_ragged; /* rows may have more columns than the first */
-    bool sep_line;     /* the file starts with Excel's "sep=" line */
-    bool trim_key;     /* strip spaces around keys; set if the key column's name has them */
-    size_t columns;    /* the number of columns per row; 0: the first row decides */
-};
-
-/* Parses the argument of --delimiter: an ASCII character, "tab", "\t" or "none". Returns the
- * delimiter, or 0 if the argument is invalid. */
-uint8_t csv_delimiter_parse(const char *text);
-/* Returns a delimiter as --delimiter accepts it. The result may point into `buffer`. */
-const char *csv_delimiter_name(uint8_t delimiter, char buffer[2]);
-
 struct splitter_options {
     const struct format *format;
     const char *source;     /* the file's name, for messages and the keys of lines; borrowed */
     const char *key_field;  /* see key_template.h; NULL: the format's default; borrowed */
     bool no_header;         /* csv: the first row is a record */
-    bool force_header;      /* csv: the first row is the header, even if it looks like a record */
-    struct csv_dialect csv; /* what is known in advance; the rest is detected */
+    bool force_header;      /* csv: there is a header, and any other row is a record */
+    bool allow_multiline;   /* csv: a quoted field may have lines that are complete rows */
+    bool literal;           /* keys are neither trimmed nor checked, and rows keep their marks */
+    struct csv_dialect csv; /* what is known in advance; the header shows the rest */
     size_t value_max;       /* the size limit of a value; 0: 16 MiB */
     bool checks_export;     /* the input is one stored value, which must not be corrected */
 };
 
-enum splitter_stage {
-    SPLITTER_BYTE_ORDER_MARK,
-
-    SPLITTER_START,
-    SPLITTER_RECORDS
-};
+enum splitter_stage { SPLITTER_BYTE_ORDER_MARK, SPLITTER_START, SPLITTER_RECORDS };
 
 /* The state of the JSON scanner within one record. */
 struct json_scan {
@@ -161,8 +141,13 @@ enum json_position {
     JSON_ARRAY_CLOSED
 };
 
-/* What the keys of a CSV file have in common so far. */
-enum csv_keys_seen { CSV_NO_KEYS, CSV_KEYS_WITH_DIGITS, CSV_ANY_KEYS };
+/* A *code* is a key with a digit, and without a space before its first '/'. These are the totals of
+ * a CSV file's keys. */
+struct csv_codes {
+    uint64_t bytes, digits;
+    uint64_t wordy_line; /* that of the only record so far, if it has no digit; else 0 */
+    bool ended;          /* one of the keys is no code */
+};
 
 struct splitter {
     struct splitter_options options;
@@ -184,7 +169,7 @@ struct splitter {
     bool overlong;        /* the record is too long, and its first part was discarded */
     bool midline;         /* bytes[scan] is in the middle of a line whose start was discarded */
     uint64_t record_line; /* first line of an overlong record */
-    uint64_t short_rows;  /* csv: how many rows have omitted their last columns */
+    bool has_bom;         /* the file begins with a byte order mark */
     unsigned mode;        /* csv, json: state of the scan */
     bool header_done;     /* csv: the first row was read; records: the last line was read */
     size_t records;       /* records: the number of records read */
@@ -192,18 +177,13 @@ struct splitter {
     struct csv_dialect csv;
     uint8_t *header; /* csv: a copy of the header row, owned by the splitter; NULL: none */
     size_t header_len;
-    /* csv: the line number of a header that might really be a record. It is 0 once the row is
-     * accepted as the header. */
-    uint64_t unverified_header_line;
+    uint64_t header_name_bits; /* csv: a Bloom filter of the names in the header */
+    uint64_t title_lines;      /* csv: how many lines above the header were skipped */
     uint64_t repeated_headers; /* csv: how many rows equal the header and were skipped */
     uint64_t empty_rows;       /* csv: how many rows have only delimiters and were skipped */
-    enum csv_keys_seen keys_seen;
-    uint64_t possible_header_line; /* csv: of the first record that may be a header, or 0 */
-    /* csv: how many rows look like several rows that stray quotes have joined. */
-    uint64_t joined_rows;
-    uint64_t first_joined_line;
-    uint64_t joined_lines; /* csv: how many lines those rows have together */
-    size_t keyless_len;    /* deb822: the length of the last stanza if it only lacks a key field */
+    uint64_t marks;            /* csv: how many marks were removed */
+    struct csv_codes codes;
+    size_t keyless_len; /* deb822: the length of the last stanza if it only lacks a key field */
     struct json_scan json;
     enum json_position json_position;
     struct json_member json_members[2 + KEY_FIELDS_MAX]; /* those of an envelope, then the key's */
@@ -247,9 +227,6 @@ bool splitter_saw_end_marker(const struct splitter *s);
 
 /* Returns the first CR or LF in [from, to), or `to` if there is none. */
 const uint8_t *format_find_line_end(const uint8_t *from, const uint8_t *to);
-/* A helper for the formats' callbacks. Finds the first line that is not blank, without its
- * indentation and cut to a few thousand bytes. Returns false if more bytes are needed. */
-bool splitter_first_line(const struct splitter *s, const uint8_t **ret_line, size_t *ret_len);
 /* A helper for the formats' callbacks. Finds the next complete line. It is [s->scan, *ret_end)
  * without its terminator, and the following line starts at *ret_next. Returns false if more bytes
  * are needed. */
@@ -265,7 +242,8 @@ int splitter_fail(struct splitter *s, uint64_t line, int code, const char *messa
 int splitter_set_key(struct splitter *s, struct format_record *record, const uint8_t *key,
                      size_t len);
 /* Adds the text of field `index` of s->key_template to the record's key. Call it for each field in
- * order. Returns 1, or an error with the reason in s->message. */
+ * order. It trims and checks the text (key_field.h). Returns 1, or an error with the reason in
+ * s->message. */
 int splitter_add_key_field(struct splitter *s, struct format_record *record, size_t index,
                            const uint8_t *text, size_t len);
 

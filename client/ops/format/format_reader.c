@@ -11,9 +11,11 @@
 #include <stdio.h>
 #include <string.h>
 
+#include <internal/base/base.h>
+
 #include "client/ops/format/format_encoding.h"
 
-#define ENCRYPTED_START "khoE\1\0\0\0" /* see encryption/encrypted_file.h */
+#define SAVE_AS_UTF8 "save a spreadsheet or a workbook as \"CSV UTF-8\""
 
 enum { GZIP_ONLY = 16 + MAX_WBITS, UTF8_CHARACTER_MAX = 4 };
 
@@ -97,6 +99,9 @@ static ssize_t decompress(struct format_reader *reader, uint8_t *to, size_t spac
         /* The first two bytes decide, because they are the magic number of gzip. */
         if (reader->compression == READER_UNKNOWN && (buffered_len(file) >= 2 || file->ended)) {
             bool gzip = buffered_len(file) >= 2 && memcmp(file->bytes, "\x1F\x8B", 2) == 0;
+            if (gzip && reader->refuses_gzip)
+                return fail(reader, "gzip data needs a file, because its checksum comes only after "
+                                    "the records; save it, and give the file's name");
             if (gzip && inflateInit2(&reader->gzip, GZIP_ONLY) != Z_OK)
                 return fail(reader, "there is not enough memory to decompress the file");
             reader->compression = gzip ? READER_GZIP : READER_UNCOMPRESSED;
@@ -149,20 +154,32 @@ bool format_reader_knows_encoding(const char *encoding)
     return true;
 }
 
-/* Chooses how to decode the file, given a sample from its start. Returns 0 or -EIO. */
-static int choose_decoding(struct format_reader *reader, const uint8_t *sample, size_t len)
+/* Chooses how to decode the file, unless more of its first bytes are needed. Returns 0 or -EIO. */
+static int choose_decoding(struct format_reader *reader)
 {
-    if (len > sizeof ENCRYPTED_START - 1 &&
-        memcmp(sample, ENCRYPTED_START, sizeof ENCRYPTED_START - 1) == 0)
-        return fail(reader, "the file is encrypted; %sgive its master key with --key-file",
-                    reader->compression == READER_GZIP ? "unpack it with gunzip, and " : "");
+    /* The first is in encryption/encrypted_file.h, and the others are byte order marks. */
+    static const struct {
+        const char *bytes;
+        size_t len;
+        const char *encoding;
+    } starts[] = {{"khoE\1\0\0\0", 8, NULL},       {FORMAT_BOM, 3, NULL},
+                  {"\xFF\xFE\0\0", 4, "UTF-32LE"}, {"\0\0\xFE\xFF", 4, "UTF-32BE"},
+                  {"\xFF\xFE", 2, "UTF-16LE"},     {"\xFE\xFF", 2, "UTF-16BE"}};
 
-    if (reader->encoding == NULL)
-        reader->encoding = detect_utf16(sample, len);
-    if (reader->encoding == NULL && detect_binary(sample, len))
-        return fail(reader, "the file appears to be binary data, not text; unpack an archive, save "
-                            "a spreadsheet as CSV, or name an unusual encoding with --encoding; "
-                            "'kho put' stores a file as one record");
+    for (size_t i = 0; i < KHO_COUNT_OF(starts); i++) {
+        size_t len = kho_min(buffered_len(&reader->plain), starts[i].len);
+        if (memcmp(reader->plain.bytes, starts[i].bytes, len) != 0 ||
+            (len < starts[i].len && reader->plain.ended))
+            continue;
+        if (len < starts[i].len)
+            return 0;
+
+        if (i == 0)
+            return fail(reader, "the file is encrypted; %sgive its master key with --key-file",
+                        reader->compression == READER_GZIP ? "unpack it with gunzip, and " : "");
+        reader->encoding = starts[i].encoding;
+        break;
+    }
 
     /* The format "records" holds arbitrary bytes, so it is not checked as UTF-8. */
     if (reader->encoding == NULL)
@@ -177,8 +194,9 @@ static int choose_decoding(struct format_reader *reader, const uint8_t *sample, 
 
 static void fail_at_nul(struct format_reader *reader)
 {
-    fail(reader, "the file contains a NUL character, so it appears to be binary data, not text; "
-                 "--encoding binary reads the bytes unchecked");
+    fail(reader, "the file has a zero byte, so it is binary data, or UTF-16 without a byte order "
+                 "mark; " SAVE_AS_UTF8 ", unpack an archive, or give --encoding UTF-16LE or "
+                 "--encoding binary");
 }
 
 /* Copies buffered bytes and returns their number. In UTF-8 mode it stops at a NUL or at invalid
@@ -198,8 +216,9 @@ static size_t copy_buffered(struct format_reader *reader, uint8_t *to)
         fail_at_nul(reader);
     else if (buffered_len(plain) >= (plain->ended ? 1 : UTF8_CHARACTER_MAX))
         fail(reader,
-             "byte 0x%02X at offset %llu is not valid UTF-8, so the file appears to be in a legacy "
-             "8-bit encoding, or damaged; name the encoding, for example --encoding WINDOWS-1252",
+             "byte 0x%02X at offset %llu is not valid UTF-8; " SAVE_AS_UTF8 ", or name the "
+             "encoding, such as --encoding WINDOWS-1258 for Vietnamese, or --encoding WINDOWS-1252 "
+             "for Western European text",
              from[len], (unsigned long long)reader->offset);
     return len;
 }
@@ -237,15 +256,12 @@ static ssize_t decode(struct format_reader *reader, uint8_t *to, size_t space)
 {
     struct reader_buffer *plain = &reader->plain;
     while (!reader->failed) {
-        size_t len;
-        if (reader->decoding == READER_UNDETECTED &&
-            detect_sample(plain->bytes, buffered_len(plain), plain->ended, &len) &&
-            choose_decoding(reader, plain->bytes, len) < 0)
+        if (reader->decoding == READER_UNDETECTED && choose_decoding(reader) < 0)
             break;
 
         if (reader->decoding != READER_UNDETECTED) {
-            len = reader->decoding == READER_ICONV ? convert_buffered(reader, to, space)
-                                                   : copy_buffered(reader, to);
+            size_t len = reader->decoding == READER_ICONV ? convert_buffered(reader, to, space)
+                                                          : copy_buffered(reader, to);
 
             /* The bytes before an error are returned first, and the next call reports the error. */
             if (len > 0 || (plain->ended && !reader->failed))
@@ -298,9 +314,9 @@ int format_reader_next(struct format_reader *reader, struct format_record *ret_r
         if (got == -EAGAIN)
             return -EAGAIN;
         if (got < 0) {
-            snprintf(s->message, sizeof s->message, "%.120s: %s", s->options.source, reader->cause);
+            splitter_skip(s, s->end); /* to reach the line of the error */
             reader->finished = true;
-            return -EIO;
+            return splitter_fail(s, s->line, -EIO, "%s", reader->cause);
         }
 
         if (got == 0)

@@ -26,25 +26,27 @@ struct format_reader {
     format_reader_read_fn read;
     void *read_arg;
     const char *read_problem;   /* the callback may set this to describe its error */
+    bool refuses_gzip;          /* the caller sets this if it cannot verify the whole file first */
     struct reader_buffer file;  /* the bytes as read from the file */
     struct reader_buffer plain; /* decompressed, in the file's encoding */
     enum { READER_UNKNOWN, READER_UNCOMPRESSED, READER_GZIP } compression;
     z_stream gzip;
     bool in_gzip_member;
-    const char *encoding; /* given or detected; NULL: UTF-8 */
+    const char *encoding; /* given, or that of a byte order mark; NULL: UTF-8 */
     enum { READER_UNDETECTED, READER_UTF8, READER_ICONV, READER_BYTES } decoding;
     iconv_t iconv;
     uint64_t offset; /* how many decompressed bytes have been decoded */
     bool failed;     /* the file cannot be decoded beyond `offset` */
     bool finished;
-    char cause[FORMAT_MESSAGE_MAX - 128];
+    char cause[FORMAT_MESSAGE_MAX - 160];
 };
 
 /* Returns true if `encoding` is "binary" or a name that iconv knows. */
 bool format_reader_knows_encoding(const char *encoding);
 
-/* Initialises a reader. `encoding` is NULL to detect UTF-8 or UTF-16, "binary" for unchecked bytes,
- * or an iconv name. It and the strings in `options` are borrowed until format_reader_fini(). */
+/* Initialises a reader. `encoding` is NULL for UTF-8, "binary" for unchecked bytes, or an iconv
+ * name, which a byte order mark overrides. It and the strings in `options` are borrowed until
+ * format_reader_fini(). */
 void format_reader_init(struct format_reader *reader, const struct splitter_options *options,
                         const char *encoding, format_reader_read_fn read, void *read_arg);
 void format_reader_fini(struct format_reader *reader);

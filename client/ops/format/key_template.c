@@ -35,15 +35,26 @@ bool key_template_parse(struct key_template *key, const char *text)
     return true;
 }
 
-bool key_template_by_columns(const struct key_template *key, const size_t *columns,
-                             char ret_text[KEY_TEMPLATE_SIZE])
+bool key_template_format(const struct key_template *key, const char *const *fields,
+                         char ret_text[KEY_TEMPLATE_SIZE])
 {
     size_t len = 0;
     if (key->count == 1 && *key->literals[0] == '\0' && *key->literals[1] == '\0')
-        return snprintf(ret_text, KEY_TEMPLATE_SIZE, "%zu", columns[0] + 1) > 0;
+        return snprintf(ret_text, KEY_TEMPLATE_SIZE, "%s", fields[0]) < KEY_TEMPLATE_SIZE;
     for (size_t i = 0; i < key->count && len < KEY_TEMPLATE_SIZE; i++)
-        len +=
-            (size_t)snprintf(ret_text + len, KEY_TEMPLATE_SIZE - len, "%s{%zu}%s",
-                             i == 0 ? key->literals[0] : "", columns[i] + 1, key->literals[i + 1]);
+        len += (size_t)snprintf(ret_text + len, KEY_TEMPLATE_SIZE - len, "%s{%s}%s",
+                                i == 0 ? key->literals[0] : "", fields[i], key->literals[i + 1]);
     return len < KEY_TEMPLATE_SIZE;
+}
+
+bool key_template_by_columns(const struct key_template *key, const size_t *columns,
+                             char ret_text[KEY_TEMPLATE_SIZE])
+{
+    char numbers[KEY_FIELDS_MAX][24] = {""};
+    const char *fields[KEY_FIELDS_MAX];
+    for (size_t i = 0; i < KEY_FIELDS_MAX; i++) {
+        snprintf(numbers[i], sizeof numbers[i], "%zu", i < key->count ? columns[i] + 1 : 0);
+        fields[i] = numbers[i];
+    }
+    return key_template_format(key, fields, ret_text);
 }

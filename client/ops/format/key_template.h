@@ -22,8 +22,11 @@ struct key_template {
  * Returns false if a template is too long, has too many or adjacent fields, or has empty or
  * unpaired braces. */
 bool key_template_parse(struct key_template *key, const char *text);
-/* Writes the template with the numbers of its fields' columns instead of their names. `columns`
- * counts from 0, and the text from 1. Returns false if the text does not fit. */
+/* Writes the template with other names for its fields. Returns false if the text does not fit. */
+bool key_template_format(const struct key_template *key, const char *const *fields,
+                         char ret_text[KEY_TEMPLATE_SIZE]);
+/* Does the same with the numbers of the fields' columns. `columns` counts from 0, and the text from
+ * 1. */
 bool key_template_by_columns(const struct key_template *key, const size_t *columns,
                              char ret_text[KEY_TEMPLATE_SIZE]);
 

@@ -5,7 +5,7 @@
  *        0      1 version, 2
  *        1      1 delimiter
  *        2      1 flags: 1 no quotes, 2 ragged rows are allowed, 4 "sep=" line,
- *                 8 imports had different layouts, 16 keys are trimmed
+ *                 8 imports had different columns, 16 ignored, 32 byte order mark
  *        3      1 reserved, 0
  *        4      4 number of columns
  *        8      4 n, the length of the key's template
@@ -17,6 +17,7 @@
 #include <string.h>
 
 #include <internal/base/base.h>
+#include <internal/base/units.h>
 #include <internal/security/credentials.h>
 
 #include "client/ops/base/escape.h"
@@ -25,7 +26,7 @@
 #include "client/ops/policy/document.h"
 
 enum { VERSION = 2, FIXED_LEN = 12 };
-enum { NO_QUOTES = 1, ALLOW_RAGGED = 2, SEP_LINE = 4, MIXED = 8, TRIM_KEY = 16 };
+enum { NO_QUOTES = 1, ALLOW_RAGGED = 2, SEP_LINE = 4, MIXED = 8, HAS_BOM = 32 };
 
 /* A put loses only against that of another import, so this many imports can end at once. */
 enum { SAVE_TRIES_MAX = 64 };
@@ -49,10 +50,10 @@ static int decode(const uint8_t *value, size_t len, struct csv_layout *ret_layou
                     .no_quotes = (value[2] & NO_QUOTES) != 0,
                     .allow_ragged = (value[2] & ALLOW_RAGGED) != 0,
                     .sep_line = (value[2] & SEP_LINE) != 0,
-                    .trim_key = (value[2] & TRIM_KEY) != 0,
                     .columns = kho_load32(value + 4)},
         .header_len = len - FIXED_LEN - key_len,
         .mixed = (value[2] & MIXED) != 0,
+        .has_bom = (value[2] & HAS_BOM) != 0,
     };
 
     memcpy(ret_layout->key, value + FIXED_LEN, key_len);
@@ -73,7 +74,7 @@ static uint8_t *encode(const struct csv_layout *layout, size_t *ret_len)
     value[1] = dialect->delimiter;
     value[2] = (dialect->no_quotes ? NO_QUOTES : 0) | (dialect->allow_ragged ? ALLOW_RAGGED : 0) |
                (dialect->sep_line ? SEP_LINE : 0) | (layout->mixed ? MIXED : 0) |
-               (dialect->trim_key ? TRIM_KEY : 0);
+               (layout->has_bom ? HAS_BOM : 0);
     kho_store32(value + 4, (uint32_t)dialect->columns);
     kho_store32(value + 8, (uint32_t)key_len);
 
@@ -137,6 +138,31 @@ int csv_layout_load(struct connection *connection, const char *collection,
                                       : kho_strerror(rc));
 }
 
+bool csv_layout_name_key(const struct csv_layout *layout, const char *key,
+                         char ret_key[KEY_TEMPLATE_SIZE])
+{
+    struct key_template template;
+    uint8_t buffers[KEY_FIELDS_MAX][KHO_KEY_MAX + 1];
+    const char *names[KEY_FIELDS_MAX] = {NULL};
+    if (layout->header == NULL || !key_template_parse(&template, key != NULL ? key : layout->key))
+        return false;
+
+    for (size_t i = 0; i < template.count; i++) {
+        struct csv_row row = csv_row(&layout->dialect, layout->header, layout->header_len);
+        uint64_t number;
+        if (!units_parse_count(template.fields[i], &number) || number == 0)
+            return false;
+        while (row.count < number)
+            if (!csv_row_next(&row))
+                return false;
+
+        names[i] = csv_row_name(&row, buffers[i]);
+        if (strpbrk(names[i], "{}") != NULL)
+            return false;
+    }
+    return key_template_format(&template, names, ret_key) && key_template_parse(&template, ret_key);
+}
+
 /* Returns advice for a denied access. Only an admin's import can create LAYOUT_COLLECTION. */
 static const char *denial_remedy(const struct connection *connection)
 {
@@ -172,11 +198,18 @@ static int store(struct connection *connection, uint32_t collection_id,
     return rc;
 }
 
-static bool replaces_header(const struct csv_layout *old, const struct csv_layout *merged)
+/* Returns true if the rows of an earlier import do not belong under the columns of a later one. */
+static bool has_other_columns(const struct csv_layout *old, const struct csv_layout *imported)
 {
-    return old->header != NULL &&
-           (merged->header == NULL ||
-            !kho_bytes_equal(old->header, old->header_len, merged->header, merged->header_len));
+    if (old->dialect.delimiter == 0)
+        return false;
+    if (old->dialect.delimiter != imported->dialect.delimiter ||
+        old->dialect.columns != imported->dialect.columns)
+        return true;
+    return old->header != NULL && imported->header != NULL &&
+           !csv_rows_have_same_names(
+               csv_row(&old->dialect, old->header, old->header_len),
+               csv_row(&imported->dialect, imported->header, imported->header_len));
 }
 
 /* Returns the layout of a collection after another import. It borrows the header of an argument. */
@@ -185,22 +218,16 @@ static struct csv_layout merge(const struct csv_layout *old, const struct csv_la
     struct csv_layout merged = *imported;
 
     /* A file without a header keeps the stored one, if its rows have the same shape. */
-    bool same_shape = old->dialect.delimiter == merged.dialect.delimiter &&
-                      old->dialect.columns == merged.dialect.columns;
-    if (merged.header == NULL && same_shape) {
+    if (merged.header == NULL && !has_other_columns(old, imported)) {
         merged.header = old->header;
         merged.header_len = old->header_len;
     }
 
-    /* The ragged rows of an earlier import may still be in the collection. */
+    /* The ragged or unquoted rows of an earlier import may still be in the collection. */
     merged.dialect.allow_ragged |= old->dialect.allow_ragged;
-
-    /* Remember if the files have differed, so that an export can warn that its header may not fit
-     * all rows, and does not omit those that only another layout can parse. */
-    bool same_rows = same_shape && old->dialect.no_quotes == merged.dialect.no_quotes &&
-                     strcmp(old->key, merged.key) == 0;
-    merged.mixed =
-        old->mixed || (old->dialect.delimiter != 0 && !same_rows) || replaces_header(old, &merged);
+    merged.dialect.no_quotes |= old->dialect.no_quotes;
+    merged.has_bom |= old->has_bom;
+    merged.mixed = old->mixed || has_other_columns(old, imported);
     return merged;
 }
 
@@ -218,10 +245,10 @@ static int try_save(struct connection *connection, const char *collection, uint3
     rc = store(connection, collection_id, &merged, version);
 
     struct key_text text;
-    if (rc == 0 && replaces_header(&old, &merged))
+    if (rc == 0 && old.header != NULL && has_other_columns(&old, layout))
         ops_warn(observer,
-                 "warning: %s was imported before with another header (%s); an export now uses the "
-                 "columns of this file, which may not describe the older records",
+                 "warning: %s was imported before with another header (%s); the older records keep "
+                 "their columns, so a CSV export needs --columns",
                  collection, bytes_escape(old.header, kho_min(old.header_len, 200), &text));
 
     free(old.header);

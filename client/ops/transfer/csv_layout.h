@@ -18,7 +18,8 @@ struct csv_layout {
     char key[KEY_TEMPLATE_SIZE]; /* as from key_template_by_columns(); empty if unknown */
     uint8_t *header;             /* without its line end; NULL if the file had none */
     size_t header_len;
-    bool mixed; /* an earlier import into the collection had other columns, quoting or keys */
+    bool mixed;   /* an earlier import into the collection had other columns */
+    bool has_bom; /* a file had a byte order mark or another encoding, so Excel needs the mark */
 };
 
 /* Reads the layout of a collection, which is all zeros if there is none or the call fails. The
@@ -26,7 +27,12 @@ struct csv_layout {
 int csv_layout_load(struct connection *connection, const char *collection,
                     struct csv_layout *ret_layout, struct ops_error *error);
 
-/* Stores the layout of a collection, and warns if it replaces a different header. If `layout` has
+/* Writes a --key that consists of column numbers with the names that a layout's header gives them.
+ * If `key` is NULL, it is the layout's own. Returns false if there are no such names. */
+bool csv_layout_name_key(const struct csv_layout *layout, const char *key,
+                         char ret_key[KEY_TEMPLATE_SIZE]);
+
+/* Stores the layout of a collection, and warns if the stored one has other columns. If `layout` has
  * no header, the stored header is kept, provided that the delimiter and the number of columns are
  * the same. Several imports may call it at once. `collection` is the name for messages. A failure
  * is only a warning, because the records are stored regardless. */

@@ -18,7 +18,6 @@
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/lanes.h"
 #include "client/ops/cluster/topology.h"
-#include "client/ops/format/format_csv.h"
 #include "client/ops/format/format_json_text.h"
 
 enum { FILE_BUFFER = 256 << 10 /* holds a typical page of records */ };
@@ -74,22 +73,49 @@ static void append_text(struct export_lane *own, const char *text)
     append(own, text, strlen(text));
 }
 
-/* Writes the header row of csv or tsv. If the names of the columns are not known, it writes
- * `columns` generated names: column1, column2 and so on. */
+/* Appends a row of CSV. Unless the export is literal, it marks the formulas. */
+static void append_row(struct export_lane *own, const uint8_t *at, size_t len)
+{
+    struct csv_row row = csv_row(&own->ex->validation.csv, at, len);
+    while (!own->ex->options->literal && csv_row_next(&row)) {
+        const uint8_t *formula = csv_row_formula(&row);
+        if (formula == NULL)
+            continue;
+        append(own, at, (size_t)(formula - at));
+        append_text(own, "'");
+        at = formula;
+        own->counts.marked++;
+    }
+    append(own, at, (size_t)(row.row_end - at));
+}
+
+/* Writes what precedes the rows of csv or tsv. If the names of the columns are not known, the
+ * header gets `columns` generated names: column1, column2 and so on. */
 static void write_header(struct exporting *ex, size_t columns)
 {
     const struct csv_layout *layout = &ex->layout;
+    struct export_lane own = {.ex = ex};
     char text[32];
-    if (layout->dialect.sep_line && layout->dialect.delimiter != CSV_NO_DELIMITER)
-        write_out(ex, text,
-                  (size_t)snprintf(text, sizeof text, "sep=%c\n", layout->dialect.delimiter));
-    write_out(ex, layout->header, layout->header_len);
-    for (size_t i = 1; layout->header == NULL && i <= columns; i++) {
-        write_out(ex, &layout->dialect.delimiter, i > 1);
-        write_out(ex, text, (size_t)snprintf(text, sizeof text, "column%zu", i));
-    }
-    write_out(ex, "\n", 1);
     ex->header_due = false;
+    if (layout->has_bom)
+        write_out(ex, FORMAT_BOM, strlen(FORMAT_BOM));
+    if (ex->options->no_header)
+        return;
+
+    if (layout->dialect.sep_line && layout->dialect.delimiter != CSV_NO_DELIMITER)
+        append(&own, text,
+               (size_t)snprintf(text, sizeof text, "sep=%c\n", layout->dialect.delimiter));
+    if (layout->header != NULL)
+        append_row(&own, layout->header, layout->header_len);
+    for (size_t i = 1; layout->header == NULL && i <= columns; i++) {
+        append(&own, &layout->dialect.delimiter, i > 1);
+        append(&own, text, (size_t)snprintf(text, sizeof text, "column%zu", i));
+    }
+    append_text(&own, "\n");
+
+    write_out(ex, own.text, own.len);
+    ex->counts.marked += own.counts.marked;
+    free(own.text);
 }
 
 /* Appends valid JSON without its line breaks and the indentation that follows them. */
@@ -100,29 +126,6 @@ static void append_json_line(struct export_lane *own, const uint8_t *at, const u
         append(own, at, (size_t)(line_end - at));
         for (at = line_end; at < end && json_text_is_space(*at);)
             at++;
-    }
-}
-
-/* Appends a row whose quotes are ordinary characters. Each field that has a quote or a line end is
- * quoted, so that a CSV reader finds the same fields. */
-static void append_quoted_row(struct export_lane *own, const uint8_t *at, const uint8_t *end)
-{
-    while (at < end) {
-        const uint8_t *delimiter =
-            memchr(at, own->ex->layout.dialect.delimiter, (size_t)(end - at));
-        const uint8_t *field_end = delimiter != NULL ? delimiter : end;
-        bool quoted = memchr(at, '"', (size_t)(field_end - at)) != NULL ||
-                      format_find_line_end(at, field_end) != field_end;
-
-        append(own, "\"", quoted);
-        for (; at < field_end; at++) {
-            append(own, "\"", *at == '"');
-            append(own, at, 1);
-        }
-        append(own, "\"", quoted);
-
-        if (delimiter != NULL)
-            append(own, at++, 1);
     }
 }
 
@@ -162,12 +165,23 @@ static void append_envelope(struct export_lane *own, const struct format_record 
 }
 
 /* Reports a record that the format cannot hold. `json` tells whether its value is valid JSON. */
-static void omit_record(struct export_lane *own, const struct kho_result *result, bool json)
+static void omit_record(struct export_lane *own, const struct kho_result *result,
+                        enum format_fit fit, bool json)
 {
     const struct exporting *ex = own->ex;
     char cause[FORMAT_MESSAGE_MAX + 80];
     own->counts.invalid++;
-    if (json == format_is_json(ex->format))
+    if (fit == FORMAT_OTHER_KEY && !json)
+        snprintf(cause, sizeof cause,
+                 "omitted, because the row does not have its key in column %.100s, so the file "
+                 "would lose the key; name the column with --key, or use --format records",
+                 ex->validation.key_field);
+    else if (!json && format_is_csv(ex->format) && ex->layout.dialect.no_quotes &&
+             !ex->options->literal)
+        snprintf(cause, sizeof cause,
+                 "omitted, because other programs would misread its quotes or columns; give "
+                 "--literal for the exact bytes, or use --format records");
+    else if (json == format_is_json(ex->format))
         snprintf(cause, sizeof cause,
                  "omitted, because it is not a valid %s record: %s; try another --format",
                  ex->format->name, own->validator.message);
@@ -179,17 +193,26 @@ static void omit_record(struct export_lane *own, const struct kho_result *result
     report_record(own, result, cause);
 }
 
-/* Returns true if a value may be one row in some dialect: any line ends lie between quotes. */
-static bool may_be_row(const struct format_record *record)
+static enum format_fit check_record(struct export_lane *own, const struct format_record *record)
 {
-    const uint8_t *end = record->value + record->value_len;
-    if (record->value_len == 0 || format_find_line_end(record->value, end) == end)
-        return record->value_len > 0;
+    struct splitter *validator = &own->validator;
+    if (own->ex->format == &format_records)
+        return FORMAT_FITS; /* It can hold any bytes. */
 
-    const uint8_t *first = memchr(record->value, '"', record->value_len);
-    const uint8_t *last = memrchr(record->value, '"', record->value_len);
-    return first != last && format_find_line_end(record->value, first) == first &&
-           format_find_line_end(last, end) == end;
+    /* A literal export also has the rows that only --literal or --no-quotes reads back. */
+    enum format_fit fit = format_fit(validator, record);
+    if (fit != FORMAT_FITS && own->ex->options->literal) {
+        const struct splitter_options usual = validator->options;
+        validator->options.literal = true;
+        validator->options.csv.no_quotes = own->ex->layout.dialect.no_quotes;
+        fit = format_fit(validator, record);
+        validator->options = usual;
+    }
+
+    /* Without a header, the first row determines the columns of all others. */
+    if (fit == FORMAT_FITS)
+        validator->options.csv.columns = validator->csv.columns;
+    return fit;
 }
 
 static void export_record(struct export_lane *own, const struct kho_result *result)
@@ -211,33 +234,22 @@ static void export_record(struct export_lane *own, const struct kho_result *resu
            format_is_line_end(record.value[record.value_len - 1]))
         record.value_len--;
 
-    enum format_fit fit = ex->format == &format_records ? FORMAT_FITS /* it can hold any bytes */
-                                                        : format_fit(&own->validator, &record);
+    enum format_fit fit = check_record(own, &record);
     bool json = fit != FORMAT_FITS && is_json(&record);
     /* A JSON value from which an import would not get the key goes into an envelope, unless the
      * user has named the key's field. The result must still be small enough for an import. */
     bool enveloped = json && format_is_json(ex->format) && ex->options->key_field == NULL &&
                      record.value_len <= KHO_VALUE_MAX - 2 * KEY_TEXT_MAX;
 
-    /* A JSON object may happen to parse as a CSV row, but its key column is then wrong. */
-    bool json_as_row =
-        json && format_is_csv(ex->format) && (*record.value == '{' || *record.value == '[');
-
-    /* Only the layout of the last import is known, and it must not disqualify the earlier rows.
-     * Neither must a byte order mark, which the imports of earlier releases have stored. */
-    bool has_mark =
-        format_is_csv(ex->format) && csv_begins_with_mark(record.value, record.value_len);
-    bool of_other_layout =
-        fit == FORMAT_INVALID && (ex->layout.mixed || has_mark) && may_be_row(&record);
-    if (json_as_row || (fit == FORMAT_INVALID && !enveloped && !of_other_layout)) {
-        omit_record(own, result, json);
+    /* A row has no envelope, so it would lose a key that is not in it. */
+    if (format_is_csv(ex->format) ? fit != FORMAT_FITS : fit == FORMAT_INVALID && !enveloped) {
+        /* A number is valid JSON, but as likely a row. */
+        bool is_row =
+            format_is_csv(ex->format) && json && *record.value != '{' && *record.value != '[';
+        omit_record(own, result, fit, json && !is_row);
         return;
     }
-
-    bool key_loses_mark =
-        of_other_layout && has_mark && csv_begins_with_mark(record.key, record.key_len);
-    own->counts.other_keys += (fit == FORMAT_OTHER_KEY && !enveloped) || key_loses_mark;
-    own->counts.other_layouts += of_other_layout && !key_loses_mark;
+    own->counts.other_keys += fit == FORMAT_OTHER_KEY && !enveloped;
 
     /* A lane cannot know which record will be the array's first, so each gets a comma. write_page()
      * replaces the first one. */
@@ -250,9 +262,8 @@ static void export_record(struct export_lane *own, const struct kho_result *resu
         append_envelope(own, &record);
     if (ex->format == &format_jsonl)
         append_json_line(own, record.value, record.value + record.value_len);
-    else if (of_other_layout &&
-             csv_leaves_quote_open(&ex->layout.dialect, record.value, record.value_len))
-        append_quoted_row(own, record.value, record.value + record.value_len);
+    else if (format_is_csv(ex->format))
+        append_row(own, record.value, record.value_len);
     else
         append(own, record.value, record.value_len);
 
@@ -278,7 +289,7 @@ static void page_cb(struct kho *client, int status, const struct kho_result *res
 static int write_page(struct exporting *ex, struct export_lane *own)
 {
     if (own->counts.records > 0 && ex->header_due)
-        write_header(ex, own->validator.csv.columns);
+        write_header(ex, own->validator.options.csv.columns);
     if (own->counts.records > 0 && ex->counts.records == 0 && ex->format == &format_json)
         own->text[0] = '['; /* instead of the comma before the first record */
 
@@ -294,7 +305,7 @@ static int write_page(struct exporting *ex, struct export_lane *own)
     ex->counts.failed += own->counts.failed;
     ex->counts.enveloped += own->counts.enveloped;
     ex->counts.other_keys += own->counts.other_keys;
-    ex->counts.other_layouts += own->counts.other_layouts;
+    ex->counts.marked += own->counts.marked;
     own->counts = (struct export_counts){0};
     own->len = 0;
 
@@ -393,7 +404,7 @@ static int export_pages(struct exporting *ex)
         write_out(ex, ex->counts.records == 0 ? "[]\n" : "\n]\n", 3);
 
     /* The first record writes the header, so it is still due only in an empty export. */
-    if (is_complete(ex) && ex->header_due && ex->layout.header != NULL)
+    if (is_complete(ex) && ex->header_due && ex->layout.header != NULL && !ex->options->no_header)
         write_header(ex, 0);
     if (is_complete(ex) && ex->format->trailer_prefix != NULL) {
         char last[64];
@@ -489,8 +500,9 @@ static int parse_header(struct exporting *ex, const char *key_field, struct ops_
     struct format_record none;
     splitter_init(&s, &(struct splitter_options){.format = &format_csv,
                                                  .source = "header",
-                                                 .key_field = key_field,
+                                                 .key_field = key_field != NULL ? key_field : "1",
                                                  .force_header = true,
+                                                 .checks_export = true,
                                                  .csv = layout->dialect});
 
     /* The header is not the start of a file, so the splitter skips its checks for one. */
@@ -511,7 +523,6 @@ static int parse_header(struct exporting *ex, const char *key_field, struct ops_
                       rc < 0 ? s.message : "--columns must be a single row");
 
     layout->dialect.columns = s.csv.columns;
-    layout->dialect.trim_key = s.csv.trim_key;
     if (rc == 0 && key_field != NULL &&
         !key_template_by_columns(&s.key_template, s.columns, layout->key))
         rc = ops_fail(error, OPS_EUSAGE, "the template of --key is too long; shorten it");
@@ -557,6 +568,13 @@ static int prepare_csv(struct exporting *ex, struct splitter_options *validator,
             "with --columns ROW",
             collection);
 
+    if (layout->mixed && header == NULL)
+        return ops_fail(error, OPS_EUSAGE,
+                        "%s was imported from files with different columns, so an export could put "
+                        "values into the wrong ones; use --format records, or give --columns ROW "
+                        "if all rows now have those columns",
+                        collection);
+
     if (wanted == 0 && ex->format == &format_tsv)
         wanted = '\t';
     if (layout->dialect.delimiter == 0) {
@@ -590,14 +608,10 @@ static int prepare_csv(struct exporting *ex, struct splitter_options *validator,
 
     validator->csv = layout->dialect;
     validator->csv.allow_ragged |= ex->options->allow_ragged;
-    ex->header_due = !ex->options->no_header;
-    if (layout->mixed && ex->header_due && header == NULL)
-        ops_warn(
-            ex->options->observer,
-            "warning: %s was imported from files with different columns, quoting or keys, so the "
-            "header of the last file may be wrong for older rows; check them, and give --columns "
-            "ROW or --no-header",
-            collection);
+
+    /* Other programs do not know that the quotes were ordinary characters in the imported file. */
+    validator->csv.no_quotes = false;
+    ex->header_due = true;
     return 0;
 }
 

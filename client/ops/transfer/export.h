@@ -15,8 +15,9 @@ struct export_options {
     const char *header;    /* csv: replaces the header row that an import has stored; may be NULL */
     uint8_t delimiter;     /* csv: the delimiter of the stored rows, or 0 */
     bool allow_ragged, no_header; /* these apply only to csv */
-    uint64_t memory;              /* the memory limit of all scans; 0 for the default */
-    struct keyring keyring;       /* if it is not empty, the output is encrypted */
+    bool literal;    /* csv: formulas get no marks, and keys need not pass an import's checks */
+    uint64_t memory; /* the memory limit of all scans; 0 for the default */
+    struct keyring keyring; /* if it is not empty, the output is encrypted */
     /* Is called for each omitted record. failure->status is OPS_EFAILED if the format cannot hold
      * the value, and otherwise the error from reading the record. This and the observer may
      * run on any thread, but never at the same time. */
@@ -30,12 +31,13 @@ struct export_counts {
     uint64_t invalid;        /* records omitted because the format cannot hold their values */
     uint64_t failed;         /* records omitted because they could not be read */
     uint64_t enveloped;      /* JSON values that were written in an envelope with their key */
-    uint64_t other_keys;     /* records that an import would store under a different key */
-    uint64_t other_layouts;  /* CSV rows that do not fit the layout of the last import */
+    uint64_t other_keys;     /* JSON or deb822 records that an import would give another key */
+    uint64_t marked;         /* CSV cells that were marked as text (csv_row.h) */
 };
 
 /* Returns 0 if the output was kept. If records were omitted, that output is FILE.part, not FILE.
- * Errors: OPS_EUSAGE if the CSV options do not fit the collection or it holds objects, OPS_EFAILED
+ * Errors: OPS_EUSAGE if the CSV options do not fit the collection, its rows have different columns
+ * or it holds objects, OPS_EFAILED
  * if an export to a file omitted all records, the -errno of a failed write, or an error of the
  * cluster. */
 int export_run(struct connection *connection, const struct export_options *options,

@@ -11,7 +11,7 @@
  * record only as the options allow. Unless duplicates are allowed, each replaced record is
  * reported, and the import continues. A second run cannot tell an earlier row that the first run
  * has stored from a record that was there before, so it does not replace that either. If it
- * is to skip existing records, it warns of the keys whose record equals an earlier row but not the
+ * is to skip existing records, it reports the keys whose record equals an earlier row but not the
  * last.
  *
  * Failure: an invalid record is reported and skipped. An error that would affect
@@ -161,8 +161,7 @@ static void note_own_value(struct import *im, const struct batch *batch, const s
         key_set_insert(&im->key_set, batch->bytes + slot->key, slot->key_len)->number = own;
 }
 
-/* Counts the keys whose skipped record equals an earlier row but not the last, and warns of them.
- * That is no failure, because a job that imports a growing file every day keeps such records. */
+/* Counts the keys whose skipped record equals an earlier row but not the last, and reports them. */
 static void report_kept_rows(struct import *im)
 {
     uint64_t first_line = UINT64_MAX;
@@ -174,14 +173,18 @@ static void report_kept_rows(struct import *im)
         }
     }
 
+    if (im->counts.kept_earlier == 0)
+        return;
+
     struct small_text count;
-    if (im->counts.kept_earlier > 0)
-        ops_warn(im->options->observer,
-                 "%s:%llu: warning: --if-absent has kept an earlier row instead of the last for %s "
-                 "key%s, such as this one; if an interrupted import has stored those rows, import "
-                 "these keys again with --yes instead",
-                 im->options->splitter.source, (unsigned long long)first_line,
-                 human_count(im->counts.kept_earlier, &count), plural(im->counts.kept_earlier));
+    struct ops_error failure;
+    ops_fail(&failure, OPS_EFAILED,
+             "%s:%llu: --if-absent has kept an earlier row instead of the last for %s key%s, such "
+             "as this one; if an interrupted import has stored those rows, import these keys again "
+             "with --yes instead; if they are right, import from a file",
+             im->options->splitter.source, (unsigned long long)first_line,
+             human_count(im->counts.kept_earlier, &count), plural(im->counts.kept_earlier));
+    im->options->failed(im->options->arg, &failure);
 }
 
 static void batch_finish(struct batch *batch)
@@ -640,9 +643,6 @@ static void count_bad_input(struct import *im, int rc)
     bool usage = rc == -EINVAL && format_is_csv(im->options->splitter.format);
     im->counts.failed++;
     ops_fail(&failure, usage ? OPS_EUSAGE : OPS_EFAILED, "%s", im->source.reader.splitter.message);
-    if (rc == -EIO && im->number > 0 && im->source.reader.compression == READER_GZIP)
-        ops_detail(&failure, "records were already imported from this stream; corrupt gzip data "
-                             "may have altered them, so import an intact copy");
     if (rc == -EINVAL || rc == -EIO)
         fail_import(im, &failure);
     else
@@ -746,11 +746,13 @@ static bool look_ahead(struct import *im)
         has_errors |= rc < 0;
 
         /* The import ends here if the file cannot be read or decoded, or is refused before its
-         * first valid record. The second reading reports the other errors. */
+         * first valid record. In CSV, a refusal casts doubt on the rows above it too. The second
+         * reading reports the other errors. */
         if (rc == 1) {
             key_set_insert(&im->key_set, im->record.key, im->record.key_len)->number =
                 im->expected++;
-        } else if (rc == -EIO || (rc == -EINVAL && im->expected == 0)) {
+        } else if (rc == -EIO || (rc == -EINVAL && (im->expected == 0 ||
+                                                    format_is_csv(im->options->splitter.format)))) {
             count_bad_input(im, rc);
             ops_detail(im->error, "nothing was imported");
             return false;
@@ -828,18 +830,20 @@ static int report_and_destroy(struct import *im, struct import_result *ret_resul
             "key with --key, or accept this with --accept-duplicates",
             s->options.source, human_count(im->counts.repeated, &count));
 
-    /* An end marker shows that the file is the export of an empty collection, which is valid. */
+    /* An end marker or a header alone is the export of an empty collection, which is valid. */
     if (error->status == 0 && im->counts.records == 0 && im->source.reader.offset > 0 &&
-        !splitter_saw_end_marker(s))
-        ops_fail(error, OPS_EFAILED, "%s: the file is not empty, but it contains no records; %s",
-                 s->options.source,
-                 s->header != NULL && im->counts.failed == 0
-                     ? "if its only row is not a header, give --no-header"
-                     : "check the file and --format");
+        !splitter_saw_end_marker(s) && (s->header == NULL || im->counts.failed > 0))
+        ops_fail(error, OPS_EFAILED,
+                 "%s: the file is not empty, but it contains no records; check the file and "
+                 "--format",
+                 s->options.source);
 
     ret_result->counts = im->counts;
     ret_result->layout =
-        (struct csv_layout){.dialect = s->csv, .header = s->header, .header_len = s->header_len};
+        (struct csv_layout){.dialect = s->csv,
+                            .header = s->header,
+                            .header_len = s->header_len,
+                            .has_bom = s->has_bom || im->source.reader.decoding == READER_ICONV};
     if (!key_template_by_columns(&s->key_template, s->columns, ret_result->layout.key))
         *ret_result->layout.key = '\0';
 
@@ -863,7 +867,7 @@ int import_run(struct connection *connection, const struct import_options *optio
     im->connection = connection;
     im->plan = options->plan ? ret_result : NULL;
     ret_result->key_count = 0;
-    bool usable = !import_source_inspect(&im->source) || look_ahead(im);
+    bool usable = !im->source.can_rewind || look_ahead(im);
 
     if (error->status == 0 && usable && options->create) {
         int rc = connection_create_collection(connection, options->collection);

@@ -156,12 +156,13 @@ int import_forecast_put(struct import_forecast *forecast, const struct batch *ba
     if (forecast->quota_bytes != 0 && forecast->used_bytes >= forecast->quota_bytes)
         return KHO_EQUOTA;
 
-    if (forecast->shards != NULL && !forecast->has_warned &&
-        !shards_accept(forecast, batch, slot)) {
-        ops_warn(forecast->observer,
-                 "warning: the records exceed a shard's share of the collection's quota, so the "
-                 "import may fail midway; raise the quota, or use smaller groups");
-        forecast->has_warned = true;
+    if (forecast->shards != NULL && !shards_accept(forecast, batch, slot) && batch->first > 0) {
+        if (!forecast->has_explained)
+            ops_warn(forecast->observer,
+                     "the records exceed a shard's share of the collection's quota; raise the "
+                     "quota, or use smaller groups");
+        forecast->has_explained = true;
+        return KHO_EQUOTA;
     }
 
     count_record(&forecast->used_bytes, slot);

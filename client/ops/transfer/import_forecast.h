@@ -1,9 +1,9 @@
 /* import_forecast.h: predicts which puts of an import the nodes would refuse, for a plan that sends
  * none. It checks the client's grant, and the collection's expiry setting and quota.
  *
- * A put is refused if the collection as a whole has reached its quota. Whether a shard's share of
- * it stops an import cannot be predicted: the shard's existing records are unknown, and it does not
- * count the writes in flight. The forecast only warns if the imported records exceed a share. */
+ * A put is refused if the collection as a whole has reached its quota, or if the imported records
+ * have filled the shares of most of its shards. A shard's existing records are unknown. It does not
+ * count the writes in flight, so it accepts the whole of the first batch. */
 #ifndef KHO_CLIENT_OPS_TRANSFER_IMPORT_FORECAST_H
 #define KHO_CLIENT_OPS_TRANSFER_IMPORT_FORECAST_H
 
@@ -24,7 +24,7 @@ struct import_forecast {
     struct forecast_shard *shards;
     uint32_t *placement; /* for each partition, the indexes in `shards` of its replicas */
     const struct ops_observer *observer;
-    bool has_warned;
+    bool has_explained; /* the observer has been told that a share is full */
 };
 
 /* Initialises the forecast for an existing collection. If that has a quota, the call blocks to

@@ -50,23 +50,8 @@ static ssize_t decrypt_cb(void *arg, uint8_t *to, size_t space)
     return got;
 }
 
-void import_source_init(struct import_source *source, const struct import_options *options)
-{
-    source->options = options;
-    source->read_bytes = 0;
-    source->records = 0;
-    format_reader_init(&source->reader, &options->splitter, options->encoding,
-                       options->keyring.count > 0 ? decrypt_cb : read_cb, source);
-}
-
-void import_source_fini(struct import_source *source)
-{
-    format_reader_fini(&source->reader);
-    encrypted_reader_destroy(source->decrypter);
-    source->decrypter = NULL;
-}
-
-bool import_source_inspect(struct import_source *source)
+/* Sets `size`. Returns true if the input is a file that can be read twice. */
+static bool inspect(struct import_source *source)
 {
     struct stat file;
     off_t position = lseek(source->options->fd, 0, SEEK_CUR);
@@ -77,11 +62,30 @@ bool import_source_inspect(struct import_source *source)
     return position == 0;
 }
 
+void import_source_init(struct import_source *source, const struct import_options *options)
+{
+    source->options = options;
+    source->read_bytes = 0;
+    source->records = 0;
+    format_reader_init(&source->reader, &options->splitter, options->encoding,
+                       options->keyring.count > 0 ? decrypt_cb : read_cb, source);
+    source->can_rewind = inspect(source);
+    source->reader.refuses_gzip = !source->can_rewind;
+}
+
+void import_source_fini(struct import_source *source)
+{
+    format_reader_fini(&source->reader);
+    encrypted_reader_destroy(source->decrypter);
+    source->decrypter = NULL;
+}
+
 int import_source_rewind(struct import_source *source)
 {
+    int rc = lseek(source->options->fd, 0, SEEK_SET) == 0 ? 0 : -errno;
     import_source_fini(source);
     import_source_init(source, source->options);
-    return lseek(source->options->fd, 0, SEEK_SET) == 0 ? 0 : -errno;
+    return rc;
 }
 
 static void readable_cb(uv_poll_t *poll, int status, int events)
@@ -138,22 +142,11 @@ void import_source_report_notes(const struct import_source *source)
     const struct splitter *s = &source->reader.splitter;
     const struct ops_observer *observer = source->options->observer;
     const char *name = s->options.source;
-    struct small_text count, lines;
+    struct small_text count;
 
-    if (s->short_rows > 0 && !s->csv.allow_ragged)
-        ops_warn(observer,
-                 "%s: note: %s %s fewer columns than the first; each row is a record of its own",
-                 name, human_count(s->short_rows, &count),
-                 s->short_rows == 1 ? "row has" : "rows have");
-
-    if (s->joined_rows > 0)
-        ops_warn(observer,
-                 "%s:%llu: note: starting here, quotes join %s lines that look like rows into %s "
-                 "record%s; "
-                 "if the quotes are ordinary characters, give --no-quotes",
-                 name, (unsigned long long)s->first_joined_line,
-                 human_count(s->joined_lines, &lines), human_count(s->joined_rows, &count),
-                 plural(s->joined_rows));
+    if (s->title_lines > 0)
+        ops_warn(observer, "%s: note: skipped %s line%s above the header", name,
+                 human_count(s->title_lines, &count), plural(s->title_lines));
 
     if (s->repeated_headers > 0)
         ops_warn(observer, "%s: note: skipped %s repeated header row%s", name,
@@ -163,11 +156,11 @@ void import_source_report_notes(const struct import_source *source)
         ops_warn(observer, "%s: note: skipped %s row%s with only empty fields", name,
                  human_count(s->empty_rows, &count), plural(s->empty_rows));
 
-    if (s->possible_header_line != 0)
+    if (s->marks > 0)
         ops_warn(observer,
-                 "%s:%llu: note: this row is taken as a record, but looks like a header; if it is "
-                 "one, import the concatenated files one by one",
-                 name, (unsigned long long)s->possible_header_line);
+                 "%s: note: removed the apostrophe that keeps a formula as text from %s cell%s; "
+                 "--literal keeps it",
+                 name, human_count(s->marks, &count), plural(s->marks));
 
     if (source->first_wraps_array && source->records == 1)
         ops_warn(

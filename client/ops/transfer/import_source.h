@@ -9,8 +9,9 @@
 struct import_source {
     struct format_reader reader; /* its `splitter` describes what has been read */
     uint64_t read_bytes;
-    uint64_t size; /* in bytes; 0 if it is unknown */
-    bool polling;  /* import_source_next() has returned -EAGAIN, and no input has arrived since */
+    uint64_t size;   /* in bytes; 0 if it is unknown */
+    bool can_rewind; /* the input is a file that can be read twice */
+    bool polling;    /* import_source_next() has returned -EAGAIN, and no input has arrived since */
 
     /* Private state. */
     const struct import_options *options;
@@ -29,9 +30,7 @@ struct import_source {
 void import_source_init(struct import_source *source, const struct import_options *options);
 void import_source_fini(struct import_source *source);
 
-/* Sets `size`. Returns true if the input is a file that can be read twice. */
-bool import_source_inspect(struct import_source *source);
-/* Returns to the start of such a file. Returns 0 or -errno. */
+/* Returns to the start of a file that `can_rewind`. Returns 0 or -errno. */
 int import_source_rewind(struct import_source *source);
 
 /* Makes the reads non-blocking, unless the input is always readable. `on_readable` is called when

@@ -354,7 +354,7 @@ def test_the_csv_header_stays_with_the_records(new, ca):
     assert "grant read on it" in " ".join(source.back_up().text.split())
     source.grant("backup", "kho.imports", "read", "backup")
     source.back_up()
-    other = ROWS.replace(b"name", b"given")
+    other = ROWS.replace(b"name", b"NAME")
     source.kho("import", "look", "-", "--format", "csv", "--yes", stdin=other)
     assert [len(source.back_up().json()["policies"]) for _ in range(2)] == [1, 0]
     restored = new()

@@ -21,7 +21,7 @@ FILES = {
                  {"1": b"1,\"x\r\ny\"", "2": b"\"2\",\"say \"\"so\"\"\""}),
     "events.jsonl": (b'{"id": "a", "n": [1, 2]}\n{"id": 7}\n',
                      {"a": b'{"id": "a", "n": [1, 2]}', "7": b'{"id": 7}'}),
-    "notes.txt": (b"one\n\nthree", {"notes.txt:1": b"one", "notes.txt:2": b"", "notes.txt:3": b"three"}),
+    "notes.log": (b"one\n\nthree", {"notes.log:1": b"one", "notes.log:2": b"", "notes.log:3": b"three"}),
 }
 ODD_RECORDS = {"plain": b"text", "two%0Alines": b"a\n\nb\r\n", "%00%FF%20": bytes(range(256)) * 300,
                "empty": b"", "%0A": b"1 1 ", "k" * 1024: b"\0", "largest": b"\n\0" * (8 << 20)}
@@ -84,7 +84,7 @@ def notes(cluster):
 
 @pytest.fixture
 def numbers():
-    return write("numbers.txt", b"".join(b"%d\n" % n for n in range(1000)))
+    return write("numbers.log", b"".join(b"%d\n" % n for n in range(1000)))
 
 
 @pytest.mark.quick
@@ -106,12 +106,12 @@ def test_format_survives_an_import_and_an_export(cluster, file):
     got = counts(cluster, collection + "2", out, "--create")
     assert got["stored"] == len(records) and got["failed"] == 0, "import of the export: %s" % got
     again = values(cluster, collection + "2")
-    if collection == "txt":
+    if collection == "log":
         assert sorted(again.values()) == sorted(records.values()), "the same lines"
     else:
         assert again == records, "the same records: %s" % again
     piped = cluster.kho("export", collection, "--format",
-                        {"txt": "lines"}.get(collection, collection))
+                        {"log": "lines"}.get(collection, collection))
     separator = b"\n\n" if collection == "deb822" else b"\n"
     assert sorted(piped.out.split(separator)) == sorted(Path(out).read_bytes().split(separator)), \
         "standard output gets the same records, in any order"
@@ -275,14 +275,14 @@ def test_value_that_the_format_cannot_represent_is_skipped_and_reported(cluster)
 @pytest.mark.quick
 def test_one_file_holds_values_from_0_bytes_to_16_mib(cluster):
     sizes = [0, 1, 1000, 100000, 3 << 20, 16 << 20]
-    blob = write("blobs.txt",
+    blob = write("blobs.log",
                  b"\n".join(bytes([97 + n]) * size for n, size in enumerate(sizes)) + b"\n")
     got = counts(cluster, "blobs", blob, "--create")
     assert got["stored"] == len(sizes), "large values: %s" % got
     cluster.kho("export", "blobs", path("blobs.out.txt"))
     assert sorted(map(len, Path(path("blobs.out.txt")).read_bytes().split(b"\n")[:-1])) == sizes, \
         "all lengths are preserved"
-    over = write("over.txt", b"a\n" + b"x" * ((16 << 20) + 1) + b"\nb\n")
+    over = write("over.log", b"a\n" + b"x" * ((16 << 20) + 1) + b"\nb\n")
     result = cluster.kho("import", "blobs", over, expect=6)
     assert over + ":2: " in result.text and "16777216" in result.text, \
         "an oversized record is reported: %s" % result
@@ -346,19 +346,19 @@ def test_interrupted_import_reports_its_progress(cluster, numbers):
 
 def test_import_stops_if_the_cluster_is_unavailable_and_can_be_resumed(clusters):
     cluster = clusters.local(None)
-    write("many.txt", b"".join(b"record %d\n" % n for n in range(20000)))
+    write("many.log", b"".join(b"record %d\n" % n for n in range(20000)))
     cluster.kho("collection", "create", "stopped")
-    importing = cluster.kho_background("import", "stopped", "many.txt", "--rate", "500", "--json",
+    importing = cluster.kho_background("import", "stopped", "many.log", "--rate", "500", "--json",
                                        "--deadline", "4s")
     wait_for("the first record is stored", lambda: cluster.kho(
-        "get", "stopped", "many.txt:1", expect=None).code == 0)
+        "get", "stopped", "many.log:1", expect=None).code == 0)
     cluster.kill("b", "c")
     result = importing.wait(expect=None)
     assert result.code in (3, 4) and b"run it again" in result.err, "the import stops: %s" % result
     stored = result.json()["stored"]
     assert 0 < stored < 20000, "some were stored: %d" % stored
     cluster.start("b", "c")
-    got = counts(cluster, "stopped", "many.txt")
+    got = counts(cluster, "stopped", "many.log")
     assert got["skipped"] >= stored and got["skipped"] + got["stored"] == 20000, \
         "the second run stores the rest: %s" % got
     assert cluster.kho("export", "stopped", "--format", "lines").out.count(b"\n") == 20000, \

@@ -151,7 +151,7 @@ def test_the_plan_of_an_import_meets_the_collection(cluster):
     assert cluster.kho("get", "records", "2").out == b"2,Binh"
 
 
-def test_the_plan_of_an_import_warns_of_the_share_of_a_shard(clusters):
+def test_the_plan_of_an_import_fails_beyond_the_share_of_a_shard(clusters):
     cluster = clusters.of([clusters.member(name) for name in "abc"], partitions=16)
     cluster.kho("collection", "create", "files", "--replicas", "1", "--separator", "/", "--quota", "4M")
 
@@ -159,7 +159,8 @@ def test_the_plan_of_an_import_warns_of_the_share_of_a_shard(clusters):
     for name, key in ("spread.csv", "%d/file"), ("group.csv", "one/%d"):
         Path(path(name)).write_text("id,name\n" + "".join("%s,%s\n" % (key % n, 70 * "x") for n in range(20000)))
     assert "share" not in cluster.kho("import", "files", "spread.csv", "--plan").text
-    assert cluster.kho("import", "files", "group.csv", "--plan").text.count("a shard's share") == 1
+    plan = cluster.kho("import", "files", "group.csv", "--plan", "--json", expect=OTHER)
+    assert plan.json()["code"] == "EQUOTA" and plan.err.count(b"a shard's share") == 1
     refused(cluster.kho("import", "files", "group.csv", "--json", expect=OTHER), "EQUOTA")
 
     # A shard does not count the writes in flight, so it accepts a single batch that exceeds its share.

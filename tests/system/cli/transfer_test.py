@@ -63,13 +63,13 @@ def test_dry_run_needs_no_cluster_shows_the_first_keys_and_finds_duplicates(numb
         b"delimiter ',', key in column 1, header: id,name\nLINE  KEY\n   2  a\n   3  a\n"
         b"dry run: 2 records, 1 repeated, 0 failed; nothing was written\n")
     assert "twice.csv:3: duplicate key 'a'" in result.text, "the duplicate is named: %s" % result
-    assert run(KHO, "import", "c", write("names.csv", b"name\nAn Le\n"), "--plan").out == (
+    assert run(KHO, "import", "c", write("names.csv", b"name\nAn Le\n"), "--key", "name", "--plan").out == (
         b"one column, header: name\nLINE  KEY\n   2  An Le\n"
         b"dry run: 1 record, 0 repeated, 0 failed; nothing was written\n")
 
 
 @pytest.mark.parametrize("name, content, text", [
-    ("joined.csv", b'id,d\na,"5 disk\nb,4 disk"\n', "joined.csv:2: note: starting here, quotes join 2 lines"),
+    ("title.csv", b"People,\n,\nid,d\na,x\n", "skipped 2 lines above the header"),
     ("both.csv", b"id,d\na,x\nid,d\nb,y\n", "skipped 1 repeated header row"),
     ("sheet.csv", b"id;d\r\n;\r\na;x\r\n;\r\n;", "skipped 3 rows with only empty fields"),
     ("reply.json", b'{"id":"r","data":[{"id":1},{"id":2}]}', "the whole file is one record"),
@@ -86,13 +86,14 @@ def test_dry_run_creates_nothing(cluster, numbers):
 
 
 @pytest.mark.parametrize("name, content, code, text", [
-    ("book.xlsx", b"PK\3\4\x14\0", 2, "give --format, one of"),
-    ("packed.csv", lzma.compress(b"id\n1\n"), 6, "unpack an archive"),
-    ("page.csv", b"<html>\n<p>\n", 2, "does not start like a table"),
+    ("book.xlsx", b"PK\3\4\x14\0", 2, 'save its sheet as "CSV UTF-8"'),
+    ("packed.csv", lzma.compress(b"id\n1\n"), 6, "not valid UTF-8"),
+    ("page.csv", b"<html>\n<p>\n", 2, "check --delimiter and --format"),
     ("rows.jsonl", b"id,name\n1,x\n", 6, "check the file and --format"),
     ("yaml.json", b"---\n- id: 1\n", 6, "check the file and --format"),
     ("cut.csv.gz", gzip.compress(ROWS)[:-100], 6, "truncated"),
-    ("latin.csv", ROWS + b"x,Zo\xeb\n", 6, "legacy 8-bit encoding"),
+    ("latin.csv", ROWS + b"x,Zo\xeb\n", 6, "latin.csv:50002: byte 0xEB"),
+    ("sheet.txt", b"id\tname\n1\ta\n", 2, "give --format csv for a table"),
     ("bare.csv", b"1,a\n2,b\n", 2, "--no-header"),
 ], ids=without_contents)
 def test_refused_file_gets_a_remedy_and_creates_nothing(cluster, name, content, code, text):
@@ -105,33 +106,32 @@ def test_refused_file_gets_a_remedy_and_creates_nothing(cluster, name, content, 
 def test_only_a_file_that_is_empty_or_says_so_may_have_no_records(cluster):
     cluster.kho("import", "none", write("empty.csv", b""), "--create")
     cluster.kho("import", "none", write("empty.json", b"[]"))
-    result = cluster.kho("import", "none", write("one.csv", b"An,Hue\n"), expect=6)
-    assert "contains no records" in result.text, "the lost row is reported: %s" % result
+    cluster.kho("import", "none", write("header.csv", b"id,name\n"))
+    result = cluster.kho("import", "none", write("one.csv", b"An,Hue\n"), expect=2)
+    assert "--no-header" in result.text, "the lost row is reported: %s" % result
     cluster.kho("export", "none", path("none.json"))
     assert read("none.json") == b"[]\n"
 
 
 def test_compressed_utf16_keeps_its_header_delimiter_and_key_column_across_round_trips(cluster):
     text = 'tên;"mã; số"\r"Bình\rAn";001\r'
-    wide = text.encode("utf-16-be")
-    result = cluster.kho("import", "people", "-", "--format", "csv", "--key", "mã; số", "--create",
-                         stdin=gzip.compress(wide[:9]) + gzip.compress(wide[9:]))
+    wide = ("\ufeff" + text).encode("utf-16-be")
+    packed = write("people.csv.gz", gzip.compress(wide[:9]) + gzip.compress(wide[9:]))
+    result = cluster.kho("import", "people", packed, "--key", "mã; số", "--create")
     assert (result.err, records(cluster, "people")) == (b"", {"001": '"Bình\rAn";001'})
     cluster.kho("collection", "rename", "people", "renamed")
     assert cluster.kho("export", "renamed", path("people.csv")).err == b""
-    assert read("people.csv").decode() == 'tên;"mã; số"\n"Bình\rAn";001\n'
-    cluster.kho("import", "again", path("people.csv"), "--key", "2", "--create")
+    assert read("people.csv").decode() == '\ufefftên;"mã; số"\n"Bình\rAn";001\n'
+    cluster.kho("import", "again", path("people.csv"), "--key", "2", "--header", "--create")
     assert records(cluster, "again") == records(cluster, "renamed")
     assert cluster.kho("export", "again", "--format", "csv", "--key", "mã; số").out == read("people.csv")
     assert "';'" in cluster.kho("export", "again", path("people.tsv"), expect=2).text, "it is not TSV"
-    result = cluster.kho("import", "again", write("other.csv", b"sep=|\na|b\n001|x\n"), "--yes")
+    result = cluster.kho("import", "again", write("other.csv", b"sep=|\na|b\n001|x\n"), "--key", "a", "--yes")
     assert "another header" in result.text, "a changed header is reported: %s" % result
     cluster.kho("import", "again", path("other.csv"))
-    result = cluster.kho("export", "again", "--format", "csv")
-    assert result.out == b"sep=|\na|b\n001|x\n"
-    assert "different columns" in result.text, \
-        "the export warns that its header may not fit all records: %s" % result
-    assert cluster.kho("export", "again", "--format", "csv", "--columns", "c|d").err == b""
+    assert "different columns" in cluster.kho("export", "again", "--format", "csv", expect=2).text
+    result = cluster.kho("export", "again", "--format", "csv", "--columns", "c|d")
+    assert (result.out.decode(), result.err) == ("\ufeffsep=|\nc|d\n001|x\n", b"")
     assert "not compressed" in cluster.kho("export", "again", path("a.csv.gz"), expect=2).text, "no gzip"
 
 
@@ -157,7 +157,7 @@ def test_json_array_with_a_nested_key_is_stored_unaltered_and_exported_as_array_
 
 def test_truncated_stream_stores_whole_records_only(cluster):
     cluster.kho("import", "cut", "-", "--format", "csv", "--create", expect=6,
-                stdin=gzip.compress(b"id,name\n1,a\n2,b")[:-8])
+                stdin="id,name\n1,a\n2,b".encode("utf-16")[:-1])
     assert records(cluster, "cut") == {"1": "1,a"}
 
 

@@ -34,7 +34,7 @@ def members(clusters):
             file.write(noise(10000) + PATTERN + noise(10000) + b"\n")
         for _ in range(2000):
             file.write(random.randbytes(500).hex().encode() + b"\n")
-    members.kho("import", "records", "lines.txt", "--encoding", "binary")
+    members.kho("import", "records", "lines.txt", "--format", "lines", "--encoding", "binary")
     return members
 
 

@@ -20,7 +20,7 @@ def members(clusters):
     members = clusters.loopback()
     with open(path("lines.txt"), "wb") as file:
         file.write(b"\n".join(LINES) + b"\n")
-    members.kho("import", "records", "lines.txt")
+    members.kho("import", "records", "lines.txt", "--format", "lines")
     await_replicas(members)
     return members
 

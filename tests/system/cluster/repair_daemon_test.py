@@ -51,7 +51,7 @@ def write(cluster, generation):
     with open(path("lines.txt"), "w") as file:
         for number in range(COUNT):
             file.write("line %d of generation %d\n" % (number, generation))
-    cluster.kho("import", "records", "lines.txt", "--yes")
+    cluster.kho("import", "records", "lines.txt", "--format", "lines", "--yes")
 
 
 def job(cluster):

@@ -47,7 +47,7 @@ def test_dead_nodes_are_replaced_while_enough_nodes_remain(clusters):
     with open(path("lines.txt"), "w") as file:
         for number in range(20000):
             file.write("line %d of what must survive\n" % number)
-    cluster.kho("import", "records", "lines.txt")
+    cluster.kho("import", "records", "lines.txt", "--format", "lines")
     await_replicas(cluster)
     daemon = Daemon("first.log", cluster, [standby])
 
@@ -147,7 +147,7 @@ def test_a_removed_node_works_as_a_seed_although_its_map_is_outdated(clusters):
     with open(path("lines.txt"), "w") as file:
         for number in range(20000):
             file.write("line %d of what must survive\n" % number)
-    cluster.kho("import", "records", "lines.txt")
+    cluster.kho("import", "records", "lines.txt", "--format", "lines")
     fresh = [clusters.member(name).start() for name in ("x", "y")]
     cluster.kho("node", "replace", "c", "x", fresh[0].address)
     cluster.kho("node", "add", "y", fresh[1].address)

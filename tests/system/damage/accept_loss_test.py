@@ -18,7 +18,7 @@ def cluster(clusters):
     with open(path("lines.txt"), "w") as file:
         for number in range(3000):
             file.write("line %d of what is left\n" % number)
-    cluster.kho("import", "records", "lines.txt", "--create")
+    cluster.kho("import", "records", "lines.txt", "--format", "lines", "--create")
     await_replicas(cluster)
     return cluster
 

@@ -16,7 +16,7 @@ def test_a_wiped_node_votes_only_after_it_is_readmitted_and_repaired(clusters):
     with open(path("lines.txt"), "w") as file:
         for number in range(3000):
             file.write("line %d of what must survive\n" % number)
-    cluster.kho("import", "records", "lines.txt", "--create")
+    cluster.kho("import", "records", "lines.txt", "--format", "lines", "--create")
     await_replicas(cluster)
     incarnation = cluster.status(expect=0)["b"]["incarnation"]
 

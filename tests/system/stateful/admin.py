@@ -176,6 +176,7 @@ class Admin:
 
         if self.does("dirty files", 0.4):
             del rows[1][2]
+            command = command.plus("--accept-ragged")
         if self.does("dirty files", 0.3):
             rows.insert(self.random.randrange(len(rows)), [rows[-1][0], "outdated", "note"])
             command = command.plus("--accept-duplicates")
@@ -184,11 +185,12 @@ class Admin:
         content = self._text(lines) if "dirty files" in self.habits else "\n".join([*lines, ""]).encode()
         if self.does("dirty files", 0.2):
             content = content.decode("utf-8-sig").encode("utf-16")
-        if self.does("dirty files", 0.2):
+        is_packed = self.does("dirty files", 0.2)
+        if is_packed:
             content = gzip.compress(content)
 
         command = command.plus("--header", ("--key", "id"))
-        if self.does("dirty files", 0.4):
+        if self.does("dirty files", 0.4) and not is_packed:
             command = replace(command.plus(("--format", "csv")), arguments=[*command.arguments, "-"], stdin=content)
         else:
             command = replace(command, arguments=[*command.arguments, self.write_file(".csv", content)])

@@ -335,8 +335,9 @@ class World:
         return code
 
     def export(self, dataset):
-        result = self.run(Command("export", [self.name(dataset), "-"], [("--format", "csv")]))
-        lines = [line for line in result.out.decode().splitlines() if not line.startswith("column1")]
+        options = [("--format", "csv"), "--accept-ragged", *["--literal"] * (not self.admin.is_old)]
+        result = self.run(Command("export", [self.name(dataset), "-"], options))
+        lines = [line for line in result.out.decode("utf-8-sig").splitlines() if not line.startswith("column1")]
         check(len(set(lines)) == len(lines), "no row is exported twice: %s" % result)
         return result.code or {line if line == HEADER else parse_row(line) for line in lines}
 

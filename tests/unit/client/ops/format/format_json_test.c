@@ -162,12 +162,13 @@ static void test_key_templates(void **state)
            "!f:3: the key's field \"a\" overlaps the ' ' that ends it in --key; choose another "
            "separator|");
     expect(&format_deb822, "{B}_{A}", "A: 1\nB: 2\n", "2_1@1=A: 1\nB: 2|");
-    expect(&format_csv, "{id}/{1}", "kind,id\na/b,\"7\"\n,7\nb,7/a\nb\n",
-           "7/a/b@2=a/b,\"7\"|"
-           "!f:3: the key's field \"1\" is empty; choose another field with --key|"
-           "!f:4: the key's field \"id\" contains '/', which also ends it in --key; correct the "
-           "record, or choose another character|"
-           "!f:5: the row has 1 column, but the key is in column 2|");
+    expect(
+        &format_csv, "{id}/{1}", "kind,id\na/b,\"7\"\n,7\nb,7/a\nb\n",
+        "7/a/b@2=a/b,\"7\"|"
+        "!f:3: the key's field \"1\" is empty; choose another field with --key|"
+        "!f:4: the key's field \"id\" contains '/', which also ends it in --key; correct the "
+        "record, or choose another character|"
+        "!f:5: the row has 1 column instead of 2; correct or delete it, or give --accept-ragged|");
 }
 
 int main(void)

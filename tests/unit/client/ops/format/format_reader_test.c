@@ -84,15 +84,17 @@ static size_t gzip(struct file file, uint8_t to[128])
     return z.total_out;
 }
 
-/* UTF-8 and UTF-16 are detected with and without a byte order mark. */
+/* A byte order mark selects the encoding, even if another one is named. */
 static void test_unicode(void **state)
 {
     (void)state;
-    static const char *const encodings[] = {"UTF-8", "UTF-16LE", "UTF-16BE"};
-    for (size_t i = 0; i < 3; i++) {
-        expect(encode("id,name\r\nHuế,😀\r\n", encodings[i]), NULL, "Huế=Huế,😀|");
+    static const char *const encodings[] = {"UTF-8", "UTF-16LE", "UTF-16BE", "UTF-32LE",
+                                            "UTF-32BE"};
+    for (size_t i = 0; i < 5; i++) {
+        expect(encode("id,name\r\nHuế,😀\r\n", encodings[i]), encodings[i], "Huế=Huế,😀|");
         expect(encode("\uFEFFid;name\rHuế;😀", encodings[i]), NULL, "Huế=Huế;😀|");
-        expect(encode("一上,最开\n上海,一一一\n", encodings[i]), NULL, "上海=上海,一一一|");
+        expect(encode("\uFEFFid,最开\n上海,一一一\n", encodings[i]), "WINDOWS-1258",
+               "上海=上海,一一一|");
     }
 }
 
@@ -114,17 +116,17 @@ static void test_invalid_text(void **state)
 {
     (void)state;
     expect(LITERAL("id,name\n1,a\n2,Zo\xEB\n"), NULL,
-           "1=1,a|!f: byte 0xEB at offset 16 is not valid UTF-8, so the file appears to be in a "
-           "legacy 8-bit encoding, or damaged; name the encoding, for example --encoding "
-           "WINDOWS-1252|");
-    expect(
-        LITERAL("id,name\n1,a\n2,\0\n"), NULL,
-        "1=1,a|!f: the file contains a NUL character, so it appears to be binary data, not text; "
-        "--encoding binary reads the bytes unchecked|");
-    struct file cut = encode("id,name\n1,a\n2,b", "UTF-16LE");
+           "1=1,a|!f:3: byte 0xEB at offset 16 is not valid UTF-8; save a spreadsheet or a "
+           "workbook as \"CSV UTF-8\", or name the encoding, such as --encoding WINDOWS-1258 for "
+           "Vietnamese, or --encoding WINDOWS-1252 for Western European text|");
+    expect(LITERAL("id,name\n1,a\n2,\0\n"), NULL,
+           "1=1,a|!f:3: the file has a zero byte, so it is binary data, or UTF-16 without a byte "
+           "order mark; save a spreadsheet or a workbook as \"CSV UTF-8\", unpack an archive, or "
+           "give --encoding UTF-16LE or --encoding binary|");
+    struct file cut = encode("\uFEFFid,name\n1,a\n2,b", "UTF-16LE");
     cut.len--;
     expect(cut, NULL,
-           "1=1,a|!f: the bytes at offset 28 are not valid UTF-16LE; the file is truncated or "
+           "1=1,a|!f:3: the bytes at offset 30 are not valid UTF-16LE; the file is truncated or "
            "damaged, or needs another --encoding|");
 }
 
@@ -140,17 +142,17 @@ static void test_gzip(void **state)
         expect(file, NULL, "1=1,a|2=2,b|");
     for (file.len = first + 1; file.len < len; file.len++)
         expect(file, NULL,
-               "1=1,a|!f: the gzip data is truncated; get a complete copy of the file|");
+               "1=1,a|!f:3: the gzip data is truncated; get a complete copy of the file|");
     memcpy(bytes + len, "junk", 4);
     file.len = len + 4;
     expect(file, NULL,
-           "1=1,a|!f: the gzip data is corrupt (incorrect header check); get another copy of the "
+           "1=1,a|!f:3: the gzip data is corrupt (incorrect header check); get another copy of the "
            "file|");
     bytes[len - 8] ^= 1;
-    expect(
-        file, NULL,
-        "1=1,a|!f: the gzip data is corrupt (incorrect data check); get another copy of the file|");
-    file.len = gzip(encode("id\tname\n1\tà\n", "UTF-16BE"), bytes);
+    expect(file, NULL,
+           "1=1,a|!f:3: the gzip data is corrupt (incorrect data check); get another copy of the "
+           "file|");
+    file.len = gzip(encode("\uFEFFid\tname\n1\tà\n", "UTF-16BE"), bytes);
     expect(file, NULL, "1=1\tà|");
 }
 
@@ -162,28 +164,27 @@ static void test_other_files(void **state)
         struct file file;
         const char *cause;
     } cases[] = {
-        {LITERAL("PK\3\4\x14\0\6\0\x08\0\0\0"), "binary data"},
-        {LITERAL("\xD0\xCF\x11\xE0\xA1\xB1\x1A\xE1\0\0"), "binary data"},
-        {LITERAL("\xFD\x37zXZ\0\0\4\xE6\xD6\xB4\x46\2\0"), "binary data"},
-        {LITERAL("\x28\xB5\x2F\xFD\4\x58"), "binary data"},
-        {LITERAL("BZh91AY&SY\xC1\xC0\x80\xE2\0\0\1"), "binary data"},
-        {LITERAL("%PDF-1.7\n1 0 obj\n"), "does not start like a table"},
-        {LITERAL("PAR1\x15\4\x15\x80\1\x15\x4C"), "binary data"},
+        {LITERAL("PK\3\4\x14\0\6\0\x08\0\0\0"), "a workbook as \"CSV UTF-8\""},
+        {LITERAL("\xD0\xCF\x11\xE0\xA1\xB1\x1A\xE1\0\0"), "a workbook as \"CSV UTF-8\""},
+        {LITERAL("\xFD\x37zXZ\0\0\4\xE6\xD6\xB4\x46\2\0"), "not valid UTF-8"},
+        {LITERAL("\x28\xB5\x2F\xFD\4\x58"), "not valid UTF-8"},
+        {LITERAL("BZh91AY&SY\xC1\xC0\x80\xE2\0\0\1"), "not valid UTF-8"},
+        {LITERAL("%PDF-1.7\n1 0 obj\n"), "no column \"id\""},
+        {LITERAL("PAR1\x15\4\x15\x80\1\x15\x4C"), "not valid UTF-8"},
         {LITERAL("SQLite format 3\0\x10\0\1\1\0\x40\x20\x20\0\0"), "binary data"},
-        {LITERAL("\xFF\xFE\0\0a\0\0\0"), "--encoding"},
         {LITERAL("\x7F\x45LF\2\1\1\0\0\0\0\0\0\0"), "binary data"},
         {LITERAL("khoE\1\0\0\0\x9A"), "--key-file"},
-        {LITERAL("<\0a\0>\0\n\0"), "does not start like a table"},
+        {LITERAL("i\0d\0\n\0"), "--encoding UTF-16LE"},
     };
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         const char *text = read_csv(cases[i].file, NULL, 1);
         if (text[0] != '!' || strstr(text, cases[i].cause) == NULL)
             fail_msg("file %zu: %s", i, text);
     }
-    expect(LITERAL("PAR1,PAR2\n1,2\n"), NULL, "1=1,2|");
+    expect(LITERAL("khoE,id\n1,2\n"), NULL, "2=1,2|");
 }
 
-/* Detection does not hold back the rows of a slow pipe. */
+/* The search for the header does not hold back the rows of a slow pipe. */
 static void test_open_pipe(void **state)
 {
     (void)state;

@@ -2,6 +2,8 @@
  * check of an exported value, and file suffixes. */
 #include "tests/unit/client/ops/format/transcript.h"
 
+#include <internal/base/base.h>
+
 /* Each line is one record, with any kind of line ending. */
 static void test_lines(void **state)
 {
@@ -87,7 +89,7 @@ static void test_long_keys(void **state)
     char file[4096];
     for (int quoted = 0; quoted < 2; quoted++) {
         for (size_t len = 1023; len < 1027; len++) {
-            size_t at = (size_t)sprintf(file, "h,i\n%s", quoted ? "\"" : "");
+            size_t at = (size_t)sprintf(file, "id,i\n%s", quoted ? "\"" : "");
             memset(file + at, 'k', len);
             at += len;
             at += (size_t)sprintf(file + at, "%s,1\n2,2\n", quoted ? "\"" : "");
@@ -97,6 +99,50 @@ static void test_long_keys(void **state)
             assert_non_null(strstr(transcript.text, "2@3=2,2|"));
         }
     }
+}
+
+/* In every format, a key is trimmed, and one that a spreadsheet has altered is refused. */
+static void test_altered_keys(void **state)
+{
+    static const char *const refused[][2] = {
+        {"'001090012345", "apostrophe"}, {"\u2019C1234567", "apostrophe"},
+        {"1.00109E+11", "rounded"},      {"1,00109E+11", "rounded"},
+        {"1.00109e11", "rounded"},       {"1E+11", "rounded"},
+        {"1090012345.0", "rounded"},     {"1,090,012,345", "rounded"},
+        {"1.090.012.345", "rounded"},    {"Nguye\u0302\u0303n", "NFC"}};
+    static const char *const kept[] = {"'s-Hertogenbosch",
+                                       "1e5",
+                                       "12E45",
+                                       "1.0",
+                                       "1.234",
+                                       "10.100.200.250",
+                                       "1.2.3",
+                                       "+84901234567",
+                                       "Nguy\u1EC5n V\u0103n",
+                                       "\u0394\u03AC"};
+    static struct transcript transcript;
+    struct splitter_options options = {.format = &format_jsonl, .source = "f"};
+    char file[100], expected[200];
+    (void)state;
+
+    for (size_t i = 0; i < KHO_COUNT_OF(refused) + KHO_COUNT_OF(kept); i++) {
+        const bool is_refused = i < KHO_COUNT_OF(refused);
+        const char *key = is_refused ? refused[i][0] : kept[i - KHO_COUNT_OF(refused)];
+        size_t len = (size_t)snprintf(file, sizeof file, "{\"id\":\"%s\"}", key);
+        snprintf(expected, sizeof expected, "%s@1=%s|", key, file);
+
+        options.literal = false;
+        split(&options, file, len, len, 1, &transcript);
+        assert_int_equal(transcript.text[0] == '!', is_refused);
+        assert_non_null(strstr(transcript.text, is_refused ? refused[i][1] : expected));
+        options.literal = true;
+        expect_with(&options, file, len, expected);
+    }
+
+    expect(&format_jsonl, NULL, "{\"id\":\"\u00A0 7\u200B\\t\"}",
+           "7@1={\"id\":\"\u00A0 7\u200B\\t\"}|");
+    expect(&format_jsonl, NULL, "{\"id\":\" \"}",
+           "!f:1: the record's key is empty; choose another field with --key|");
 }
 
 /* Export detects in advance whether import would read a record back unchanged. */
@@ -198,7 +244,7 @@ int main(void)
         cmocka_unit_test(test_lines),         cmocka_unit_test(test_overlong),
         cmocka_unit_test(test_overlong_ends), cmocka_unit_test(test_long_keys),
         cmocka_unit_test(test_fit),           cmocka_unit_test(test_guess),
-        cmocka_unit_test(test_largest),
+        cmocka_unit_test(test_largest),       cmocka_unit_test(test_altered_keys),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
