@@ -158,6 +158,7 @@ static void reload(struct job *job)
                      job->type->command.words, deferred);
     free(applied);
     free(deferred);
+    config_log_overridden(args);
 
     job->args = args;
 }

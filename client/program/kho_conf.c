@@ -49,13 +49,13 @@ struct settings {
     char choice_path[PATH_MAX];        /* the file that sets `choice`; later files win */
 };
 
-/* Warns if the file that `args` has read sets both "cluster" and "dir". `used` has priority. */
-static void warn_of_two_clusters(const struct args *args, const char *used, const char *ignored)
+/* Fails if the file that `args` has read sets both "cluster" and "dir". */
+static bool check_one_cluster(const struct args *args)
 {
-    const struct args_default *loser = args_default(args, ignored);
-    if (loser != NULL && args_default(args, used) != NULL && !args_given(args, ignored))
-        config_warn(args, "%s is ignored, because the file also sets '%s'; keep only one of them",
-                    loser->source, used);
+    const struct args_default *dir = args_default(args, "dir");
+    return dir == NULL || args_default(args, "cluster") == NULL ||
+           args_fail(args, "%s contradicts the file's 'cluster'; keep only one of them",
+                     dir->source);
 }
 
 /* Fails if --dir follows --cluster. --cluster has priority, so a user's --dir would not override
@@ -89,8 +89,7 @@ static bool read_file(struct settings *settings, const char *path, bool required
     if (!required && access(path, F_OK) != 0)
         return true;
 
-    bool good = config_read(&file, path, &format);
-    warn_of_two_clusters(&file, "dir", "cluster");
+    bool good = config_read(&file, path, &format) && check_one_cluster(&file);
     for (size_t i = 0; good && i < file.default_count; i++)
         good = args_set_default(values, file.defaults[i].name, file.defaults[i].text,
                                 file.defaults[i].source);
@@ -158,8 +157,7 @@ static bool apply(struct args *args, const struct settings *settings)
     bool is_local_command = strncmp(args->command->words, "local ", 6) == 0;
 
     /* A job's own file has the priorities of the command line. */
-    warn_of_two_clusters(args, "cluster", "dir");
-    if ((!is_local_command && !check_dir_has_effect(args)) ||
+    if (!check_one_cluster(args) || (!is_local_command && !check_dir_has_effect(args)) ||
         !choose_cluster(args, choice, is_local_command))
         return false;
 

@@ -63,7 +63,7 @@ static const char *parse_limit(const char *name, const char *value,
 }
 
 /* Appends the key of a line, if it has one. Returns NULL, or what is wrong with the line. */
-static const char *parse_line(char *line, struct access_keys *keys)
+static const char *parse_line(char *line, int number, struct access_keys *keys)
 {
     char *rest;
     const char *name = strtok_r(line, SPACE, &rest);
@@ -77,11 +77,8 @@ static const char *parse_line(char *line, struct access_keys *keys)
         return "the name must have " NAME_RULE;
     if (strlen(secret) < ACCESS_KEY_SECRET_MIN || strlen(secret) > S3_SECRET_MAX)
         return "the secret must have 16 to 128 characters";
-    for (size_t i = 0; i < keys->count; i++)
-        if (strcmp(keys->keys[i].name, name) == 0)
-            return "an earlier line has the same name";
 
-    struct access_key key = {0};
+    struct access_key key = {.line = number};
     for (char *value; (value = strtok_r(NULL, SPACE, &rest)) != NULL;) {
         const char *limit = strsep(&value, "=");
         const char *problem = parse_limit(limit, value, &key.credential);
@@ -95,7 +92,32 @@ static const char *parse_line(char *line, struct access_keys *keys)
     return NULL;
 }
 
-/* Fills in the keys of the valid lines, sorted by name, and reports the first invalid line. A file
+static int compare_with_lines(const void *a, const void *b)
+{
+    const struct access_key *x = a, *y = b;
+    int order = strcmp(x->name, y->name);
+    return order != 0 ? order : x->line - y->line;
+}
+
+/* Sorts the keys, and keeps the first of each name. Returns the first line that it drops, or 0. */
+static int sort_keys(struct access_keys *keys)
+{
+    size_t kept = 0;
+    int repeated = 0;
+    if (keys->count > 0)
+        qsort(keys->keys, keys->count, sizeof *keys->keys, compare_with_lines);
+
+    for (size_t i = 0; i < keys->count; i++) {
+        if (kept == 0 || compare(&keys->keys[kept - 1], &keys->keys[i]) != 0)
+            keys->keys[kept++] = keys->keys[i];
+        else if (repeated == 0 || keys->keys[i].line < repeated)
+            repeated = keys->keys[i].line;
+    }
+    keys->count = kept;
+    return repeated;
+}
+
+/* Fills in the keys of the valid lines, sorted by name, and reports an invalid line. A file
  * that is open to other users gives an error and no keys. `keys` starts empty. */
 static int read_keys(FILE *file, const char *path, struct access_keys *keys,
                      struct ops_error *error)
@@ -105,27 +127,24 @@ static int read_keys(FILE *file, const char *path, struct access_keys *keys,
         return ops_fail(error, OPS_EUSAGE,
                         "%s: the access keys are open to other users (mode %03o); run 'chmod 600 "
                         "%s', or give its Kubernetes volume the defaultMode 0440",
-                        path, status.st_mode & 0777, shell_word(path).text);
+                        path, status.st_mode & 0777, shell_path(path).text);
 
     struct line_reader lines = {.in = file};
     int rc = 0;
     while (line_reader_next(&lines)) {
-        /* As in a configuration file, a stray character only hides the rest of its line. */
-        if (lines.problem != NULL)
-            logger_write(LEVEL_WARNING, "%s, line %d: %s", path, lines.number, lines.problem);
-        if (lines.problem != NULL && lines.follows_cr)
-            continue;
-
-        const char *problem = parse_line(lines.text, keys);
+        const char *problem =
+            lines.problem != NULL ? lines.problem : parse_line(lines.text, lines.number, keys);
         if (problem != NULL && rc == 0)
             rc = ops_fail(error, OPS_EUSAGE, "%s, line %d: %s", path, lines.number, problem);
     }
-    if (!feof(file))
+    if (ferror(file))
         rc = ops_fail(error, OPS_EUSAGE, "%s: %s", path, strerror(errno));
     line_reader_fini(&lines);
 
-    if (keys->count > 0)
-        qsort(keys->keys, keys->count, sizeof *keys->keys, compare);
+    int repeated = sort_keys(keys);
+    if (repeated != 0 && rc == 0)
+        rc = ops_fail(error, OPS_EUSAGE, "%s, line %d: an earlier line has the same name", path,
+                      repeated);
     return rc;
 }
 

@@ -18,6 +18,7 @@ enum { ACCESS_KEY_NAME_MAX = 64, ACCESS_KEY_SECRET_MIN = 16 };
 
 struct access_key {
     char name[ACCESS_KEY_NAME_MAX + 1];
+    int line; /* in the file */
     struct s3_credential credential;
 };
 

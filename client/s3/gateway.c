@@ -11,7 +11,6 @@
 #include <malloc.h>
 
 #include <internal/base/clock.h>
-#include <internal/program/config.h>
 
 #include "client/s3/protocol/cors.h"
 #include "client/s3/server.h"
@@ -30,7 +29,7 @@ enum {
 };
 
 /* Refuses a domain that no request's host can end with. The gateway would take the first part of an
- * object's name for its bucket. In a file, this is only a warning, as for any ineffective line. */
+ * object's name for its bucket. */
 static bool check_domain(const struct args *args)
 {
     static const char rule[] = "give a host name such as s3.example.org, without a scheme, a port "
@@ -38,11 +37,7 @@ static bool check_domain(const struct args *args)
     const char *domain = args_text(args, "domain");
     if (domain == NULL || (domain[0] != '.' && strpbrk(domain, ":/*, ") == NULL))
         return true;
-    if (args_given(args, "domain"))
-        return args_fail(args, "--domain: %s", rule);
-
-    config_warn(args, "%s has no effect; %s", args_source(args, "domain"), rule);
-    return true;
+    return args_fail(args, "%s: %s", args_source(args, "domain"), rule);
 }
 
 static bool configure(struct job *job, const struct args *args)

@@ -148,8 +148,6 @@ static void configuration_check(struct check *check, const char *file_error)
         report(check, name, RESULT_WARNING,
                "%s names another data directory, %s; check that one, or correct the file",
                options->config, options->data_in_file);
-    else if (options->file_warnings[0] != '\0')
-        report(check, name, RESULT_WARNING, "%s", options->file_warnings);
     else if (options->config[0] != '\0')
         report(check, name, RESULT_OK, "%s is valid", options->config);
     else

@@ -157,9 +157,6 @@ static bool settings_reload(void *argument, struct shard_tuning *ret_tuning)
         return false;
     }
 
-    if (wanted.file_warnings[0] != '\0')
-        logger_write(LEVEL_WARNING, "%s", wanted.file_warnings);
-
     /* Writing the default into the file is no change. */
     options->memory_bytes = options_memory(options, settings->shards);
     wanted.memory_bytes = options_memory(&wanted, settings->shards);
@@ -391,8 +388,6 @@ static int run(int argc, char **argv)
 
     logger_open(STDERR_FILENO, NULL);
     logger_configure((enum log_level)options->log_level, (enum logger_format)options->log_format);
-    if (options->file_warnings[0] != '\0')
-        logger_write(LEVEL_WARNING, "%s", options->file_warnings);
     settings.argc = argc;
     settings.argv = argv;
 

@@ -313,10 +313,8 @@ static bool options_read(enum node_command command, int argc, char **argv, struc
             not_in_file[count++] = accepted[i].name;
     }
 
-    const struct config_format format = {.section = "node",
-                                         .command_line_only = not_in_file,
-                                         .remedy = "correct --config",
-                                         .warnings = options->file_warnings};
+    const struct config_format format = {
+        .section = "node", .command_line_only = not_in_file, .remedy = "correct --config"};
     const struct command description = {.words = commands[command].name, .options = accepted};
     struct args args = {.program = &program, .command = &description, .error = error};
 

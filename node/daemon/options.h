@@ -36,8 +36,7 @@ struct options {
     uint64_t log_format; /* enum logger_format */
     /* Options of `check`. */
     uint64_t config_only;
-    char data_in_file[OPTIONS_PATH_MAX];   /* the file's `data`, if the command line overrides it */
-    char file_warnings[OPTIONS_ERROR_MAX]; /* what has no effect in the file; may be empty */
+    char data_in_file[OPTIONS_PATH_MAX]; /* the file's `data`, if the command line overrides it */
     /* Options of `init`. */
     uint64_t segment_bytes; /* 0 selects a size that fits the volume */
     /* Options of several commands. */

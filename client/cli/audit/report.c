@@ -126,7 +126,7 @@ int report_unreadable_archive(const char *dir, int status)
         access(archive_path(dir, "head", &path), F_OK) != 0)
         return report_error(status,
                             "%s is not an audit archive; 'kho audit collect %s' creates one", dir,
-                            shell_word(dir).text);
+                            shell_path(dir).text);
     if (status == -ENOENT || status == KHO_ECHECKSUM || status == KHO_EUNSIGNED)
         return report_error(KHO_ECHECKSUM,
                             "the file 'head' or 'maps' in %s is missing or has been changed; "

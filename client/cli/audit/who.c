@@ -361,7 +361,7 @@ static int search_report(struct search *search, const struct args *args)
     return report_error(KHO_ECHECKSUM,
                         "parts of the archive are missing or unreadable, so this answer may be "
                         "incomplete; run 'kho audit verify %s'",
-                        shell_word(args->words[0]).text);
+                        shell_path(args->words[0]).text);
 }
 
 static int search_command(const struct args *args, bool events)

@@ -69,7 +69,7 @@ static int check_names(const struct args *args, const struct alarms *alarms,
         if (!known)
             rc = ops_fail(error, KHO_ENOCOLLECTION,
                           "%s holds no backup of %s; 'kho backup status %s' lists all alarms", dir,
-                          *name, shell_word(dir).text);
+                          *name, shell_path(dir).text);
     }
 
     catalog_fini(&catalog);

@@ -7,6 +7,7 @@
 
 #include "client/cli/output/print.h"
 #include "client/cli/security/plan_print.h"
+#include "client/ops/base/escape.h"
 #include "client/ops/base/time_text.h"
 
 /* An action's stable name, its explanation, and the status that it causes. */
@@ -167,15 +168,15 @@ static void print_distrust(FILE *out, const struct restore_plan *plan)
 
         /* Only an item whose later erasures are distrusted has a trusted point. */
         if (item->trusted != NULL)
-            fprintf(
-                out,
-                "%s keeps the erasures of %s keys and groups, and ignores %s later one%s.\n"
-                "Repeat every genuine erasure since %s, and then run 'kho collection reopen %s'.\n",
-                item->name, human_count(item->ledger.count, &kept),
-                human_count(item->later_erasures, &ignored), plural(item->later_erasures),
-                plan->trusted_ms != 0 ? plan_time(plan->trusted_ms, &date)
-                                      : "the collection was created",
-                item->name);
+            fprintf(out,
+                    "%s keeps the erasures of %s keys and groups, and ignores %s later one%s.\n"
+                    "Repeat every genuine erasure since %s, and then run 'kho collection reopen "
+                    "%s%s'.\n",
+                    item->name, human_count(item->ledger.count, &kept),
+                    human_count(item->later_erasures, &ignored), plural(item->later_erasures),
+                    plan->trusted_ms != 0 ? plan_time(plan->trusted_ms, &date)
+                                          : "the collection was created",
+                    shell_dashes(item->name), item->name);
     }
 }
 

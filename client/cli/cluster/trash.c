@@ -13,6 +13,7 @@
 #include "client/cli/output/print.h"
 #include "client/cli/output/progress.h"
 #include "client/cli/output/table.h"
+#include "client/ops/base/escape.h"
 #include "client/ops/cluster/collection.h"
 #include "client/ops/cluster/trash.h"
 #include "client/ops/collection/rename.h"
@@ -211,8 +212,8 @@ static int drop_connected(const struct args *args, struct connection *connection
     if (rc != 0 && permanently && trashed)
         return report_error(KHO_ENOCOLLECTION,
                             "collection '%s' is already dropped, but the trash still has its "
-                            "records; delete them with 'kho trash empty %s'",
-                            name, name);
+                            "records; delete them with 'kho trash empty %s%s'",
+                            name, shell_dashes(name), name);
 
     /* Nothing tells a mistyped name from one that was deleted, or that a script drops before it
      * creates it. Such scripts rely on the success, and they all need --yes. */
@@ -239,7 +240,8 @@ static int drop_connected(const struct args *args, struct connection *connection
     else if (rc == 0)
         printf("%s: %s\n", plan ? "would drop" : "dropped", size_text(size, &text));
     if (rc == 0 && !plan && !permanently && !args_flag(args, "json"))
-        printf("For 7 days, 'kho collection undrop %s' brings it back.\n", name);
+        printf("For 7 days, 'kho collection undrop %s%s' brings it back.\n", shell_dashes(name),
+               name);
 
     if (plan)
         return report_plan_obstacle(args, connection);

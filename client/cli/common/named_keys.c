@@ -13,17 +13,9 @@
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/erasure/walk.h"
+#include "client/ops/format/key_field.h"
 
 #define BYTE_ORDER_MARK "\xEF\xBB\xBF"
-
-/* Text that is pasted from a document or a web page can bring any of these along. They are the
- * spaces of Unicode's category Zs, and then common invisible characters that utf8_is_text()
- * accepts. */
-static const char *const spaces[] = {
-    " ",        u8"\u00A0", u8"\u1680", u8"\u2000", u8"\u2001", u8"\u2002", u8"\u2003", u8"\u2004",
-    u8"\u2005", u8"\u2006", u8"\u2007", u8"\u2008", u8"\u2009", u8"\u200A", u8"\u202F", u8"\u205F",
-    u8"\u3000", u8"\u200B", u8"\u200C", u8"\u200D", u8"\u2060", u8"\uFEFF", u8"\u200E", u8"\u200F",
-    u8"\u00AD", u8"\u061C", u8"\u180E", u8"\u3164", u8"\uFE0F"};
 
 /* In a spreadsheet, an apostrophe or a formula such as ="007" keeps a number's leading zeros. A
  * word processor replaces quotes and apostrophes with the typographic ones of its language. */
@@ -44,12 +36,11 @@ static bool ends_with(const char *text, const char *part)
 /* Returns the length of the text before the first character that may separate two columns. */
 static size_t first_column_len(const char *text)
 {
-    size_t len = strcspn(text, ",;|\t\n");
-    for (size_t i = 0; i < KHO_COUNT_OF(spaces); i++) {
-        const char *space = strstr(text, spaces[i]);
-        if (space != NULL)
-            len = kho_min(len, (size_t)(space - text));
-    }
+    const size_t text_len = strlen(text);
+    size_t len = 0;
+    while (len < text_len && strchr(",;|", text[len]) == NULL &&
+           key_field_space_len((const uint8_t *)text + len, text_len - len) == 0)
+        len++;
     return len;
 }
 
@@ -97,9 +88,10 @@ static const char *line_problem(const char *line, bool escaped)
     if (escaped)
         return NULL;
 
-    for (size_t i = 0; i < KHO_COUNT_OF(spaces); i++)
-        if (begins_with(line, spaces[i]) || ends_with(line, spaces[i]))
-            return "begins or ends with a space, which may be invisible";
+    size_t len = strlen(line);
+    key_field_trim((const uint8_t *)line, &len);
+    if (len < strlen(line))
+        return "begins or ends with a space, which may be invisible";
     for (size_t i = 0; i < KHO_COUNT_OF(quotes); i++)
         if (begins_with(line, quotes[i]))
             return "begins with a quote or an apostrophe";
@@ -117,6 +109,9 @@ static int add_lines(struct named_keys *list, const struct args *args, struct li
         if (lines->problem != NULL)
             return report_error(OPS_EUSAGE, "%s, line %d: %s", path, lines->number, lines->problem);
 
+        if (!escaped && lines->text[strspn(lines->text, " \t")] == '\0')
+            continue;
+
         const char *problem = line_problem(lines->text, escaped);
         if (problem != NULL)
             return report_error(OPS_EUSAGE,
@@ -124,12 +119,25 @@ static int add_lines(struct named_keys *list, const struct args *args, struct li
                                 "key as kho prints it and add --escaped",
                                 path, lines->number, problem);
 
+        const size_t len = strlen(lines->text);
+        if (len > KHO_KEY_MAX * (escaped ? 3 : 1))
+            return report_error(
+                OPS_EUSAGE,
+                "%s, line %d: a key has at most %u bytes; leave only the key on each line", path,
+                lines->number, KHO_KEY_MAX);
+
+        problem = escaped ? NULL : key_field_problem((uint8_t *)lines->text, len);
+        if (problem != NULL)
+            return report_error(OPS_EUSAGE,
+                                "%s, line %d: the key %s, or add --escaped if it is meant so", path,
+                                lines->number, problem);
+
         int code = *lines->text != '\0' ? named_keys_add(list, args, lines->text) : EXIT_OK;
         if (code != EXIT_OK)
             return code;
     }
-    return feof(lines->in) ? EXIT_OK
-                           : report_error(-errno, "cannot read %s: %s", path, strerror(errno));
+    return !ferror(lines->in) ? EXIT_OK
+                              : report_error(-errno, "cannot read %s: %s", path, strerror(errno));
 }
 
 static int add_file(struct named_keys *list, const struct args *args, const char *path)

@@ -24,7 +24,7 @@ struct named_keys {
 
 /* Appends the key that `text` stands for. Returns 0, or an exit code after printing an error. */
 int named_keys_add(struct named_keys *list, const struct args *args, const char *text);
-/* Appends the keys of --keys-from, one per line that is not empty, and then the arguments from the
+/* Appends the keys of --keys-from, one per line that is not blank, and then the arguments from the
  * index `first` on. It refuses a line that seems to hold more than its key, such as quotes or a
  * second column, because an erasure would miss that key silently. Returns like named_keys_add(). */
 int named_keys_read(struct named_keys *list, const struct args *args, size_t first);

@@ -17,7 +17,7 @@ static void print_next_command(const struct args *args, size_t key_count)
     puts(key_count == 0 ? "No key matched, so no record was deleted."
                         : "If the keys had records, those are deleted.");
     printf("Follow the erasure with:\n  kho receipt advance %s%s\n",
-           shell_word(args_text(args, "receipt")).text, options);
+           shell_path(args_text(args, "receipt")).text, options);
     free(options);
 }
 

@@ -22,7 +22,7 @@ static const char *find_inventory(const struct args *args, struct cert_path *pat
 
 static char *quoted(const char *directory)
 {
-    return directory != NULL ? ops_format("%s", shell_word(directory).text) : NULL;
+    return directory != NULL ? ops_format("%s", shell_path(directory).text) : NULL;
 }
 
 struct finding_reader advice_reader(const struct args *args, const struct target *target)

@@ -351,7 +351,7 @@ static void warn_if_published(const struct local *local)
 
 static void print_secure_hints(const struct args *args, const struct local *local)
 {
-    const struct key_text word = shell_word(local_dir_option(args));
+    const struct key_text word = shell_path(local_dir_option(args));
     const char *dir = word.text;
     const char *option = args_given(args, "dir") ? " --dir " : "",
                *value = *option != '\0' ? dir : "";

@@ -10,6 +10,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include <internal/program/printable.h>
+
 /* The errno of the first failed write to stdout, saved because later calls overwrite errno. */
 static int stdout_errno;
 
@@ -41,7 +43,7 @@ void print_set_error(int status, const char *message)
 __attribute__((format(printf, 2, 0))) static void report_va(int status, const char *format,
                                                             va_list list)
 {
-    char message[MESSAGE_MAX];
+    char message[MESSAGE_MAX], *whole;
     va_list copy;
     va_copy(copy, list);
     vsnprintf(message, sizeof message, format, copy);
@@ -49,9 +51,14 @@ __attribute__((format(printf, 2, 0))) static void report_va(int status, const ch
     print_set_error(status, message);
     if (fflush(stdout) != 0 && stdout_errno == 0)
         stdout_errno = errno;
-    fputs("kho: ", stderr);
-    vfprintf(stderr, format, list);
-    fputc('\n', stderr);
+
+    /* Only a lack of memory cuts the printed message. */
+    if (vasprintf(&whole, format, list) < 0)
+        whole = NULL;
+    char *text = whole != NULL ? whole : message;
+    make_printable(text, "\n");
+    fprintf(stderr, "kho: %s\n", text);
+    free(whole);
 }
 
 void report_message(const char *format, ...)

@@ -76,9 +76,14 @@ static void report_in_doubt(struct request *request, const struct kho_result *re
     }
 
     key_shell_word(result->key, result->key_len, &word, &escaped);
-    report_message("%s/%s: %s: kho %s %s %s%s --token %s", request->collection, key,
-                   kho_strerror(KHO_EINDOUBT), request->args->command->words, request->collection,
-                   word.text, escaped ? " --escaped" : "", token);
+    if (*request->collection == '-')
+        report_message("%s/%s: %s: kho %s%s --token %s -- %s %s", request->collection, key,
+                       kho_strerror(KHO_EINDOUBT), request->args->command->words,
+                       escaped ? " --escaped" : "", token, request->collection, word.text);
+    else
+        report_message("%s/%s: %s: kho %s %s %s%s --token %s", request->collection, key,
+                       kho_strerror(KHO_EINDOUBT), request->args->command->words,
+                       request->collection, word.text, escaped ? " --escaped" : "", token);
 }
 
 static void report_changed(const struct request *request, const char *key,

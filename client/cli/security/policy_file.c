@@ -1,15 +1,17 @@
 /* policy_file.c: see policy_file.h.
  *
- * inih parses the entries. The sections are handled while the lines are read, because inih would
- * truncate a long name, and would not report a section without entries. */
+ * inih parses the names of the entries (setting.h). The sections are handled while the lines are
+ * read, because inih would truncate a long name, and would not report a section without entries. */
 #include "client/cli/security/policy_file.h"
 
 #include <errno.h>
 #include <ini.h>
+#include <search.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include <internal/program/lines.h>
+#include <internal/program/setting.h>
 
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"
@@ -53,10 +55,20 @@ void policy_file_write(FILE *out, const struct kho_policy *policy)
 
 /* --- Reading ---------------------------------------------------------------------------------- */
 
+/* Both are well beyond what a cluster holds, so that the plan can say how much is too much. */
+enum { ENTRIES_MAX = 100000, COLLECTIONS_MAX = 2048 };
+
+struct policy_line {
+    struct policy_entry entry; /* first, so that policy_entry_compare() applies */
+    int number;
+};
+
 struct reader {
     struct policy_file *file;
     struct line_reader lines;
+    char *value;                            /* what follows the name in the current line */
     struct kho_collection_info *collection; /* that of the current section, or NULL */
+    size_t entry_count;
     bool ended;
     int status; /* 0, or the error in the current line */
     struct ops_error *error;
@@ -64,10 +76,8 @@ struct reader {
 
 static int line_of(const struct policy_file *file, const struct policy_entry *entry)
 {
-    for (size_t i = 0; i < file->line_count; i++)
-        if (policy_entry_compare(&file->lines[i].entry, entry) == 0)
-            return file->lines[i].number;
-    return 0;
+    struct policy_line *const *found = tfind(entry, &file->lines, policy_entry_compare);
+    return found != NULL ? (*found)->number : 0;
 }
 
 static int line_add(struct reader *reader, const struct policy_entry *entry)
@@ -77,7 +87,14 @@ static int line_add(struct reader *reader, const struct policy_entry *entry)
     if (first != 0)
         return ops_fail(reader->error, OPS_EUSAGE, "this repeats line %d; keep only one of them",
                         first);
-    *ARRAY_PUSH(file->lines, file->line_count) = (struct policy_line){*entry, reader->lines.number};
+    if (++reader->entry_count > ENTRIES_MAX || file->policy.collection_count > COLLECTIONS_MAX)
+        return ops_fail(reader->error, OPS_EUSAGE,
+                        "the file exceeds the limit of %d collections or %d entries, which no "
+                        "cluster could hold; remove those that are unused",
+                        COLLECTIONS_MAX, ENTRIES_MAX);
+
+    const struct policy_line line = {*entry, reader->lines.number};
+    abort_if_null(tsearch(ops_copy(&line, sizeof line), &file->lines, policy_entry_compare));
     return 0;
 }
 
@@ -118,9 +135,8 @@ static int section_open(struct reader *reader, const char *line)
     return line_add(reader, &entry);
 }
 
-/* Gives inih the next line without its indentation, which would continue the previous value. It
- * handles the headings of sections itself. Returns NULL at the end of the file or after an error,
- * which ends the parsing. */
+/* Gives inih the next line, up to its value. It handles the headings of sections itself. Returns
+ * NULL at the end of the file or after an error, which ends the parsing. */
 static char *line_cb(char *to, int size, void *arg)
 {
     struct reader *reader = arg;
@@ -128,21 +144,18 @@ static char *line_cb(char *to, int size, void *arg)
         return NULL;
 
     char *line = reader->lines.text + strspn(reader->lines.text, " \t");
-    size_t len = strlen(line);
-    while (len > 0 && strchr(" \t", line[len - 1]) != NULL)
-        line[--len] = '\0';
-    bool is_comment = *line == '\0' || *line == '#' || *line == ';';
+    bool is_comment = setting_is_comment(line);
+    reader->value = setting_split(line, to, (size_t)size);
 
-    /* inih gets an empty line for a comment or a heading, so that its line numbers stay right. */
-    snprintf(to, (size_t)size, "%s\n", is_comment || *line == '[' ? "" : line);
+    /* inih gets an empty line for a heading, so that its line numbers stay right. */
+    if (*line == '[') {
+        snprintf(to, (size_t)size, "\n");
+        if (setting_is_comment(reader->value))
+            *reader->value = '\0';
+    }
 
-    /* inih's buffer must also have room for "\r\n" and a zero byte. */
     if (reader->lines.problem != NULL)
         reader->status = ops_fail(reader->error, OPS_EUSAGE, "%s", reader->lines.problem);
-    else if (!is_comment && len + 3 > (size_t)size)
-        reader->status =
-            ops_fail(reader->error, OPS_EUSAGE,
-                     "this is not a line of text with at most %d characters", size - 3);
     else if (!is_comment && reader->ended)
         reader->status = ops_fail(reader->error, OPS_EUSAGE, "this follows [end]; move it up");
     else if (*line == '[')
@@ -150,13 +163,23 @@ static char *line_cb(char *to, int size, void *arg)
     return reader->status == 0 ? to : NULL;
 }
 
-static int entry_cb(void *arg, const char *section, const char *word, const char *text)
+static int entry_cb(void *arg, const char *section, const char *word, const char *empty)
 {
     struct reader *reader = arg;
     struct policy_entry entry;
     (void)section;
-    reader->status = policy_entry_parse(&reader->file->policy, reader->collection, word, text,
-                                        &entry, reader->error);
+    (void)empty;
+
+    /* A second auditor or grant after " ;" must not pass for a comment. */
+    const bool is_list = strcmp(word, "auditor") == 0 || strchr(reader->value, '=') != NULL;
+    const char *problem = setting_value(&reader->value, is_list ? SETTING_LIST : SETTING_NAME);
+    if (problem != NULL) {
+        reader->status = ops_fail(reader->error, OPS_EUSAGE, "%s: %s", word, problem);
+        return 1;
+    }
+
+    reader->status = policy_entry_parse(&reader->file->policy, reader->collection, word,
+                                        reader->value, &entry, reader->error);
     if (reader->status == 0)
         reader->status = line_add(reader, &entry);
     return 1;
@@ -187,7 +210,7 @@ int policy_file_read(struct policy_file *file, FILE *in, const char *path, struc
 void policy_file_fini(struct policy_file *file)
 {
     policy_fini(&file->policy);
-    free(file->lines);
+    tdestroy(file->lines, free);
 }
 
 int policy_file_line(const struct policy_file *file, const struct policy_entry *entry)

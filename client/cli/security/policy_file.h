@@ -16,11 +16,7 @@
 
 struct policy_file {
     struct kho_policy policy;
-    struct policy_line {
-        struct policy_entry entry;
-        int number;
-    } * lines; /* the line of each entry */
-    size_t line_count;
+    void *lines; /* a tree of tsearch() with the line of each entry */
 };
 
 /* Writes a policy in a stable order. It omits what no admin has decided: ledgers, collections that

@@ -20,7 +20,7 @@ static json_t *report_remaining(const struct args *args, struct revoker *revoker
         return files;
     fputs("kho: to revoke what remains, run:\n  kho cert revoke", stderr);
     for (size_t i = 0; i < revoker->remaining.count; i++) {
-        fprintf(stderr, " %s", shell_word(revoker->remaining.paths[i]).text);
+        fprintf(stderr, " %s", shell_path(revoker->remaining.paths[i]).text);
         json_array_append_new(files, message_json(revoker->remaining.paths[i]));
     }
     char *options = cluster_options_text(args);

@@ -18,8 +18,11 @@ neither file.
 
 Each line has the form _name_ = _value_, and is at the top of the file or in the
 section *[kho]*. Lines that start with # or ; are comments. A relative path
-starts at the file's directory. An unknown name is an error. If two lines give one
-name different values, the later one counts, with a warning.
+starts at the file's directory. An unknown name is an error, and so is a second
+value for one name.
+
+A comment may also follow a value, with a space before and after its # or ;. Enclose a value in
+quotes if it has such characters itself. A line has at most 64 KiB.
 
 If the current directory has a local test cluster in _./kho-local_, *kho* uses
 that cluster instead of the one that the files name.

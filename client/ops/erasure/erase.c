@@ -59,7 +59,7 @@ static int explain_failure(const struct erase *erase, int status, bool has_recei
         return ops_fail(erase->error, status,
                         "the keys are deleted, but some statements are missing: %s; continue "
                         "with 'kho receipt advance %s'",
-                        kho_strerror(status), shell_word(erase->directory).text);
+                        kho_strerror(status), shell_path(erase->directory).text);
 
     switch (status) {
     case KHO_EUNSIGNED:

@@ -58,6 +58,32 @@ static char *render(const struct snapshot *snapshot, const struct finding *findi
     return text;
 }
 
+/* Like render(). If an argument of a command of kho begins with '-', it moves the arguments behind
+ * the options and "--". */
+static char *render_command(const struct snapshot *snapshot, const struct finding *finding,
+                            const struct fact *facts, const char *template)
+{
+    const char *last = template != NULL ? strstr(template, "{options}") : NULL;
+    if (last == NULL)
+        return render(snapshot, finding, facts, template);
+
+    /* The command's own words are in lower case, and its arguments are not. */
+    const char *first = strstr(template, " --"), *options = first != NULL ? first : last;
+    const int words_len = (int)strspn(template, "abcdefghijklmnopqrstuvwxyz -");
+    const int len = (int)(options - template) - words_len;
+    char *arguments = ops_format(" %.*s", len > 0 ? len : 0, template + words_len);
+    char *filled = render(snapshot, finding, facts, arguments);
+    char *chosen = filled != NULL && strstr(filled, " -") != NULL
+                       ? ops_format("%.*s%s --%s", words_len - 1, template, options, arguments)
+                       : ops_format("%s", template);
+
+    char *command = render(snapshot, finding, facts, chosen);
+    free(chosen);
+    free(filled);
+    free(arguments);
+    return command;
+}
+
 struct finding *finding_add(struct snapshot *snapshot, enum finding_code code,
                             const struct snapshot_node *node, const struct fact *facts)
 {
@@ -119,7 +145,7 @@ void finding_advise(const struct snapshot *snapshot, struct finding *finding, en
     if (command == NULL) {
         const char *template =
             remedy->uses_systemd && snapshot->local_dir != NULL ? NULL : remedy->command;
-        command = render(snapshot, finding, facts, template);
+        command = render_command(snapshot, finding, facts, template);
         KHO_ASSERT(command != NULL || template == NULL);
     } else if (remedy->playbook_note != NULL) {
         char *start = text;

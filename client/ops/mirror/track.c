@@ -18,6 +18,7 @@
 #include <internal/base/clock.h>
 #include <internal/base/family.h>
 
+#include "client/ops/base/escape.h"
 #include "client/ops/cluster/collection.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/erasure/walk.h"
@@ -118,8 +119,8 @@ int track_check_replaced(struct mirror *mirror, uint64_t dataset,
     return ops_fail(mirror->error, KHO_ECOLLECTIONEXISTS,
                     "the target's collection is not fenced, so it may be in service; check "
                     "--cluster and --to, and if the source does have the latest writes, first run "
-                    "'kho cluster fence %s' on the target",
-                    replaced->name);
+                    "'kho cluster fence %s%s' on the target",
+                    shell_dashes(replaced->name), replaced->name);
 }
 
 /* Returns a restored copy of the data set that the target may have in service, or NULL. */

@@ -609,7 +609,7 @@ int ca_rotate(struct ca *ca, uint32_t lifetime_s, struct ops_error *error)
 
     /* After a theft, the admin must not take the present key for a new one. With the old key in its
      * place, the rotation counts as not begun, and the next one retires both roots. */
-    const struct key_text word = shell_word(ca->directory);
+    const struct key_text word = shell_path(ca->directory);
     return ops_fail(error, -EBUSY,
                     "a rotation has already begun, so no new key was created; %s/" CREDENTIALS_CAS
                     " has its root, so continue as 'kho help ca rotate' says. If its key is stolen "

@@ -132,14 +132,17 @@ static void merge_cluster_wide(struct policy_plan *plan)
     if ((plan->flags & POLICY_REPLACE_CLUSTER_WIDE) != 0)
         result->limit_count = result->auditor_count = 0;
 
+    /* A policy has no entry twice, so only the cluster's own entries need to be searched. */
+    const size_t own_limits = result->limit_count, own_revocations = result->revocation_count;
     for (size_t i = 0; i < wanted->limit_count; i++) {
         size_t at = 0;
-        while (at < result->limit_count &&
+        while (at < own_limits &&
                strcmp(result->limits[at].service, wanted->limits[i].service) != 0)
             at++;
-        if (at == result->limit_count)
-            (void)ARRAY_PUSH(result->limits, result->limit_count);
-        result->limits[at] = wanted->limits[i];
+        if (at < own_limits)
+            result->limits[at] = wanted->limits[i];
+        else
+            *ARRAY_PUSH(result->limits, result->limit_count) = wanted->limits[i];
     }
 
     for (size_t i = 0; i < wanted->auditor_count; i++) {
@@ -153,10 +156,19 @@ static void merge_cluster_wide(struct policy_plan *plan)
 
     /* A full list loses its expired revocations, so every run would add them again. */
     bool full = result->revocation_count >= MAP_REVOCATIONS_KEPT;
-    for (size_t i = 0; i < wanted->revocation_count; i++)
-        if (!full ||
-            !map_time_outlives((uint64_t)time(NULL) * 1000, wanted->revocations[i].until_s))
-            policy_add_revocations(result, &wanted->revocations[i], 1);
+    for (size_t i = 0; i < wanted->revocation_count; i++) {
+        const struct kho_revocation *one = &wanted->revocations[i];
+        if (full && map_time_outlives((uint64_t)time(NULL) * 1000, one->until_s))
+            continue;
+
+        const struct kho_policy own = {.revocations = result->revocations,
+                                       .revocation_count = own_revocations};
+        struct kho_revocation *known = policy_revocation(&own, one->fingerprint);
+        if (known != NULL)
+            known->until_s = kho_max(known->until_s, one->until_s);
+        else
+            *ARRAY_PUSH(result->revocations, result->revocation_count) = *one;
+    }
 }
 
 /* --- Comparing -------------------------------------------------------------------------------- */

@@ -156,7 +156,7 @@ static void check_step(struct audit_state *state)
         else
             logger_event(LEVEL_ERROR, "verification_failed", check->status, NULL,
                          "%s; see 'kho audit verify %s'", check->failure.message,
-                         shell_word(check->dir).text);
+                         shell_path(check->dir).text);
     }
 }
 
@@ -349,7 +349,7 @@ static int collect_once(struct job *job, struct connection **ret_connection,
     if (collector->damaged)
         return ops_fail(error, KHO_ECHECKSUM,
                         "the archive has lost blocks; see 'kho audit verify %s'",
-                        shell_word(collector->dir).text);
+                        shell_path(collector->dir).text);
     if (collector->shard_error != 0)
         return ops_fail(error, collector->shard_error, "not every shard was collected: %s",
                         collector_strerror(collector->shard_error));
@@ -384,7 +384,7 @@ static int collect_once(struct job *job, struct connection **ret_connection,
     if (collector->breaks > 0)
         return ops_fail(error, OPS_EUNHEALTHY,
                         "a node's chain is broken; see 'kho audit verify %s'",
-                        shell_word(collector->dir).text);
+                        shell_path(collector->dir).text);
     return 0;
 }
 

@@ -38,6 +38,17 @@ static inline bool units_read_digits(const char **at, uint64_t *ret_number)
     return true;
 }
 
+/* Returns true if a text starts like "1.825". That is a fraction in English, but a whole number in
+ * Vietnamese and many other languages. UNITS_THOUSANDS_POINT completes a message that names it. */
+static inline bool units_has_thousands_point(const char *text)
+{
+    size_t whole = strspn(text, "0123456789");
+    return whole >= 1 && whole <= 3 && *text != '0' && text[whole] == '.' &&
+           strspn(text + whole + 1, "0123456789") == 3;
+}
+#define UNITS_THOUSANDS_POINT                                                                      \
+    "could have a decimal point or a point between thousands; write it without a point"
+
 /* Reads a number, an optional space and one of `units`, and advances *at past them. The number may
  * have a fraction unless the unit's factor is 1. The result is the number times the factor, rounded
  * to an integer. `compare` matches unit names. */
@@ -47,7 +58,7 @@ static inline bool units_read_term(const char **at, const struct unit *units,
 {
     uint64_t whole, value;
     double fraction = 0, weight = 1;
-    if (!units_read_digits(at, &whole))
+    if (units_has_thousands_point(*at) || !units_read_digits(at, &whole))
         return false;
     if (**at == '.' && units_is_digit((*at)[1]))
         for (++*at; units_is_digit(**at); ++*at)

@@ -8,6 +8,7 @@
 #include <internal/base/base.h>
 #include <internal/base/units.h>
 #include <internal/program/help.h>
+#include <internal/program/printable.h>
 
 #define HOUR_MS UINT64_C(3600000)
 #define DAY_MS  (24 * HOUR_MS)
@@ -20,6 +21,7 @@ bool args_fail(const struct args *args, const char *format, ...)
     va_start(list, format);
     vsnprintf(message, sizeof message, format, list);
     va_end(list);
+    make_printable(message, "\n");
     if (args->error != NULL)
         memcpy(args->error, message, strlen(message) + 1);
     else if (args->program->report != NULL)
@@ -366,6 +368,9 @@ __attribute__((format(printf, 3, 4))) static bool refuse(const struct args *args
     va_start(list, format);
     vsnprintf(allowed, sizeof allowed, format, list);
     va_end(list);
+    if (units_has_thousands_point(args_text(args, name)))
+        return args_fail(args, "%s: '%.200s' " UNITS_THOUSANDS_POINT, args_source(args, name),
+                         args_text(args, name));
     return args_fail(args, "%s takes %s, not '%.200s'", args_source(args, name), allowed,
                      args_text(args, name));
 }

@@ -9,6 +9,7 @@
 #include <internal/base/base.h>
 #include <internal/program/lines.h>
 #include <internal/program/logger.h>
+#include <internal/program/setting.h>
 
 /* An option that the file has set, and the latest line that has done so. */
 struct seen_option {
@@ -21,6 +22,7 @@ struct reader {
     const struct config_format *format;
     const char *path;
     struct line_reader lines;
+    char *value; /* what follows the name in the current line */
     struct seen_option seen[ARGS_OPTIONS_MAX];
     size_t seen_count;
     int prefix_len; /* length of the directory name that was prepended to the first argument */
@@ -50,85 +52,34 @@ __attribute__((format(printf, 2, 3))) static int refuse(struct reader *reader, c
     return 0;
 }
 
-void config_warn(const struct args *args, const char *format, ...)
-{
-    char message[ARGS_ERROR_MAX];
-    va_list list;
-    va_start(list, format);
-    vsnprintf(message, sizeof message, format, list);
-    va_end(list);
-
-    if (logger_started())
-        logger_event(LEVEL_WARNING, "config_ignored", 0, NULL, "%s", message);
-    else
-        fprintf(stderr, "%s: warning: %s\n", args->program->name, message);
-}
-
-/* Warns about a line of the file. */
-__attribute__((format(printf, 3, 4))) static void warn_about(const struct reader *reader, int line,
-                                                             const char *format, ...)
-{
-    char cause[sizeof reader->cause], *warnings = reader->format->warnings;
-    va_list list;
-    va_start(list, format);
-    vsnprintf(cause, sizeof cause, format, list);
-    va_end(list);
-
-    if (warnings == NULL) {
-        config_warn(reader->args, "%s, line %d: %s", reader->path, line, cause);
-        return;
-    }
-    size_t len = strlen(warnings);
-    snprintf(warnings + len, ARGS_ERROR_MAX - len, "%s%s, line %d: %s", len > 0 ? ". " : "",
-             reader->path, line, cause);
-}
-
-/* Returns true if the text is blank, or only a comment. */
-static bool is_comment(const char *text)
-{
-    text += strspn(text, " \t");
-    return *text == '\0' || *text == '#' || *text == ';';
-}
-
-/* Advances to the next line that begins after an LF. Returns false if there is none. */
-static bool next_line(struct reader *reader)
-{
-    while (line_reader_next(&reader->lines)) {
-        if (!reader->lines.follows_cr)
-            return true;
-        if (!is_comment(reader->lines.text))
-            warn_about(reader, reader->lines.number,
-                       "the text after a carriage return is ignored; end each line with a line "
-                       "feed");
-    }
-    return false;
-}
-
-/* Reads a line and strips its indentation, which inih would treat as a continuation of the previous
- * value. A line that exceeds `size` is an error, because inih would split it in two. Comment lines
- * may have any length. */
+/* Gives inih the next line, up to its value. */
 static char *read_line(char *to, int size, void *arg)
 {
     struct reader *reader = arg;
-    if (!next_line(reader))
+    if (!line_reader_next(&reader->lines))
         return NULL;
 
-    const char *line = reader->lines.text + strspn(reader->lines.text, " \t");
-    int number = reader->lines.number;
-    if (reader->lines.has_nul)
-        warn_about(reader, number, "the text after a zero byte is ignored; save the file as UTF-8");
+    reader->value = setting_split(reader->lines.text, to, (size_t)size);
+    if (reader->lines.problem != NULL) {
+        refuse(reader, "%s", reader->lines.problem);
+        return NULL;
+    }
+    if (*to == '[' && !setting_is_comment(reader->value))
+        refuse(reader, "text follows the name of the section; move it to a line of its own");
+    return to;
+}
 
-    /* inih would silently ignore whatever follows the name of a section. */
-    const char *bracket = *line == '[' ? strchr(line, ']') : NULL;
-    if (bracket != NULL && !is_comment(bracket + 1))
-        warn_about(reader, number,
-                   "the text after the name of the section is ignored; move it to a line of its "
-                   "own");
-
-    if (snprintf(to, (size_t)size, "%s\n", is_comment(line) ? "" : line) < size - 1)
-        return to;
-    refuse(reader, "the line has more than %d characters; shorten it", size - 3);
-    return NULL;
+/* `spec` is NULL for the list of arguments. */
+static enum setting_kind kind_of(const struct option_spec *spec)
+{
+    static const char *const plain[] = {"N", "SIZE", "TIME", "LEVEL", "FORMAT", "ENGINE", NULL};
+    if (spec != NULL && (spec->value == NULL || config_is_listed(plain, spec->value)))
+        return SETTING_PLAIN;
+    if (spec == NULL || strcmp(spec->value, "TEXT") == 0)
+        return SETTING_TEXT;
+    if (strcmp(spec->value, "ADDRESSES") == 0 || strpbrk(spec->value, ",=") != NULL)
+        return SETTING_LIST;
+    return strcmp(spec->value, "CMD") == 0 ? SETTING_COMMAND : SETTING_NAME;
 }
 
 /* If `value` is relative to the config file's directory, returns the directory's length, else 0. */
@@ -187,6 +138,8 @@ static int set_option(struct reader *reader, const struct option_spec *spec, con
             return refuse(reader, "%s takes yes or no, not '%s'", spec->name, value);
         value = config_is_listed(yes, value) ? "" : NULL;
     } else if (config_is_listed(paths, spec->value)) {
+        if (strlen(value) >= PATH_MAX)
+            return refuse(reader, "%s: a path has fewer than %d bytes", spec->name, PATH_MAX);
         snprintf(path, sizeof path, "%.*s%s", path_prefix_len(reader, value), reader->path, value);
         value = path;
     }
@@ -197,9 +150,8 @@ static int set_option(struct reader *reader, const struct option_spec *spec, con
     const struct args_default *earlier =
         earlier_line != 0 ? args_default(reader->args, spec->name) : NULL;
     if (earlier != NULL && !args_is_table(spec) && !same_text(earlier->text, value))
-        warn_about(reader, reader->lines.number,
-                   "this value of '%s' overrides the one in line %d; keep only one of them",
-                   spec->name, earlier_line);
+        return refuse(reader, "'%s' has another value in line %d; keep only one of them",
+                      spec->name, earlier_line);
 
     /* The lines of a table are joined, because it may not fit on one line (config.h). */
     bool adds_up = earlier != NULL && args_is_table(spec);
@@ -214,9 +166,10 @@ static int set_option(struct reader *reader, const struct option_spec *spec, con
     return stored || refuse(reader, "out of memory");
 }
 
-static int setting_cb(void *arg, const char *section, const char *name, const char *value)
+static int setting_cb(void *arg, const char *section, const char *name, const char *empty)
 {
     struct reader *reader = arg;
+    (void)empty;
     const struct config_format *format = reader->format;
     const char *similar = NULL;
     const struct option_spec *spec = args_spec_find(reader->args, name, &similar);
@@ -225,7 +178,13 @@ static int setting_cb(void *arg, const char *section, const char *name, const ch
         return refuse(reader, "unknown section [%s]; put the options in [%s]", section,
                       format->section);
 
-    if (format->has_arguments && strcmp(name, "arguments") == 0)
+    const bool is_arguments = format->has_arguments && strcmp(name, "arguments") == 0;
+    const char *problem =
+        spec != NULL || is_arguments ? setting_value(&reader->value, kind_of(spec)) : NULL;
+    const char *value = reader->value;
+    if (problem != NULL)
+        return refuse(reader, "%s: %s", name, problem);
+    if (is_arguments)
         return *value == '\0' || add_arguments(reader, value);
 
     if (spec == NULL && similar != NULL)
@@ -245,21 +204,23 @@ static int setting_cb(void *arg, const char *section, const char *name, const ch
     return set_option(reader, spec, value);
 }
 
-/* Warns if an option that only the file has set breaks a rule of the command. */
-static void check_rules(const struct reader *reader, const struct seen_option *seen)
+/* Fails if an option that only the file has set breaks a rule of the command. */
+static bool check_rules(const struct reader *reader, const struct seen_option *seen)
 {
     const struct args *args = reader->args;
     const char *name = seen->spec->name;
     if (args_given(args, name) || !args_flag(args, name))
-        return;
+        return true;
 
     for (const struct option_rule *rule = args->command->rules;
          rule != NULL && rule->option != NULL; rule++) {
         bool needs_other = rule->relation == OPTION_REQUIRES;
         if (strcmp(rule->option, name) == 0 && args_flag(args, rule->other) != needs_other)
-            warn_about(reader, seen->line, "'%s' has no effect %s '%s'; remove the line", name,
-                       needs_other ? "without" : "with", rule->other);
+            return args_fail(args, "%s, line %d: '%s' has no effect %s '%s'; remove the line",
+                             reader->path, seen->line, name, needs_other ? "without" : "with",
+                             rule->other);
     }
+    return true;
 }
 
 bool config_read(struct args *args, const char *path, const struct config_format *format)
@@ -277,7 +238,7 @@ bool config_read(struct args *args, const char *path, const struct config_format
 
     /* inih reports its first bad line. If no callback has refused that line, its syntax is
      * wrong. */
-    if (line > 0 && line != reader.error_line)
+    if (line > 0 && (reader.error_line == 0 || line < reader.error_line))
         return args_fail(args, "%s, line %d: invalid syntax; write \"name = value\"", path, line);
     if (reader.error_line != 0)
         return args_fail(args, "%s, line %d: %s", path, reader.error_line, reader.cause);
@@ -286,7 +247,8 @@ bool config_read(struct args *args, const char *path, const struct config_format
                          strerror(cause), format->remedy);
 
     for (size_t i = 0; i < reader.seen_count; i++)
-        check_rules(&reader, &reader.seen[i]);
+        if (!check_rules(&reader, &reader.seen[i]))
+            return false;
 
     /* The file's arguments apply only if the command line has none. */
     for (char *rest = args->word_count == 0 ? args->file_words : NULL; rest != NULL;) {
@@ -298,4 +260,15 @@ bool config_read(struct args *args, const char *path, const struct config_format
             return false;
     }
     return true;
+}
+
+void config_log_overridden(const struct args *args)
+{
+    for (size_t i = 0; i < args->default_count; i++) {
+        const struct args_default *set = &args->defaults[i];
+        if (set->text != NULL && !same_text(set->text, args_text(args, set->name)))
+            logger_event(LEVEL_WARNING, "config_ignored", 0, NULL,
+                         "%s has no effect, because the command line sets --%s", set->source,
+                         set->name);
+    }
 }

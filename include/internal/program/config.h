@@ -2,13 +2,10 @@
  *
  * A file has INI syntax: "name = value" lines, at the top level or in the program's section. The
  * names are those of the options without the dashes, and a flag takes yes or no. A comment is a
- * line that starts with "#" or ";", or the text after " ;". An unknown name is an error, because a
- * mistyped limit would otherwise be ignored.
+ * line that starts with "#" or ";", or follows a value as setting.h allows.
  *
- * An upgrade must not stop a program whose file an earlier release has accepted. Whatever has no
- * effect in a file is therefore only a warning: a line that a later one overrides with another
- * value, an option that breaks a rule of the command, and the text that follows the name of a
- * section, a zero byte or a lone CR.
+ * No part of a file is ignored. An unknown name is an error, and so are a second value for an
+ * option, an option that breaks a rule of the command, and text after the name of a section.
  *
  * An option whose value has the form NAME=VALUE in the help is a table, which may not fit on one
  * line. Its lines do not override each other, but are joined with commas. */
@@ -25,19 +22,16 @@ struct config_format {
      * command line has none. */
     bool has_arguments;
     const char *remedy; /* what to do if the file cannot be read */
-    /* A string in a buffer of ARGS_ERROR_MAX bytes, to which the warnings are appended. If it is
-     * NULL, they go to config_warn(). */
-    char *warnings;
 };
 
 /* Sets the defaults of `args` from a file. If the file has errors, it reports the first one and its
  * line through args_fail(), but still applies the valid lines, except those after a line that is
- * too long. The values are checked later, by the functions that convert them. */
+ * no text. The values are checked later, by the functions that convert them. */
 bool config_read(struct args *args, const char *path, const struct config_format *format);
 
-/* Logs a warning about a file, or prints it on stderr if the program has no log. */
-void config_warn(const struct args *args, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
+/* Logs a warning for each setting that the command line overrides. After a reload, whoever has
+ * edited that line would otherwise wait for its effect. */
+void config_log_overridden(const struct args *args);
 
 /* Returns true if `names` contains `name`. `names` is a NULL-terminated array, or NULL. */
 bool config_is_listed(const char *const *names, const char *name);

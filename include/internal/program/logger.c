@@ -22,6 +22,7 @@
 
 #include <internal/base/base.h>
 #include <internal/program/args.h>
+#include <internal/program/printable.h>
 
 /* JSON escaping at most doubles a text's size. A line fits in PIPE_BUF, so its write is atomic. */
 enum { TEXT_MAX_BYTES = 1000, MEMBERS_MAX_BYTES = 1900, LINE_MAX_BYTES = PIPE_BUF };
@@ -207,9 +208,7 @@ void logger_event(enum log_level level, const char *event, int status, json_t *f
         va_end(list);
 
         /* Text from the network or the disk must not be able to forge a log line. */
-        for (char *at = entry.text; *at != '\0'; at++)
-            if ((unsigned char)*at < 0x20 || *at == 0x7f)
-                *at = '?';
+        make_printable(entry.text, "");
 
         report_lost_lines();
         if (!line_write(&entry))

@@ -13,9 +13,11 @@ _/etc/kho/kho-node-NAME.conf_
 *kho-node@NAME.service* passes this file to *kho-node run --config*. Start from a
 copy of _/etc/kho/kho-node.conf_, which no unit reads. Each line has the
 form _name_ = _value_, and is at the top of the file or in the section *[node]*.
-Lines that start with # or ; are comments. An unknown name is an error. If
-two lines give one name different values, the later one counts, and the node warns
-of both. The command line overrides the file.
+Lines that start with # or ; are comments. An unknown name is an error, and so is
+a second value for one name. The command line overrides the file.
+
+A comment may also follow a value, with a space before and after its # or ;. Enclose a value in
+quotes if it has such characters itself. A line has at most 64 KiB.
 
 A SIZE is a number of bytes, optionally with K, M, G or T (powers of 1,024).
 A TIME needs a unit, as in 30s, 10m, 6h or 2d.

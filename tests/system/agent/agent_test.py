@@ -22,11 +22,13 @@ NOWHERE = "127.0.0.1:1"
 
 
 class Instance:
-    """An instance of kho-agent@.service, whose file is the shipped one with `settings` appended."""
+    """An instance of kho-agent@.service, whose file is the shipped one with `settings` in place of its own."""
 
     def __init__(self, name, settings):
         self.file, self.log = pathlib.Path(path("kho-%s.conf" % name)), pathlib.Path(path(name + ".log"))
         shipped = (DIST / ("kho-%s.conf" % name.split("-")[0])).read_text().replace("/var/lib", path())
+        for option in set(re.findall(r"^([a-z-]+) =", settings, re.M)) - {"arguments"}:
+            shipped = re.sub(r"^%s =.*\n" % option, "", shipped, flags=re.M)
         self.file.write_text(shipped + "json = yes\n" + settings)
         command = re.search(r"^ExecStart=(.*)", (DIST / "kho-agent@.service.in").read_text(), re.M).group(1)
         words = [word.replace("%i", name).replace("@CMAKE_INSTALL_FULL_BINDIR@", BIN)

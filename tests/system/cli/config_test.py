@@ -77,11 +77,12 @@ def test_file_of_the_user_overrides_that_of_the_system(own_network, home):
     ("clutser = a", "did you mean 'cluster'"), ("cluster", "name = value"),
     ("cluster =", "give a value"), ("cluster = a:0", "from 1 to 65535"),
     ("deadline = 5", "for example 5s"), ("etcd = ftp://a", "write http://"),
-    ("json = yes", "command line"), pytest.param("cluster = " + "a," * 100, "shorten it", id="long line"),
+    ("json = yes", "command line"), pytest.param("cluster = " + "a," * 40000, "limit of 64 KiB", id="long line"),
 ])
 def test_error_names_the_file_the_line_and_the_remedy_and_does_not_prevent_help(line, remedy):
-    bad = write("bad.conf", "cluster = 127.0.0.1:1\n\n%s\n" % line)
-    error = kho("collection", "ls", "--json", expect=2, KHO_CONFIG=bad).json()
+    bad = write("bad.conf", "purpose = test\n\n%s\n" % line)
+    seeds = {} if line.startswith("cluster") else {"KHO_CLUSTER": "127.0.0.1:1"}
+    error = kho("collection", "ls", "--json", expect=2, KHO_CONFIG=bad, **seeds).json()
     assert (error["code"] == "EUSAGE" and bad + ", line 3: " in error["message"] and
             remedy in error["message"]), "the error for '%s': %s" % (line, error)
     kho("help", "status", KHO_CONFIG=bad)

@@ -127,42 +127,88 @@ def node_configuration(content):
 
 
 @pytest.mark.parametrize("content, phrase", [
-    (b"memory = 1\n\nmemory = 2G\n", "line 3: this value of 'memory' overrides the one in line 1"),
-    (b"insecure = no\ninsecure = yes\n", "line 2: this value of 'insecure' overrides the one in line 1"),
-    (b"[node] memory = 1\n", "line 1: the text after the name of the section is ignored"),
-    (b"# A comment.\rmemroy = 1G\n", "line 1: the text after a carriage return is ignored"),
-    (b"memory = 1G\0memory = 1\n", "line 1: the text after a zero byte is ignored")])
-def test_a_part_of_a_configuration_file_without_an_effect_is_a_warning(content, phrase):
+    (b"memory = 1G\n\nmemory = 2G\n", "line 3: 'memory' has another value in line 1"),
+    (b"insecure = no\ninsecure = yes\n", "line 2: 'insecure' has another value in line 1"),
+    (b"[node] memory = 1\n", "line 1: text follows the name of the section"),
+    (b"# A comment.\rmemory = 1G\n", "line 1: the line has a carriage return inside it"),
+    (b"memory = 1G\0memory = 1\n", "line 1: this is not a line of text"),
+    (b"machine =\xc2\xa0hanoi-1\n", "line 1: machine: the value has a no-break space"),
+    (b"machine = rack #1\n", "line 1: machine: '#' or ';' may begin a comment"),
+    (b"key-command = fetch-key ; decrypt\n", "line 1: key-command: ' ;' may begin a comment or another command"),
+    (b"memory = 1.024M\n", "line 1: memory: '1.024M' could have a decimal point or a point between thousands")])
+def test_an_unclear_part_of_a_configuration_file_is_refused(content, phrase):
     row = node_configuration(content)
-    assert row["result"] == "warning" and phrase in row["message"], row
+    assert row["result"] == "failure" and phrase in row["message"], row
 
 
 def test_redundant_lines_cause_no_warning():
     assert node_configuration(MARK + b"[node] ; mine\r\nmemory = 1G\r\r\nmemory = 1G")["result"] == "ok"
 
 
-def test_a_node_starts_with_the_later_of_two_lines_and_logs_both():
-    write("node.conf", b"log-format = text\nlog-format = json\n")
-    node = Node("twice", "--config", path("node.conf")).start()
-    first = json.loads(node.log().splitlines()[0])
-    assert first["level"] == "warning"
-    assert "line 2: this value of 'log-format' overrides the one in line 1" in first["message"]
+def test_comments_and_quotes_are_no_part_of_a_machines_name():
+    values = "hanoi-1 # disk 1", "hanoi-1\t; disk 2", '"hanoi-1" #3'
+    nodes = [Node(name, "--config", path(write(name + ".conf", b"machine = %s\n" % value.encode()))).start()
+             for name, value in zip("abc", values)]
+    seeds = ["127.0.0.1:%d" % node.port for node in nodes]
+    run(KHO, "cluster", "init", *seeds, "--replicas", "1", "--partitions", "16", "--out", "map")
+    assert run(KHO, "status", "--json", "--cluster", seeds[0], expect=None).json()["machines"] == 1
 
 
-def test_a_command_uses_the_dir_of_a_file_that_also_names_a_cluster(cluster):
-    write("kho.conf", b"dir = missing\ndir = %s\ncluster = 127.0.0.1:1\n" % cluster.dir.encode())
-    result = run(KHO, "cluster", "map", environment={"KHO_CONFIG": path("kho.conf")})
-    assert "line 2: this value of 'dir' overrides the one in line 1" in result.text
-    assert "line 3: cluster is ignored, because the file also sets 'dir'" in result.text
+@pytest.mark.parametrize("content, phrase", [
+    (b"cluster = 127.0.0.1:1\ncluster = 127.0.0.1:2\n", "line 2: 'cluster' has another value in line 1"),
+    (b"cluster = 127.0.0.1:1\ndir = trial\n", "line 2: dir contradicts the file's 'cluster'"),
+    (b"cluster = 127.0.0.1:1 ; 127.0.0.1:2\n", "line 1: cluster: '#' or ';' may begin a comment"),
+    (b"actor = Lan ; case 12\n", "line 1: actor: '#' or ';' may begin a comment"),
+    (b"cluster = 127.0.0.1:1\ndeadline = 1.500s\n", "line 2: deadline: '1.500s' could have a decimal point"),
+    (b"name\x1b[2J\xc2\x9b = 1\n", "line 1: unknown option 'name?[2J??'")])
+def test_a_command_refuses_a_setting_that_it_could_misread(content, phrase):
+    result = run(KHO, "cluster", "map", environment={"KHO_CONFIG": path(write("kho.conf", content))}, expect=USAGE)
+    assert phrase in result.text
 
 
-def test_a_job_only_warns_of_the_settings_without_an_effect():
-    """The invalid interval ends the job after it has accepted the other lines."""
-    write("job.conf", b"cluster = 127.0.0.1:1\ndir = trial\nhttps-cert = web.pem\ninterval = 5\n")
-    result = run(AGENT, "backup", "backup", "--config", "job.conf", expect=USAGE)
-    assert "warning job.conf, line 2: dir is ignored, because the file also sets 'cluster'" in result.text
-    assert "warning job.conf, line 3: 'https-cert' has no effect without 'listen'" in result.text
-    assert "line 4: interval: '5' has no unit" in result.text
+def test_a_line_may_name_many_nodes(cluster):
+    seeds = ",".join([cluster.seeds()] * 6)
+    write("kho.conf", b"cluster = %s # the main site\ncerts = %s\n" % (seeds.encode(), cluster.admin.encode()))
+    assert len(seeds) > 200
+    run(KHO, "cluster", "map", environment={"KHO_CONFIG": path("kho.conf")})
+
+
+def test_a_job_refuses_the_settings_without_an_effect():
+    for line, phrase in ((b"dir = trial", "line 2: dir contradicts the file's 'cluster'"),
+                         (b"https-cert = web.pem", "line 2: 'https-cert' has no effect without")):
+        write("job.conf", b"cluster = 127.0.0.1:1\n" + line)
+        refused("job.conf, " + phrase, AGENT, "backup", "backup", "--config", "job.conf")
+
+
+def test_an_endless_line_is_refused_at_once(cluster):
+    phrase = "/dev/zero, line 1: the line exceeds the limit of 64 KiB"
+    refused(phrase, AGENT, "repair", "--config", "/dev/zero")
+    refused(phrase, KHO, *NOWHERE, "erase", "people", "--receipt", "r", "--keys-from", "/dev/zero")
+    assert phrase in cluster.kho("policy", "apply", "/dev/zero", expect=USAGE).text
+
+
+def test_a_large_policy_is_read_to_its_end(cluster):
+    lines = b"".join(b"limit = s%d ops=1 bytes=0 # a comment\r" % (n % 50000) for n in range(50001))
+    result = cluster.kho("policy", "apply", write("large.conf", b"[cluster]\r" + lines + b"[end]"), expect=USAGE)
+    assert "line 50002: this repeats line 2" in result.text
+    write("large.conf", b"".join(b"[collection c%d]\n" % n for n in range(3000)))
+    assert "line 2049: the file exceeds the limit" in cluster.kho("policy", "apply", "large.conf", expect=USAGE).text
+
+
+def test_advised_commands_work_for_names_that_begin_with_a_dash(cluster):
+    def follow(result, pattern):
+        cluster.kho(*shlex.split(re.search(pattern, result.text)[1]), expect=None)
+        return re.search(pattern, result.text)[1]
+
+    missing = cluster.kho("import", "--", "-old", write("rows.csv", b"id,name\n1,An\n"), expect=7)
+    assert follow(missing, r"run 'kho (.*)'") == "collection create -- -old"
+    cluster.kho("put", "--", "-old", "1", "An")
+    assert follow(cluster.kho("collection", "drop", "--yes", "--", "-old"), r"'kho (.*)' brings") == "collection undrop -- -old"
+    assert cluster.kho("get", "--", "-old", "1").out == b"An"
+    assert "kho receipt advance ./-done" in cluster.kho("erase", "--receipt", "-done", "--", "-old", "1").text
+
+    denied = cluster.kho("get", "--certs", cluster.issue("service", "dash"), "--", "-old", "1", expect=None)
+    assert "'kho grant add --purpose PURPOSE --until DATE -- dash -old read'" in denied.text
 
 
 def test_the_dir_of_a_job_overrides_the_cluster_of_its_file():
@@ -173,10 +219,10 @@ def test_the_dir_of_a_job_overrides_the_cluster_of_its_file():
 # --- Keys --------------------------------------------------------------------------------------------
 
 def test_an_erasure_covers_every_key_of_a_list_from_a_spreadsheet(cluster):
-    cluster.kho("import", "listed", "-", "--format", "jsonl", "--create",
+    cluster.kho("import", "listed", "-", "--format", "jsonl", "--create", "--literal",
                 stdin=b"".join(b'{"id":"00%d"}\n' % n for n in range(1, 8)) + b'{"id":"' + MARK + b'007"}\n')
     erase = "erase", "listed", "--receipt", "receipts", "--keys-from"
-    cluster.kho(*erase, write("keys.csv", MARK + b"001\r\n002\r\n\r\n" + MARK + b"003\r\r\n"))
+    cluster.kho(*erase, write("keys.csv", MARK + b"001\r\n002\r\n\r\n \r\n" + MARK + b"003\r\r\n"))
     cluster.kho(*erase, write("keys.csv", b"004\r005"))
     assert keys(cluster, "listed") == ["%EF%BB%BF007", "006", "007"]
 
@@ -208,6 +254,7 @@ def test_the_guide_finds_the_wrong_keys_in_the_receipts(cluster):
     (b"12\r34", "has a carriage return inside it"), (b"002,Lan", "several columns"), (b"002|Lan", "several columns"),
     (b"002 Lan", "several columns"), ("002\u00a0Lan".encode(), "several columns"),
     (b'{"id":"002"}', "seems to be JSON"), (b'["002"]', "seems to be JSON"),
+    (b"1.00109E+11", "a spreadsheet has rounded"), ("Le\u0302".encode(), "NFC"), (b"k" * 1025, "at most 1024 bytes"),
     (b"002\tLan", "has a tab"), (b"L\xea", "not UTF-8"), ("002".encode("utf-16-le"), "save the file as UTF-8")])
 def test_a_list_with_more_than_keys_is_refused(line, phrase):
     write("keys.txt", b"001\n" + line + b"\n")
@@ -298,21 +345,12 @@ def test_an_import_gives_the_records_of_an_export_the_keys_that_it_names(cluster
 
 def test_an_import_reports_the_rows_that_stray_quotes_have_joined():
     names = {100: '"Sao Mai', 900: 'pipe 5"'}
-    rows = "".join("k%d,%s%s\n" % (n, names.get(n, "name"), "" if n == 500 else ",x") for n in range(1, 1001))
+    rows = "".join("k%d,%s,x\n" % (n, names.get(n, "name")) for n in range(1, 1001))
     for options in (), ("--accept-ragged",):
         result = run(KHO, "import", "c", write("in.csv", ("id,name,note\n" + rows).encode()), "--plan", *options, expect=6)
-        assert "in.csv:101: quotes join 801 lines that are rows of their own" in result.text
+        assert "in.csv:101: quotes join several complete rows" in result.text
     assert run(KHO, "import", "c", "in.csv", "--plan", "--no-quotes", "--json").json()["records"] == 1000
-
-
-def test_an_import_reports_a_row_that_may_be_the_header_of_a_concatenated_file():
-    write("in.csv", b"id,name\n1,An\nma,tinh\n2,Hue\n")
-    assert "in.csv:3: note: this row is taken as a record" in run(KHO, "import", "c", "in.csv", "--plan").text
-
-    write("in.csv", b"id,name\n1,An\nid,province\n2,Hue\n")
-    refused("in.csv:3: this row looks like a header", KHO, "import", "c", "in.csv", "--plan")
-    result = run(KHO, "import", "c", "in.csv", "--plan", "--header", "--json")
-    assert result.json()["records"] == 3 and "in.csv:3: note" in result.text
+    assert run(KHO, "import", "c", "in.csv", "--plan", "--accept-multiline", "--json").json()["records"] == 200
 
 
 @pytest.mark.parametrize("source", ("in.csv", "-"))
@@ -330,7 +368,7 @@ def test_a_pipe_and_a_file_treat_repeated_keys_alike(cluster, source):
         stored = values(cluster, name)
         return [stored[key] for key in ("near", "far", "kept")]
 
-    assert outcome("absent", "--if-absent") == ["near,new", "far,new", "kept,old"]
+    assert outcome("absent", "--if-absent", expect=6 if source == "-" else 0) == ["near,new", "far,new", "kept,old"]
     assert outcome("replaced", "--yes") == ["near,new", "far,new", "kept,new"]
     assert outcome("stopped", expect=USAGE)[2] == "kept,old"
 
@@ -343,8 +381,8 @@ def test_a_piped_import_that_ended_between_the_rows_of_a_key_says_how_to_continu
     stopped = cluster.kho(*command, stdin=whole, expect=USAGE).text
     assert "may have stored an earlier row" in stopped and "add --yes" in stopped and "--if-absent" not in stopped
     for rate in (), ("--rate", "99"):  # The rate gives each row a batch of its own.
-        kept = cluster.kho(*command, "--if-absent", *rate, "--json", stdin=whole + b"k,C\n")
-        assert "-:4: warning: --if-absent has kept an earlier row" in kept.text and kept.json()["kept_earlier"] == 1
+        kept = cluster.kho(*command, "--if-absent", *rate, "--json", stdin=whole + b"k,C\n", expect=6)
+        assert "-:4: --if-absent has kept an earlier row" in kept.text and kept.json()["kept_earlier"] == 1
         for rows in whole + b"k,A\n", b"id,v\nk,B\nk,C\n":
             assert "warning" not in cluster.kho(*command, "--if-absent", *rate, stdin=rows).text
     assert values(cluster, "resumed") == {"k": "k,A"}
@@ -371,8 +409,7 @@ def test_imports_that_end_together_record_that_their_layouts_differ(cluster):
         running.process.stdin = None
     assert ["another header" in running.wait(stdin=None).text for running in imports].count(True) == 1
 
-    result = cluster.kho("export", "together", "out.csv", "--json")
-    assert result.json()["records"] == 2 and "different columns" in result.text
+    assert "different columns" in cluster.kho("export", "together", "out.csv", expect=USAGE).text
 
 
 def test_an_import_stops_if_its_name_passes_to_another_collection(cluster):
@@ -404,34 +441,9 @@ def test_an_export_through_a_dangling_link_is_private_and_says_how_to_import_it_
     assert "unpack it with gunzip" in run(KHO, "import", "linked", packed, "--plan", expect=6).text
 
 
-def test_an_export_counts_the_rows_whose_byte_order_mark_an_import_would_strip(cluster):
-    cluster.kho("import", "marked", "-", "--format", "csv", "--create", stdin=b"id,v\nk,x\n")
-    cluster.kho("put", "marked", "%EF%BB%BFl", "-", "--escaped", stdin=MARK + b"l,y")
-    cluster.kho("put", "marked", "m", "-", stdin=MARK + b"m,z")
-    counts = cluster.kho("export", "marked", "out.csv", "--json").json()
-    assert (counts["records"], counts["other_keys"], counts["other_layouts"]) == (3, 1, 1)
-
-
-def test_the_unclosed_quotes_of_an_earlier_import_swallow_no_exported_rows(cluster):
-    options = "-", "--format", "csv", "--create"
-    cluster.kho("import", "unclosed", *options, "--no-quotes", stdin=b'id,a,b\nk,"x,\nm,"z,1\n')
-    cluster.kho("import", "unclosed", *options, stdin=b"id,a,b\nn,x,y\n")
-    cluster.kho("import", "reimported", *options, stdin=cluster.kho("export", "unclosed", "-", "--format", "csv").out)
-    assert values(cluster, "reimported") == {"k": 'k,"""x",', "m": 'm,"""z",1', "n": "n,x,y"}
-
-
-@pytest.mark.parametrize("name, format, first, second, row", [
-    ("narrower", "csv", (b"id,a,b\n1,x,y\n",), (b"id,a\n2,x\n",), b"1,x,y"),
-    ("quoting", "csv", (b'id,a\n1,"x\n', "--no-quotes"), (b"id,a\n2,x\n",), b'1,"""x"'),
-    ("detected", "tsv", (b'id\ta\n1\t"x\n3\ty\n',), (b"id\ta\n2\tx\n",), b'1\t"""x"'),
-    ("unquoted", "csv", (b'id,a\n1,"x\ny"\n',), (b"id,a\n2,x\n", "--no-quotes"), b'1,"x\ny"'),
-    ("delimiter", "csv", (b'id;a\n1;"x\ny"\n',), (b"id,a\n2,x\n",), b'1;"x\ny"'),
-    ("key", "csv", (b"id,a\n1,\n",), (b"id,a\n2,x\n", "--key", "a"), b"1,"),
-    ("field", "deb822", (b"Source: a\n", "--key", "Source"), (b"Package: b\n",), b"Source: a")])
-def test_an_export_has_the_records_of_every_earlier_import(cluster, name, format, first, second, row):
-    for content, *options in first, second:
-        cluster.kho("import", name, "-", "--format", format, "--create", *options, stdin=content)
-    counts = cluster.kho("export", name, "out." + format, "--json").json()
-    assert (counts["records"], counts["invalid"]) == (len(keys(cluster, name)), 0)
-    assert counts["other_keys"] + counts["other_layouts"] == 1, "the export says that one record does not fit"
-    assert row + b"\n" in Path(path("out." + format)).read_bytes()
+def test_an_export_has_the_stanzas_of_every_earlier_import(cluster):
+    for content, *options in (b"Source: a\n", "--key", "Source"), (b"Package: b\n",):
+        cluster.kho("import", "stanzas", "-", "--format", "deb822", "--create", *options, stdin=content)
+    counts = cluster.kho("export", "stanzas", "out.deb822", "--json").json()
+    assert (counts["records"], counts["invalid"], counts["other_keys"]) == (2, 0, 1)
+    assert b"Source: a\n" in Path(path("out.deb822")).read_bytes()

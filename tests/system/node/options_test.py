@@ -72,9 +72,9 @@ def test_invalid_configuration_file_is_refused():
     with open(path("value.conf"), "w") as file:
         file.write("[node]\nconnections = many\n")
     with open(path("comment.conf"), "w") as file:
-        file.write("[node]\n\nlisten = 127.0.0.1:7999   # my address\n")
+        file.write("[node]\n\nlisten = 127.0.0.1:7999   #2\n")
     refused(2, "run", "x", "--config", path("comment.conf"),
-            expected_texts=["comment.conf, line 3", "listen", "# my address", "HOST:PORT"])
+            expected_texts=["comment.conf, line 3", "listen", "may begin a comment"])
     refused(2, "run", "x", "--config", path("none.conf"), expected_texts=["none.conf", "No such file"])
     refused(2, "run", "x", "--config", path("bad.conf"), expected_texts=["bad.conf, line 3", "memroy"])
     refused(2, "run", "x", "--config", path("value.conf"),

@@ -93,16 +93,17 @@ def test_repair_daemon_reloads_its_configuration(members):
     write("repair.conf", "# a comment\njson = yes\ninterval = 7s\n")
     write("kho.conf", "cluster = %s\n" % members.cluster)
     with open(path("daemon.log"), "wb") as output:
-        daemon = start_subprocess([AGENT, "repair", "--config", path("repair.conf")],
+        daemon = start_subprocess([AGENT, "repair", "--config", path("repair.conf"), "--deadline", "10s"],
                                   stdin=subprocess.DEVNULL, stdout=output,
                                   env=dict(os.environ, KHO_CONFIG=path("kho.conf"),
                                            **daemon_manager.environment))
     assert "every 7.0 s" in await_event("watching"), "the options of both files are used"
-    write("repair.conf", "cluster = 127.0.0.1:1\njson = yes\ninterval = 1s\nmax-rate = 1M\n")
+    write("repair.conf", "cluster = 127.0.0.1:1\njson = yes\ninterval = 1s\nmax-rate = 1M\ndeadline = 9s\n")
     daemon.send_signal(signal.SIGHUP)
     assert await_event("reloaded").endswith("--max-rate from unset to 1M, --interval from 7s to 1s"), \
         "the changes are logged"
     assert "--cluster from" in await_event("restart_needed"), "another cluster needs a restart"
+    assert "line 5: deadline has no effect, because the command line sets" in await_event("config_ignored")
     write("repair.conf", "log-level = loud\n")
     daemon.send_signal(signal.SIGHUP)
     await_event("reload_failed")  # still in JSON

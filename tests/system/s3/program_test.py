@@ -43,6 +43,9 @@ def test_unsafe_settings_are_refused(cluster):
                         (line[:-1] + " buckets=", "line 1: 'buckets' must be names"),
                         (line[:-1] + " bucket=a", "may follow the secret"),
                         (2 * line, "line 2: an earlier line has the same name"),
+                        ("# old\r" + line, "line 1: the line has a carriage return inside it"),
+                        (line + "x" * 70000, "line 2: the line exceeds the limit of 64 KiB"),
+                        ("".join("k%d %s\n" % (n % 50000, SECRET) for n in range(50002)), "line 50001: an earlier line"),
                         ("a/" + line, "line 1: the name must have")):
         message = refusal("--access-keys", write("keys", text))
         assert cause in message and SECRET not in message
@@ -51,9 +54,9 @@ def test_unsafe_settings_are_refused(cluster):
         assert "list origins such as" in refusal("--cors-origins", origin)
     for domain in "https://s3.example", "s3.example:7790", "*.s3.example", ".s3.example":
         assert "give a host name such as" in refusal("--domain", domain)
-    config = write("s3.conf", "[serve]\naccess-keys = keys\nhttps-cert = web.pem\ndomain = s3.example:7790\n")
-    message = refusal("--config", config)
-    assert "needs both --https-cert and --https-key" in message and "has no effect; give a host name" in message
+    for setting, cause in (("https-cert = web.pem", "needs both --https-cert and --https-key"),
+                           ("domain = s3.example:7790", "line 3: domain: give a host name")):
+        assert cause in refusal("--config", write("s3.conf", "[serve]\naccess-keys = keys\n%s\n" % setting))
 
 
 def test_access_keys_are_added_and_revoked_while_the_gateway_runs(cluster, gateway):

@@ -40,7 +40,7 @@ static int advise(const struct catalog *catalog, const struct catalog_entry *las
     ops_detail(error,
                "if the present records are to become the latest backup, run 'kho backup create "
                "%s%s%s --accept-new' once, with the backup's key",
-               shell_word(catalog->dir).text, collection != NULL ? " " : "",
+               shell_path(catalog->dir).text, collection != NULL ? " " : "",
                collection != NULL ? collection : "");
     if (readable)
         ops_detail(error, "otherwise restore with 'kho restore', or back up to another directory");

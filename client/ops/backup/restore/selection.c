@@ -100,7 +100,7 @@ static int refuse_missing(const struct inventory *inventory, const char *name, u
                         inventory->later.count > 0 ? "such trusted point"
                         : number != 0              ? "such point"
                                                    : "backup",
-                        name, shell_word(catalog->dir).text);
+                        name, shell_path(catalog->dir).text);
 
     /* A first point that cannot be read may be the one that is needed. */
     while (first > catalog->entries && strcmp(first[-1].collection, name) == 0)

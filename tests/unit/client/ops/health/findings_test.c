@@ -2,6 +2,7 @@
 #include <errno.h>
 
 #include "client/ops/health/downtime.h"
+#include "client/ops/health/finding.h"
 #include "client/ops/health/problems.h"
 #include "tests/lib/unit.h"
 
@@ -55,6 +56,18 @@ static void expect(struct snapshot *snapshot, const char *health, const char *co
     assert_string_equal(next != NULL ? next->code : "", code);
     assert_string_equal(next != NULL && next->advice.command != NULL ? next->advice.command : "",
                         command);
+    snapshot_destroy(snapshot);
+}
+
+/* A name that begins with '-' follows "--" in an advised command. */
+static void test_name_like_an_option(void **state)
+{
+    (void)state;
+    struct snapshot *snapshot = healthy();
+    snapshot->reader.options = (char[]){" --dir trial"};
+    const struct finding *finding =
+        finding_add(snapshot, FINDING_collection_quarantined, NULL, FACTS({"collection", "-old"}));
+    assert_string_equal(finding->advice.command, "kho collection reopen --dir trial -- -old");
     snapshot_destroy(snapshot);
 }
 
@@ -562,27 +575,17 @@ static void test_plural(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_probe),
-        cmocka_unit_test(test_rebalance),
-        cmocka_unit_test(test_authority_first),
-        cmocka_unit_test(test_warnings),
-        cmocka_unit_test(test_downtime),
-        cmocka_unit_test(test_advice_for_down),
-        cmocka_unit_test(test_other_cluster),
-        cmocka_unit_test(test_advice_details),
-        cmocka_unit_test(test_thin_pool),
-        cmocka_unit_test(test_endings),
-        cmocka_unit_test(test_expired_node),
-        cmocka_unit_test(test_lapses),
-        cmocka_unit_test(test_local_cluster_has_no_units),
-        cmocka_unit_test(test_harmless_advice),
-        cmocka_unit_test(test_privacy),
-        cmocka_unit_test(test_limits),
-        cmocka_unit_test(test_oversized_partition),
-        cmocka_unit_test(test_version_lead),
-        cmocka_unit_test(test_overloads),
-        cmocka_unit_test(test_reader),
-        cmocka_unit_test(test_plural),
+        cmocka_unit_test(test_probe),           cmocka_unit_test(test_name_like_an_option),
+        cmocka_unit_test(test_rebalance),       cmocka_unit_test(test_authority_first),
+        cmocka_unit_test(test_warnings),        cmocka_unit_test(test_downtime),
+        cmocka_unit_test(test_advice_for_down), cmocka_unit_test(test_other_cluster),
+        cmocka_unit_test(test_advice_details),  cmocka_unit_test(test_thin_pool),
+        cmocka_unit_test(test_endings),         cmocka_unit_test(test_expired_node),
+        cmocka_unit_test(test_lapses),          cmocka_unit_test(test_local_cluster_has_no_units),
+        cmocka_unit_test(test_harmless_advice), cmocka_unit_test(test_privacy),
+        cmocka_unit_test(test_limits),          cmocka_unit_test(test_oversized_partition),
+        cmocka_unit_test(test_version_lead),    cmocka_unit_test(test_overloads),
+        cmocka_unit_test(test_reader),          cmocka_unit_test(test_plural),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

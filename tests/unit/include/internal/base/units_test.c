@@ -38,6 +38,8 @@ static void durations(void **state)
     assert_int_equal(parsed(units_parse_duration, "500ms"), 500);
     assert_int_equal(parsed(units_parse_duration, "1h30m"), 5400000);
     assert_int_equal(parsed(units_parse_duration, "14d"), 14 * 86400000);
+    assert_int_equal(parsed(units_parse_duration, "0.125s"), 125);
+    assert_int_equal(parsed(units_parse_duration, "1.25s"), 1250);
     for (size_t i = 0; i < sizeof printed_ms / sizeof printed_ms[0]; i++) {
         units_format_duration((double)printed_ms[i] / 1000, text);
         assert_int_equal(parsed(units_parse_duration, text), printed_ms[i]);
@@ -56,6 +58,8 @@ static void malformed(void **state)
                                         "1.",
                                         ".5K",
                                         "1.5",
+                                        "1.825d",
+                                        "1.024M",
                                         "12Q",
                                         "1K2",
                                         "1s ",
