@@ -47,7 +47,7 @@ struct changed_key {
     /* revert.c sets these. */
     bool queued; /* it has been in a batch */
     enum undo_outcome outcome;
-    uint64_t digest;      /* of the saved value */
+    bool has_saved_value; /* according to its latest look-up */
     struct kho_id upload; /* for an object with chunks; zero until its marker is written */
     uint64_t uploaded;    /* the bytes of the chunks that were written */
 

@@ -38,7 +38,7 @@ struct revert {
     struct batch saved;                   /* its items own their values */
     struct guard_key guarded[BATCH_KEYS]; /* parallel to `saved` */
     size_t saved_bytes;
-    struct batch look_ups, puts, deletes;
+    struct batch look_ups, gets, puts, deletes;
     struct changed_key *committing; /* the object that is being written */
 };
 
@@ -112,23 +112,6 @@ static bool is_unsaved(const struct revert *revert, const struct changed_key *ke
                                   : goal_of(revert, key) == UNDO_REVERTED);
 }
 
-/* Returns a hash of what a reader of the object sees. */
-static uint64_t head_digest(const struct object_head *head)
-{
-    return XXH3_64bits_withSeed(head->metadata.bytes, head->metadata.len,
-                                XXH3_64bits(head->info.md5, sizeof head->info.md5));
-}
-
-static bool has_saved_value(const struct changed_key *key, const struct kho_result *live)
-{
-    struct object_head head;
-    if (live->status != 0 || !key->saved.has_value)
-        return false;
-    return key->digest == (object_summary_decode(live->value, live->value_len, &head) == 0
-                               ? head_digest(&head)
-                               : kho_load64(live->hash));
-}
-
 /* Returns true if the key is still in its selected state. A tombstone may have been purged. */
 static bool is_due(const struct revert *revert, const struct changed_key *key,
                    struct kho_version live)
@@ -145,7 +128,7 @@ static enum undo_outcome judge(const struct revert *revert, const struct changed
 {
     const enum undo_outcome goal = goal_of(revert, key);
     const struct key_state present = {.version = live->version, .has_value = live->status == 0};
-    bool same = has_saved_value(key, live);
+    bool same = key->has_saved_value;
 
     /* The key should have no value, and has none. */
     if (goal != UNDO_REVERTED && !present.has_value)
@@ -323,6 +306,62 @@ static int key_settle(struct revert *revert, size_t index, const struct kho_resu
 
 /* --- Batches ---------------------------------------------------------------------------------- */
 
+/* Returns true if a reader would see no difference between a saved head and a live summary. */
+static bool is_same_object(const struct kho_item *saved, const struct kho_result *live)
+{
+    struct object_head a, b;
+    return object_head_decode(saved->value, saved->value_len, &a) == 0 &&
+           object_summary_decode(live->value, live->value_len, &b) == 0 &&
+           memcmp(a.info.md5, b.info.md5, sizeof a.info.md5) == 0 &&
+           kho_bytes_equal(a.metadata.bytes, a.metadata.len, b.metadata.bytes, b.metadata.len);
+}
+
+static bool is_same_hash(const struct kho_item *saved, const struct kho_result *live)
+{
+    XXH128_canonical_t hash;
+    XXH128_canonicalFromHash(&hash, XXH3_128bits(saved->value, saved->value_len));
+    return memcmp(hash.digest, live->hash, sizeof(uint64_t)) == 0;
+}
+
+/* Sets `has_saved_value` in the queued keys. Anybody can compute a value with a given hash, so the
+ * records whose hashes match are read. */
+static int batch_compare(struct revert *revert, const struct kho_completion *found)
+{
+    const struct kho_item *saved[BATCH_KEYS];
+    struct batch *gets = &revert->gets;
+    gets->count = 0;
+    for (size_t i = 0; i < found->count; i++) {
+        struct changed_key *key = revert->saved.keys[i];
+        const struct kho_item *item = &revert->saved.items[i];
+        const struct kho_result *live = &found->records[i];
+        const bool has_values = live->status == 0 && key->saved.has_value;
+        const bool objects = revert->history->settings.objects;
+
+        key->has_saved_value = has_values && objects && is_same_object(item, live);
+        if (has_values && !objects && is_same_hash(item, live)) {
+            saved[gets->count] = item;
+            batch_add(gets, key, (struct kho_item){0}, UNDO_PENDING);
+        }
+    }
+    if (gets->count == 0)
+        return 0;
+
+    const struct kho_request request = {
+        .operation = KHO_OP_GET, .items = gets->items, .count = gets->count};
+    struct kho_completion got;
+    (void)object_call(&revert->history->store, request, &got);
+    int rc = got.status < 0 ? got.status : 0;
+    for (size_t i = 0; rc == 0 && i < got.count; i++) {
+        const struct kho_result *live = &got.records[i];
+        rc = live->status == KHO_ENOTFOUND ? KHO_ECHANGED : live->status;
+        gets->keys[i]->has_saved_value =
+            rc == 0 &&
+            kho_bytes_equal(live->value, live->value_len, saved[i]->value, saved[i]->value_len);
+    }
+    kho_completions_release(&got, 1);
+    return rc;
+}
+
 /* Passes the look-ups to the guard. Only the keys that may return get placeholders. */
 static int batch_guard(struct revert *revert, const struct kho_completion *found)
 {
@@ -360,6 +399,8 @@ static int batch_attempt(struct revert *revert)
     /* The ledger must be read after the look-up and before the writes (R17.5). */
     (void)object_call(&history->store, request, &found);
     rc = found.status < 0 ? found.status : 0;
+    if (rc == 0)
+        rc = batch_compare(revert, &found);
     if (rc == 0)
         rc = batch_guard(revert, &found);
 
@@ -405,8 +446,8 @@ static int queue_add(struct revert *revert, struct changed_key *key, const void 
     batch_add(&revert->saved, key,
               (struct kho_item){.value = ops_copy(value, len), .value_len = len}, UNDO_PENDING);
 
-    /* With a `value_len`, a stat also returns an object's summary, which has_saved_value()
-     * compares. */
+    /* With a `value_len`, a stat also returns an object's summary, which batch_compare()
+     * needs. */
     batch_add(&revert->look_ups, key, (struct kho_item){.value_len = objects ? KHO_VALUE_MAX : 0},
               UNDO_PENDING);
     revert->saved_bytes += len;
@@ -450,14 +491,6 @@ static int record_cb(const struct kho_result *record, void *arg)
         return wanted ? describe(revert, chunk_write(revert, key, &fields, record)) : 0;
     }
 
-    /* A look-up does not return the whole value, so a digest shows whether the key already has the
-     * saved one. */
-    struct object_head head;
-    XXH128_canonical_t hash;
-    XXH128_canonicalFromHash(&hash, XXH3_128bits(record->value, record->value_len));
-    bool is_head = history->settings.objects &&
-                   object_head_decode(record->value, record->value_len, &head) == 0;
-    key->digest = is_head ? head_digest(&head) : kho_load64(hash.digest);
     return queue_add(revert, key, record->value, record->value_len);
 }
 

@@ -1,5 +1,6 @@
 """`kho undo` reverts the selected writes and no others, and lists the keys of which it is not sure (R17)."""
 
+import json
 import glob
 import os
 import re
@@ -76,6 +77,22 @@ def test_the_writes_of_another_service_stay_and_the_undo_can_be_undone(office):
         office.end()
 
 
+def test_another_value_with_the_same_hash_is_reverted(office):
+    """XXH3 multiplies the two halves of each word, after mixing it with a known secret. One half can thus be made zero."""
+    secret = bytes.fromhex("b8fe6c3923a44bbe7c01812cf721ad1c")
+
+    def value(first, second):
+        return secret[:4] + first + bytes(56) + secret[8:12] + second + bytes(248)
+
+    right, wrong = value(b"Binh", b"Lan "), value(b"Lan ", b"Binh")
+    office.begin({"1/owner": right, "2/owner": right})
+    office.tax.put_batch("people", {"1/owner": wrong, "2/owner": right})
+    assert len({one["hash"] for one in map(json.loads, office.kho("ls", "people", "--json").out.splitlines())}) == 1
+    office.end()
+    assert office.undo() == {"1/owner": "reverted", "2/owner": "same"}
+    assert office.civil.get("people", "1/owner") == right
+
+
 def test_every_key_with_a_later_write_is_listed_and_the_guide_restores_them(office):
     later = [b"1/a", b"--yes", b"100% sure ", b"two\nlines\0", "Huế".encode(), bytes(range(16)),
              b"00010203-0405-0607-0809-0a0b0c0d0e0f", b" 1/a"]
@@ -92,7 +109,7 @@ def test_every_key_with_a_later_write_is_listed_and_the_guide_restores_them(offi
     run("sh", "-c", extract)
     words = [{"/srv/backup": "backups", "14:05": office.since}.get(word, word) for word in shlex.split(restore)[1:]]
     office.kho(*words, "--take-over", "--yes", expect=USAGE)
-    assert "restored 8 records" in office.kho(*words, "1/a", "--yes").text
+    assert "restored 8 records" in office.kho(*words, "1/a", "--yes", expect=PARTIAL).text
     assert [office.civil.get("people", key) for key in keys] == [b"good"] * 13
     os.truncate(path("keys.txt"), 0)
     assert "has no keys" in office.kho(*words, "--yes", expect=USAGE).text
