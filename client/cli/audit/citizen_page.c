@@ -186,9 +186,17 @@ static void section_print(const struct page *page, enum access_section section)
         row_print(page, access);
     }
 
-    printf("%s</section>\n", rows > 0 ? "</table>"
-                                      : SAY(page, "<p><b>None is recorded.</b>",
-                                            "<p><b>Không ghi nhận lượt nào.</b>"));
+    if (rows > 0)
+        fputs("</table>", stdout);
+    else if (search_is_complete(page->search))
+        fputs(SAY(page, "<p><b>None is recorded.</b>", "<p><b>Không ghi nhận lượt nào.</b>"),
+              stdout);
+    else
+        fputs(SAY(page,
+                  "<p><b>The log is incomplete, so it cannot show whether there were any.</b>",
+                  "<p><b>Nhật ký không đầy đủ, nên không thể xác định có lượt nào hay không.</b>"),
+              stdout);
+    puts("</section>");
 }
 
 /* --- What the page may lack ------------------------------------------------------------------- */
@@ -219,8 +227,7 @@ static size_t omissions_print(const struct page *page)
      * removed its time. */
     for (uint32_t i = 0; i < search->head.chain_count; i++) {
         const struct chain *chain = &search->head.chains[i];
-        if (chain->departed && !chain_is_uncollected(chain) && chain->shard == 0 &&
-            chain->collected_ms <= search->period.until_ms)
+        if (chain->shard == 0 && lacks_end_of(search, chain))
             count +=
                 omission_print(page,
                                SAY(page, "A server was removed, and its log was not collected",
@@ -341,13 +348,9 @@ void citizen_page_print(const struct search *search, const char *key, bool group
 
     printf("<p>%s: ", SAY(&page, "Period", "Khoảng thời gian"));
 
-    /* The page claims only the period for which the archive has the logs of all nodes. If one has
-     * never been collected, the period ends with the archive, and limits_print() warns of that. */
-    uint64_t from_ms = kho_max(search->period.from_ms, search->head.expired_ms);
-    uint64_t until_ms =
-        kho_min(search->period.until_ms, complete_ms != 0 ? complete_ms : search->head.time_ms);
-    if (from_ms <= until_ms)
-        period_print(&page, from_ms, until_ms);
+    const struct period period = searched_period(search);
+    if (period.from_ms <= period.until_ms)
+        period_print(&page, period.from_ms, period.until_ms);
     else
         printf("<b>%s</b>", SAY(&page, "the log does not cover the requested period",
                                 "nhật ký không có dữ liệu cho khoảng thời gian được yêu cầu"));

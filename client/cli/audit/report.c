@@ -21,6 +21,35 @@ const struct chain *slowest_chain(const struct checkpoint *head)
     return slowest;
 }
 
+struct period searched_period(const struct search *search)
+{
+    const struct chain *slowest = slowest_chain(&search->head);
+    const bool is_collected = slowest != NULL && slowest->collected_ms != 0;
+    return (struct period){kho_max(search->period.from_ms, search->head.expired_ms),
+                           kho_min(search->period.until_ms,
+                                   is_collected ? slowest->collected_ms : search->head.time_ms)};
+}
+
+bool lacks_end_of(const struct search *search, const struct chain *chain)
+{
+    const bool expired = chain->collected_ms != 0 && chain->collected_ms < search->head.expired_ms;
+    return chain->departed && !chain_is_uncollected(chain) && !expired &&
+           chain->collected_ms <= search->period.until_ms;
+}
+
+bool search_is_complete(const struct search *search)
+{
+    const struct chain *slowest = slowest_chain(&search->head);
+    const struct period period = searched_period(search);
+    bool complete = slowest != NULL && slowest->collected_ms != 0 &&
+                    period.from_ms <= period.until_ms && search->gap_count == 0 &&
+                    search->unaudited_count == 0 && search->note_count == 0 &&
+                    search->ungrouped_count == 0 && search->damaged_volumes == 0;
+    for (uint32_t i = 0; i < search->head.chain_count; i++)
+        complete &= !lacks_end_of(search, &search->head.chains[i]);
+    return complete;
+}
+
 static json_t *chain_json(const struct chain *chain)
 {
     char incarnation[2 * sizeof chain->incarnation + 1];
@@ -76,7 +105,8 @@ static void recency_print(const struct checkpoint *head)
         printf("The archive is up to date as of %s UTC.\n", utc_text(slowest->collected_ms, &time));
 }
 
-static void chain_print(const struct checkpoint *head, const struct chain *chain)
+/* Returns true if it has named a log whose end may be missing. */
+static bool chain_print(const struct checkpoint *head, const struct chain *chain)
 {
     struct small_text time;
     if (chain->breaks > 0)
@@ -89,7 +119,7 @@ static void chain_print(const struct checkpoint *head, const struct chain *chain
      * already listed as a gap. */
     bool expired = chain->collected_ms != 0 && chain->collected_ms < head->expired_ms;
     if (!chain->departed || chain_is_uncollected(chain) || expired)
-        return;
+        return false;
     if (chain->collected_ms == 0)
         print_wrapped(stdout, 0, 2,
                       "A data directory of node %s left the cluster; shard %u may lack entries.",
@@ -99,6 +129,7 @@ static void chain_print(const struct checkpoint *head, const struct chain *chain
                       "A data directory of node %s has left the cluster; its shard %u was "
                       "collected until %s UTC.",
                       chain->node, chain->shard, utc_text(chain->collected_ms, &time));
+    return true;
 }
 
 void coverage_print(const struct checkpoint *head, const struct gap *gaps, size_t gap_count,
@@ -106,11 +137,13 @@ void coverage_print(const struct checkpoint *head, const struct gap *gaps, size_
 {
     struct gap_text text;
     recency_print(head);
+    bool has_departed = false;
     for (uint32_t i = 0; i < head->chain_count; i++)
-        chain_print(head, &head->chains[i]);
+        has_departed |= chain_print(head, &head->chains[i]);
 
     if (gap_count == 0)
-        puts("No gap was found.");
+        puts(has_departed ? "Its later entries, if any, are missing. No other gap was found."
+                          : "No gap was found.");
     else
         printf("Entries may be missing in %zu gap%s:\n", gap_count, plural(gap_count));
     for (size_t i = 0; i < kho_min(gap_count, shown_max); i++)

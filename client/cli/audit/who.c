@@ -120,6 +120,10 @@ static void result_print_json(const struct search *search)
         json_object_set_new(json, "unaudited", unaudited_json(search));
         json_object_set_new(json, "ungrouped", ungrouped_json(search));
     }
+    const struct period period = searched_period(search);
+    json_object_update_new(
+        json, abort_if_null(json_pack("{s:I, s:I}", "searched_from_ms", (json_int_t)period.from_ms,
+                                      "searched_until_ms", (json_int_t)period.until_ms)));
     coverage_json(json, &search->head, search->gaps, search->gap_count);
     print_json_result(json, true);
 }
@@ -170,6 +174,14 @@ static void access_print(const struct search *search, const struct access *acces
     free(deeds);
 }
 
+static void print_none(const struct search *search, const char *what)
+{
+    if (search_is_complete(search))
+        printf("No %s was found.\n", what);
+    else
+        printf("The archive is incomplete, so it cannot show whether there was any %s.\n", what);
+}
+
 static void section_print(const struct search *search, enum access_section section)
 {
     static const struct line titles = {.time = "TIME (UTC)",
@@ -186,7 +198,7 @@ static void section_print(const struct search *search, enum access_section secti
     /* Every access has an action, so a width of 0 means that the section is empty. */
     if (widths[COLUMN_ACTION] == 0) {
         if (section == SECTION_DIRECT)
-            puts("No direct access was found.");
+            print_none(search, "direct access");
         return;
     }
 
@@ -242,16 +254,29 @@ static void ungrouped_print(const struct ungrouped *one)
                   one->known->has_groups ? "another" : "no", until);
 }
 
+static void period_print(const struct search *search)
+{
+    const struct period period = searched_period(search);
+    struct small_text from, until;
+    if (period.from_ms > period.until_ms)
+        puts("The archive covers no part of the requested period.");
+    else
+        printf("The search covers %s to %s UTC.\n",
+               period.from_ms != 0 ? utc_text(period.from_ms, &from) : "the archive's start",
+               utc_text(period.until_ms, &until));
+}
+
 static void result_print(const struct search *search)
 {
     if (search->access_count == 0)
-        puts(search->events ? "No event was found." : "No access was found.");
+        print_none(search, search->events ? "event" : "access");
     for (int i = 0; !search->events && search->access_count > 0 && i < SECTIONS; i++)
         section_print(search, (enum access_section)i);
     for (size_t i = 0; search->events && i < search->access_count; i++)
         event_print(search, &search->accesses[i]);
 
     putchar('\n');
+    period_print(search);
     coverage_print(&search->head, search->gaps, search->gap_count, GAPS_SHOWN_MAX);
 
     if (search->note_count > 0 || search->unaudited_count > 0)
@@ -309,16 +334,70 @@ static int target_add(struct search *search, const struct args *args, const char
     return EXIT_OK;
 }
 
-static int targets_add(struct search *search, const struct args *args)
+static int targets_add(struct search *search, const struct args *args,
+                       const struct named_keys *keys)
 {
     char *names = abort_if_null(strdup(args->words[1]));
-    struct named_keys keys = {.count = 0};
-    int code = named_keys_read(&keys, args, 2);
+    int code = EXIT_OK;
     for (char *rest = names; rest != NULL && code == EXIT_OK;)
-        code = target_add(search, args, strsep(&rest, ","), &keys);
-    named_keys_fini(&keys);
+        code = target_add(search, args, strsep(&rest, ","), keys);
     free(names);
     return code;
+}
+
+static bool has_direct_access(const struct search *search)
+{
+    for (size_t i = 0; i < search->access_count; i++)
+        if (search->accesses[i].section == SECTION_DIRECT)
+            return true;
+    return false;
+}
+
+/* Returns true if an access shows that the key has had a record. A listing covers any key. */
+static bool shows_record(const struct search *search)
+{
+    const uint32_t verbs = 1u << VERB_READ | 1u << VERB_WROTE | 1u << VERB_COPIED |
+                           1u << VERB_DELETED | 1u << VERB_ERASED;
+    for (size_t i = 0; i < search->access_count; i++)
+        if (search->accesses[i].section == SECTION_DIRECT &&
+            (search->accesses[i].verbs & verbs) != 0)
+            return true;
+    return false;
+}
+
+/* Searches the whole archive, whatever the period of the command is. */
+static int find_cb(void *arg, bool groups, const struct kho_item *keys, size_t count,
+                   bool *ret_found)
+{
+    const struct search *original = arg;
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < count; i++) {
+        const struct crypto_bytes key = {keys[i].key, keys[i].key_len};
+        struct search search;
+        rc = search_open(&search, original->dir);
+
+        /* A collection without groups has none of this name. */
+        for (size_t k = 0; rc == 0 && k < original->name_count; k++)
+            (void)search_add(&search, original->names[k], key, groups);
+        if (rc == 0)
+            search_run(&search);
+
+        ret_found[i] = shows_record(&search);
+        search_fini(&search);
+    }
+    return rc;
+}
+
+/* Makes sure that a search has not come out empty because of a mistyped key. */
+static int key_check(struct search *search, const struct args *args, const struct named_keys *keys)
+{
+    struct key_evidence evidence = {.find = find_cb,
+                                    .arg = search,
+                                    .separator = -1,
+                                    .absence = "has no read or write in the archive"};
+    for (size_t i = 0; evidence.separator <= 0 && i < search->name_count; i++)
+        evidence.separator = search_separator(search, search->names[i]);
+    return shows_record(search) ? EXIT_OK : named_keys_check(keys, args, &evidence);
 }
 
 /* Returns the language that --lang names, or LANGUAGES if it is unknown. */
@@ -333,7 +412,6 @@ static enum language language_of(const struct args *args)
 static int search_report(struct search *search, const struct args *args)
 {
     bool page = !search->events && args_flag(args, "html");
-    search_run(search);
 
     /* A citizen must not learn of a legal hold. The accesses to holds are omitted before the
      * summary, or a break between two lines would reveal one. */
@@ -356,12 +434,17 @@ static int search_report(struct search *search, const struct args *args)
 
     if (search->key_names_group)
         report_message("only this exact key was searched; for all keys of its group, use --group");
-    if (search->damaged_volumes == 0)
+    if (search->damaged_volumes > 0)
+        return report_error(KHO_ECHECKSUM,
+                            "parts of the archive are missing or unreadable, so this answer may be "
+                            "incomplete; run 'kho audit verify %s'",
+                            shell_path(args->words[0]).text);
+    if (search->events || has_direct_access(search) || search_is_complete(search))
         return EXIT_OK;
-    return report_error(KHO_ECHECKSUM,
-                        "parts of the archive are missing or unreadable, so this answer may be "
-                        "incomplete; run 'kho audit verify %s'",
-                        shell_path(args->words[0]).text);
+    return report_error(
+        OPS_EUNHEALTHY,
+        "the archive may lack accesses of this period, so it cannot show that there "
+        "was none; the answer says what is missing");
 }
 
 static int search_command(const struct args *args, bool events)
@@ -379,10 +462,19 @@ static int search_command(const struct args *args, bool events)
     search.period = period;
     search.events = events;
 
+    struct named_keys keys = {.count = 0};
     if (code == EXIT_OK && !events)
-        code = targets_add(&search, args);
+        code = named_keys_read(&keys, args, 2);
+    if (code == EXIT_OK && !events)
+        code = targets_add(&search, args, &keys);
+    if (code == EXIT_OK)
+        search_run(&search);
+    if (code == EXIT_OK && !events)
+        code = key_check(&search, args, &keys);
     if (code == EXIT_OK)
         code = search_report(&search, args);
+
+    named_keys_fini(&keys);
     search_fini(&search);
     return code;
 }
@@ -411,7 +503,7 @@ static const struct option_spec who_options[] = {
     {"html", NULL, "Write a printable page for the citizen, with times in the local zone."},
     {"lang", "vi|en", "The language of that page (default: vi)."},
     {"escaped", NULL, "Read keys exactly as kho prints them: %XX stands for one byte."},
-    {"literal", NULL, "Read keys as text, even if they look like UUIDs."},
+    {"literal", NULL, "Search for KEY as it is, even if it seems mistyped or looks like a UUID."},
     {NULL, NULL, NULL},
 };
 
@@ -431,7 +523,9 @@ const struct command command_audit_who = {
         "A listing appears if it has covered the key's position, whether or not the key existed. "
         "'3 times' counts all that the nodes have served, including retries. With "
         "--group, a line is marked as uncertain if it may concern another group. The last "
-        "lines say how recent the archive is, and which gaps it has in the period. The command "
+        "lines say which period was searched, and which gaps the archive has in it. If there is a "
+        "gap but no direct access, the exit code is 8. A key without any direct access is refused "
+        "if it seems mistyped. The command "
         "checks no signatures, so run 'kho audit verify' before you rely on its answer.",
     .examples = "kho audit who /var/lib/kho-audit people 001099012345/id\n"
                 "kho audit who audit people,scans --group 001099012345 --html >page.html",

@@ -12,10 +12,10 @@
 #include "client/cli/output/print.h"
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
-#include "client/ops/erasure/walk.h"
 #include "client/ops/format/key_field.h"
 
 #define BYTE_ORDER_MARK "\xEF\xBB\xBF"
+#define DIGITS          "0123456789"
 
 /* In a spreadsheet, an apostrophe or a formula such as ="007" keeps a number's leading zeros. A
  * word processor replaces quotes and apostrophes with the typographic ones of its language. */
@@ -78,27 +78,30 @@ int named_keys_add(struct named_keys *list, const struct args *args, const char 
     return EXIT_OK;
 }
 
+/* Returns what suggests that a text is not just a key, or NULL. */
+static const char *text_problem(const char *text)
+{
+    size_t len = strlen(text);
+    key_field_trim((const uint8_t *)text, &len);
+    if (len < strlen(text))
+        return "begins or ends with a space, which may be invisible";
+    for (size_t i = 0; i < KHO_COUNT_OF(quotes); i++)
+        if (begins_with(text, quotes[i]))
+            return "begins with a quote or an apostrophe";
+    if (begins_with(text, "{\"") || begins_with(text, "[\""))
+        return "seems to be JSON";
+
+    return first_column_len(text) < strlen(text) ? "seems to have several columns" : NULL;
+}
+
 /* Returns what is wrong with a line of a file of keys, or NULL. */
 static const char *line_problem(const char *line, bool escaped)
 {
     if (!utf8_is_text((const uint8_t *)line, (const uint8_t *)line + strlen(line)))
         return "has a tab, a control character or bytes that are not UTF-8";
 
-    /* kho prints the characters below as they are, and must accept its own lists. */
-    if (escaped)
-        return NULL;
-
-    size_t len = strlen(line);
-    key_field_trim((const uint8_t *)line, &len);
-    if (len < strlen(line))
-        return "begins or ends with a space, which may be invisible";
-    for (size_t i = 0; i < KHO_COUNT_OF(quotes); i++)
-        if (begins_with(line, quotes[i]))
-            return "begins with a quote or an apostrophe";
-    if (begins_with(line, "{\"") || begins_with(line, "[\""))
-        return "seems to be JSON";
-
-    return first_column_len(line) < strlen(line) ? "seems to have several columns" : NULL;
+    /* kho prints all other characters as they are, and must accept its own lists. */
+    return escaped ? NULL : text_problem(line);
 }
 
 static int add_lines(struct named_keys *list, const struct args *args, struct line_reader *lines,
@@ -162,47 +165,136 @@ int named_keys_read(struct named_keys *list, const struct args *args, size_t fir
     return code;
 }
 
-static void count_visit(void *count, const struct kho_result *record)
+/* --- Checking against the records ------------------------------------------------------------- */
+
+/* Returns why a key without a record is probably not the one that is meant, or NULL. */
+static const char *doubt_about(const char *key)
 {
-    (void)record;
-    ++*(uint64_t *)count;
+    const char *problem = text_problem(key);
+    for (const char *at = key; problem == NULL && *at != '\0'; at++)
+        if ((uint8_t)*at >= 0x80)
+            return "has letters that may be stored in another Unicode form";
+
+    if (problem == NULL && key_field_problem((const uint8_t *)key, strlen(key)) != NULL)
+        return "seems to be a number that a spreadsheet has altered";
+    return problem;
 }
 
-/* Returns true if the key is known to have a record. */
-static bool has_record(struct connection *connection, const char *collection, const char *key,
-                       size_t key_len)
+static bool may_lack_zeros(const char *key)
 {
-    uint64_t count = 0;
-    const struct walk walk = {.visit = count_visit, .arg = &count};
-    const struct kho_item item = {.key = key, .key_len = key_len};
-
-    /* The command itself reports a failure, with the advice that suits it. */
-    (void)walk_keys(walk, connection, collection, &item, 1);
-    return count > 0;
+    return key[0] != '0' && key[strspn(key, DIGITS)] == '\0' && strlen(key) < KHO_KEY_MAX / 2;
 }
 
-int named_keys_check_columns(const struct args *args, size_t first, struct connection *connection,
-                             const char *collection)
+struct key_check {
+    const struct key_evidence *evidence;
+    bool groups; /* the keys name groups */
+};
+
+static bool may_lack_group_option(const struct key_check *check, const char *key)
 {
+    const int separator = check->evidence->separator;
+    if (check->groups || separator <= 0)
+        return false;
+
+    const char *end = strchr(key, separator);
+    return end == NULL || end[1] == '\0';
+}
+
+static int report_unchecked(int status)
+{
+    return report_error(status, "nothing was done, because the keys cannot be checked: %s",
+                        ops_strerror(status));
+}
+
+/* Refuses a number that has no record if it has one with leading zeros. */
+static int check_zeros(const struct key_check *check, const char *number)
+{
+    enum { ZEROS_MIN = 3, WIDTH_MAX = 12 }; /* that of a citizen's id */
+    const struct key_evidence *evidence = check->evidence;
+    const size_t len = strlen(number), count = kho_max(WIDTH_MAX, len + ZEROS_MIN) - len;
+
+    /* Each padded key is an end of the longest one. */
+    char *longest = ops_format("%0*d%s", (int)count, 0, number);
+    struct kho_item padded[WIDTH_MAX];
+    bool found[WIDTH_MAX] = {false};
+    for (size_t i = 0; i < count; i++)
+        padded[i] = (struct kho_item){.key = longest + i, .key_len = count + len - i};
+
+    /* The person may have made both slips, and a group includes the key that is its name. */
+    const bool groups = check->groups || may_lack_group_option(check, number);
+    const int rc = evidence->find(evidence->arg, groups, padded, count, found);
+    int code = rc < 0 ? report_unchecked(rc) : EXIT_OK;
+    for (size_t i = 0; code == EXIT_OK && i < count; i++)
+        if (found[i])
+            code = report_error(
+                OPS_EUSAGE,
+                "nothing was done, because '%s' %s, unlike '%s'; a spreadsheet may "
+                "have dropped its zeros, so correct it, or add --literal if it is right",
+                number, evidence->absence, longest + i);
+    free(longest);
+    return code;
+}
+
+/* Checks a key that is known to have no record. */
+static int check_absent(const struct key_check *check, const struct kho_item *item)
+{
+    const struct key_evidence *evidence = check->evidence;
+    const char *key = item->key;
+    bool is_group = false;
+    const int rc = may_lack_group_option(check, key)
+                       ? evidence->find(evidence->arg, true, item, 1, &is_group)
+                       : 0;
+    if (rc < 0)
+        return report_unchecked(rc);
+
+    const char *doubt = is_group ? "names a group, which needs --group" : doubt_about(key);
+    if (doubt == NULL)
+        return may_lack_zeros(key) ? check_zeros(check, key) : EXIT_OK;
+    return report_error(
+        OPS_EUSAGE,
+        "nothing was done, because '%s' %s, and %s; correct it, or add --literal if it is right",
+        bytes_escape(key, item->key_len, &(struct key_text){0}), evidence->absence, doubt);
+}
+
+/* Checks a key of which nothing is known but its text. */
+static int check_text(const struct kho_item *item)
+{
+    const char *problem = text_problem(item->key);
+    if (problem == NULL)
+        return EXIT_OK;
+    return report_error(
+        OPS_EUSAGE,
+        "nothing was done, because '%s' %s; correct it, or add --literal if it is right",
+        bytes_escape(item->key, item->key_len, &(struct key_text){0}), problem);
+}
+
+int named_keys_check(const struct named_keys *list, const struct args *args,
+                     const struct key_evidence *evidence)
+{
+    const struct key_check check = {evidence, args_flag(args, "group")};
+    struct kho_item *suspects = NULL;
+    size_t count = 0;
     if (args_flag(args, "literal") || args_flag(args, "escaped"))
         return EXIT_OK;
 
-    for (size_t i = first; i < args->word_count; i++) {
-        const char *text = args->words[i];
-        const size_t len = strlen(text), column_len = first_column_len(text);
-        if (column_len == len)
-            continue;
+    /* A look-up is logged as an access, so only the keys that need one get it. */
+    for (const struct kho_item *one = list->items; one < list->items + list->count; one++)
+        if (doubt_about(one->key) != NULL || may_lack_zeros(one->key) ||
+            may_lack_group_option(&check, one->key))
+            *ARRAY_PUSH(suspects, count) = *one;
+    if (count == 0)
+        return EXIT_OK;
 
-        /* The right to erase allows looking up a key, but not a group. */
-        if (args_flag(args, "group") ||
-            (column_len > 0 && has_record(connection, collection, text, column_len) &&
-             !has_record(connection, collection, text, len)))
-            return report_error(OPS_EUSAGE,
-                                "'%s' seems to have several columns; give only the key, or add "
-                                "--literal if all of that is the key",
-                                bytes_escape(text, len, &(struct key_text){0}));
-    }
-    return EXIT_OK;
+    bool *found = abort_if_null(calloc(count, sizeof *found));
+    const int rc = evidence->find(evidence->arg, check.groups, suspects, count, found);
+    int code = rc < 0 ? report_unchecked(rc) : EXIT_OK;
+    for (size_t i = 0; code == EXIT_OK && i < count; i++)
+        if (!found[i])
+            code = rc == 0 ? check_absent(&check, &suspects[i]) : check_text(&suspects[i]);
+
+    free(found);
+    free(suspects);
+    return code;
 }
 
 void named_keys_fini(struct named_keys *list)

@@ -1,5 +1,5 @@
 /* named_keys.h: reads the keys that a command names, in its arguments or in the file of
- * --keys-from.
+ * --keys-from, and checks that they are the keys that the person means.
  *
  * A key is the bytes of its text. With --escaped, %XX stands for one byte, and a UUID for its 16
  * bytes. With --literal, a UUID is only its text. Without either option, a UUID is read as text,
@@ -13,7 +13,6 @@
 #include <kho/kho.h>
 
 struct args;
-struct connection;
 
 /* A list starts zeroed. Call named_keys_fini() even if a function has failed. */
 struct named_keys {
@@ -28,11 +27,26 @@ int named_keys_add(struct named_keys *list, const struct args *args, const char 
  * index `first` on. It refuses a line that seems to hold more than its key, such as quotes or a
  * second column, because an erasure would miss that key silently. Returns like named_keys_add(). */
 int named_keys_read(struct named_keys *list, const struct args *args, size_t first);
-/* Refuses an argument from the index `first` on that seems to be a whole row, such as "001,An",
- * unless --literal or --escaped is given. A single key is refused only if it has no record in the
- * collection, while its first column has one. Returns like named_keys_add(). */
-int named_keys_check_columns(const struct args *args, size_t first, struct connection *connection,
-                             const char *collection);
+
+/* Where a command can learn whether a key or a group has a record. */
+struct key_evidence {
+    /* Sets each element of `ret_found` that is known to have one. Returns 0, 1 if that cannot be
+     * known, or a negative status if the command should fail. */
+    int (*find)(void *arg, bool groups, const struct kho_item *keys, size_t count, bool *ret_found);
+    void *arg;
+    int separator;       /* that of the collection, or -1 */
+    const char *absence; /* says that a key was not found, as in "has no record" */
+};
+
+/* Checks all keys for the slips after which a command would miss the person. A key without a record
+ * is refused if other text seems to have been pasted with it, if its letters may be in another
+ * Unicode form, if it is a number that has a record with leading zeros, or if it names a group with
+ * records although --group is missing. --literal and --escaped turn the check off.
+ *
+ * A command needs this if it succeeds for a key without a record, as an erasure does. A hold and a
+ * restore fail for any such key. Returns like named_keys_add(). */
+int named_keys_check(const struct named_keys *list, const struct args *args,
+                     const struct key_evidence *evidence);
 void named_keys_fini(struct named_keys *list);
 
 #endif

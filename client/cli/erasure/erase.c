@@ -26,6 +26,28 @@ static void stored_cb(const char *path, const struct kho_receipt *receipt, void 
     receipt_report_add(report, path, receipt);
 }
 
+/* Any other failure, such as a damaged record or a dropped collection, does not stop an erasure. */
+static int find_cb(void *erase, bool groups, const struct kho_item *keys, size_t count,
+                   bool *ret_found)
+{
+    int rc = erase_look_up(erase, groups, keys, count, ret_found);
+    return rc == KHO_EUNAVAILABLE || rc == KHO_EDEADLINE ? rc : rc != 0;
+}
+
+static int check_keys(const struct args *args, struct erase *erase, const struct named_keys *keys)
+{
+    connection_refresh_if_missing(erase->connection, erase->collection);
+    const struct kho_collection_info *collection =
+        connection_collection(erase->connection, erase->collection);
+
+    const struct key_evidence evidence = {.find = find_cb,
+                                          .arg = erase,
+                                          .separator =
+                                              collection != NULL ? collection->separator : -1,
+                                          .absence = "has no record"};
+    return named_keys_check(keys, args, &evidence);
+}
+
 static int erase_connected(const struct args *args, struct erase *erase, bool uuids)
 {
     struct receipt_report *report = erase->arg;
@@ -63,7 +85,7 @@ static int erase_run(const struct args *args)
     if (code == EXIT_OK)
         erase.connection = connection_open(args, &code);
     if (erase.connection != NULL)
-        code = named_keys_check_columns(args, 1, erase.connection, erase.collection);
+        code = check_keys(args, &erase, &keys);
     if (erase.connection != NULL && code == EXIT_OK)
         code = erase_connected(args, &erase, keys.uuids);
 
@@ -79,7 +101,8 @@ static const struct option_spec erase_options[] = {
     {"keys-from", "FILE", "Read keys from FILE, one per line; '-' is standard input."},
     {"now", NULL, "Start the nodes' recompactions at once, instead of within a day (admins only)."},
     {"escaped", NULL, "In keys, %XX stands for one byte."},
-    {"literal", NULL, "A key in the form of a UUID is only that text."},
+    {"literal", NULL,
+     "Erase the keys as they are, even if they seem mistyped. A UUID is then only its text."},
     {"show-keys", NULL, "List the erased keys and groups."},
     {NULL, NULL, NULL},
 };
@@ -98,6 +121,8 @@ const struct command command_erase = {
         "majority of the nodes is up. It refuses records that a legal hold preserves. It is also "
         "refused in a mirror's copy, in a restored copy whose original is in use, and in a dropped "
         "copy while any relative is in use.\n\n"
+        "All keys are checked before any is erased. One without a record is refused if it seems "
+        "mistyped, for example if a spreadsheet has dropped its leading zeros.\n\n"
         "The name of an object also erases its replaced and unfinished uploads. "
         "A receipt holds up to 4,096 keys in clear, and more keys get several receipts. A key in "
         "the form of a UUID erases both that text and its 16 bytes. The command is safe to repeat, "

@@ -16,6 +16,7 @@
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/cluster/trash.h"
+#include "client/ops/erasure/walk.h"
 
 /* --- The keys --------------------------------------------------------------------------------- */
 
@@ -48,6 +49,52 @@ static void add_binary_uuids(struct erase *erase, int separator)
                      "and so are not a group",
                      (int)item.key_len, (const char *)item.key);
     }
+}
+
+struct look_up {
+    bool *found; /* the element of the next result */
+    struct waited_status waited;
+};
+
+static void stat_cb(struct kho *client, const struct kho_result *results, size_t count, void *arg)
+{
+    struct look_up *look_up = arg;
+    int status = 0;
+    for (size_t i = 0; i < count; i++) {
+        const bool absent = results[i].status == KHO_ENOTFOUND;
+        *look_up->found++ = results[i].status == 0 || (absent && results[i].version.counter != 0);
+        status = status != 0 || absent ? status : results[i].status;
+    }
+    waited_status_cb(client, status, &look_up->waited);
+}
+
+static void member_cb(void *found, const struct kho_result *record)
+{
+    (void)record;
+    *(bool *)found = true;
+}
+
+int erase_look_up(const struct erase *erase, bool groups, const struct kho_item *keys, size_t count,
+                  bool *ret_found)
+{
+    struct connection *connection = erase->connection;
+    struct look_up look_up = {.found = ret_found};
+    int rc = 0;
+    for (size_t i = 0; groups && rc == 0 && i < count; i++) {
+        struct walk walk = {.visit = member_cb,
+                            .arg = &ret_found[i],
+                            .group = &keys[i],
+                            .as_eraser = true,
+                            .records_max = 1};
+        rc = walk_list(&walk, connection, erase->collection);
+    }
+
+    for (size_t at = 0; !groups && rc == 0 && at < count; at += KHO_RECEIPT_KEYS_MAX) {
+        rc = kho_stat(connection->client, erase->collection, keys + at,
+                      kho_min(count - at, KHO_RECEIPT_KEYS_MAX), 0, stat_cb, &look_up, NULL);
+        rc = connection_await(connection, rc, &look_up.waited);
+    }
+    return rc;
 }
 
 /* --- Erasing ---------------------------------------------------------------------------------- */

@@ -25,6 +25,10 @@ struct erase {
 
 /* Adds a copy of a key. */
 void erase_add_key(struct erase *erase, const void *key, size_t key_len);
+/* Sets each element of `ret_found` whose key has a record or a tombstone in the collection, or
+ * whose group has a record. Returns 0 or an error of the cluster, and sets no `error`. */
+int erase_look_up(const struct erase *erase, bool groups, const struct kho_item *keys, size_t count,
+                  bool *ret_found);
 /* Erases the keys from erase_add_key(), or their groups if `groups` is set. At least one key is
  * required. With `uuids`, a key that is a UUID in text form is also erased in its 16-byte form. */
 int erase_keys(struct erase *erase, bool groups, bool uuids, struct ops_error *error);

@@ -1,6 +1,7 @@
 /* walk.c: see walk.h. */
 #include "client/ops/erasure/walk.h"
 
+#include <internal/api/erasure_list.h>
 #include <internal/api/feed_cursor.h>
 #include <internal/api/lane_list.h>
 #include <internal/base/base.h>
@@ -77,7 +78,8 @@ int walk_list(struct walk *walk, struct connection *connection, const char *name
            (walk->records_max == 0 || walk->records < walk->records_max)) {
         if (group != NULL)
             status = kho_list_group(connection->client, name, group->key, group->key_len, NULL,
-                                    &walk->cursor, PAGE_RECORDS, 0, 0, page_cb, walk, NULL);
+                                    &walk->cursor, PAGE_RECORDS,
+                                    walk->as_eraser ? LIST_CONFINED : 0, 0, page_cb, walk, NULL);
         else
             status = kho_list(connection->client, name, &walk->cursor, PAGE_RECORDS,
                               walk->lane != NULL ? LIST_OWN_LANE : 0, 0, page_cb, walk, NULL);

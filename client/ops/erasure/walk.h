@@ -20,6 +20,7 @@ struct walk {
     /* For walk_list(). */
     const struct ops_observer *observer;
     const struct kho_item *group; /* if it is set, only this key's group is listed */
+    bool as_eraser;               /* the right `erase` suffices to list that group */
     uint64_t records_max;         /* if it is not 0, the walk pauses once `records` reaches it */
     uint64_t records;
     struct kho_cursor cursor;

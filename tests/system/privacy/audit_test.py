@@ -87,8 +87,8 @@ def verify(archive="audit", **options):
     return run(KHO, "audit", "verify", archive, "--ca", "pki/ca.pem", "--json", **options).json()
 
 
-def who(*args, collection="people"):
-    return run(KHO, "audit", "who", "audit", collection, *(args or (KEY,)), "--json").json()
+def who(*args, collection="people", expect=0):
+    return run(KHO, "audit", "who", "audit", collection, *(args or (KEY,)), "--json", expect=expect).json()
 
 
 def summary(answer):
@@ -123,7 +123,7 @@ def test_only_an_auditor_collects(site):
 
 def test_the_archive_forgets_times_from_a_clock_that_was_ahead(site):
     def complete_until_ms(**options):
-        return run(KHO, "audit", "who", "audit", "people", KEY, "--json", **options).json()["complete_until_ms"]
+        return run(KHO, "audit", "who", "audit", "people", KEY, "--json", expect=None, **options).json()["complete_until_ms"]
 
     say("the collector stops while its clock is ahead")
     collect(site, environment=clock_ahead(seconds=3600))
@@ -135,7 +135,7 @@ def test_the_archive_forgets_times_from_a_clock_that_was_ahead(site):
     running = Program(AGENT, "--cluster", site.seeds, "audit", "audit", "--certs", AUDITOR,
                       environment=clock_ahead(seconds=3600))
     site.kho("put", "people", KEY, VALUE, certs="pki/service/civil")
-    wait_for("the collector to archive the put", lambda: summary(who()))
+    wait_for("the collector to archive the put", lambda: summary(who(expect=None)))
     site.nodes[2].stop()
     with open(path("clock"), "r+b") as file:
         file.write(bytes(8))
@@ -162,7 +162,7 @@ def test_each_access_appears_once_even_if_it_goes_to_one_replica(site):
     site.kho("put", "people", "001099099999/id", "Binh", certs="pki/service/civil")
     settle(site)
     site.kho("ls", "people", "--group", "001099012345", certs="pki/service/civil")
-    wait_for("the collector to archive the listing", lambda: "listed" in [row[2] for row in summary(who())])
+    wait_for("the collector to archive the listing", lambda: "listed" in [row[2] for row in summary(who(expect=None))])
     assert "another collector" in collect(site, expect=6).text, "the archive is locked"
     running.process.kill()
     running.wait(expect=-9)
@@ -185,8 +185,13 @@ def test_each_access_appears_once_even_if_it_goes_to_one_replica(site):
     assert "admin lan" in events and "reader" in events, "the grants are events: " + events
     for event in run(KHO, "audit", "events", "audit", "--json").json()["events"]:
         assert event["nodes"] == sorted(set(event["nodes"])), "the nodes are sorted: %s" % event
-    assert ("--group" in run(KHO, "audit", "who", "audit", "people", "001099012345").text and
-            "--group" not in table.text), "a group that is given as a key gets a hint"
+    assert "--group" not in table.text and "The search covers the archive's start to 20" in table.text
+    for words, reason in ((["001099012345"], "needs --group"), (["001099012345 ", "--group"], "ends with a space"),
+                          (["1099012345", "--group", "--html"], "unlike '001099012345'"), (["Nguy\u1ec5n/id"], "Unicode form")):
+        result = run(KHO, "audit", "who", "audit", "people", *words, expect=2)
+        assert reason in " ".join(result.text.split()) and result.out == b"", result
+    for words in ["Nguy\u1ec5n/id", "--literal"], ["77", "--group"]:
+        assert re.match("No (direct )?access was found", run(KHO, "audit", "who", "audit", "people", *words).text)
     status = site.kho("status", "--json", "--deadline", "10s", certs=AUDITOR).json()
     assert "probe_denied" not in str(status["warnings"]), "an auditor's status does not write: %s" % status
     details = site.kho("status", "--details", "--deadline", "10s").text
@@ -212,7 +217,7 @@ def test_admin_who_turns_auditing_off_for_a_moment_appears_in_the_answer(site):
     for setting in "off", "on":
         site.kho("collection", "set", "people", "--audit", setting)
     collect(site)
-    notes = who(KEY, "--since", "2100-01-01")["notes"]
+    notes = who(KEY, "--since", "2100-01-01", expect=8)["notes"]
     assert ({(note["service"], note["text"].split()[-1]) for note in notes} ==
             {("lan", "off"), ("lan", "on")}), "the notes: %s" % notes
     assert who(KEY, "--until", "2001-01-01")["notes"] == [], "later changes do not matter"
@@ -220,7 +225,7 @@ def test_admin_who_turns_auditing_off_for_a_moment_appears_in_the_answer(site):
     for zone, code in ("", 0), (" UTC", 2):
         run(KHO, "audit", "who", "audit", "people", KEY, "--since", "2001-01-01 12:00" + zone,
             "--until", "2001-01-01 06:00Z", environment={"TZ": "ICT-7"}, expect=code)
-    assert "turned off" in run(KHO, "audit", "who", "audit", "people", KEY).text, "the table has them too"
+    assert "turned off" in run(KHO, "audit", "who", "audit", "people", KEY, expect=8).text, "the table has them too"
 
 
 def test_archive_stays_complete_through_full_logs_and_cluster_changes(clusters, site, one_day):
@@ -303,8 +308,11 @@ def test_old_directory_of_a_replaced_node_has_left_but_not_the_node(site):
     node.init_data_dir()
     site.kho("node", "replace", "b", "b", node.start().address)
     collect(site, expect=None)
-    text = run(KHO, "audit", "who", "audit", "people", KEY).text
+    text = run(KHO, "audit", "who", "audit", "people", KEY, expect=8).text
     assert "A data directory of node b has left" in text and "Node b" not in text, text
+    assert "cannot show whether there was any" in text and "access was found" not in text and "No gap" not in text, text
+    page = run(KHO, "audit", "who", "audit", "people", KEY, "--html", "--lang", "en", expect=8).text
+    assert "cannot show whether there were any" in page and "None is recorded" not in page
     text = run(KHO, "audit", "who", "audit", "plain", "--group", "1", expect=None).text
     assert "Replace a whole collection" in " ".join(text.split()), "a missing separator has a remedy: " + text
 
@@ -341,5 +349,5 @@ def test_lost_and_unreadable_parts_of_a_log_are_reported_as_gaps(site):
     assert "hole" not in [gap["kind"] for gap in verify(expect=8)["gaps"]], "nothing was skipped"
     running = Program(AGENT, "--cluster", site.seeds, "audit", "audit", "--certs", AUDITOR,
                       "--skip-after", "1s")
-    wait_for("the hole", lambda: ("c", "hole") in [(gap["node"], gap["kind"]) for gap in who()["gaps"]])
+    wait_for("the hole", lambda: ("c", "hole") in [(gap["node"], gap["kind"]) for gap in who(expect=None)["gaps"]])
     running.stop()

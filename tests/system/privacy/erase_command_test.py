@@ -167,6 +167,34 @@ def test_an_erasure_takes_no_whole_row_for_a_key(main):
     assert set(records(main, "citizens")) == {"001099012345/name", "001099012345/tax", "2/name", "3/name"}
 
 
+def test_a_list_with_a_mistyped_key_erases_nobody(main):
+    composed, decomposed = "nguy\u1ec5n", "nguye\u0302\u0303n"
+    for key in composed + "/name", decomposed + "-an/name", "0042":
+        main.kho("put", "citizens", key, "marker-e")
+    before = records(main, "citizens")
+
+    def erase(*keys, group=("--group",), who=OFFICER, **options):
+        return main.kho("erase", "citizens", "--receipt", "receipts", *group, *who, "--keys-from", "-",
+                        stdin="\r\n".join(keys).encode(), **options).text
+
+    for who in OFFICER, ():
+        for key, reason in (("1099012345", "'1099012345' has no record, unlike '001099012345'"),
+                            ("1.09901E+09", "a spreadsheet has rounded"),
+                            (decomposed, "NFC"), (composed + "-an", "another Unicode form")):
+            assert reason in " ".join(erase("2", key, "3", who=who, expect=2).split())
+        assert "needs --group" in erase("2/name", "001099012345", group=(), who=who, expect=2)
+    for key, reason in ("2 ", "ends with a space"), (decomposed, "another Unicode form"), ("1.09901E+09", "a spreadsheet"):
+        assert reason in " ".join(erase("3", group=("--group", key), expect=2).split())
+    assert records(main, "citizens") == before and not glob.glob(path("receipts", "*"))
+
+    say("the right keys are erased, also repeatedly, and so is a person who is only in backups")
+    erase("2", "77", group=("--group", decomposed + "-an"))
+    for _ in range(2):
+        erase(composed + "/name", "0042", group=())
+    erase("1099012345", group=("--group", "--literal", decomposed))
+    assert set(records(main, "citizens")) == {"001099012345/name", "001099012345/tax", "3/name"}
+
+
 def test_import_leaves_out_erased_keys_unless_it_is_told_otherwise(main):
     rows = "".join(json.dumps({"id": key}) + "\n" for key in ("001099012345/new", "2/name", "4/name")).encode()
 
@@ -215,7 +243,7 @@ def test_erasure_that_matches_nothing_does_not_claim_a_deletion(main):
         return " ".join(main.kho("erase", *args, "--receipt", "receipts", **options).text.split())
 
     assert "no record was deleted" in erase("citizens", "001099012354", "--group"), "a mistyped group"
-    assert "If the keys had records" in erase("citizens", "001099012345"), "a group without --group"
+    assert "If the keys had records" in erase("citizens", "001099012345", "--literal"), "a group without --group"
     assert len(records(main, "citizens")) == 4, "nothing was deleted"
     assert "no record was deleted" not in erase("citizens", "001099012345", "--group"), "a group matches"
     main.kho("collection", "create", "plain")

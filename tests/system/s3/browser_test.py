@@ -156,7 +156,7 @@ def test_audit_log_has_the_signed_actor_beside_the_key(gateway):
 
     def accesses():
         gateway.cluster.kho("audit", "collect", path("audit"), "--certs", auditor)
-        rows = run(KHO, "audit", "who", path("audit"), "scans", "audited", "--json").json()["accesses"]
+        rows = run(KHO, "audit", "who", path("audit"), "scans", "audited", "--json", expect=None).json()["accesses"]
         return {(row["actor"], row["action"]) for row in rows}
 
     wait_for("both actors", lambda: accesses() == {("clerk: " + actor, "wrote"), ("clerk: Minh", "read")})

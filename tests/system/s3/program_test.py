@@ -169,7 +169,7 @@ def test_audit_log_names_the_access_key_of_each_request(cluster, gateway):
 
     def accesses():
         cluster.kho("audit", "collect", path("audit"), "--certs", auditor)
-        rows = run(KHO, "audit", "who", path("audit"), "records", "audited", "--json").json()["accesses"]
+        rows = run(KHO, "audit", "who", path("audit"), "records", "audited", "--json", expect=None).json()["accesses"]
         return {(row["service"], row["actor"], row["action"]) for row in rows}
 
     expected = {(cluster.SERVICE, "scanner", "wrote"), (cluster.SERVICE, ACCESS_KEY, "read")}

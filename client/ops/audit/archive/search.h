@@ -39,8 +39,9 @@ struct search {
     uint32_t damaged_volumes; /* the number of volumes that are missing or partly unreadable */
     bool key_names_group;     /* a searched key has no separator, so the user may mean a group */
 
+    const char *dir; /* that of search_open() */
+
     /* Private. */
-    const char *dir;
     struct maps maps;
     struct timeline timeline; /* parallel to maps.collections */
     struct audit_key witnesses[ACCESS_WITNESSES];
