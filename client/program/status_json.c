@@ -280,6 +280,11 @@ static void fill_jobs(json_t *json, const struct snapshot *snapshot)
         add(one, "age_seconds", count(copy->age_s));
     }
 
+    list = add(json, "first_backups", json_array());
+    LIST_EACH (protection, snapshot->protections)
+        if (protection->running)
+            add(list, NULL, text(protection->subject));
+
     list = add(json, "offsite", json_array());
     LIST_EACH (protection, snapshot->protections) {
         if (!protection_has_offsite(protection))

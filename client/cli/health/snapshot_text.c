@@ -420,6 +420,19 @@ static void print_backups(const struct snapshot *snapshot)
         PRINT_ROW("Backup", "%zu of %zu collection%s; the backup of %s is %s%s old", count,
                   collections, plural(collections), oldest->collection,
                   count > 1 ? "the oldest, " : "", human_seconds((double)oldest->age_s, &age));
+
+    const char *first = NULL;
+    size_t running = 0;
+    LIST_EACH (one, snapshot->protections)
+        if (one->running && running++ == 0)
+            first = one->subject;
+
+    struct small_text others = {""};
+    if (running > 1)
+        snprintf(others.text, sizeof others.text, " and %zu more", running - 1);
+    if (running > 0)
+        PRINT_ROW(count > 0 ? "" : "Backup", "the first backup of %s%s is running", first,
+                  others.text);
 }
 
 /* Prints the mirror with the longest lag, or all of them. */

@@ -212,7 +212,9 @@ static json_t *alarms_encode(const struct alarm_report *report)
 char *run_record_encode(const struct run_record *record)
 {
     json_t *position = record->position != 0 ? json_integer((json_int_t)record->position) : NULL;
-    return encode(json_pack("{s:s, s:s, s:I, s:I, s:I, s:I, s:s*, s:o*, s:o*, s:o*}", "code",
+    json_t *running =
+        record->running_at_ms != 0 ? json_integer((json_int_t)record->running_at_ms) : NULL;
+    return encode(json_pack("{s:s, s:s, s:I, s:I, s:I, s:I, s:s*, s:o*, s:o*, s:o*, s:o*}", "code",
                             printable(record->code), "target", printable(record->target),
                             "rotation_ms", (json_int_t)record->rotation_ms, "volume_percent",
                             (json_int_t)record->volume_percent, "offsite_at_ms",
@@ -220,7 +222,7 @@ char *run_record_encode(const struct run_record *record)
                             (json_int_t)record->offsite_due_ms, "subject",
                             record->subject[0] != '\0' ? printable(record->subject) : NULL,
                             "alarms", alarms_encode(record->alarms), "position", position,
-                            "dataset", dataset_encode(record->dataset)),
+                            "running_at_ms", running, "dataset", dataset_encode(record->dataset)),
                   run_numbers, record);
 }
 
@@ -243,6 +245,8 @@ bool run_record_decode(const void *bytes, size_t len, struct run_record *ret_rec
     ret_record->rotation_ms = rotation_ms > 0 ? (uint64_t)rotation_ms : 0;
     json_int_t position = json_integer_value(json_object_get(json, "position"));
     ret_record->position = position > 0 ? (uint64_t)position : 0;
+    json_int_t running_at_ms = json_integer_value(json_object_get(json, "running_at_ms"));
+    ret_record->running_at_ms = running_at_ms > 0 ? (uint64_t)running_at_ms : 0;
     ret_record->dataset = dataset_decode(json);
     if (!decode_numbers(json, offsite_numbers, ret_record))
         ret_record->offsite_at_ms = ret_record->offsite_due_ms = 0;

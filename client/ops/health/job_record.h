@@ -68,6 +68,8 @@ struct run_record {
     /* When the directory's latest off-site copy was taken, or 0, and when the next is overdue. The
      * latter is 0 if the directory is not copied. A stored record may lack both. */
     uint64_t offsite_at_ms, offsite_due_ms;
+    /* When a collection's first backup last said that it is running or about to, or 0. */
+    uint64_t running_at_ms;
     /* NULL, or the borrowed alarms of a target. Only run_record_decode_alarms() reads them. */
     const struct alarm_report *alarms;
 };

@@ -178,6 +178,9 @@ static void observe_run(struct snapshot *snapshot, struct protection *protection
         return;
 
     protection->report = copy.backup;
+    protection->running = protection->kind == PROTECTION_BACKUP && copy.backup.started_at_ms == 0 &&
+                          copy.backup.failed_at_ms == 0 && copy.backup.running_at_ms != 0 &&
+                          !job_is_stale(copy.backup.running_at_ms, snapshot->taken_at_ms);
     if (protection->kind == PROTECTION_BACKUP)
         snapshot_add_backup(snapshot, copy);
     if (protection->kind == PROTECTION_ALARM_TARGET) {
@@ -247,9 +250,10 @@ static enum concern concern_of_missing(const struct snapshot *snapshot,
     bool empty = collection != NULL && snapshot->has_contents && collection->contents.records == 0;
     switch (protection->kind) {
     case PROTECTION_BACKUP:
-        /* An empty collection has nothing to lose. Otherwise a missing backup is a lapse if the
-         * cluster relies on backups, though judge() excuses unused copies. */
-        if (empty)
+        /* An empty collection has nothing to lose, and a running backup needs no advice. Otherwise
+         * a missing backup is a lapse if the cluster relies on backups, though judge() excuses
+         * unused copies. */
+        if (empty || protection->running)
             return SILENT;
         return reliance->backups ? LAPSE : reliance->production ? WARNING : SILENT;
     case PROTECTION_MIRROR:

@@ -51,6 +51,7 @@ struct protection {
     bool optional;              /* it is of an unused copy, which need never be protected */
     bool promoted;              /* the mirror has found that its copy was promoted */
     bool filling;               /* the mirror is copying all records, so its lag is expected */
+    bool running;               /* the collection's first backup is under way */
     struct run_record report;   /* zero if there is none */
     struct alarm_report alarms; /* those of a PROTECTION_ALARM_TARGET; the snapshot owns them */
 };

@@ -71,6 +71,21 @@ def check_alerts(metrics, report):
     run("promtool", "test", "rules", path("case.yml"), within=120)
 
 
+def test_a_first_backup_is_shown_as_running_until_it_falls_silent(cluster):
+    cluster.kho("collection", "create", "scans")
+    for number in range(20):
+        cluster.kho("put", "scans", str(number), "-", stdin=os.urandom(1 << 20))
+    backup = Program(KHO, "backup", "create", path("backup"), "--unencrypted", "--max-rate", "128K", "--cluster", cluster.cluster)
+    wait_for("the small collection's backup", lambda: snapshot(cluster)["jobs"]["backups"], 120)
+    status = snapshot(cluster)
+    assert (status["health"], findings(status), status["jobs"]["first_backups"]) == ("healthy", [], ["scans"])
+    assert "the first backup of scans is running" in cluster.kho(*PATIENT).text
+
+    backup.end()
+    late = run(KHO, *PATIENT, "--json", "--cluster", cluster.cluster, environment=clock_ahead(seconds=600), expect=8).json()
+    assert "backup_lapsed backup/scans" in findings(late) and late["jobs"]["first_backups"] == []
+
+
 def test_collection_without_a_backup_is_degraded_until_it_is_waived(cluster):
     cluster.kho("backup", "create", path("backup"), "--unencrypted")
     cluster.kho("collection", "create", "cache")

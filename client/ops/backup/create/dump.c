@@ -59,7 +59,9 @@ struct stream {
 
 static bool proceed_cb(void *writing)
 {
-    const struct backup_options *options = ((struct writing *)writing)->dump->options;
+    const struct dump *dump = ((struct writing *)writing)->dump;
+    const struct backup_options *options = dump->options;
+    dump->alive(dump->alive_arg);
     return options->proceed == NULL || options->proceed(options->arg);
 }
 

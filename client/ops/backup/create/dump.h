@@ -23,6 +23,9 @@ struct dump {
      * round, an error, or 1 once it has locked the catalog and given the point its number. */
     int (*round_ended)(void *arg);
     void *arg;
+    /* Is called with `alive_arg` on the caller's thread, for as long as the dump runs. */
+    void (*alive)(void *alive_arg);
+    void *alive_arg;
 };
 
 /* Returns 0, DUMP_UNCHANGED, KHO_ECANCELED, or an error of the cluster or the directory. The
