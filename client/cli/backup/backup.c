@@ -228,6 +228,9 @@ const struct command command_backup_prune = {
     .words = "backup prune",
     .arguments = "DIR [COLLECTION...]",
     .summary = "Verify a backup, and remove its old chains.",
+    .details = "It first compares each full point with the chain before it. If a record has "
+               "vanished without a deletion, an alarm keeps that chain; see 'kho backup status'. "
+               "If no backup job uses DIR and reports that alarm, the exit code is 8.",
     .examples = "kho backup prune /srv/backup --key-file backup.keys --retention 30d",
     .options = prune_options,
     .run = backup_command,

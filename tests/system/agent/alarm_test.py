@@ -63,9 +63,10 @@ class Site:
         yield
         self.job.stop()
 
-    def prune(self):
+    def prune(self, expect=0):
         """Returns the names whose first point is left after 40 days."""
-        run(KHO, "backup", "prune", *self.backup, "--own-clock", "--retention", "30d", environment=clock_ahead(days=40))
+        run(KHO, "backup", "prune", *self.backup, "--own-clock", "--retention", "30d", environment=clock_ahead(days=40),
+            expect=expect)
         return {name[:-len(".000001.full")] for name in os.listdir(path("backup")) if name.endswith(".000001.full")}
 
     def scrape(self):
@@ -123,6 +124,36 @@ def test_an_object_that_loses_a_chunk_keeps_its_last_whole_copy(site):
     site.back_up("--full")
     assert site.prune() & {"scans", "photos"} == {"scans"}
     assert alarms() == {("scans", "vanished")}
+
+
+@pytest.mark.unsanitized
+def test_a_pruning_by_hand_keeps_the_only_vanished_record_of_a_large_collection(site):
+    """No job has used the directory, and a sample would miss the record in one of two runs."""
+    node, = site.cluster
+    for name in "people", "intact":
+        site.kho("collection", "create", name, "--audit", "off")
+        site.kho("import", name, "-", "--format", "csv", "--no-compare", within=300,
+                 stdin=b"id,n\n" + b"".join(b"k/%d,x\n" % number for number in range(135000)))
+    site.back_up()
+    load(site, "intact", range(134990, 135010), "changed")
+    delete(site, "intact", range(10))
+
+    node.stop()
+    run("cp", "--archive", "--sparse=always", node.data, path("earlier"))
+    node.start()
+    site.kho("put", "people", "birth", "registered")
+    site.back_up()
+    node.stop()
+    shutil.rmtree(node.data)
+    os.rename(path("earlier"), node.data)
+    node.start()
+
+    delete(site, "intact", range(10, 20))
+    site.back_up("--full")
+    assert site.prune(expect=8) & {"people", "intact"} == {"people"}
+    assert alarms() == {("people", "vanished")}
+    run(KHO, "backup", "release", path("backup"), "people", "--yes")
+    assert "people" not in site.prune()
 
 
 def test_an_alarm_keeps_its_chains_until_it_is_released(site):

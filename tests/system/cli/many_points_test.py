@@ -83,15 +83,17 @@ def multiply(directory, chain, first_ms):
         header, real_map = file.read(256), lz4(LZ4.LZ4_decompress_safe, file.read()[16:])
     for number in range(1, CHAINS * chain + 1):
         full, at_ms = number % chain == 1, first_ms + number * STEP_MS
+        ends_chain = number % chain == 0 and number < CHAINS * chain  # No record may vanish before the next full point.
+        states = dict.fromkeys("k%d" % key for key in range(KEYS)) if ends_chain else changes(number)
         rows = b"".join(struct.pack("<HHIQII", len(key), size is None, size or 0, at_ms - 1000 << 20, 2, 0) +
-                        key.encode() + bytes(size or 0) for key, size in changes(number).items())
+                        key.encode() + bytes(size or 0) for key, size in states.items())
         point = bytearray(header)
         for raw in real_map if number % chain < 2 else map_of_hour(real_map, number // 12), rows:
             stored = lz4(LZ4.LZ4_compress_default, raw)
             block = struct.pack("<II", len(stored), len(raw)) + stored
             point += struct.pack("<Q", xxh3(block, number + len(point))) + block
         struct.pack_into("<QQI", point, 8, number, 0 if full else number - 1, number)
-        struct.pack_into("<QQQ96x", point, 128, at_ms, len(changes(number)), len(point))
+        struct.pack_into("<QQQ96x", point, 128, at_ms, len(states), len(point))
         struct.pack_into("<Q", point, 248, xxh3(point[:248]))
         with open(path(directory, "records.%06d.%s" % (number, "full" if full else "incremental")), "wb") as file:
             file.write(point)

@@ -128,7 +128,7 @@ def back_up(*options, directory="original"):
 
 
 def prune(directory):
-    """Prunes after 40 days. The lock file makes that look for losses first, as in the directory of a job."""
+    """Prunes after 40 days. The lock file makes that raise all kinds of alarm, as in the directory of a job."""
     Path(path(directory, "lock-census")).touch()
     run(KHO, "backup", "prune", directory, *PRUNE, environment=clock_ahead(days=40))
 

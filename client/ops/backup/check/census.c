@@ -45,20 +45,42 @@ static bool is_sampled(uint64_t key_hash, uint32_t shift)
     return key_hash <= UINT64_MAX >> shift;
 }
 
-/* A chunk has the hash of its head. */
-static uint64_t key_hash_of(const struct census *census, const struct kho_collection_info *settings,
-                            const struct kho_result *record)
+uint64_t census_key_hash(uint64_t seed, const struct kho_collection_info *settings,
+                         const struct kho_result *record)
 {
     size_t len = settings->objects
                      ? object_key_parse(record->key, record->key_len, settings->separator).name.len
                      : record->key_len;
-    return XXH3_64bits_withSeed(record->key, len, census->totals.seed);
+    return XXH3_64bits_withSeed(record->key, len, seed);
+}
+
+static uint64_t written_s_of(const struct kho_result *record)
+{
+    return (record->version.counter >> COUNTER_TIME_SHIFT) / 1000;
+}
+
+/* Returns UINT32_MAX for never. The records of a hold never expire, so no time excuses their loss.
+ */
+static uint32_t expires_s_of(const struct kho_collection_info *settings,
+                             const struct kho_result *record)
+{
+    uint64_t expires_s =
+        settings->expiry && record->expires_s != 0 ? record->expires_s : UINT32_MAX;
+    if (settings->retention_s != 0)
+        expires_s = kho_min(expires_s, written_s_of(record) + settings->retention_s);
+    return settings->kind == KHO_COLLECTION_HOLD ? UINT32_MAX : (uint32_t)expires_s;
+}
+
+bool census_may_expire(const struct kho_collection_info *settings, const struct kho_result *record,
+                       const struct census_point *point)
+{
+    return expires_s_of(settings, record) <= point->time_s + CLOCK_SKEW_S;
 }
 
 bool census_samples(const struct census *census, const struct kho_collection_info *settings,
                     uint32_t shift, const struct kho_result *record)
 {
-    return is_sampled(key_hash_of(census, settings, record), shift);
+    return is_sampled(census_key_hash(census->totals.seed, settings, record), shift);
 }
 
 /* Of the entries with one key and version, the first kind prevails. */
@@ -138,24 +160,17 @@ void census_add(const struct census *census, struct census_point *point,
 {
     const struct kho_collection_info *settings = &point->settings;
     struct census_sample *sample = &point->sample;
-    uint64_t key_hash = key_hash_of(census, settings, record);
+    uint64_t key_hash = census_key_hash(census->totals.seed, settings, record);
     bool is_chunk = settings->objects && !object_key_is_head(record->key, record->key_len);
     if (!is_sampled(key_hash, sample->shift) || (is_chunk && record->deleted))
         return;
-
-    uint64_t written_s = (record->version.counter >> COUNTER_TIME_SHIFT) / 1000;
-    uint64_t expires_s =
-        settings->expiry && record->expires_s != 0 ? record->expires_s : UINT32_MAX;
 
     /* The hash 0 marks an entry without a value, so that of a value is made odd. */
     uint64_t value_hash =
         record->deleted || is_chunk
             ? 0
             : XXH3_64bits_withSeed(record->value, record->value_len, key_hash) | 1;
-    if (settings->retention_s != 0)
-        expires_s = kho_min(expires_s, written_s + settings->retention_s);
 
-    /* The records of a hold never expire, so no time excuses their loss. */
     *ARRAY_PUSH(sample->entries, sample->count) = (struct census_entry){
         .key_hash = key_hash,
         .counter = record->version.counter,
@@ -163,8 +178,8 @@ void census_add(const struct census *census, struct census_point *point,
         .value_hash = (uint32_t)value_hash,
         .chunks_named = settings->objects && !is_chunk ? chunks_named_by(record) : 0,
         .chunks_found = is_chunk,
-        .changed_s = (uint32_t)kho_min(written_s, point->time_s),
-        .expires_s = settings->kind == KHO_COLLECTION_HOLD ? UINT32_MAX : (uint32_t)expires_s};
+        .changed_s = (uint32_t)kho_min(written_s_of(record), point->time_s),
+        .expires_s = expires_s_of(settings, record)};
 
     /* Sorting drops repetitions and thins the sample, which bounds its memory. */
     if (sample->count == 2 * (size_t)CENSUS_MAX)
@@ -296,18 +311,18 @@ static void judge_turnover(struct census_totals *totals, const struct counts *co
 
 /* Returns true if the point shows a loss that no deletion can explain. */
 static bool has_vanished(const struct census_totals *totals, const struct census_point *point,
-                         const struct counts *counts, double weight, double elapsed_s)
+                         const struct counts *counts, double elapsed_s)
 {
     /* A successor may be a restored copy, whose older versions are intended. */
     if (counts->broken > 0 || (counts->reverted > 0 && point->link != CENSUS_SUCCESSOR))
         return true;
     if (!has_unknown_deletions(point))
-        return counts->missing > 0;
+        return counts->missing > 0 || point->missing > 0;
 
     /* Without its deletions, an emptied queue looks like a lost one. An exemption therefore excuses
      * nothing here, or the last chain with the records could be pruned. */
-    double excused = weight * LOSS_MIN + GAP_FACTOR * totals->deletions_per_s * elapsed_s;
-    return weight * (double)counts->missing >= excused;
+    double excused = GAP_FACTOR * totals->deletions_per_s * elapsed_s;
+    return (double)kho_max(counts->missing, point->missing) > excused;
 }
 
 static struct census_verdict judge(struct census_totals *totals, const struct census_point *point,
@@ -320,7 +335,7 @@ static struct census_verdict judge(struct census_totals *totals, const struct ce
     double elapsed_s = (double)(point->time_s - kho_min(point->time_s, totals->time_s));
     totals->time_s = point->time_s;
 
-    verdict.vanished = has_vanished(totals, point, counts, weight, elapsed_s);
+    verdict.vanished = has_vanished(totals, point, counts, elapsed_s);
 
     /* If an exemption ends, what it has allowed must not count against the new threshold. */
     if (percent == CENSUS_EXEMPT) {

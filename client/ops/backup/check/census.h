@@ -7,7 +7,8 @@
  * counts its chunks.
  *
  * A count or a sum over all records could not replace the sample. A point repeats keys, does not
- * tell a creation from an overwrite, and has deletions of keys that no earlier point had. */
+ * tell a creation from an overwrite, and has deletions of keys that no earlier point had. A sample
+ * suffices for losses in bulk, and comparison.h finds single ones. */
 #ifndef KHO_CLIENT_OPS_BACKUP_CHECK_CENSUS_H
 #define KHO_CLIENT_OPS_BACKUP_CHECK_CENSUS_H
 
@@ -64,6 +65,8 @@ struct census_point {
     struct kho_collection_info settings;
     uint64_t time_s;            /* it must not be ahead of this machine's clock */
     unsigned threshold_percent; /* from 1 to CENSUS_EXEMPT */
+    /* If a sample is partial, the records that a full point lacks (comparison.h). Otherwise 0. */
+    uint64_t missing;
     struct census_sample sample;
 };
 
@@ -72,6 +75,12 @@ struct census_verdict {
     bool steady; /* no loss is building up, so a later alarm needs no earlier point */
 };
 
+/* Returns the hash of a record's key. A chunk has that of its head. */
+uint64_t census_key_hash(uint64_t seed, const struct kho_collection_info *settings,
+                         const struct kho_result *record);
+/* Returns true if a record that was saved with these settings may have expired before the point. */
+bool census_may_expire(const struct kho_collection_info *settings, const struct kho_result *record,
+                       const struct census_point *point);
 /* Returns true if a sample with this `shift` has the record's key. Any thread may call this. */
 bool census_samples(const struct census *census, const struct kho_collection_info *settings,
                     uint32_t shift, const struct kho_result *record);

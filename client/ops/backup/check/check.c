@@ -128,16 +128,14 @@ static void note_obstacle(struct check *check, int status, const struct ops_erro
         check->backup->failed(check->backup->arg, failure);
 }
 
-/* Sets check->stays. If a job uses the directory, all points are first checked for losses, so
+/* Sets check->stays. All points are first checked for losses, so
  * that pruning never overtakes an alarm. After a failure, every point is kept. */
 static void consult_alarms(struct check *check)
 {
     const struct catalog *catalog = &check->catalog;
     struct alarms alarms = {0};
     struct ops_error failure;
-    int rc = 0;
-    if (check->backup->every_ms != 0 || loss_check_is_used(catalog->dir))
-        rc = loss_check_run(check->backup, check->options->lanes, &failure);
+    int rc = loss_check_run(check->backup, check->options->lanes, &failure);
     if (rc == 0)
         rc = alarms_list(catalog->dir, &alarms, &failure);
     note_obstacle(check, rc, &failure);
@@ -148,9 +146,16 @@ static void consult_alarms(struct check *check)
     for (size_t i = 0; i < alarms.count && proceed_cb(check); i++)
         alarm_mark_kept(&alarms.items[i], catalog, check->stays);
 
-    if (alarms.count > 0)
-        ops_warn(check->backup->observer,
-                 "warning: alarms keep old chains in %s; see 'kho backup status'", catalog->dir);
+    /* A job reports the alarms in its metrics and in `kho status`. Without one, nothing else does.
+     */
+    if (alarms.count > 0) {
+        ops_fail(&failure, OPS_EUNHEALTHY, "alarms keep old chains in %s; see 'kho backup status'",
+                 catalog->dir);
+        if (!loss_check_is_used(catalog->dir))
+            check->backup->failed(check->backup->arg, &failure);
+        else
+            ops_warn(check->backup->observer, "warning: %s", failure.message);
+    }
     free(alarms.items);
 }
 

@@ -12,8 +12,10 @@
 
 #include <internal/base/clock.h>
 #include <internal/base/family.h>
+#include <internal/base/resources.h>
 
 #include "client/ops/backup/check/census_file.h"
+#include "client/ops/backup/check/comparison.h"
 #include "client/ops/backup/check/name_history.h"
 #include "client/ops/backup/repository/alarm.h"
 #include "client/ops/backup/repository/point_check.h"
@@ -25,6 +27,7 @@
 struct check {
     const struct backup_options *options;
     unsigned lanes;
+    bool has_job; /* otherwise nobody can set thresholds, and only `vanished` is raised */
     struct catalog catalog;
     struct catalog_file policy; /* the latest point of the policy */
     struct kho_map map;         /* its map, or zero */
@@ -45,6 +48,9 @@ struct check {
 static int raise_alarm(const struct check *check, enum alarm_kind kind, uint32_t first,
                        struct ops_error *error)
 {
+    if (kind != ALARM_VANISHED && !check->has_job)
+        return 0;
+
     struct alarm alarm = {.kind = kind, .first = first, .last = check->position.number};
     memcpy(alarm.collection, check->position.collection, sizeof alarm.collection);
     return alarm_raise(&check->catalog, &alarm, error);
@@ -262,6 +268,35 @@ static int skip_point(struct check *check, const struct catalog_entry *entry,
     return 0;
 }
 
+/* Sets check->point.missing, by comparing a full point with all keys of the chain before it. */
+static int count_missing(struct check *check, const struct catalog_entry *entry,
+                         struct ops_error *error)
+{
+    const struct census_position *last = &check->position;
+    const struct catalog_entry *end = catalog_find(&check->catalog, last->collection, 0);
+    struct comparison comparison = {.next = entry,
+                                    .point = &check->point,
+                                    .seed = check->census.totals.seed,
+                                    .memory_max = resources_memory_share(512 << 20, 25),
+                                    .lanes = check->lanes,
+                                    .proceed = proceed_cb,
+                                    .arg = check};
+
+    /* The chain is that of the census, which may have another name, and may lack points. */
+    for (const struct catalog_entry *one = check->catalog.entries; end != NULL && one <= end;
+         one++) {
+        if (strcmp(one->collection, last->collection) != 0 || one->number < last->full_number ||
+            one->number > last->number)
+            continue;
+        comparison.first = comparison.first != NULL ? comparison.first : one;
+        comparison.last = one;
+    }
+
+    return comparison.first != NULL
+               ? comparison_count_missing(&comparison, &check->point.missing, error)
+               : 0;
+}
+
 /* Reads a point's records, and judges them unless that fails. */
 static int compare_point(struct check *check, const struct catalog_file *file,
                          const struct census_position *next, struct ops_error *error)
@@ -277,8 +312,13 @@ static int compare_point(struct check *check, const struct catalog_file *file,
     check->point.link = link_of(&check->position, next, header);
     /* If the nodes' clocks are ahead, that must not excuse an early expiry. */
     check->point.time_s = kho_min(header->ended_ms, wall_clock_ms()) / 1000;
+    check->point.missing = 0;
 
     int rc = point_check_run(&reading, error);
+    const bool is_sampled = check->census.sample.shift > 0 || check->point.sample.shift > 0 ||
+                            check->point.sample.count > CENSUS_MAX;
+    if (rc == 0 && is_sampled && check->point.link != CENSUS_CHANGES)
+        rc = count_missing(check, file->entry, error);
     if (rc != KHO_ECANCELED)
         rc = rc == 0 ? judge_point(check, *next, error) : skip_point(check, file->entry, error);
     free(check->point.sample.entries);
@@ -612,8 +652,12 @@ int loss_check_run(const struct backup_options *options, unsigned lanes, struct 
     struct check check = {.options = options, .lanes = lanes, .mutex = PTHREAD_MUTEX_INITIALIZER};
     const struct catalog *catalog = &check.catalog;
     const struct point_buffer *map = &check.policy.reader.map;
-    int rc =
-        catalog_init_locked(&check.catalog, options->dir, &options->keyring, CATALOG_CENSUS, error);
+
+    /* The lock's file shows that a job uses the directory, so only a job creates it. */
+    check.has_job = options->every_ms != 0 || loss_check_is_used(options->dir);
+    int rc = check.has_job ? catalog_init_locked(&check.catalog, options->dir, &options->keyring,
+                                                 CATALOG_CENSUS, error)
+                           : catalog_init(&check.catalog, options->dir, &options->keyring, error);
     if (rc == 0)
         rc = thresholds_load(options->dir, &check.thresholds, error);
     if (rc == 0)

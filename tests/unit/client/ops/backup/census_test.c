@@ -79,8 +79,10 @@ static void gaps(void **state)
 {
     (void)state;
     begin_with(10000);
-    add(9, 10000, 1, 0);
+    add(0, 10000, 1, 0);
     assert_int_equal(end_point(CENSUS_GAP, 0), QUIET);
+    add(1, 10000, 1, 0);
+    assert_int_equal(end_point(CENSUS_GAP, 0), VANISHED);
     add(20, 11000, 1, 0);
     assert_int_equal(end_point(CENSUS_GAP, 9), VANISHED);
     for (uint32_t day = 10; day < 20; day++) {
