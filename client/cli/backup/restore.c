@@ -252,7 +252,9 @@ static const struct option_spec restore_options[] = {
     {"at", "WHEN",
      "Give each key its last saved state before this time, such as '2026-01-31 14:05' (local) or "
      "'14:05 +07:00'. This is not a snapshot across keys. A slow write, or one just after a "
-     "node's restart, can count as up to 10 s later. If the points end before this time, a restore "
+     "node's restart, can be dated up to 10 s late, so the keys with a write in the 10 s after "
+     "this time are listed as undated, and the exit code is 8. If the points end before this time, "
+     "a restore "
      "that replaces records first takes another one."},
     {"point", "N", "The backup point to restore (default: the latest)."},
     {"as", "NEW", "Restore the collection under this name."},

@@ -180,6 +180,19 @@ static void print_distrust(FILE *out, const struct restore_plan *plan)
     }
 }
 
+static void print_undated(FILE *out, const struct restore_item *item)
+{
+    enum { SHOWN_MAX = 20 };
+    const struct undated_keys *undated = &item->undated;
+    struct key_text text;
+    for (size_t i = 0; i < kho_min(undated->count, SHOWN_MAX); i++)
+        fprintf(out, "undated   %s in %s: a write that is dated just after that time is left out\n",
+                key_escape(undated->items[i].key, undated->items[i].key_len, &text), item->name);
+    if (undated->count > SHOWN_MAX)
+        fprintf(out, "undated   %zu more key%s in %s, which --json lists\n",
+                undated->count - SHOWN_MAX, plural(undated->count - SHOWN_MAX), item->name);
+}
+
 void restore_print_plan(FILE *out, const struct restore_plan *plan, const struct restore_keys *keys)
 {
     const struct policy_source *source = plan->inventory.signed_by;
@@ -216,6 +229,8 @@ void restore_print_plan(FILE *out, const struct restore_plan *plan, const struct
         print_item(out, plan, &plan->items[i]);
     for (size_t i = 0; i < keys->count; i++)
         print_key(out, &keys->keys[i]);
+    for (size_t i = 0; i < plan->item_count; i++)
+        print_undated(out, &plan->items[i]);
 
     /* A restore of keys has one item, which is their collection. */
     if (keys->count > 0 && plan->items[0].settings.retention_s != 0)
@@ -265,6 +280,14 @@ void restore_print_result(const struct restore_plan *plan, const struct restore_
     }
 }
 
+static json_t *undated_json(const struct undated_keys *undated)
+{
+    json_t *list = abort_if_null(json_array());
+    for (size_t i = 0; i < undated->count; i++)
+        json_array_append_new(list, text_json(undated->items[i].key, undated->items[i].key_len));
+    return list;
+}
+
 json_t *restore_json(const struct restore_plan *plan, const struct restore_keys *keys)
 {
     const struct policy_source *source = plan->inventory.signed_by;
@@ -280,6 +303,8 @@ json_t *restore_json(const struct restore_plan *plan, const struct restore_keys 
                              (json_int_t)item->records, "erased", (json_int_t)item->erased,
                              "records_at_stake", (json_int_t)item->at_stake, "unsaved_since_ms",
                              (json_int_t)item->unsaved_since_ms));
+        if (plan->options->at_ms != 0)
+            json_object_set_new(json_array_get(items, i), "undated", undated_json(&item->undated));
         if (item->trusted != NULL)
             json_object_set_new(json_array_get(items, i), "later_erasures",
                                 json_integer((json_int_t)item->later_erasures));
@@ -334,6 +359,24 @@ static int report_unerased(const struct restore_item *item, int code)
                            item->name));
 }
 
+static int report_undated(const struct restore_item *item, int code)
+{
+    const struct undated_keys *undated = &item->undated;
+    struct small_text time;
+    if (undated->count == 0)
+        return code;
+
+    /* The advised time has whole seconds, so it is rounded up. */
+    return more_serious_exit_code(
+        code,
+        report_error(OPS_EUNHEALTHY,
+                     "%s has %zu undated key%s, whose write may be from before --at if it "
+                     "was slow or a node had just restarted; to get such a write, restore its "
+                     "key with --at '%s'",
+                     item->name, undated->count, plural(undated->count),
+                     zoned_time((undated->until_ms + 999) / 1000 * 1000, &time)));
+}
+
 int restore_report_gaps(const struct restore_plan *plan, const struct restore_keys *keys)
 {
     struct key_text text;
@@ -342,6 +385,7 @@ int restore_report_gaps(const struct restore_plan *plan, const struct restore_ke
         const struct restore_item *item = &plan->items[i];
         code = report_gap(plan, &item_wordings[item->action], item->name, code);
         code = report_unerased(item, code);
+        code = report_undated(item, code);
     }
 
     for (const struct restored_key *key = keys->keys; key != NULL && key < keys->keys + keys->count;

@@ -16,6 +16,8 @@ from passing_time import HOUR, Clock
 from preloading import clock_ahead
 from restore_test import DIR, KEY, ca, erase, holds, new, old, points  # noqa: F401 (fixtures)
 
+UNDATED = 8  # The damage follows the time within 10 s.
+
 
 def moment():
     """Returns a time that is after all earlier writes, and before all later ones."""
@@ -45,14 +47,39 @@ def test_each_form_takes_the_earlier_states_from_a_later_point(old, new):
     assert (actions["people"], actions["younger"]) == ("copy", "missing")
     check_equal(records(target, "people"), expected, "the cluster is restored, with the newest ledger")
     assert [set(records(target, hold)) for hold in holds(target)] == [{"k/21"}], "a later hold is whole"
-    old.restore("people", "--at", at, "--as", "copy")
+    old.restore("people", "--at", at, "--as", "copy", expect=UNDATED)
     check_equal(records(old, "copy"), expected, "the copy has the states of that time")
-    assert old.restore("people", *("k/%d" % n for n in (1, 2, 3, 4, 5, 20, 21)), "--at", at, expect=1) == {
+    assert old.restore("people", *("k/%d" % n for n in (1, 2, 3, 4, 5, 20, 21)), "--at", at, expect=UNDATED) == {
         "k/1": "overwrite", "k/2": "erased", "k/3": "absent", "k/4": "overwrite", "k/5": "add", "k/20": "same",
         "k/21": "absent"}
     assert b"good" in old.kho("get", "people", "k/1").out
-    old.restore("people", "--at", at, "--take-over")
+    old.restore("people", "--at", at, "--take-over", expect=UNDATED)
     check_equal(records(old, "people"), expected, "the collection is replaced")
+
+
+def test_the_keys_that_are_dated_just_after_the_time_are_named(old):
+    def undated(*words, expect):
+        result = old.kho("restore", DIR, "people", *KEY, "--json", "--yes", *words, expect=expect)
+        return result.json()["collections"][0]["undated"], re.findall(r"its key with --at '(.*?)'", result.err.decode())
+
+    old.back_up()
+    old.node.kill()
+    old.node.start()
+    load(old, "people", (20, 21), "acknowledged, but dated ahead")
+    delete(old, "people", [1])
+    erase(old, "k/21")
+    at = moment()
+    old.back_up()
+    assert undated("--as", "copy", "--at", at, "--plan", expect=8)[0] == ["k/1", "k/20"]
+    assert undated("k/2", "--at", at, expect=0) == ([], [])
+    keys, (later,) = undated("k/2", "k/20", "--at", at, expect=8)
+    assert keys == ["k/20"]
+
+    say("the advised time has those writes")
+    wait_for("that time", lambda: time.time() > datetime.datetime.fromisoformat(later).timestamp())
+    old.back_up()
+    assert undated("--as", "copy", "--at", later, expect=0) == ([], [])
+    check_equal(records(old, "copy"), records(old, "people"), "the copy is complete")
 
 
 @pytest.mark.parametrize("form", (("--take-over",), ("k/1", "k/2", "k/20")), ids=("collection", "keys"))
@@ -74,7 +101,7 @@ def test_the_writes_between_the_last_point_and_the_time_survive(old, form):
     assert records(old, "people") == damaged
     os.rmdir(path(DIR, "lock"))
 
-    assert "warning" not in old.kho(*words, *form).text
+    assert "warning" not in old.kho(*words, *form, expect=UNDATED).text
     check_equal(records(old, "people", versions=False), expected, "the collection is as it was at that time")
 
 
@@ -121,7 +148,7 @@ def test_later_full_point_and_rename_hide_no_state_even_with_a_slow_clock(old, n
     old.kho("collection", "rename", "people", "citizens")
     old.back_up()
     target = new()
-    assert target.restore("--at", at) == {"citizens": "copy"}
+    assert target.restore("--at", at, expect=UNDATED) == {"citizens": "copy"}
     check_equal(records(target, "citizens"), expected, "both chains of the old name contribute")
 
 
@@ -138,8 +165,8 @@ def test_objects_keep_their_chunks(old):
         old.kho("put", "scans", name, "-", stdin=os.urandom(50000))
     old.kho("del", "scans", "deleted")
     old.back_up()
-    old.restore("scans", "--at", at, "--as", "copy")
-    old.restore("scans", *good, "--at", at)
+    old.restore("scans", "--at", at, "--as", "copy", expect=UNDATED)
+    old.restore("scans", *good, "--at", at, expect=UNDATED)
     for collection in "copy", "scans":
         assert {name: old.kho("get", collection, name).out for name in good} == good
     old.kho("get", "copy", "junk", expect=1)
@@ -154,7 +181,7 @@ def test_interrupted_copy_is_not_continued_for_another_time(old):
     wait_for("the journal", lambda: "restore/" in old.kho("ls", "kho.health").text, 60)
     restore.process.kill()
     restore.wait(expect=None)
-    old.restore("people", "--as", "copy", "--at", at)
+    old.restore("people", "--as", "copy", "--at", at, expect=UNDATED)
     check_equal(records(old, "copy"), expected, "the later states are gone")
 
 

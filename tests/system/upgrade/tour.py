@@ -261,7 +261,7 @@ class Tour:
             kho backup prune {BACKUP} --retention 30d
             kho restore {BACKUP} --plan --cluster {self.nodes["m"].address}
             kho restore {BACKUP} people --point 1 --as earlier --plan
-            kho restore {BACKUP} people --at {since} --as earlier --yes
+            kho restore {BACKUP} people --at {since} --as earlier --yes -> any
             kho grant add registry earlier read --purpose registration --until 1y
             kho restore {BACKUP} people 3/name --point 1 --yes
             kho restore {BACKUP} drafts --take-over --yes""")

@@ -131,28 +131,52 @@ static void remember(struct restore_keys *keys, const struct kho_result *record)
     saved->value = ops_copy(record->value, record->value_len);
 }
 
+static bool is_wanted(const void *keys, const struct kho_result *record)
+{
+    return selector_find(keys, record->key, record->key_len) != NULL && is_planned(keys, record);
+}
+
 static bool block_cb(void *arg, const struct point_block *block)
 {
     struct restore_keys *keys = arg;
     for (const struct kho_result *one = block->records; one < block->records + block->count; one++)
-        if (selector_find(keys, one->key, one->key_len) != NULL && is_planned(keys, one))
+        if (is_wanted(keys, one))
             remember(keys, one);
     return true;
+}
+
+/* Returns the chain, limited to the blocks that may have wanted keys. The caller releases
+ * *ret_wanted, which the chain refers to. */
+static struct point_chain wanted_chain(const struct restore_keys *keys,
+                                       struct point_selection *ret_wanted)
+{
+    struct point_chain chain = item_of(keys)->chain;
+    *ret_wanted = (struct point_selection){.separator = item_of(keys)->settings.separator,
+                                           .groups = keys->groups};
+    for (size_t i = 0; i < keys->wanted_count; i++) {
+        point_selection_add(ret_wanted, keys->wanted[i].key, keys->wanted[i].key_len);
+        if (keys->forms[i].has_uuid)
+            point_selection_add(ret_wanted, keys->forms[i].uuid, UUID_SIZE);
+    }
+    chain.wanted = ret_wanted;
+    return chain;
 }
 
 /* Passes the blocks that may have wanted keys to `visit`. */
 static int read_wanted(struct restore_keys *keys, catalog_visit_fn visit, struct ops_error *error)
 {
-    struct point_selection wanted = {.separator = item_of(keys)->settings.separator,
-                                     .groups = keys->groups};
-    struct point_chain chain = item_of(keys)->chain;
-    for (size_t i = 0; i < keys->wanted_count; i++) {
-        point_selection_add(&wanted, keys->wanted[i].key, keys->wanted[i].key_len);
-        if (keys->forms[i].has_uuid)
-            point_selection_add(&wanted, keys->forms[i].uuid, UUID_SIZE);
-    }
-    chain.wanted = &wanted;
+    struct point_selection wanted;
+    const struct point_chain chain = wanted_chain(keys, &wanted);
     int rc = catalog_read_chain(&chain, visit, keys, keys->plan->options->observer, error);
+    point_selection_fini(&wanted);
+    return rc;
+}
+
+static int find_undated(struct restore_keys *keys, struct ops_error *error)
+{
+    struct point_selection wanted;
+    const struct point_chain chain = wanted_chain(keys, &wanted);
+    int rc = undated_keys_find(&keys->plan->items[0].undated, &chain, is_wanted, keys, error);
     point_selection_fini(&wanted);
     return rc;
 }
@@ -422,6 +446,8 @@ int restore_keys_plan(struct restore_keys *keys, struct ops_error *error)
     int rc = check_in_service(keys, error);
     if (rc == 0)
         rc = read_wanted(keys, block_cb, error);
+    if (rc == 0)
+        rc = find_undated(keys, error);
 
     object_store_init(&keys->store, keys->plan->remote.queue, &item->settings);
     keys->store.collection = item->name;

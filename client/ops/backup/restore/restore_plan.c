@@ -16,6 +16,7 @@
 #include <internal/base/family.h>
 #include <internal/base/mutation.h>
 
+#include "client/object/head.h"
 #include "client/ops/backup/create/recovery_point.h"
 #include "client/ops/backup/restore/distrust.h"
 #include "client/ops/backup/restore/erasures.h"
@@ -1083,6 +1084,26 @@ static bool is_recovery(const struct restore_plan *plan)
                                            in_target(plan, options->name) == NULL);
 }
 
+/* An erased key is never named, and an object has the name of its head. */
+static bool may_name_cb(const void *arg, const struct kho_result *record)
+{
+    const struct restore_item *item = arg;
+    return (!item->settings.objects || object_key_is_head(record->key, record->key_len)) &&
+           !ledger_suppresses(&item->ledger, record->key, record->key_len,
+                              record->deleted ? (struct kho_version){0} : record->version);
+}
+
+static int find_undated(struct restore_plan *plan, struct ops_error *error)
+{
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < plan->item_count; i++) {
+        struct restore_item *item = &plan->items[i];
+        if (restore_creates(item))
+            rc = undated_keys_find(&item->undated, &item->chain, may_name_cb, item, error);
+    }
+    return rc;
+}
+
 int restore_plan_init(struct restore_plan *plan, const struct target *target,
                       const struct restore_options *options, struct ops_error *error)
 {
@@ -1111,6 +1132,8 @@ int restore_plan_init(struct restore_plan *plan, const struct target *target,
         rc = erasures_plan(plan, error);
     if (rc == 0 && restore_distrusts(plan))
         distrust_review(plan);
+    if (rc == 0 && !options->keys_only)
+        rc = find_undated(plan, error);
 
     /* Revocations are adopted even if the target's own policy is newer. */
     policy_add_revocations(&plan->wanted, plan->inventory.newest.revocations,
@@ -1131,8 +1154,10 @@ int restore_plan_init(struct restore_plan *plan, const struct target *target,
 
 void restore_plan_fini(struct restore_plan *plan)
 {
-    for (size_t i = 0; i < plan->item_count; i++)
+    for (size_t i = 0; i < plan->item_count; i++) {
         ledger_fini(&plan->items[i].ledger);
+        undated_keys_fini(&plan->items[i].undated);
+    }
     free(plan->items);
     policy_plan_fini(&plan->policy);
     policy_fini(&plan->wanted);

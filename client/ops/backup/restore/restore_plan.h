@@ -10,6 +10,7 @@
 #define KHO_CLIENT_OPS_BACKUP_RESTORE_RESTORE_PLAN_H
 
 #include "client/ops/backup/repository/inventory.h"
+#include "client/ops/backup/restore/undated.h"
 #include "client/ops/copy/remote.h"
 #include "client/ops/policy/plan.h"
 
@@ -74,6 +75,7 @@ struct restore_item {
     struct kho_collection_info saved;
     struct point_chain chain;       /* `last` is NULL if it has no backup */
     uint64_t unsaved_since_ms;      /* if not 0, the chain lacks the writes from then to `at_ms` */
+    struct undated_keys undated;    /* these may lack a write from before `at_ms` */
     struct restore_position copied; /* what the journal has */
     struct ledger ledger;           /* the union of its ledgers; empty for a hold or for keys */
     bool ledger_partial; /* it omits those in the target, because no collection will be filled */
