@@ -257,11 +257,11 @@ const struct command command_ca_create = {
     .words = "ca create",
     .arguments = "DIR",
     .summary = "Create a certificate authority (CA).",
-    .details =
-        "DIR gets the CA's private key in ca-key.pem, its root certificate in ca.pem, and a "
-        "certificate directory ROLE/NAME for each admin and node. Copy each of those to the "
-        "machine that uses it, and name it there with --certs. Whoever has ca-key.pem controls "
-        "the cluster, so keep it off the nodes, and keep a backup.",
+    .details = "DIR gets the CA's private key in ca-key.pem, its root certificate in ca.pem, and a "
+               "certificate directory ROLE/NAME for each admin and node. Copy each of those to the "
+               "machine that uses it, name it there with --certs, and delete its key.pem from DIR. "
+               "Whoever has ca-key.pem controls "
+               "the cluster, so keep it off the nodes, and keep a backup.",
     .examples = "kho ca create pki --admin lan --node a,b,c",
     .options = ca_options,
     .run = ca_run,
