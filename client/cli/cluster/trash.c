@@ -215,19 +215,15 @@ static int drop_connected(const struct args *args, struct connection *connection
                             "records; delete them with 'kho trash empty %s%s'",
                             name, shell_dashes(name), name);
 
-    /* Nothing tells a mistyped name from one that was deleted, or that a script drops before it
-     * creates it. Such scripts rely on the success, and they all need --yes. */
-    if (rc != 0 && !trashed && !args_flag(args, "yes"))
+    /* Only the trash tells a repetition from a mistyped name. */
+    if (rc != 0 && !trashed)
         return report_error(KHO_ENOCOLLECTION,
-                            "the cluster has no collection '%s', not even in the trash; check the "
-                            "name with 'kho collection ls'",
+                            "the cluster has no collection '%s', not even in the trash; unless you "
+                            "have deleted it before, check the name with 'kho collection ls'",
                             name);
 
     if (rc != 0) {
-        report_message(trashed ? "collection '%s' is already in the trash"
-                               : "warning: the cluster has no collection '%s', not even in the "
-                                 "trash; check the name unless you have deleted it before",
-                       name);
+        report_message("collection '%s' is already in the trash", name);
         report_unchanged();
     }
 
@@ -247,7 +243,7 @@ static int drop_connected(const struct args *args, struct connection *connection
         return report_plan_obstacle(args, connection);
 
     /* A repeated drop checks the nodes too, because the first one may have missed some. */
-    return rc == 0 || trashed ? report_withdrawal(connection) : EXIT_OK;
+    return report_withdrawal(connection);
 }
 
 static int drop_command(const struct args *args)
@@ -432,8 +428,8 @@ const struct command command_collection_drop = {
     .details =
         "Services that still use the collection get the error ENOCOLLECTION. It stays in the trash "
         "with its grants for 7 days, and the repair daemon then deletes it. If the command is "
-        "interrupted, run it again. With --yes, it also succeeds if the collection does not exist, "
-        "unless you give --permanent and the trash still has it.",
+        "interrupted, run it again. The exit code is 7 if not even the trash has the name, as "
+        "after a permanent drop.",
     .examples = "kho collection drop drafts --plan\n"
                 "kho collection drop drafts --yes",
     .options = drop_options,

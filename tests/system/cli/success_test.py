@@ -65,14 +65,14 @@ def test_only_the_same_rename_or_drop_counts_as_done(cluster):
         cluster.kho(*drop)
     assert "kho trash empty people" in refused_alike(cluster, MISSING, "ENOCOLLECTION", *drop, "--permanent").text
     cluster.kho("trash", "empty", "people", "--yes")
-    cluster.kho(*drop, "--permanent")
+    cluster.kho(*drop, "--permanent", expect=MISSING)
 
-    # Only a script, which gives --yes, may drop a collection that does not exist.
+    # Only the trash shows that a drop is a repetition.
     cluster.kho("collection", "drop", "poeple", "--yes")
     assert "already in the trash" in cluster.kho("collection", "drop", "poeple").text
     for options in (), ("--permanent",):
         refused_alike(cluster, MISSING, "ENOCOLLECTION", "collection", "drop", "recrods", *options)
-        assert "check the name" in cluster.kho("collection", "drop", "recrods", "--yes", *options).text
+        assert "check the name" in cluster.kho("collection", "drop", "recrods", "--yes", *options, expect=MISSING).text
 
 
 def test_a_command_that_skips_its_collection_fails(cluster):
@@ -302,6 +302,7 @@ def test_a_promotion_names_what_the_mirror_has_not_finished(clusters):
              "--to-certs", issue("admin", "target"), expect=DENIED)
 
     # That purpose does not reach the hold, and the service cannot read the other collection.
+    main.kho("cluster", "fence", "--yes")
     for rules in "--accept-grants", "--no-rules":
         text = spare.kho("mirror", "promote", rules, "--plan").text
         assert "secret has no complete copy" in text and f"the hold {hold} was not copied" in text, rules

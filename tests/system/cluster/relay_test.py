@@ -45,6 +45,8 @@ def test_a_seed_that_missed_a_change_does_not_mislead_an_admin(members):
 @pytest.mark.lengthy
 def test_a_change_whose_result_is_in_the_map_says_so(members):
     _, b, c = members
+    members.kho("collection", "create", "x")
+    members.kho("collection", "drop", "x", "--yes")
     epoch = members.status()["a"]["epoch"]
     for args in (("node", "undrain", "b"), ("node", "set-weight", "b", "100"),
                  ("cluster", "set-authority", "a"), ("node", "set-address", "b", b.address),
