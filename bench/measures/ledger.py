@@ -100,7 +100,7 @@ def costs(bench, erased):
             for _ in range(2):
                 erase(main, next(citizens), "nobody")
                 time.sleep(3)
-        yield "failover", *measured(lambda: cost(spare, "mirror", "promote", "--no-rules", "--yes"))
+        yield "failover", *measured(lambda: cost(spare, "mirror", "promote", "--no-rules", "--accept-lost-source", "--yes"))
 
 
 def measure_ledger(bench):

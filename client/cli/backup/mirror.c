@@ -80,6 +80,8 @@ static int promote(struct remote *remote, const struct args *args)
     const struct promotion_options options = {.names = mirror_names(args),
                                               .without_rules = args_flag(args, "no-rules"),
                                               .accept_grants = args_flag(args, "accept-grants"),
+                                              .source_is_lost =
+                                                  args_flag(args, "accept-lost-source"),
                                               .cluster_options = cluster_options,
                                               .observer = &terminal_observer};
 
@@ -164,6 +166,9 @@ static const struct option_spec promote_options[] = {
     {"accept-grants", NULL,
      "Adopt the source's grants and auditors, even those that the target has withdrawn (default: "
      "keep only those that both clusters have)."},
+    {"accept-lost-source", NULL,
+     "Promote although the source is not fenced, if it does not respond. Make sure first that no "
+     "service can reach it."},
     {"no-rules", NULL, "Keep the target's grants, limits and revocations."},
     YES_OPTION,
     {NULL, NULL, NULL},
@@ -173,7 +178,8 @@ const struct command command_mirror_promote = {
     .words = "mirror promote",
     .arguments = "[COLLECTION...]",
     .summary = "End a mirror, and let services write to its copies.",
-    .details = "Run it against the target; it does not need the source. It verifies the source's "
+    .details = "Run it against the target. It asks the source whether that is fenced, and refuses "
+               "if both sites could take writes. It verifies the source's "
                "policy, shows its signer, its date and the plan, and makes the copies writable in "
                "one change of the map.",
     .examples = "kho mirror promote people --accept-grants --plan --cluster 10.1.0.1:7700",

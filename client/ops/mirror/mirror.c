@@ -18,6 +18,7 @@
 #include "client/ops/mirror/first_copy.h"
 #include "client/ops/mirror/revoked.h"
 #include "client/ops/mirror/track.h"
+#include "client/ops/policy/policy.h"
 
 enum { IDLE_MS = 100, PAUSE_MS = 250, PAUSES_MAX = 12, ONCE_PATIENCE_S = 30 };
 
@@ -161,6 +162,12 @@ static int check_direction(struct mirror *mirror)
     return rc;
 }
 
+static bool is_secured(const struct side *side)
+{
+    const struct kho_map map = policy_map(side->remote.connection);
+    return rules_counts(&map).level != KHO_SECURITY_OFF;
+}
+
 /* `copies_selected` is set once select_copies() has succeeded. */
 static int select_tracks(struct mirror *mirror, bool *copies_selected)
 {
@@ -168,6 +175,11 @@ static int select_tracks(struct mirror *mirror, bool *copies_selected)
     if (rc == 0 && memcmp(mirror->source.remote.cluster, mirror->target.remote.cluster, 16) == 0)
         return mirror->stopped = ops_fail(mirror->error, OPS_EUSAGE,
                                           "--to must name another cluster than the source");
+    if (rc == 0 && is_secured(&mirror->source) && !is_secured(&mirror->target))
+        return mirror->stopped = ops_fail(mirror->error, OPS_EUSAGE,
+                                          "the source is secured but the target is not, so anybody "
+                                          "could read the copies, and erased values would stay on "
+                                          "its disks; create the target with certificates");
 
     if (rc == 0 && !*copies_selected)
         *copies_selected = (rc = select_copies(mirror)) == 0;

@@ -1,6 +1,6 @@
 /* promote.h: the commands that retire a mirror, in its target cluster or in its source cluster.
  *
- * A promotion needs only the target. It is one change of the map, which the target's admin signs:
+ * A promotion changes only the target. It is one change of the map, which the target's admin signs:
  * the copies become LIVE, and get the settings of the source's policy. The source's revocations are
  * added. Its limits apply to the services that use no other collection of the target.
  *
@@ -18,6 +18,7 @@ struct promotion_options {
     const char *const *names; /* ended by NULL; an empty list selects every MIRRORED collection */
     bool without_rules;       /* ignore the source's policy, and keep the target's grants */
     bool accept_grants;       /* adopt the source's access, even if the target lacks it */
+    bool source_is_lost;      /* go on if the source does not respond (source_check.h) */
     const char *cluster_options; /* the end of each command in a warning; it selects the target */
     const struct ops_observer *observer;
 };
@@ -33,7 +34,8 @@ struct promotion {
     struct policy_source origin; /* the map that the policy comes from; zero with `without_rules` */
     struct policy_plan plan;
     /* Unless its status is 0, why the plan may only be shown: -EBUSY if a mirror is running, or
-     * OPS_EUSAGE if the copies would get none of the source's grants. */
+     * OPS_EUSAGE if the copies would get none of the source's grants, or if the source may still
+     * take writes. */
     struct ops_error refusal;
     /* Private. */
     const struct promotion_options *options;
@@ -43,8 +45,8 @@ struct promotion {
     bool keeps_own; /* the target's own auditors and grants on kho.health stay */
 };
 
-/* Plans a promotion, and changes nothing. It warns of what the mirror has not copied, of a source
- * that may still take writes, and of the access in which the clusters will differ. `target` and
+/* Plans a promotion, and changes nothing. It warns of what the mirror has not copied, and of
+ * the access in which the clusters will differ. `target` and
  * `options` are borrowed until promotion_fini(), which the caller calls in any case.
  *
  * Returns 0, KHO_ENOCOLLECTION if there is no complete copy, OPS_EUSAGE if the copies have several

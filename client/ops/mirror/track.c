@@ -27,6 +27,7 @@
 #include "client/ops/mirror/layout.h"
 #include "client/ops/mirror/protection.h"
 #include "client/ops/mirror/unshared.h"
+#include "client/ops/policy/policy.h"
 
 /* The intervals at which the ledgers are read and applied. Applying them may list all keys. */
 enum { LEDGER_READ_S = 1, ERASE_S = 60 };
@@ -520,6 +521,19 @@ static bool can_continue(const struct track *track, const struct kho_collection_
     return track->staging_new || memcmp(&state->cursor, &start, sizeof start) != 0;
 }
 
+/* Returns true if an admin has accepted a loss in this copy. No feed sends those records again. */
+static bool has_lost_records(const struct track *track, const struct kho_collection_info *copy)
+{
+    const struct kho_map map = policy_map(track->mirror->target.remote.connection);
+    for (uint32_t i = 0; i < map.collection_count; i++) {
+        struct kho_map_collection one;
+        kho_map_collection(&map, i, &one);
+        if (one.id == copy->id)
+            return one.lossy;
+    }
+    return false;
+}
+
 /* Opens track->records for the complete copy or for a new one, or sets track->incomplete. */
 static int match_copy(struct track *track, const struct view *view)
 {
@@ -538,7 +552,7 @@ static int match_copy(struct track *track, const struct view *view)
     bool filling = state->staging_id != 0;
     if (filling)
         to = view->staging != NULL && view->staging->id == state->staging_id ? view->staging : NULL;
-    if (to == NULL || !can_continue(track, view->source))
+    if (to == NULL || !can_continue(track, view->source) || has_lost_records(track, to))
         return restart(track, view);
 
     /* session_report() counts the lag of a first copy from this time. */

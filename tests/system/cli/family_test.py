@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from copies import collections
+from copies import collections, promote
 from harness import KHO, path, run, say
 from identity_test import back_up, fill, ledgers, mirror, refusal, values
 from restore_test import KEY, ca, new  # noqa: F401 (fixtures)
@@ -390,7 +390,7 @@ def test_an_erasure_is_refused_while_a_mirror_maintains_a_relative(main, new):
     spare = new()
     main.restore("cases", "--as", "may")
     mirror(main, spare, "cases", "may")
-    spare.kho("mirror", "promote", "cases", "--accept-grants", "--yes")
+    promote(spare, main, "cases", "--accept-grants", "--yes")
     assert "must reach 'may'" in erase(spare, "cases", expect=DENIED)
 
     say("the mirror would go on with the copy after an undrop")
@@ -399,7 +399,7 @@ def test_an_erasure_is_refused_while_a_mirror_maintains_a_relative(main, new):
     spare.kho("collection", "undrop", "may")
     assert values(spare, "cases") == values(spare, "may") == BOTH
 
-    spare.kho("mirror", "promote", "may", "--accept-grants", "--yes")
+    promote(spare, main, "may", "--accept-grants", "--yes")
     erase(spare, "cases")
     assert values(spare, "cases") == values(spare, "may") == ONLY_SECOND
 
@@ -417,7 +417,7 @@ def test_the_mirror_of_a_copy_passes_an_erasure_on_to_the_whole_family(main, new
     mirror(source, spare, "people")
     assert values(spare, "people") == values(spare, "trial") == ONLY_SECOND
 
-    spare.kho("mirror", "promote", "--accept-grants", "--yes")
+    promote(spare, source, "--accept-grants", "--yes")
     spare.restore("cases")
     assert values(spare, "cases") == ONLY_SECOND
 
@@ -487,13 +487,13 @@ def test_a_failback_repeats_the_erasures_of_a_dropped_collection_in_the_fenced_o
     fill(main, "cars", "real")
     mirror(main, spare)
     main.kho("cluster", "fence", "--yes")
-    spare.kho("mirror", "promote", "--accept-grants", "--yes")
+    promote(spare, main, "--accept-grants", "--yes")
     erase(spare, "cases")
     spare.kho("collection", "drop", "cases", "--yes")
 
     mirror(spare, main, "--take-over")
     assert values(main, "cases") == ONLY_SECOND
-    main.kho("mirror", "promote", "--accept-grants", "--yes")
+    promote(main, spare, "--accept-grants", "--yes")
     assert [collections(main)[name]["state"] for name in ("cases", "cars")] == ["fenced", "live"]
     main.kho("verify", "--deep")
 
@@ -513,7 +513,7 @@ def test_the_mirror_of_a_copy_passes_on_the_erasures_that_a_refused_original_has
     assert "as after an undrop; drop or promote that copy" in " ".join(mirror(main, spare, expect=6).text.split())
     assert (values(spare, "cases"), values(spare, "people")) == (BOTH, ONLY_SECOND)
 
-    spare.kho("mirror", "promote", "cases", "--accept-grants", "--yes")
+    promote(spare, main, "cases", "--accept-grants", "--yes")
     mirror(main, spare)
     assert values(spare, "cases") == ONLY_SECOND
 
@@ -617,7 +617,7 @@ def test_the_take_over_of_a_mirror_is_refused_if_its_copy_would_be_incomplete(ma
     spare = new()
     if related:
         mirror(main, spare)
-        spare.kho("mirror", "promote", "--accept-grants", "--yes")
+        promote(spare, main, "--accept-grants", "--yes")
         main.restore("cases", "--take-over")
     else:
         fill(spare, "cases", "real")
@@ -640,7 +640,7 @@ def test_the_restore_of_a_cluster_omits_no_collection_of_the_backup_silently(mai
         main.grant(service, "cases", "read")
     back_up(main)
     mirror(main, spare)
-    spare.kho("mirror", "promote", "--accept-grants", "--yes")
+    promote(spare, main, "--accept-grants", "--yes")
     spare.kho("grant", "rm", "dpo", "cases")
 
     say("a site that has saved the newest policy has dropped the collection on purpose")
@@ -662,7 +662,7 @@ def test_the_restore_of_a_cluster_fails_if_it_keeps_a_collection_that_is_out_of_
     assert spare.restore("--plan", expect=8) == spare.restore(expect=8) == {"cases": "inactive"}
 
     say("a fence counts only against another cluster's backup")
-    spare.kho("mirror", "promote", "--accept-grants", "--yes")
+    promote(spare, main, "--accept-grants", "--yes")
     for site in main, spare:
         site.kho("cluster", "fence", "--yes")
     assert (main.restore(), spare.restore(expect=8)) == ({"cases": "exists"}, {"cases": "inactive"})

@@ -3,7 +3,7 @@ apart, or refuse and list the choices."""
 
 import pytest
 
-from copies import collections
+from copies import collections, promote
 from harness import KHO, moment, run, say
 from preloading import clock_ahead
 from restore_test import DIR, KEY, ca, new, points  # noqa: F401 (fixtures)
@@ -97,7 +97,7 @@ def test_the_erasures_of_another_site_do_not_reach_a_restored_copy_that_is_in_se
     fill(main, "cases", "real")
     back_up(main)
     mirror(main, spare)
-    spare.kho("mirror", "promote", "--accept-grants", "--yes")
+    promote(spare, main, "--accept-grants", "--yes")
     spare.kho("erase", "cases", "p1", "--receipt", "receipts")
     spare.kho("collection", "drop", "cases", "--yes")
 
@@ -133,7 +133,7 @@ def test_a_collection_that_a_failover_has_lost_gets_no_erasures_of_a_namesake_by
     source.kho("erase", "cases", "p1", "--receipt", "receipts")
     back_up(source)
     mirror(source, target, "cars")
-    target.kho("mirror", "promote", "--accept-grants", "--yes")
+    promote(target, source, "--accept-grants", "--yes")
     fill(target, "cases", "new", keys)
     before = moment()
     back_up(target, "--accept-new")
@@ -181,7 +181,7 @@ def test_a_take_over_replaces_only_a_fenced_collection_or_an_empty_namesake(new)
     mirror(main, spare, "--take-over")
 
     say("a drill's erasure does not reach the site that is in service, even if that has had no write since")
-    spare.kho("mirror", "promote", "--accept-grants", "--yes")
+    promote(spare, main, "--accept-grants", "--yes")
     fill(spare, "drafts", "of the drill")
     for name in "cases", "drafts":
         spare.kho("erase", name, "p1", "--receipt", "receipts")
@@ -242,14 +242,14 @@ def test_a_time_between_a_take_over_or_a_rename_and_the_next_point_is_refused(ne
     back_up(cluster)
     before = moment()
     fill(cluster, "people", "damaged", ["p1"])
-    cluster.restore("people", "--at", before, "--take-over")
+    cluster.restore("people", "--at", before, "--take-over", expect=8)  # The damage is undated.
     after = moment()
     assert "restore 'people --point 3'" in refusal(cluster, "people", "--at", after, "--take-over")
     back_up(cluster)
     for words in ("people", "--take-over"), ("people", "p1"), ("people", "--as", "look"):
         text = refusal(cluster, *words, "--at", after)
         assert "restore 'people --point 3'" in text and "restore 'people --point 4'" in text
-    cluster.restore("people", "--at", before, "--as", "look")
+    cluster.restore("people", "--at", before, "--as", "look", expect=8)
     assert values(cluster, "look") == ["good", "good"]
 
     say("the refusal of a whole cluster leads to a restore that works")
@@ -323,7 +323,7 @@ def test_a_mirror_that_has_missed_a_rename_keeps_two_collections_apart(new, drop
     assert values(target, "cases") == ["new", "new"]
 
     say("nor does a take-over merge a renamed collection with the new one")
-    target.kho("mirror", "promote", "--accept-grants", "--yes")
+    promote(target, source, "--accept-grants", "--yes")
     target.kho("collection", "rename", "cases", "cases-2027")
     fill(target, "cases", "newest", ["p1"])
     assert "cases-2027" in mirror(target, source, "cases", "--take-over", expect=6).text
@@ -375,14 +375,14 @@ def test_the_csv_header_stays_with_the_records(new, ca):
 
     say("a promotion adopts the grants on the headers only with consent, and withdraws none")
     target.grant("local", "kho.imports", "read", "local")
-    assert "run: kho grant add tax kho.imports read" in target.kho("mirror", "promote", "--plan", expect=2).text
-    target.kho("mirror", "promote", "--accept-grants", "--yes")
+    assert "run: kho grant add tax kho.imports read" in promote(target, source, "--plan", expect=2).text
+    promote(target, source, "--accept-grants", "--yes")
     assert export(target) == export(target, who="service/tax") == (ROWS, False)
     assert "removed" in target.kho("grant", "rm", "local", "kho.imports").text
     target.kho("grant", "rm", "tax", "kho.imports")
     source.kho("cluster", "fence", "people", "--yes")
     mirror(target, source, "people", "--take-over")
     source.kho("collection", "drop", "look", "--yes")  # A site with live collections would keep its own grants anyway.
-    source.kho("mirror", "promote", "--yes")
+    promote(source, target, "--yes")
     grants = source.kho("grant", "ls", "--json").json()["grants"]
     assert sorted(one["service"] for one in grants if one["collection"] == "kho.imports") == ["mirror", "tax"]

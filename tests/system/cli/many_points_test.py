@@ -140,7 +140,8 @@ def test_work_is_linear_and_memory_is_bounded(clusters, settings):
     run("cc", "-O", "-shared", "-fPIC", "-o", "counter.so", "-x", "c", "-", stdin=COUNTER.encode())
     small, large = costs_of(cluster, chain // 10), costs_of(cluster, chain)
     for name, (opens, comparisons, syncs, peak_kib) in large.items():
-        assert CHAINS * chain <= opens <= 4 * CHAINS * chain, name
+        passes = 2 if name == "prune" else 1  # It also checks all points for losses.
+        assert CHAINS * chain <= opens <= (2 + 2 * passes) * CHAINS * chain, name
         assert CHAINS * chain <= comparisons <= 15 * small[name][1], name + " may sort and bisect, but no more"
         assert syncs <= CHAINS * chain / 100, name
-        assert peak_kib - small[name][3] <= CHAINS * chain, name + " may keep 1 KiB per point, but no maps or records"
+        assert peak_kib - small[name][3] <= passes * CHAINS * chain, name + " may keep 1 KiB per point and pass, but no maps or records"

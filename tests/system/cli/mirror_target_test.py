@@ -4,7 +4,7 @@ import glob
 
 import pytest
 
-from copies import collections
+from copies import collections, promote
 from harness import AGENT, Program, path, say, wait_for
 from identity_test import back_up, fill, mirror, refusal, values
 from preloading import clock_ahead
@@ -16,7 +16,7 @@ KEYS = "p1", "p2", "p3"
 def erase_only_in_the_target(main, spare, *keys):
     """The admin promotes the copy and drops it again, instead of failing back."""
     mirror(main, spare)
-    spare.kho("mirror", "promote", "--accept-grants", "--yes")
+    promote(spare, main, "--accept-grants", "--yes")
     fill(spare, "cases", "test", ["made-up"])
     spare.kho("erase", "cases", "made-up", *keys, "--receipt", "receipts")
     spare.kho("collection", "drop", "cases", "--yes")
@@ -26,6 +26,14 @@ def refused_mirror(main, spare, *words):
     text = " ".join(mirror(main, spare, *words, expect=6).text.split())
     assert "cases" not in collections(spare)
     return text
+
+
+def test_a_secured_source_is_not_copied_to_an_insecure_target(clusters):
+    """A local cluster supplies its own certificate, so the target is tried without one."""
+    main, spare = clusters.local(service=False), clusters.loopback("a", secure=False)
+    spare.kho("collection", "drop", "records", "--permanent", "--yes")
+    text = main.kho("mirror", "sync", "--to", spare.cluster, expect=2).text
+    assert "the source is secured but the target is not" in text and collections(spare) == {}
 
 
 def test_a_target_that_has_erased_only_its_own_records_does_not_stop_the_mirror(new):
@@ -58,7 +66,7 @@ def test_the_source_reports_a_lapsed_mirror_instead_of_a_promotion_that_was_drop
     main, spare = new(), new()
     fill(main, "cases", "real")
     mirror(main, spare)
-    spare.kho("mirror", "promote", "--accept-grants", "--yes")
+    promote(spare, main, "--accept-grants", "--yes")
     spare.kho("erase", "cases", "p1", "--receipt", "receipts")
     mirror(main, spare, expect=6)
     assert "site_outdated" in main.kho("status", "--json", expect=8).text
@@ -107,7 +115,7 @@ def test_a_failback_waits_for_an_erasure_that_the_mirror_has_missed_even_in_a_re
     mirror(main, spare)
     main.kho("erase", "cases", "p1", "--receipt", "receipts")
     main.kho("cluster", "fence", "--yes")
-    spare.kho("mirror", "promote", "--accept-grants", "--yes")
+    promote(spare, main, "--accept-grants", "--yes")
     back_up(spare)
     spare.restore("cases", "--as", "monday")
 
@@ -139,7 +147,7 @@ def test_an_object_that_the_target_has_erased_is_mirrored_once_it_is_written_aga
     main.kho("collection", "create", "cases", "--objects")
     main.kho("put", "cases", "p1", "@scan")
     mirror(main, spare)
-    spare.kho("mirror", "promote", "--accept-grants", "--yes")
+    promote(spare, main, "--accept-grants", "--yes")
     spare.kho("erase", "cases", "p1", "--receipt", "receipts")
     spare.kho("collection", "drop", "cases", "--yes")
     assert "would lack 1 object " in refused_mirror(main, spare)
@@ -167,7 +175,7 @@ def test_a_restore_in_the_target_does_not_revoke_the_key_of_the_mirror(new, word
 
     say("the source can still try its backup, and so can the target after a failover")
     main.restore("cars", "--as", "trial")
-    spare.kho("mirror", "promote", "--accept-grants", "--yes")
+    promote(spare, main, "--accept-grants", "--yes")
     spare.restore(*words)
     assert values(spare, "trial" if "trial" in words else "cars") != ["", ""]
 

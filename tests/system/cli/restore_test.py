@@ -17,7 +17,7 @@ import time
 import pytest
 
 from certs import CA
-from copies import check_equal, collections, load, records, refused
+from copies import check_equal, collections, load, promote, records, refused
 from guide import Site, blocks
 from harness import AGENT, KHO, PROBE, STATUS, Program, moment, path, run, say, wait_for
 from passing_time import DAY, Clock, Job
@@ -127,7 +127,8 @@ def test_the_guides_restore_records_a_collection_and_a_lost_cluster(clusters):
         commands, = blocks(page, heading)
         assert len(commands.splitlines()) <= 5
         with agreeing() as answer:
-            return site.follow(answer + commands.replace("/srv/backup", DIR).replace("14:05", "'%s'" % mistake)).text
+            return site.follow(answer + commands.replace("/srv/backup", DIR).replace("14:05", "'%s'" % mistake),
+                               expect=8 if "--at" in commands else 0).text  # The mistake is undated.
 
     def read(key):
         return site.kho("get", "people", key, certs="pki/service/tax").out
@@ -486,7 +487,8 @@ def test_one_citizens_recovery_costs_no_read_per_earlier_erasure(old, kind):
         since = moment()
         old.kho("del", "citizens", "7/name")
         before = reads()
-        old.kho(*words, since, *(("--until", moment()) if "undo" in words else ()), *KEY, "--yes")
+        old.kho(*words, since, *(("--until", moment()) if "undo" in words else ()), *KEY, "--yes",
+                expect=8 if "--at" in words else 0)  # The deletion is undated.
         spent = reads() - before
         assert old.kho("get", "citizens", "7/name").out == b"An"
         old.kho("backup", "create", DIR, *KEY)
@@ -562,7 +564,7 @@ def test_backups_continue_after_a_failover_and_keep_what_was_not_mirrored(old, n
     spare = new()
     old.kho("mirror", "sync", "people", "--to", spare.node.address, "--to-certs", path("pki/admin/lan"))
     refused(spare.back_up(expect=6), "EFOREIGN", "another cluster")
-    spare.kho("mirror", "promote", "people", "--accept-grants", "--yes")
+    promote(spare, old, "people", "--accept-grants", "--yes")
     spare.kho("put", "people", "later", "value")
     spare.kho("grant", "rm", "tax", "people")
     assert [point["point"] for point in spare.back_up().json()["points"]] == [2]
@@ -581,7 +583,7 @@ def test_site_that_returns_after_a_failover_does_not_become_the_latest_backup(ol
     old.back_up()
     spare = new()
     mirror(old, spare)
-    spare.kho("mirror", "promote", "--accept-grants", "--yes")
+    promote(spare, old, "--accept-grants", "--yes")
     spare.back_up()
     saved = points()
     old.grant("police", "people", "read")
@@ -592,7 +594,7 @@ def test_site_that_returns_after_a_failover_does_not_become_the_latest_backup(ol
     assert points() == saved
 
     say("after failing back, the roles are exchanged")
-    old.kho("mirror", "promote", "--yes")
+    promote(old, spare, "--yes")
     assert [point["point"] for point in old.back_up().json()["points"]] == [3]
     refused(spare.back_up(expect=6), "EFOREIGN", "people", "another cluster")
 
@@ -1143,8 +1145,10 @@ def test_pruning_keeps_what_exists_nowhere_else(old, new):
     assert prune(**later) == set()
     other.restore("people", "--point", "3", "--take-over")
     other.back_up()
-    assert prune(**later) == {"people.000001.full", "people.000002.incremental", "people.000003.full",
-                              "people.000004.full", "kho.000002.full"}
+    assert "people.000004.full" not in (removed := prune(expect=8, **later)), "it has the last copy of k/1"
+    run(KHO, "backup", "release", DIR, "people", "--yes")
+    assert removed | prune(**later) == {"people.000001.full", "people.000002.incremental", "people.000003.full",
+                                        "people.000004.full", "kho.000002.full"}
     assert "kho.policy.000001.full" in points(), "the last policy of each cluster stays"
 
 

@@ -3,7 +3,7 @@ grant that either site has withdrawn. Each mutation of these rules (tests/mutati
 
 import pytest
 
-from copies import collections
+from copies import collections, promote
 from harness import BIN, run
 from identity_test import back_up, fill, mirror, values
 from restore_test import DIR, KEY, ca, holds, new  # noqa: F401 (fixtures)
@@ -42,7 +42,7 @@ def sites(new, ca):
     main.kho("collection", "set", "cases", "--retention", "1y", "--yes")
     main.kho("hold", "add", "closed", "cases", "p2")
     mirror(main, spare)
-    spare.kho("mirror", "promote", "--accept-grants", "--yes")
+    promote(spare, main, "--accept-grants", "--yes")
 
     spare.kho("grant", "rm", "court", "cases")
     spare.kho("hold", "release", "closed", "--yes")
@@ -128,7 +128,7 @@ def test_the_collection_that_a_failback_has_replaced_does_not_decide_the_setting
     back_up(spare)
     main.kho("cluster", "fence", "--yes")
     mirror(spare, main, "--take-over")
-    main.kho("mirror", "promote", "--yes")
+    promote(main, spare, "--yes")
     drop(main, "--permanent")
 
     main.restore("cases")

@@ -10,7 +10,7 @@ import time
 import pytest
 
 from clusters import issue
-from copies import collections, records, refused
+from copies import collections, promote, records, refused
 from decoder import Decoder
 from guide import blocks
 from harness import AGENT, BIN, PROBE, Program, path, say, wait_for
@@ -21,7 +21,7 @@ from preloading import clock_ahead
 # has None.
 SETTINGS = {"objects": None, "replicas": "2", "separator": "/", "retention": "5y", "expiry": "on", "keep-deletes": "9d",
             "quota": "20G", "audit": "off", "compression": "zstd"}
-FAIL_OVER = "mirror", "promote", "--accept-grants", "--yes"
+FAIL_OVER = "--accept-grants", "--yes"
 
 
 def site(clusters, names, **options):
@@ -149,13 +149,13 @@ def test_the_runbook_fails_over_and_back(main, spare, certs):
     wait_for("the changes", lambda: "last" in (records(spare, "orders") or ()) and holds(spare) == ["case-main"]
              and "2/name" not in records(spare, "people") and
              "revo" in spare.kho("mirror", "promote", "--plan", expect=6).text, 60)
-    fence, stop, _, promote = runbook.commands("Failing over to the mirror")
+    fence, stop, _, promotion = runbook.commands("Failing over to the mirror")
     runbook.run(stop)
     main.kho("put", "people", "lost/name", "never mirrored")
     erase(main, certs, "3")
     for node in main:
         node.kill()
-    assert "signed by tester" in runbook.run(promote)
+    assert "signed by tester" in runbook.run(promotion + " --accept-lost-source")
     check_services(spare, "spare", {"tax": "ECERTREVOKED", "customs": "OK", "police": "OK"})
     assert code_of(spare, certs["dpo"], "erase", "people", "1/name", "--receipt", "x") == "EHELD"
 
@@ -188,12 +188,12 @@ def test_the_runbook_fails_over_and_back(main, spare, certs):
     assert code_of(spare, certs["registry"], "put", "people", "7/name", "late") == "EDENIED"
 
     say("a planned failover loses nothing")
-    fence, stop, catch_up, promote = runbook.commands("Failing over to the mirror")
+    fence, stop, catch_up, promotion = runbook.commands("Failing over to the mirror")
     runbook.run(stop)
     main.kho("put", "people", "planned/name", "last")
     runbook.run(fence)
     runbook.run(catch_up)
-    runbook.run(promote)
+    runbook.run(promotion)
     assert records(spare, "people") == records(main, "people")
 
 
@@ -208,12 +208,12 @@ def test_a_failback_brings_back_no_grant_that_either_site_has_withdrawn(main, sp
     mirror_once(main, spare, certs)
     main.kho("grant", "rm", "tax", "people")
     main.grant("registry", "people", "read")
-    spare.kho(*FAIL_OVER)
+    promote(spare, main, *FAIL_OVER)
     spare.kho("grant", "rm", "customs", "people")
     spare.grant("police", "people", "read")
 
     take_over(spare, main, {"mirror": os.environ["KHO_CERTS"]} if party == "admin" else certs)
-    text = main.kho("mirror", "promote", "--yes").text
+    text = promote(main, spare, "--yes").text
     assert sorted(re.findall(r"grant to (\w+) on people", text)) == ["police", "registry", "tax"]
     assert access(main) == {"registry": "OK", "tax": "EDENIED", "customs": "EDENIED", "police": "EDENIED"}
     assert code_of(main, certs["registry"], "put", "people", "7/name", "new") == "EDENIED"
@@ -227,7 +227,7 @@ def test_a_failback_brings_back_no_grant_that_either_site_has_withdrawn(main, sp
     take_over(main, spare, certs)
     main.grant("tax", "people", "read")
     mirror_once(main, spare, certs)
-    spare.kho(*FAIL_OVER)
+    promote(spare, main, *FAIL_OVER)
     assert access(spare) == access(main) and access(spare)["tax"] == "OK"
 
 
@@ -247,7 +247,7 @@ def test_a_take_over_repeats_the_withdrawals_of_the_promoted_site(main, spare, c
     main.kho("grant", "add", "registry", "people", "read", "--purpose", "census", "--until", "2099-01-01")
     main.grant("registry", "people", "list,write", "2099-01-01")
     mirror_once(main, spare, certs)
-    spare.kho(*FAIL_OVER)
+    promote(spare, main, *FAIL_OVER)
     spare.kho("grant", "rm", "customs", "people")
     spare.kho("grant", "rm", "police", hold)
     spare.grant("registry", "people", "list", "2099-01-01")
@@ -258,7 +258,7 @@ def test_a_take_over_repeats_the_withdrawals_of_the_promoted_site(main, spare, c
     assert (readers(main, certs), readers(main, certs, hold)) == (["police", "registry", "tax"], ["tax"])
     assert sorted(re.findall(r"grant to (\w+) on (\S+)", text)) == [
         ("customs", "people"), ("police", hold), ("registry", "people"), ("registry", "people")]
-    assert "not adopted" not in main.kho("mirror", "promote", "--yes", *rules).text
+    assert "not adopted" not in promote(main, spare, "--yes", *rules).text
     assert (readers(main, certs), readers(main, certs, hold)) == (["police", "registry", "tax"], ["tax"])
     assert code_of(main, certs["registry"], "put", "people", "7/name", "new") == "EDENIED"
     assert [line.split("until=")[1] for line in policy(main) if "census" in line] == ["2098-01-01"]
@@ -269,7 +269,7 @@ def test_a_take_over_repeats_the_withdrawals_of_the_promoted_site(main, spare, c
 def test_a_failback_keeps_what_was_withdrawn_on_the_copy_after_the_take_over(main, spare, certs):
     """Nor does the promotion adopt what the source has given again or widened."""
     mirror_once(main, spare, certs)
-    spare.kho(*FAIL_OVER)
+    promote(spare, main, *FAIL_OVER)
     take_over(spare, main, certs)
     main.kho("grant", "rm", "tax", "people")
     main.grant("registry", "people", "read")
@@ -281,7 +281,7 @@ def test_a_failback_keeps_what_was_withdrawn_on_the_copy_after_the_take_over(mai
     spare.grant("customs", "people", "write")
     mirror_once(spare, main, certs)
 
-    text = main.kho("mirror", "promote", "--yes", "--json").text
+    text = promote(main, spare, "--yes", "--json").text
     assert readers(main, certs) == ["customs", "registry"]
     assert sorted(re.findall(r"grant to (\w+) on people", text)) == ["customs", "police", "registry", "tax"]
     assert [code_of(main, certs[name], "put", "people", "7/name", "new") for name in ("customs", "registry")] == [
@@ -291,11 +291,11 @@ def test_a_failback_keeps_what_was_withdrawn_on_the_copy_after_the_take_over(mai
 @pytest.mark.slow
 def test_a_promotion_that_would_lock_out_every_service_is_refused(main, spare, certs):
     mirror_once(main, spare, certs)
-    assert not_adopted(spare.kho("mirror", "promote", "--plan", "--json", expect=2)) == EVERY_SERVICE
-    assert "adopt all with --accept-grants" in spare.kho("mirror", "promote", "--yes", expect=2).text
-    spare.kho(*FAIL_OVER, "--no-rules", expect=2)
+    assert not_adopted(promote(spare, main, "--plan", "--json", expect=2)) == EVERY_SERVICE
+    assert "adopt all with --accept-grants" in promote(spare, main, "--yes", expect=2).text
+    promote(spare, main, *FAIL_OVER, "--no-rules", expect=2)
     assert collections(spare)["people"]["state"] == "mirrored"
-    spare.kho(*FAIL_OVER)
+    promote(spare, main, *FAIL_OVER)
     assert readers(spare, certs) == ["customs", "police", "registry", "tax"]
 
 
@@ -306,7 +306,7 @@ def not_adopted(result, collection="people"):
 
 def fail_over(main, spare, certs):
     mirror_once(main, spare, certs)
-    spare.kho(*FAIL_OVER)
+    promote(spare, main, *FAIL_OVER)
 
 
 def fail_over_and_take_over(main, spare, certs):
@@ -321,13 +321,13 @@ EVERY_SERVICE = ["customs", "dpo", "mirror", "police", "registry", "tax"]
 def test_dropping_a_copy_that_has_taken_over_undoes_no_withdrawal(main, spare, certs):
     mirror_once(main, spare, certs)
     main.kho("grant", "rm", "tax", "people")
-    spare.kho(*FAIL_OVER)
+    promote(spare, main, *FAIL_OVER)
     take_over(spare, main, certs)
     main.kho("grant", "rm", "police", "people")
     for options in [], ["--permanent"], []:
         main.kho("collection", "drop", "people", "--yes", *options)
         mirror_once(spare, main, certs)
-    assert not_adopted(main.kho("mirror", "promote", "--yes", "--json")) == EVERY_SERVICE
+    assert not_adopted(promote(main, spare, "--yes", "--json")) == EVERY_SERVICE
     assert readers(main, certs) == []
 
 
@@ -347,7 +347,7 @@ def test_a_new_copy_gets_only_the_grants_that_the_admin_adds(main, spare, certs,
     main.grant("registry", "people", "list,write")
     spare.grant("visitor", "people", "read")
     spare.kho("mirror", "sync", *as_mirror(spare, main, certs), "people")
-    assert not_adopted(main.kho("mirror", "promote", "--yes", "--json")) == [
+    assert not_adopted(promote(main, spare, "--yes", "--json")) == [
         "customs", "dpo", "mirror", "police", "tax", "visitor"]
     assert code_of(main, issue("service", "visitor"), "get", "people", "1/name") == "EDENIED"
     assert readers(main, certs) == ["registry"]
@@ -356,10 +356,10 @@ def test_a_new_copy_gets_only_the_grants_that_the_admin_adds(main, spare, certs,
 @pytest.mark.slow
 def test_an_older_entry_of_the_trash_does_not_stand_in_for_the_copy(main, spare, certs):
     mirror_once(main, spare, certs)
-    spare.kho(*FAIL_OVER)
+    promote(spare, main, *FAIL_OVER)
     main.kho("collection", "drop", "people", "--yes")
     mirror_once(spare, main, certs, "people")
-    main.kho(*FAIL_OVER, "people")
+    promote(main, spare, *FAIL_OVER, "people")
     replaced = "kho.trash.%d" % collections(main)["people"]["id"]
     spare.kho("collection", "create", "next", "--separator", "/")
     spare.kho("put", "next", "1/name", "next")
@@ -374,7 +374,7 @@ def test_an_older_entry_of_the_trash_does_not_stand_in_for_the_copy(main, spare,
     assert readers(main, certs) == ["customs", "registry", "tax"]
     main.kho("collection", "drop", "people", "--permanent", "--yes")
     mirror_once(spare, main, certs)
-    assert not_adopted(main.kho("mirror", "promote", "--yes", "--json")) == EVERY_SERVICE
+    assert not_adopted(promote(main, spare, "--yes", "--json")) == EVERY_SERVICE
     assert readers(main, certs) == []
 
 
@@ -385,16 +385,16 @@ def test_an_older_entry_of_the_trash_does_not_stand_in_for_the_copy(main, spare,
 def test_dropping_the_outdated_collection_before_a_failback_undoes_no_withdrawal(main, spare, certs, party, options):
     mirror_once(main, spare, certs)
     main.kho("grant", "rm", "tax", "people")
-    spare.kho(*FAIL_OVER)
+    promote(spare, main, *FAIL_OVER)
     main.kho("collection", "drop", "people", "--yes", *options)
     take_over(spare, main, {"mirror": os.environ["KHO_CERTS"]} if party == "admin" else certs)
-    assert not_adopted(main.kho("mirror", "promote", "--yes", "--json")) == EVERY_SERVICE
+    assert not_adopted(promote(main, spare, "--yes", "--json")) == EVERY_SERVICE
     assert readers(main, certs) == []
 
 
 def fail_over_and_back(main, spare, certs):
     fail_over_and_take_over(main, spare, certs)
-    main.kho("mirror", "promote", "--yes")
+    promote(main, spare, "--yes")
     take_over(main, spare, certs)
 
 
@@ -407,11 +407,11 @@ def test_a_failback_without_a_take_over_undoes_no_withdrawal(main, spare, certs,
         fail_over_and_back(main, spare, certs)
     mirror_once(main, spare, certs)
     main.kho("grant", "rm", "tax", "people")
-    spare.kho(*FAIL_OVER)
+    promote(spare, main, *FAIL_OVER)
     main.kho("collection", "drop", "people", "--yes", *options)
     mirror_once(spare, main, {"mirror": os.environ["KHO_CERTS"]} if party == "admin" else certs, "people")
     main.grant("registry", "people", "read")
-    assert not_adopted(main.kho("mirror", "promote", "--yes", "--json")) == EVERY_SERVICE
+    assert not_adopted(promote(main, spare, "--yes", "--json")) == EVERY_SERVICE
     assert readers(main, certs) == ["registry"]
 
 
@@ -419,11 +419,11 @@ def test_a_failback_without_a_take_over_undoes_no_withdrawal(main, spare, certs,
 @pytest.mark.slow
 def test_the_copy_after_a_drill_adopts_every_grant(main, spare, certs, party, options):
     fail_over_and_back(main, spare, certs)
-    spare.kho(*FAIL_OVER)
+    promote(spare, main, *FAIL_OVER)
     spare.kho("grant", "rm", "tax", "people")
     spare.kho("collection", "drop", "people", "--yes", *options)
     mirror_once(main, spare, {"mirror": os.environ["KHO_CERTS"]} if party == "admin" else certs, "people")
-    assert not_adopted(spare.kho(*FAIL_OVER, "--json")) == []
+    assert not_adopted(promote(spare, main, *FAIL_OVER, "--json")) == []
     assert readers(spare, certs) == ["customs", "police", "registry", "tax"]
 
 
@@ -434,7 +434,7 @@ def test_a_first_mirror_adopts_every_grant_after_a_trial_restore(main, spare, ce
     spare.kho("collection", "drop", "people", "--yes")
     main.grant("visitor", "people", "read")
     mirror_once(main, spare, certs)
-    assert not_adopted(spare.kho(*FAIL_OVER, "--json")) == []
+    assert not_adopted(promote(spare, main, *FAIL_OVER, "--json")) == []
     assert code_of(spare, issue("service", "visitor"), "get", "people", "1/name") == "OK"
 
 
@@ -463,7 +463,7 @@ def test_a_failback_takes_no_grant_from_the_targets_trash(main, spare, certs, la
     fail_over(main, spare, certs)
     drop_twice(main, latest, *options)
     take_over(spare, main, certs)
-    assert not_adopted(main.kho("mirror", "promote", "--yes", "--json")) == EVERY_SERVICE
+    assert not_adopted(promote(main, spare, "--yes", "--json")) == EVERY_SERVICE
     assert readers(main, certs) == []
 
 
@@ -472,7 +472,7 @@ def test_a_copy_in_the_trash_follows_the_sources_latest_drop(main, spare, certs)
     fail_over_and_take_over(main, spare, certs)
     drop_twice(spare, "newer")
     mirror_once(spare, main, certs)
-    main.kho("mirror", "promote", "--yes")
+    promote(main, spare, "--yes")
     main.kho("collection", "undrop", "people")
     assert readers(main, certs) == ["customs", "registry", "tax"]
 
@@ -490,7 +490,7 @@ def test_no_forged_record_makes_a_failback_adopt_a_grant(main, spare, certs):
     for key, value in forged.items():
         commands += "put %s %s %s\n" % (b"kho.mirror".hex(), key.encode().hex(), value.hex())
     Program(os.path.join(BIN, "conformance_driver")).wait(stdin=commands.encode())
-    assert not_adopted(main.kho("mirror", "promote", "--yes", "--json")) == ["police", "tax"]
+    assert not_adopted(promote(main, spare, "--yes", "--json")) == ["police", "tax"]
     assert readers(main, certs) == ["customs", "registry"]
 
 
@@ -512,13 +512,13 @@ def test_a_failback_keeps_no_auditor_or_health_grant_that_either_site_has_remove
         cluster.kho("auditor", "rm", name)
         cluster.kho("grant", "rm", name, "kho.health")
     take_over(spare, main, certs)
-    result = main.kho("mirror", "promote", "--yes", "--json")
+    result = promote(main, spare, "--yes", "--json")
     assert cluster_wide(main) == (["customs"], ["customs", "mirror"])
     assert not_adopted(result, "kho.health") == ["police"] and "kho auditor add police" in result.text
 
     say("a failover keeps the target's own, and names them")
     take_over(main, spare, certs)
-    assert re.findall(r"to remove it, run: (.*)", spare.kho(*FAIL_OVER).text) == [
+    assert re.findall(r"to remove it, run: (.*)", promote(spare, main, *FAIL_OVER).text) == [
         "kho auditor rm police --cluster " + spare.cluster,
         "kho grant rm police kho.health --purpose test --cluster " + spare.cluster]
     assert cluster_wide(spare) == (["customs", "police"], ["customs", "mirror", "police"])
@@ -547,7 +547,7 @@ def test_the_commands_of_a_promotion_can_be_pasted_and_reach_the_target(main, sp
     take_over(spare, main, certs)
     time.sleep(max(0, ended - time.time()))
     before = policy(spare)
-    result = main.kho("mirror", "promote", "--yes")
+    result = promote(main, spare, "--yes")
     assert cluster_wide(main) == (["near"], ["mirror"]), "the last auditor stays"
     assert paste(result, spare) == ["auditor add far", "auditor rm near", "grant add backup", "grant add tax"]
     assert cluster_wide(main) == (["far"], ["backup", "mirror"]) and policy(spare) == before
@@ -569,7 +569,7 @@ def test_an_active_target_keeps_its_auditors_and_its_jobs_reports(main, spare, c
     mirror_once(main, spare, certs)
     spare.grant("tax", "people", "read")
     before = policy(spare)
-    result = spare.kho("mirror", "promote", "people", "--yes", *options)
+    result = promote(spare, main, "people", "--yes", *options)
     own = [line for line in before if re.search("resident|backup|mirror purpose=test", line)]
     assert len(own) == 3 and set(own) <= set(policy(spare))
     spare.kho("auditor", "add", "successor")
@@ -580,10 +580,10 @@ def test_an_active_target_keeps_its_auditors_and_its_jobs_reports(main, spare, c
 @pytest.mark.slow
 def test_a_new_cluster_adopts_every_grant_in_a_failback(main, spare, certs, clusters):
     mirror_once(main, spare, certs)
-    spare.kho(*FAIL_OVER)
+    promote(spare, main, *FAIL_OVER)
     rebuilt = site(clusters, "ghi")
     take_over(spare, rebuilt, {"mirror": os.environ["KHO_CERTS"]})
-    assert not_adopted(rebuilt.kho(*FAIL_OVER, "--json")) == []
+    assert not_adopted(promote(rebuilt, spare, *FAIL_OVER, "--json")) == []
     assert readers(rebuilt, certs) == ["customs", "police", "registry", "tax"]
 
 
@@ -596,7 +596,7 @@ def test_an_undrop_in_the_target_brings_back_no_grant_that_the_source_has_withdr
     mirror_once(spare, main, certs)
     spare.kho("grant", "rm", "police", "people")
     mirror_once(spare, main, certs)
-    main.kho("mirror", "promote", "--yes")
+    promote(main, spare, "--yes")
     main.kho("collection", "undrop", "people")
     assert readers(main, certs) == ["customs", "registry"]
     assert code_of(main, certs["registry"], "put", "people", "7/name", "new") == "EDENIED"
@@ -611,7 +611,7 @@ def test_a_withdrawal_stays_on_a_hold_that_has_outlived_its_collection(main, spa
     main.kho("grant", "rm", "police", hold)
     spare.kho("collection", "drop", "people", "--yes")
     mirror_once(spare, main, certs)
-    text = main.kho("mirror", "promote", "--yes", "--json").text
+    text = promote(main, spare, "--yes", "--json").text
     assert re.findall(r"grant to (\w+) on (\S+)", text) == [("police", hold)]
     assert readers(main, certs, hold) == ["tax"]
 
@@ -621,12 +621,12 @@ def test_list_and_write_narrow_each_other_to_read(main, spare, certs):
     main.grant("tax", "people", "list")
     main.grant("police", "people", "list")
     mirror_once(main, spare, certs)
-    spare.kho(*FAIL_OVER)
+    promote(spare, main, *FAIL_OVER)
     spare.grant("tax", "people", "write")
     main.grant("police", "people", "write")
     take_over(spare, main, certs)
     assert readers(main, certs) == ["customs", "police", "registry", "tax"]
-    main.kho("mirror", "promote", "--yes")
+    promote(main, spare, "--yes")
     assert readers(main, certs) == ["customs", "police", "registry", "tax"]
     assert code_of(main, certs["police"], "ls", "people") == "EDENIED"
     assert code_of(main, certs["police"], "put", "people", "7/name", "new") == "EDENIED"
@@ -656,9 +656,9 @@ def test_the_whole_policy_survives_a_mirror_and_a_promotion(main, spare, certs):
         assert collections(spare)[name] == {**collections(main)[name], "state": "mirrored",
                                             "id": collections(spare)[name]["id"]}
 
-    spare.kho("mirror", "promote", "--accept-grants", expect=2)
+    promote(spare, main, "--accept-grants", expect=2)
     epoch = spare.kho("cluster", "map", "--json").json()["epoch"]
-    result = spare.kho(*FAIL_OVER, "--json").json()
+    result = promote(spare, main, *FAIL_OVER, "--json").json()
     assert result["signer"] == "tester" and len(result["collections"]) == 4
     assert spare.kho("cluster", "map", "--json").json()["epoch"] == epoch + 1, "it is one change"
     assert sorted(policy(spare)) == sorted(exported)
@@ -698,7 +698,7 @@ def test_a_promotion_leaves_alone_what_the_target_hosts(main, spare, certs):
     main.kho("limit", "set", "customs", "--ops", "700")
     before = policy(spare)
     mirror_once(main, spare, certs)
-    spare.kho(*FAIL_OVER, "people")
+    promote(spare, main, *FAIL_OVER, "people")
     assert set(before) <= set(policy(spare))
     assert {limit["service"]: limit["operations"] for limit in spare.kho("limit", "ls", "--json").json()["limits"]} == {
         "tax": 900, "visitor": 800, "customs": 700}
@@ -751,8 +751,8 @@ def test_a_withdrawal_reaches_the_copy_of_a_hold(main, spare, certs):
 @pytest.mark.slow
 def test_a_promotion_names_the_collections_that_have_no_copy(main, spare, certs):
     mirror_once(main, spare, certs, "people")
-    assert "orders has no complete copy" in spare.kho(*FAIL_OVER, "--plan").text
-    assert "no complete copy" not in spare.kho(*FAIL_OVER, "people", "--plan").text
+    assert "orders has no complete copy" in promote(spare, main, *FAIL_OVER, "--plan").text
+    assert "no complete copy" not in promote(spare, main, *FAIL_OVER, "people", "--plan").text
 
 
 @pytest.mark.slow
@@ -765,7 +765,7 @@ def test_the_mirror_follows_a_restore_in_its_source(main, spare, certs):
     main.kho("restore", "backup", "people", "--take-over", "--yes")
     mirror_once(main, spare, certs)
     assert records(spare, "people") == records(main, "people") and "2/name" not in records(spare, "people")
-    spare.kho(*FAIL_OVER)
+    promote(spare, main, *FAIL_OVER)
     assert spare.kho("get", "people", "3/name", "--certs", certs["tax"]).out == b"marker-3"
     assert sorted(policy(spare)) == sorted(policy(main)) and holds(spare) == ["case"]
 
@@ -778,7 +778,7 @@ def test_nothing_expires_before_the_promotion(main, spare, certs):
     time.sleep(3)
     spare.kho("expire")
     assert "permit" in records(spare, "people")
-    spare.kho(*FAIL_OVER)
+    promote(spare, main, *FAIL_OVER)
     spare.kho("expire")
     assert "permit" not in records(spare, "people")
 
@@ -798,7 +798,7 @@ def test_holds_follow_releases_and_take_overs_but_the_targets_own_stay(main, spa
     main.kho("collection", "rename", "orders", "people", "--take-over")
     mirror_once(main, spare, certs)
     assert holds(spare) == ["moved", "own"]
-    spare.kho(*FAIL_OVER)
+    promote(spare, main, *FAIL_OVER)
     assert code_of(spare, certs["dpo"], "erase", "people", "2/name", "--receipt", "x") == "EHELD"
 
 
@@ -818,7 +818,7 @@ def test_the_ledger_of_a_collection_that_was_never_mirrored_keeps_its_name(main,
     erase(main, certs, "1")
     main.kho("collection", "drop", "people", "--yes")
     mirror_once(main, spare, certs)
-    spare.kho(*FAIL_OVER)
+    promote(spare, main, *FAIL_OVER)
     spare.kho("collection", "create", "people", "--separator", "/")
     spare.kho("import", "people", "-", "--format", "csv", "--key", "id", stdin=b"id,x\n1/name,a\n2/name,b\n")
     assert set(records(spare, "people")) == {"2/name"}
@@ -880,7 +880,7 @@ def test_a_hold_that_the_mirror_cannot_read_is_reported(main, spare, certs):
     mirror_once(main, spare, certs)
     main.kho("hold", "add", "unread", "people")
     refused(main.kho("mirror", "sync", *as_mirror(main, spare, certs), "--json", expect=10), "EDENIED", "purpose")
-    assert "was not copied completely" in spare.kho(*FAIL_OVER, "--plan").text
+    assert "was not copied completely" in promote(spare, main, *FAIL_OVER, "--plan").text
 
 
 def test_the_mirror_erases_its_copy_and_keeps_later_writes(main, spare, certs):
@@ -925,5 +925,5 @@ def test_a_forged_policy_is_refused(main, spare, certs):
             forged = spare.kho("get", "kho.mirror", key).out.replace(b"customs", b"thieves")
             commands += "put %s %s %s\n" % (b"kho.mirror".hex(), key.encode().hex(), forged.hex())
     Program(os.path.join(BIN, "conformance_driver")).wait(stdin=commands.encode())
-    refused(spare.kho(*FAIL_OVER, "--json", expect=None), "EUNSIGNED", "no policy")
+    refused(promote(spare, main, *FAIL_OVER, "--json", expect=None), "EUNSIGNED", "no policy")
     assert collections(spare)["people"]["state"] == "mirrored"

@@ -7,13 +7,14 @@ import pytest
 
 from advice import PATIENT, findings, follow_status, snapshot
 from clusters import issue
-from copies import records
+from copies import collections, promote, records, refused
 from failover_test import FAIL_OVER, as_mirror, certs, code_of, erase, main, mirror_once, spare  # noqa: F401
 from gateway import Gateway, error_of
 from harness import AGENT, KHO, Program, path, run, say, wait_for
 from preloading import clock_ahead
 
 FENCE = "cluster", "fence", "--yes"
+PROMOTE = "mirror", "promote", *FAIL_OVER
 
 
 def service_codes(cluster, certs, name="people"):
@@ -24,7 +25,7 @@ def service_codes(cluster, certs, name="people"):
 def test_the_old_site_is_reported_and_fenced_until_the_failback(main, spare, certs):
     mirror_once(main, spare, certs)
     assert "no live collection" in spare.kho(*FENCE, expect=None).text
-    assert "2 collections is not known to be fenced" in spare.kho(*FAIL_OVER).text
+    promote(spare, main, *FAIL_OVER)
     main.kho("put", "people", "lost/name", "lost")
     main.kho("waiver", "add", "mirror")
     assert "kho cluster fence" in Program(AGENT, "mirror", *as_mirror(main, spare, certs)).wait(expect=6).text
@@ -44,7 +45,7 @@ def test_the_old_site_is_reported_and_fenced_until_the_failback(main, spare, cer
     spare.kho("put", "people", "last/name", "last")
     spare.kho(*FENCE)
     mirror_once(spare, main, certs)
-    assert "to be fenced" not in main.kho("mirror", "promote", "--yes").text
+    assert "fenced" not in main.kho("mirror", "promote", "--yes").text
     assert records(main, "people") == records(spare, "people")
     assert (service_codes(main, certs), service_codes(spare, certs)) == ({"OK"}, {"EDENIED"})
     mirror_once(main, spare, certs, "--take-over")
@@ -54,13 +55,41 @@ def test_the_old_site_is_reported_and_fenced_until_the_failback(main, spare, cer
     assert not [code for site in (main, spare) for code in findings(snapshot(site)) if code.startswith("site_")]
 
 
+def test_a_promotion_is_refused_while_the_source_may_take_writes(main, spare, certs):
+    def check_refused(reason, *options):
+        for plan in (), ("--plan",):
+            refused(spare.kho(*PROMOTE, *options, *plan, "--json", expect=2), "EUSAGE", reason)
+        assert {collections(spare)[name]["state"] for name in ("people", "orders")} == {"mirrored"}
+
+    mirror_once(main, spare, certs)
+    check_refused("has not fenced people, so both sites would take writes; first run 'kho cluster fence --cluster " + main.cluster)
+    check_refused("is running", "--accept-lost-source")
+
+    say("the source itself is asked, because the mirror's copy of a fence may be outdated")
+    main.kho(*FENCE)
+    assert "the mirror has not run since the source was fenced" in spare.kho(*PROMOTE, "--plan").text
+    mirror_once(main, spare, certs)
+    main.kho("cluster", "unfence", "orders", "--yes")
+    check_refused("has not fenced orders")
+    spare.kho(*PROMOTE, "people", "--plan")
+
+    say("a silent source must be known as fenced, or be declared lost")
+    mirror_once(main, spare, certs)
+    for node in main:
+        node.kill()
+    check_refused("is not known to have fenced orders")
+    assert "fenced" not in spare.kho(*PROMOTE, "people").text
+    assert "if it returns, run 'kho cluster fence'" in spare.kho(*PROMOTE, "--accept-lost-source").text
+    assert service_codes(spare, certs) == service_codes(spare, certs, "orders") == {"OK"}
+
+
 def test_a_fence_and_a_promotion_do_what_their_plans_say(main, spare, certs):
     main.kho("collection", "create", "dropped")
     main.kho("collection", "drop", "dropped", "--yes")
-    promote, copied = ("mirror", "promote", "--accept-grants"), records(main, "people")
+    promotion, copied = ("mirror", "promote", "--accept-grants"), records(main, "people")
     mirror_once(main, spare, certs)
     run(KHO, "mirror", "sync", *as_mirror(main, spare, certs), environment=clock_ahead(seconds=-60))
-    for one in spare.kho(*promote, "--plan", "--json").json()["collections"]:
+    for one in spare.kho(*promotion, "--plan", "--json", expect=2).json()["collections"]:
         assert one["copied_until_ms"] <= (time.time() - 60) * 1000, "a cursor that is ahead promises no future writes"
     before_ms = (time.time() - 30) * 1000  # A cursor may lag a little (R9.1).
     mirror_once(main, spare, certs)
@@ -72,9 +101,9 @@ def test_a_fence_and_a_promotion_do_what_their_plans_say(main, spare, certs):
         assert len(main.kho(*FENCE, *names, "--json").json()["collections"]) == count
         assert (service_codes(main, certs), service_codes(main, certs, "orders")) == ({"EDENIED"}, {orders})
 
-    planned = spare.kho(*promote, "--plan", "--json").json()
-    assert "the mirror of 2 collections" in spare.kho(*promote, expect=2).text
-    assert spare.kho(*FAIL_OVER, "--json").json() == planned
+    planned = spare.kho(*promotion, "--plan", "--json").json()
+    assert "the mirror of 2 collections" in spare.kho(*promotion, expect=2).text
+    assert spare.kho(*PROMOTE, "--json").json() == planned
     until_ms = {one["name"]: one["copied_until_ms"] for one in planned["collections"]}
     assert until_ms.keys() == {"people", "orders"}
     assert before_ms <= until_ms["people"] <= after_ms and records(spare, "people") == copied
@@ -157,7 +186,7 @@ def test_a_fence_covers_what_an_undrop_or_a_restore_brings_back(main, spare, cer
 @pytest.mark.slow
 def test_the_drop_of_the_promoted_copy_ends_the_report(main, spare, certs):
     mirror_once(main, spare, certs)
-    spare.kho(*FAIL_OVER, "people")
+    promote(spare, main, *FAIL_OVER, "people")
     main.kho("mirror", "sync", *as_mirror(main, spare, certs), expect=6)
     assert snapshot(main)["next"]["command"].startswith("kho cluster fence people --")
     spare.kho("collection", "drop", "people", "--yes")
@@ -197,12 +226,10 @@ def test_a_mirror_that_is_no_admin_of_its_source_reports_the_promotion(main, spa
     mirror = AGENT, "mirror", *as_mirror(main, spare, certs)[:-1], key
     job = Program(*mirror)
     wait_for("the copy", lambda: records(spare, "people") == records(main, "people") and records(spare, "orders") == {}, 120)
-    for verb, warns in ("fence", False), ("unfence", True):
-        main.kho("cluster", verb, "--yes")
-        wait_for("the copy of the " + verb,  # The plan is shown, although the running mirror prevents the promotion.
-                 lambda: ("to be fenced" in spare.kho(*FAIL_OVER, "--plan", expect=6).text) == warns, 120)
+    wait_for("the copy of the revocation",  # The plan is shown, although the running mirror prevents the promotion.
+             lambda: "revoke" in spare.kho(*PROMOTE, "--plan", expect=6).text, 120)
     job.process.send_signal(signal.SIGSTOP)
-    spare.kho(*FAIL_OVER, within=120)
+    promote(spare, main, *FAIL_OVER, within=120)
     job.process.send_signal(signal.SIGCONT)
     assert {code_of(site, key, "collection", "ls") for site in (main, spare)} == {"ECERTREVOKED"}
     wait_for("the running mirror's report", lambda: "site_outdated" in findings(snapshot(main)), 120)

@@ -10,7 +10,7 @@ import time
 
 import pytest
 
-from copies import check_equal, collections, delete, jobs, load, records, refused
+from copies import check_equal, collections, delete, jobs, load, promote, records, refused
 from harness import AGENT, PROBE, Program, say, wait_for
 import copies
 
@@ -165,7 +165,8 @@ def test_takeover_failover_and_failback(main, spare, mirror):
     source_settings = copies.settings(main, "people")
     main.kill(*main.names)
     refused(spare.kho("mirror", "promote", "--yes", "--json", expect=None), "EUNSIGNED", "--no-rules")
-    spare.kho("mirror", "promote", "people", *PROMOTE)
+    refused(spare.kho("mirror", "promote", *PROMOTE, "--json", expect=2), "EUSAGE", "if it is lost, add --accept-lost-source")
+    spare.kho("mirror", "promote", "people", *PROMOTE, "--accept-lost-source")
     assert copies.settings(spare, "people") == source_settings, \
         "the promoted copy has the source's settings"
     assert jobs(spare)["mirrors"] == [], "the target no longer reports a lag"
@@ -200,7 +201,7 @@ def test_takeover_failover_and_failback(main, spare, mirror):
 def test_a_replaced_collection_of_the_old_source_cannot_take_over_the_promoted_one(main, spare):
     main.kho("collection", "create", "notes")
     main.kho("mirror", "sync", "notes", *to(spare))
-    spare.kho("mirror", "promote", "notes", *PROMOTE)
+    promote(spare, main, "notes", *PROMOTE)
     spare.kho("put", "notes", "late", "only in the spare site")
 
     main.kho("collection", "create", "restored")
@@ -213,6 +214,7 @@ def test_a_replaced_collection_of_the_old_source_cannot_take_over_the_promoted_o
     main.kho("cluster", "fence", "notes", "--yes")
     spare.kho("mirror", "sync", "notes", *to(main), "--take-over")
     spare.kho("cluster", "fence", "notes", "--yes")
+    spare.kho("mirror", "sync", "notes", *to(main))
     main.kho("mirror", "promote", "notes", *PROMOTE)
     main.kho("mirror", "sync", "notes", *to(spare), "--take-over")
     assert collections(spare)["notes"]["state"] == "mirrored"
@@ -224,7 +226,7 @@ def test_a_drill_cannot_take_over_the_site_that_is_in_service(clusters):
     spare.kho("collection", "drop", "records", "--permanent", "--yes")
     main.kho("put", "records", "early", "mirrored")
     main.kho("mirror", "sync", "records", "--to", spare.cluster)
-    spare.kho("mirror", "promote", *PROMOTE)
+    promote(spare, main, *PROMOTE)
 
     say("the main site has had no write since the drill, so only a fence could tell that from a failover")
     swapped = "mirror", "sync", "records", "--to", main.cluster, "--take-over"
@@ -238,7 +240,7 @@ def test_a_drill_cannot_take_over_the_site_that_is_in_service(clusters):
 
     say("the guide's commands take the take-over back")
     main.kho("collection", "undrop", "records", "--take-over", "--yes")
-    main.kho("mirror", "promote", "records", *PROMOTE)
+    promote(main, spare, "records", *PROMOTE)
     assert collections(main)["records"]["state"] == "live"
     assert set(records(main, "records")) == {"early", "later"}
 

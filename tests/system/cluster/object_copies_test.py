@@ -12,7 +12,7 @@ import threading
 
 import pytest
 
-from copies import collections, refused
+from copies import collections, promote, refused
 from gateway import Gateway
 from harness import AGENT, KHO, Program, await_replicas, run, say, wait_for
 from raw_objects import CHUNKED, MULTIPART, SMALL, begin_upload, connect, content, examine, holds, store
@@ -238,7 +238,7 @@ def test_a_promoted_mirror_is_whole_and_fails_back(main, clusters):
             mirror.process.kill()
             mirror.wait(expect=-signal.SIGKILL)
             assert_whole(found(spare, "scans")[0], "the copy of a killed mirror")
-    spare.kho("mirror", "promote", "scans", "--no-rules", "--yes")
+    promote(spare, main, "scans", "--no-rules", "--yes")
     spare.kho(*SWEEP)
     objects, garbage = found(spare, "scans")
     assert_whole(objects, "the promoted copy")

@@ -6,7 +6,7 @@ import shutil
 import pytest
 
 from clusters import issue
-from copies import load
+from copies import collections, load, records
 from decoder import Decoder
 from gateway import Gateway
 from harness import STATUS, await_replicas, path, say, wait_for
@@ -37,6 +37,29 @@ def test_the_plan_of_a_salvage_counts_the_records_of_the_intact_node(clusters):
     plan = cluster.kho("cluster", "accept-loss", "--json", expect=5).json()
     assert sum(loss["records"] for loss in plan["losses"] if loss["collection"] == "records") == 40 and plan["records_uncounted"]
     assert re.search(r"^records +[\d,]+ +40 or more +0 ", cluster.kho("cluster", "accept-loss", "--yes").text, re.M)
+
+
+def test_a_mirror_replaces_a_copy_in_which_a_loss_was_accepted(clusters):
+    source, target = (clusters.of([clusters.member(name) for name in names], partitions=64) for names in ("s", "abc"))
+    sync = "mirror", "sync", "records", "--to", target.cluster
+    target.kho("collection", "drop", "records", "--permanent", "--yes")
+    load(source, "records", range(10), "first")
+    source.kho(*sync)
+    for node in target.members[1:]:
+        copy_directory(node)
+    load(source, "records", range(10, 40), "second")
+    source.kho(*sync)
+    await_replicas(target)
+    for node in target.members[1:]:
+        run_on_the_copy(node)
+    target.kho("cluster", "accept-loss", "--yes", within=200)
+
+    ids = [collections(target)["records"]["id"]]
+    for _ in range(2):
+        source.kho(*sync)
+        ids.append(collections(target)["records"]["id"])
+    target.admit("records")
+    assert ids[0] != ids[1] == ids[2] and records(target, "records") == records(source, "records")
 
 
 def test_a_rolled_back_node_is_refused_and_its_salvage_revives_no_erased_record(clusters):

@@ -66,6 +66,18 @@ def collections(cluster):
     return {row.pop("name"): row for row in cluster.kho("collection", "ls", "--json").json()["collections"]}
 
 
+def promote(target, source, *words, **options):
+    """Runs `kho mirror promote` as if the source were cut off meanwhile, and then returned without a fence.
+    The target's admin cannot see the fence of a source with another CA, so that counts as lost."""
+    live = [name for name, row in collections(source).items() if row["state"] == "live" and not name.startswith("kho.")]
+    if live:
+        source.kho("cluster", "fence", *live, "--yes", expect=None)  # It exits with 8 while a node is down.
+    result = target.kho("mirror", "promote", *words, "--accept-lost-source", **options)
+    if live:
+        source.kho("cluster", "unfence", *live, "--yes")
+    return result
+
+
 def settings(cluster, name):
     return {**collections(cluster)[name], "id": None}
 

@@ -14,7 +14,7 @@ import pytest
 
 import raw_maps
 import raw_objects
-from copies import forge_entry, jobs, mark_checked, records
+from copies import forge_entry, jobs, mark_checked, promote, records
 from harness import AGENT, KHO, PROBE, STATUS, Program, await_replicas, moment, path, run, wait_for
 from passing_time import Job
 
@@ -340,5 +340,5 @@ def test_a_mirror_and_a_failover_apply_only_new_erasures(cluster, clusters):
     assert state()["erasing"]
     forge(spare, "3", group=True, decoy=decoy)  # as if the deletions had not all arrived
     with few_reads(spare):
-        spare.kho("mirror", "promote", "--no-rules", "--yes")
+        promote(spare, cluster, "--no-rules", "--yes")
     assert {key for key in records(spare, "people") if key[0].isdigit()} == {"4/a", "4/b"}

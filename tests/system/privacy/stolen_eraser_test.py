@@ -10,7 +10,7 @@ from unittest import mock
 
 import pytest
 
-from copies import forge_entry, records
+from copies import forge_entry, promote, records
 from guide import blocks
 from harness import AGENT, BIN, KHO, PROBE, ROOT, Program, await_replicas, moment, path, run, wait_for
 
@@ -155,7 +155,7 @@ def test_a_running_mirror_follows_a_recovery_and_a_superseded_source_is_refused(
     wait_for("the recovered record", lambda: spare.kho("get", "people", "1/name", expect=None).code == 0)
     mirror.stop()
 
-    spare.kho("mirror", "promote", "--no-rules", "--yes")
+    promote(spare, cluster, "--no-rules", "--yes")
     spare.kho(*DISTRUST, "--no-rules")
     cluster.kho(*RESTORE, "--take-over", "--yes")
     spare.kho("cluster", "fence", "--yes")
@@ -189,7 +189,7 @@ def test_an_interrupted_mirror_leaves_the_trusted_entries_in_its_target(kho, clu
     cluster.kho(*sync)
     cluster.kho(*DISTRUST)
     cluster.kho(*sync, *certs("tax"), expect=10)  # It cannot read the new ledger.
-    spare.kho("mirror", "promote", "--no-rules", "--yes")
+    promote(spare, cluster, "--no-rules", "--yes")
     spare.kho("restore", "old", "people", *KEY, "--take-over", "--no-rules", "--yes")
     assert records(spare, "people").keys() == KEYS - {"4/name"}
 

@@ -8,6 +8,7 @@ import time
 
 import pytest
 
+from copies import promote
 from gateway import ACCESS_KEY, Gateway, error_of
 from harness import KHO, await_replicas, path, run, wait_for
 
@@ -302,7 +303,7 @@ def test_mirror_and_promotion(clusters, cluster, gateway):
     cluster.kho("del", "records", "mirrored")
     cluster.kho(*mirror)
     assert listed(moved) == ["late"]
-    spare.kho("mirror", "promote", "records", "--no-rules", "--yes")
+    promote(spare, cluster, "records", "--no-rules", "--yes")
     moved.s3.put_object(Bucket="records", Key="promoted", Body=b"value")
     assert listed(moved) == ["late", "promoted"]
 

@@ -163,6 +163,7 @@ def test_the_targets_policy_locks_no_service_out_after_a_failover(site):
     source.grant("tax", "people", "read")
     source.kho("mirror", "sync", "people", "--to", site.main.cluster)
     site.apply("local")
+    source.kho("cluster", "fence", "--yes")
     site.main.kho("mirror", "promote", "people", "--accept-grants", "--yes")
     for _ in range(2):
         assert "lacks the collection people" in site.apply("local", expect=1)

@@ -69,7 +69,7 @@ class World:
     def take(self, step):
         """Returns the outcome, which is None after a refusal."""
         self.admin.begin_step(self.model.now + 1, bool(self.old))
-        self.runner.output, self.may_refuse = "", self.model.may_refuse(*step)
+        self.runner.output, self.may_refuse, self.has_undated = "", self.model.may_refuse(*step), False
         try:
             outcome = getattr(self, step[0])(*step[1:])
         except Refusal:
@@ -79,7 +79,7 @@ class World:
         source_of = properties.requested_point(self.model, taken)
         expected = self.model.take(taken)
         say("%2d %s -> %s" % (self.model.now, " ".join(step), "refused" if outcome is None else outcome))
-        same("the outcome", outcome, expected)
+        same("the outcome", outcome, PARTIAL if self.has_undated and expected in (0, NOT_FOUND) else expected)
 
         # The properties come first, because their failure says more than a difference from the model.
         roles = ["main", *["spare"] * bool(self.spare and step[0] in SPARE_KINDS)]
@@ -144,6 +144,9 @@ class World:
         result = self.run(command)
         if self.may_refuse and result.code in (USAGE, NO_COLLECTION):
             raise Refusal
+
+        # The model has no clock, so it cannot tell which writes have followed the time within 10 s.
+        self.has_undated = command.has("--at") and b"undated key" in result.err + result.out
         return result
 
     def name(self, target):
@@ -350,7 +353,7 @@ class World:
         command = Command("audit who", [self.main.archive, self.name(dataset)],
                           ["--json", *([("--since", self.time(since))] if since != "t0" else [])])
         result = self.run(self.admin.with_keys(command, subject))
-        if result.code != 0:
+        if result.code not in (0, PARTIAL):  # An empty answer has the latter if the archive is incomplete.
             return result.code
 
         # If the answer says that it lacks a collection with another separator, the admin searches for each key.
@@ -507,13 +510,23 @@ class World:
         return result.code
 
     def promote(self):
+        """The model has no fences, so the admin lifts that of the source afterwards."""
+        source, is_lost = self.main, self.model.spare.offered.identity != self.model.main.identity
         self.main, self.spare = self.spare, self.main
-        command = Command("mirror promote", [], ["--yes"])
+        command = Command("mirror promote", [], ["--yes", *["--accept-lost-source"] * (is_lost and not self.old)])
+        in_service = not is_lost and any(not one.mirrored for one in self.model.main.collections.values())
+        if in_service:
+            source.kho("cluster", "fence", "--yes", expect=None)
+
         if self.model.promotion_is_refused():
             if self.admin.seed is None or self.admin.does("omissions"):
                 same("the promotion without any grant", self.run(command).code, USAGE)
             command = command.plus("--accept-grants")
-        return self.run(command).code
+        code = self.run(command).code
+
+        if in_service:
+            source.kho("cluster", "unfence", "--yes")
+        return code
 
     def stop(self, role, node):
         getattr(self, role).nodes[node].kill()

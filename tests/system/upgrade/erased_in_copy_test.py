@@ -21,6 +21,7 @@ import os
 
 import pytest
 
+from copies import promote
 from harness import KHO, path, run, say
 from released import HERE, MODEST
 from stored import set_date, unpack_archive
@@ -179,7 +180,7 @@ def test_another_cluster_gets_the_markers(stored, new, way):
     moved, target = stored("moved-aside"), new()
     if way == "mirror":
         moved.mirror_to(target)
-        target.kho("mirror", "promote", "--accept-grants", "--yes")
+        promote(target, moved, "--accept-grants", "--yes")
     else:
         moved.back_up("elsewhere")
         target.restore(directory="elsewhere")
@@ -261,7 +262,7 @@ def test_an_erasure_among_copies_applies_once_their_original_has_arrived(stored,
     if way == "mirror":
         site.kho("del", "cases", "p2")
         site.mirror_to(other, "cases")
-        other.kho("mirror", "promote", "--accept-grants", "--yes")
+        promote(other, site, "--accept-grants", "--yes")
     else:
         other.restore("cases")
 
