@@ -273,6 +273,9 @@ enum kho_error_class {
       "a part of the object is missing; if it was not just replaced, deleted or erased, restore "  \
       "it from a backup")                                                                          \
     X(ENOUPLOAD, -1126, CONFLICT, "the upload was completed, aborted or erased; begin a new one")  \
+    X(EETCDREFUSED, -1130, MISCONFIGURED,                                                          \
+      "etcd refuses the request; check that its JSON gateway is enabled (enable-grpc-gateway), "   \
+      "that 'etcdctl alarm list' is empty, and that --etcd-user is set only if etcd has users")    \
     X(EFORKED, -1140, INVALID,                                                                     \
       "this process was forked after the client was opened; open a new client in each child "      \
       "process")                                                                                   \

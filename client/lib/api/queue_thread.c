@@ -63,6 +63,8 @@ static void ticket_blame_peers(struct ticket *ticket)
          * only the peers. */
         struct mismatch_text mismatch;
         const char *cause = cause_describe(peer->cause, peer->series, &mismatch);
+        if (peer->reason[0] != '\0')
+            cause = peer->reason;
         len += (size_t)snprintf(text + len, sizeof text - len, "%s%s %s%s%s: %.*s",
                                 len > 0 ? "; " : "", kinds[peer->kind], peer->name,
                                 peer->name[0] != '\0' ? " at " : "", peer->address,
@@ -87,8 +89,9 @@ static void ticket_end(struct ticket *ticket, int status)
     if (denial != NULL)
         ticket->completion.detail =
             completion_copy_text(&ticket->completion, &ticket->queue->heap, denial);
-    else if (status < 0 && (kho_error_is_retryable(status) || cause_is_refusal(status) ||
-                            ticket->request.operation == KHO_OP_CONNECT))
+    else if (status < 0 &&
+             (kho_error_is_retryable(status) || cause_is_refusal(status) ||
+              status == KHO_EETCDREFUSED || ticket->request.operation == KHO_OP_CONNECT))
         ticket_blame_peers(ticket);
     queue_push(&ticket->queue->thread.ended, &ticket->link);
 }
@@ -386,7 +389,7 @@ static int collections_store(struct ticket *ticket, struct kho *client)
 static void on_refreshed(struct kho *client, int status, void *arg)
 {
     bool usable = status == 0 || status == KHO_EAUTHORITYUNREACHABLE || status == KHO_EETCD ||
-                  status == KHO_EETCDUNREACHABLE;
+                  status == KHO_EETCDUNREACHABLE || status == KHO_EETCDREFUSED;
     ticket_end(arg, usable ? collections_store(arg, client) : status);
 }
 

@@ -9,7 +9,8 @@
  * Like the ops of op.h, these are queued as data, but in their own outbox. The driver
  * (io/etcd_http.c) drains it after each step and reports through client_etcd_reported(). GET and
  * SWAP end exactly once, in bounded time. A WATCH reports events until it ends. A SWAP that ends
- * with KHO_EETCDUNREACHABLE may have been applied. Reads and writes of records never wait for etcd.
+ * with KHO_EETCDUNREACHABLE or KHO_EETCDREFUSED may have been applied. Reads and writes of records
+ * never wait for etcd.
  *
  * An op stays allocated until its last report. The core may drop it earlier with etcd_op_drop().
  * Its reports are then ignored, and the last one frees it. */
@@ -26,9 +27,12 @@ enum etcd_op_kind { ETCD_OP_GET = 1, ETCD_OP_SWAP, ETCD_OP_WATCH };
 /* A result or an event from etcd. `value` is valid only during the report. */
 struct etcd_op_report {
     /* 0, KHO_EETCDUNREACHABLE (no response), KHO_EDENIED (wrong user, password or permission),
-     * KHO_EETCDTLS, KHO_EMALFORMED or -ENOMEM. A WATCH gets KHO_ESTALE if etcd has already
-     * compacted the revision at which the watch was to start. */
+     * KHO_EETCDREFUSED, KHO_EETCDTLS, KHO_EMALFORMED or -ENOMEM. A WATCH gets KHO_ESTALE if etcd
+     * has already compacted the revision at which the watch was to start. */
     int status;
+    /* With KHO_EETCDUNREACHABLE: KHO_EETCDTLS or KHO_EETCDREFUSED if the latest request to some
+     * member has failed in that way, and otherwise 0. */
+    int cause;
     bool last;               /* the op has ended */
     bool swapped;            /* SWAP: the value was replaced */
     uint64_t etcd_id;        /* id of the etcd cluster that responded */

@@ -72,6 +72,7 @@ struct client_observations {
     uint64_t nodes_check_ns; /* no event about a node is due before this time */
     uint64_t reported_epoch; /* the epoch of the latest map that an event has reported */
     int etcd_error;          /* the status of the latest GET of the etcd watch */
+    int etcd_reported_error; /* the error of the latest event which said that etcd is down */
     struct outage etcd_outage;
 };
 

@@ -5,9 +5,10 @@
  * report. The response to a WATCH is a stream with one report per line, which lasts until the
  * connection ends. If a user is configured, ops wait until a token has been obtained.
  *
- * A read or an authentication that cannot connect to a member, or whose TLS fails, goes to the next
- * member at once. It ends with KHO_EETCDTLS only if it has tried all members in this way, and TLS
- * has failed with one of them. The results of earlier requests play no part in that.
+ * A read or an authentication that cannot connect to a member, whose TLS fails, or that the member
+ * refuses, goes to the next member at once. It ends with KHO_EETCDTLS or KHO_EETCDREFUSED only if
+ * it has tried all members in this way, and one of them has failed with that error. The results of
+ * earlier requests play no part in that.
  *
  * If a member does not respond within REQUEST_MS or reports that it is unavailable, the next member
  * becomes current. The op ends with KHO_EETCDUNREACHABLE, and the core retries it. If etcd rejects
@@ -50,11 +51,18 @@ struct etcd_request {
     struct curl_slist *headers;
     struct text in;
     int member;
-    int failovers;                 /* how many members it has tried before `member` */
-    bool tls_failed;               /* TLS has failed with one of the members that it has tried */
-    int error;                     /* why the request failed to start, or 0 */
-    bool end_reported;             /* for a WATCH: the final report was delivered */
+    int failovers;     /* how many members it has tried before `member` */
+    int lasting_error; /* the latest such error of the members that it has tried, or 0 */
+    int error;         /* why the request failed to start, or 0 */
+    bool end_reported; /* for a WATCH: the final report was delivered */
     char message[CURL_ERROR_SIZE]; /* libcurl's description of a failure */
+};
+
+/* Why the latest request to a member has failed. */
+struct failure {
+    int cause;    /* 0 if it has succeeded */
+    bool of_swap; /* a refused SWAP, which stays the failure if only reads succeed after it */
+    char reason[sizeof((struct kho_peer_error *)NULL)->reason];
 };
 
 struct etcd_poll {
@@ -72,7 +80,7 @@ struct etcd {
 
     char *text; /* holds the copied option strings below */
     char members[MEMBERS_MAX][ADDRESS_URL_SIZE];
-    int causes[MEMBERS_MAX];  /* why the latest request to each member failed, or 0 */
+    struct failure failures[MEMBERS_MAX];
     int member_count, member; /* `member` is the index of the etcd member to use next */
     const char *user, *password, *ca, *cert, *key;
     char *token;
@@ -243,8 +251,6 @@ static int open_multi(struct etcd *etcd)
 {
     if (etcd->multi != NULL)
         return 0;
-    if (libcurl.global_init(CURL_GLOBAL_DEFAULT) != CURLE_OK)
-        return -ENOMEM;
     etcd->multi = libcurl.multi_init();
     if (etcd->multi == NULL)
         return -ENOMEM;
@@ -358,14 +364,21 @@ static size_t on_bytes(char *bytes, size_t one, size_t count, void *arg)
  * Returns false if libcurl has run out of memory. */
 static bool set_trusted_cas(CURL *easy, const char *ca)
 {
+    /* libcurl also trusts a directory, which is the system's by default. Its later versions take
+     * NULL for that default, so the option must name a path that can hold no certificate. */
+    if (ca != NULL) {
+        CURLcode code = libcurl.easy_setopt(easy, CURLOPT_CAPATH, "/dev/null");
+        return (code == CURLE_OK || code == CURLE_NOT_BUILT_IN) &&
+               libcurl.easy_setopt(easy, CURLOPT_CAINFO, ca) == CURLE_OK;
+    }
+
     /* The libcurl of kho's archive was built for Debian, and other systems keep their CAs in
      * another file. OpenSSL always comes from the system, so it knows that file. */
     char *built_in = NULL;
-    if (ca == NULL && libcurl.easy_getinfo(easy, CURLINFO_CAINFO, &built_in) == CURLE_OK &&
-        built_in != NULL && access(built_in, F_OK) != 0)
-        ca = X509_get_default_cert_file();
-
-    return ca == NULL || libcurl.easy_setopt(easy, CURLOPT_CAINFO, ca) == CURLE_OK;
+    if (libcurl.easy_getinfo(easy, CURLINFO_CAINFO, &built_in) != CURLE_OK || built_in == NULL ||
+        access(built_in, F_OK) == 0)
+        return true;
+    return libcurl.easy_setopt(easy, CURLOPT_CAINFO, X509_get_default_cert_file()) == CURLE_OK;
 }
 
 /* Returns the time allowed for the name lookup and the handshakes of TCP and TLS. A request that
@@ -501,10 +514,27 @@ static void authenticate(struct etcd *etcd)
 
 /* --- Completion ------------------------------------------------------------------------------- */
 
+static bool is_lasting(int error)
+{
+    return error == KHO_EETCDTLS || error == KHO_EETCDREFUSED;
+}
+
+/* Returns the lasting error of any member's latest request, or 0. */
+static int lasting_cause(const struct etcd *etcd)
+{
+    for (int i = 0; i < etcd->member_count; i++)
+        if (is_lasting(etcd->failures[i].cause))
+            return etcd->failures[i].cause;
+    return 0;
+}
+
 static void request_end(struct etcd_request *request, int status)
 {
     struct etcd *etcd = request->etcd;
-    struct etcd_op_report report = {.status = status, .last = true};
+    struct etcd_op_report report = {.status = status,
+                                    .cause =
+                                        status == KHO_EETCDUNREACHABLE ? lasting_cause(etcd) : 0,
+                                    .last = true};
     struct etcd_op *op = request->op;
     bool end_reported = request->end_reported;
     request_free(request);
@@ -541,7 +571,7 @@ static void handle_health(struct etcd_request *request, int status, long http)
 {
     struct etcd *etcd = request->etcd;
     if (status == 0 && http != 200)
-        etcd->causes[request->member] = KHO_EETCDUNREACHABLE;
+        etcd->failures[request->member].cause = KHO_EETCDUNREACHABLE;
     request_free(request);
     if (--etcd->checks == 0)
         etcd->checked(etcd->owner, 0, etcd->checked_arg);
@@ -621,7 +651,7 @@ static int cause_of(const struct etcd_request *request, CURLcode code)
 
 /* Returns true if a failed request may go to another member. A SWAP or a WATCH does not need to,
  * because the core follows its failure with a GET. */
-static bool may_fail_over(const struct etcd_request *request, CURLcode code)
+static bool may_fail_over(const struct etcd_request *request, CURLcode code, int status)
 {
     if (request->check || request->watch || is_swap(request))
         return false;
@@ -631,7 +661,7 @@ static bool may_fail_over(const struct etcd_request *request, CURLcode code)
         return false;
 
     return code == CURLE_COULDNT_RESOLVE_HOST || code == CURLE_COULDNT_CONNECT ||
-           status_of(request, code) == KHO_EETCDTLS;
+           is_lasting(status);
 }
 
 /* Sends a failed request to the next member. Returns false if it has tried them all. */
@@ -647,19 +677,45 @@ static bool fail_over(struct etcd_request *request)
     return true;
 }
 
+/* Returns why a transfer has failed, or why etcd has refused or denied it. */
+static struct failure failure_of(const struct etcd_request *request, CURLcode code, long http)
+{
+    struct failure failure = {.cause = cause_of(request, code)};
+    if (code != CURLE_OK || http == 200 || request->check)
+        return failure;
+
+    failure.cause = etcd_json_error(http, request->in.bytes, request->in.len, failure.reason,
+                                    sizeof failure.reason);
+    failure.of_swap = is_swap(request) && failure.cause == KHO_EETCDREFUSED;
+    return failure.cause != KHO_EETCDUNREACHABLE ? failure : (struct failure){.cause = 0};
+}
+
+static void failure_record(const struct etcd_request *request, const struct failure *failure)
+{
+    struct etcd *etcd = request->etcd;
+    struct failure *latest = &etcd->failures[request->member];
+
+    /* After a watch's final report, on_bytes() aborts the transfer. That is not the member's
+     * fault. Other requests must not replace the results of a running health check, because they
+     * wait less long for a handshake. */
+    if (request->end_reported || (!request->check && etcd->checks > 0))
+        return;
+    if (failure->cause != 0 || !latest->of_swap || is_swap(request))
+        *latest = *failure;
+}
+
 static void finish(struct etcd_request *request, CURLcode code)
 {
     struct etcd *etcd = request->etcd;
     int status = request->error != 0 ? request->error : status_of(request, code);
     long http = 0;
-    if (request->easy != NULL)
+    if (request->easy != NULL) {
         libcurl.easy_getinfo(request->easy, CURLINFO_RESPONSE_CODE, &http);
-
-    /* After a watch's final report, on_bytes() aborts the transfer. That is not the member's
-     * fault. Other requests must not replace the results of a running health check, because they
-     * wait less long for a handshake. */
-    if (request->easy != NULL && !request->end_reported && (request->check || etcd->checks == 0))
-        etcd->causes[request->member] = cause_of(request, code);
+        const struct failure failure = failure_of(request, code, http);
+        failure_record(request, &failure);
+        if (failure.cause == KHO_EETCDREFUSED)
+            status = KHO_EETCDREFUSED;
+    }
 
     /* A health check asks the failed members too, so it says nothing about the current one. */
     if (!request->check && (status == 0 || code == CURLE_OPERATION_TIMEDOUT))
@@ -670,14 +726,16 @@ static void finish(struct etcd_request *request, CURLcode code)
     if (status != 0 && request->member == etcd->member)
         etcd->member = (etcd->member + 1) % etcd->member_count;
 
-    /* The core gives up after KHO_EETCDTLS. One member's expired certificate must not cause that,
-     * so only a request that has tried all members reports it. */
-    request->tls_failed |= status == KHO_EETCDTLS;
-    if (may_fail_over(request, code)) {
+    /* The core gives up after a lasting error. One member's expired certificate or wrong setting
+     * must not cause that, so only a request that has tried all members reports it. A refused SWAP
+     * is the exception, because its member has just served a GET. */
+    if (is_lasting(status))
+        request->lasting_error = status;
+    if (may_fail_over(request, code, status)) {
         if (fail_over(request))
             return;
-        status = request->tls_failed ? KHO_EETCDTLS : KHO_EETCDUNREACHABLE;
-    } else if (status == KHO_EETCDTLS) {
+        status = request->lasting_error != 0 ? request->lasting_error : KHO_EETCDUNREACHABLE;
+    } else if (status == KHO_EETCDTLS || (status == KHO_EETCDREFUSED && !is_swap(request))) {
         status = KHO_EETCDUNREACHABLE;
     }
 
@@ -776,7 +834,7 @@ int etcd_check(struct etcd *etcd, kho_done_cb cb, void *arg)
     etcd->checked_arg = arg;
     for (int i = 0; i < etcd->member_count; i++) {
         struct etcd_request *request = request_new(etcd, NULL);
-        etcd->causes[i] = request != NULL ? 0 : -ENOMEM;
+        etcd->failures[i] = (struct failure){.cause = request != NULL ? 0 : -ENOMEM};
         if (request == NULL)
             continue;
         request->check = true;
@@ -790,10 +848,12 @@ size_t etcd_peer_errors(const struct etcd *etcd, struct kho_peer_error *errors, 
                         size_t count)
 {
     for (int i = 0; i < etcd->member_count; i++) {
-        if (etcd->causes[i] == 0 || count++ >= capacity)
+        const struct failure *failure = &etcd->failures[i];
+        if (failure->cause == 0 || count++ >= capacity)
             continue;
         struct kho_peer_error *error = &errors[count - 1];
-        *error = (struct kho_peer_error){.kind = KHO_PEER_ETCD, .cause = etcd->causes[i]};
+        *error = (struct kho_peer_error){.kind = KHO_PEER_ETCD, .cause = failure->cause};
+        memcpy(error->reason, failure->reason, sizeof error->reason);
         memcpy(error->address, etcd->members[i], sizeof error->address - 1);
     }
     return count;

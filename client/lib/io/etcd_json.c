@@ -1,10 +1,11 @@
 /* etcd_json.c: encodes and parses the messages of etcd's JSON gateway.
  *
  * A response with HTTP status 200 that is not JSON or lacks a required field gives KHO_EMALFORMED.
- * Errors from etcd are classified by their gRPC code. Rejected credentials, certificates or
- * arguments give KHO_EDENIED. All other errors, such as no leader, a timeout or an expired token,
- * count as temporary and give KHO_EETCDUNREACHABLE. The exception is a watch whose revision has
- * been compacted, which gives KHO_ESTALE. */
+ * Errors from etcd are classified by their gRPC code, or else by their HTTP status. Rejected
+ * credentials, certificates or arguments give KHO_EDENIED. Other errors that last until an admin
+ * acts give KHO_EETCDREFUSED. The rest, such as no leader, a timeout or an expired token, are
+ * temporary and give KHO_EETCDUNREACHABLE. A watch whose revision has been compacted gives
+ * KHO_ESTALE. etcd's api/v3rpc/rpctypes/error.go lists its errors. */
 #include "client/lib/io/etcd_json.h"
 
 #include <errno.h>
@@ -14,7 +15,16 @@
 
 #include <kho/error.h>
 
-enum { GRPC_INVALID = 3, GRPC_DENIED = 7, GRPC_UNAUTHENTICATED = 16 };
+enum {
+    GRPC_INVALID = 3,
+    GRPC_NOT_FOUND = 5,
+    GRPC_DENIED = 7,
+    GRPC_EXHAUSTED = 8,
+    GRPC_PRECONDITION = 9,
+    GRPC_UNIMPLEMENTED = 12,
+    GRPC_DATA_LOSS = 15,
+    GRPC_UNAUTHENTICATED = 16
+};
 
 /* --- Base64 (RFC 4648, section 4) ------------------------------------------------------------- */
 
@@ -151,15 +161,9 @@ static int code_of(const json_t *response)
     return (int)json_integer_value(code);
 }
 
-static int error_of(long http, const json_t *response)
+static bool mentions(const char *text, size_t len, const char *words)
 {
-    int code = code_of(response);
-    if (http == 200 && json_object_get(response, "error") == NULL)
-        return json_is_object(response) ? 0 : KHO_EMALFORMED;
-    /* etcd rejects a client certificate with a plain-text body instead of JSON. */
-    bool refused = code == GRPC_DENIED || code == GRPC_INVALID ||
-                   (response == NULL && (http == 400 || http == 403));
-    return refused ? KHO_EDENIED : KHO_EETCDUNREACHABLE;
+    return len > 0 && memmem(text, len, words, strlen(words)) != NULL;
 }
 
 /* etcd normally rejects an expired token with GRPC_UNAUTHENTICATED. After any change to a user or
@@ -167,19 +171,72 @@ static int error_of(long http, const json_t *response)
  * identifies that case. */
 static bool token_is_outdated(const char *text, size_t len)
 {
-    static const char old[] = "revision of auth store is old";
-    return len > 0 && memmem(text, len, old, sizeof old - 1) != NULL;
+    return mentions(text, len, "revision of auth store is old");
+}
+
+/* Classifies an error without a gRPC code, which comes from etcd's HTTP server or from a proxy. A
+ * rejected client certificate gives 400, and a disabled JSON gateway 404. */
+static int http_error_of(long http)
+{
+    if (http == 400 || http == 403)
+        return KHO_EDENIED;
+    bool lasts = http >= 300 && http < 500 && http != 408 && http != 429;
+    return lasts ? KHO_EETCDREFUSED : KHO_EETCDUNREACHABLE;
+}
+
+static int error_of(long http, const json_t *response, const char *text, size_t len)
+{
+    if (http == 200 && json_object_get(response, "error") == NULL)
+        return json_is_object(response) ? 0 : KHO_EMALFORMED;
+
+    /* These temporary errors share their codes with lasting ones. */
+    if (token_is_outdated(text, len) || mentions(text, len, "too many requests") ||
+        mentions(text, len, "not capable"))
+        return KHO_EETCDUNREACHABLE;
+
+    switch (code_of(response)) {
+    case 0:
+        return http_error_of(http);
+    case GRPC_INVALID:
+    case GRPC_DENIED:
+        return KHO_EDENIED;
+    case GRPC_NOT_FOUND:
+    case GRPC_EXHAUSTED:
+    case GRPC_PRECONDITION:
+    case GRPC_UNIMPLEMENTED:
+    case GRPC_DATA_LOSS:
+        return KHO_EETCDREFUSED;
+    default:
+        return KHO_EETCDUNREACHABLE;
+    }
 }
 
 static json_t *parse(long http, const char *text, size_t len, int *ret_status)
 {
     json_t *response = json_loadb(text, len, 0, NULL);
-    *ret_status = error_of(http, response);
-
-    /* A retry gets a new token, so this refusal is temporary. */
-    if (*ret_status == KHO_EDENIED && token_is_outdated(text, len))
-        *ret_status = KHO_EETCDUNREACHABLE;
+    *ret_status = error_of(http, response, text, len);
     return response;
+}
+
+int etcd_json_error(long http, const char *text, size_t len, char *ret_reason, size_t reason_size)
+{
+    int status;
+    json_t *response = parse(http, text, len, &status);
+    const char *message = json_string_value(json_object_get(response, "message"));
+
+    if (message != NULL)
+        snprintf(ret_reason, reason_size, "%s", message);
+    else
+        snprintf(ret_reason, reason_size, "HTTP %ld: %.*s", http, (int)kho_min(len, reason_size),
+                 len > 0 ? text : "");
+    json_decref(response);
+
+    /* The text goes to terminals and logs. */
+    ret_reason[strcspn(ret_reason, "\r\n")] = '\0';
+    for (char *at = ret_reason; *at != '\0'; at++)
+        if (*at < ' ' || *at > '~')
+            *at = '?';
+    return status;
 }
 
 /* Reads the etcd cluster id and the revision from the response's header. Every successful response

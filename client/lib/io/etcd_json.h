@@ -21,6 +21,9 @@ void etcd_json_response(enum etcd_op_kind kind, long http, const char *text, siz
 /* Returns the auth token in an authentication response. The caller frees it with free(). On failure
  * it returns NULL and sets *ret_status. */
 char *etcd_json_token(long http, const char *text, size_t len, int *ret_status);
+/* Returns the status of a response that is not a stream, as etcd_json_response() would for an
+ * error. Writes the first line of its message, in printable ASCII and cut to `reason_size`. */
+int etcd_json_error(long http, const char *text, size_t len, char *ret_reason, size_t reason_size);
 /* Returns true if the response says that the token is no longer valid. */
 bool etcd_json_token_expired(long http, const char *text, size_t len);
 

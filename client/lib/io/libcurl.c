@@ -1,6 +1,7 @@
 /* libcurl.c: owns the process's one table of libcurl's functions, and fills it with dlopen().
  *
- * Loading fails if the library or one of its functions is missing, or if the library is too old. */
+ * Loading fails if the library or one of its functions is missing, or if the library is too old
+ * or cannot be initialised. */
 #include "client/lib/io/libcurl.h"
 
 #include <dlfcn.h>
@@ -31,6 +32,9 @@ static void load(void)
     void *library = dlopen("libcurl.so.4", RTLD_NOW | RTLD_LOCAL);
     loaded = library != NULL && find_functions(library) &&
              libcurl.version_info(CURLVERSION_NOW)->version_num >= VERSION_MIN;
+
+    /* Before libcurl 7.84, two threads must not make this call at once. */
+    loaded = loaded && libcurl.global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK;
 }
 
 int libcurl_load(void)

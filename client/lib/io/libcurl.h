@@ -47,8 +47,8 @@ struct libcurl {
 /* The table is valid, and never changes, once libcurl_load() has returned 0. */
 extern struct libcurl libcurl;
 
-/* Loads libcurl for the life of the process. Any thread may call it. Only the first call does the
- * work, and all calls return its result: 0, or KHO_ENOLIBCURL if libcurl is missing or too old. */
+/* Loads and initialises libcurl for the life of the process. Any thread may call it. Only the first
+ * call does the work, and all calls return its result: 0, or KHO_ENOLIBCURL. */
 int libcurl_load(void);
 
 #endif

@@ -92,6 +92,11 @@ static int etcd_cas_get(struct client *client, struct etcd_cas *cas)
 static void etcd_cas_swap(struct client *client, struct etcd_cas *cas, uint64_t revision,
                           const uint8_t *bytes, uint32_t len, struct kho_now now)
 {
+    if (cas->refused) {
+        etcd_cas_end(client, cas, KHO_EETCDREFUSED, now);
+        return;
+    }
+
     cas->op = etcd_op_submit(client, ETCD_OP_SWAP, revision, bytes, len, etcd_cas_on_swap, cas);
     if (cas->op == NULL)
         etcd_cas_end(client, cas, -ENOMEM, now);
@@ -102,9 +107,13 @@ static void etcd_cas_on_swap(struct client *client, struct etcd_op *op,
 {
     struct etcd_cas *cas = op->owner;
     cas->op = NULL;
-    cas->in_doubt = report->status == KHO_EETCDUNREACHABLE;
 
-    if (report->status != 0)
+    /* etcd applies the write that exceeds its quota, and reports an error nevertheless. Only
+     * another GET shows whether a refusal is real. */
+    cas->refused = report->status == KHO_EETCDREFUSED;
+    cas->in_doubt = report->status == KHO_EETCDUNREACHABLE || cas->refused;
+
+    if (report->status != 0 && !cas->refused)
         etcd_cas_end(client, cas, report->status, now);
     else if (report->swapped && cas->final_swap)
         etcd_cas_end(client, cas, 0, now);
@@ -176,6 +185,7 @@ static void etcd_cas_on_get(struct client *client, struct etcd_op *op,
     struct etcd_cas *cas = op->owner;
     struct map stored;
     cas->op = NULL;
+    cas->in_doubt &= report->status != 0;
     if (report->status != 0)
         etcd_cas_end(client, cas, report->status, now);
     else if (client->map.epoch != cas->epoch || client->map.hash != cas->hash)
@@ -195,7 +205,7 @@ int etcd_cas_start(struct client *client, struct etcd_cas *cas)
         return KHO_EETCD;
     cas->epoch = client->map.epoch;
     cas->hash = client->map.hash;
-    cas->in_doubt = false;
+    cas->in_doubt = cas->refused = false;
     int rc = etcd_cas_get(client, cas);
     cas->running = rc == 0;
     return rc;

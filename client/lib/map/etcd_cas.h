@@ -58,6 +58,7 @@ struct etcd_cas {
     struct etcd_op *op;
     uint64_t epoch, hash; /* identify the map that was current when the exchange started */
     bool running;
+    bool refused;    /* etcd has refused a SWAP of this exchange */
     bool final_swap; /* if the SWAP in flight succeeds, the goal is reached */
 };
 

@@ -190,7 +190,7 @@ static void etcd_watch_reported(struct client *client, struct etcd_op *op,
         watch->op = NULL;
     /* A GET follows every failed WATCH, so the GETs alone show whether etcd is usable. */
     if (op->kind == ETCD_OP_GET)
-        client->observed.etcd_error = report->status;
+        client->observed.etcd_error = report->cause != 0 ? report->cause : report->status;
 
     /* The next WATCH continues after the last revision seen. After a failure, that revision may
      * have been compacted, so a GET comes first. */

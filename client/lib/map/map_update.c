@@ -375,7 +375,8 @@ static void map_update_cas_ended(struct client *client, struct etcd_cas *cas, in
     /* After these errors, the caller assumes that nothing has changed. If etcd may already have the
      * proposal, they only mean that the outcome cannot be read yet. */
     update->swap_in_doubt |= cas->in_doubt;
-    if (update->swap_in_doubt && (status == KHO_EETCDTLS || status == KHO_EDENIED))
+    if (update->swap_in_doubt &&
+        (status == KHO_EETCDTLS || status == KHO_EDENIED || status == KHO_EETCDREFUSED))
         status = KHO_EETCDUNREACHABLE;
 
     if (status == 0 || map_update_is_current(client, update))

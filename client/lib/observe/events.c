@@ -159,11 +159,18 @@ static bool next_write_event(struct client_observations *observed, struct kho_ev
 static bool next_etcd_event(struct client_observations *observed, struct kho_event *ret_event)
 {
     int error = observed->etcd_error;
-    if (outage_began(&observed->etcd_outage, error != 0, observed->now.mono_ns))
+
+    /* If the first member was silent, only the next one can show the real cause. */
+    bool is_explained = observed->etcd_outage.reported &&
+                        observed->etcd_reported_error == KHO_EETCDUNREACHABLE &&
+                        (error == KHO_EETCDTLS || error == KHO_EETCDREFUSED);
+    if (is_explained || outage_began(&observed->etcd_outage, error != 0, observed->now.mono_ns)) {
+        observed->etcd_reported_error = error;
         return event_make(ret_event,
                           (struct event_head){"etcd_down", KHO_EVENT_WARNING, error, NULL},
                           "etcd is unusable, which prevents only changes of the cluster map: %s",
                           cause_sentence(error == KHO_EETCDUNREACHABLE ? -ETIMEDOUT : error));
+    }
     if (outage_ended(&observed->etcd_outage, error == 0))
         return event_make(ret_event, (struct event_head){"etcd_up", KHO_EVENT_INFO, 0, NULL},
                           "etcd is usable again");

@@ -115,8 +115,8 @@ void peers_explain(const struct peers *failed, const struct peers *located, stru
         else if (peer->kind == KHO_PEER_NODE)
             ops_detail(error, "node %s (%s): %s", peer->name, peer->address,
                        peers_describe(peer->cause, peer->series, &mismatch));
-        else if (peer->kind != KHO_PEER_SEED && peer->cause == KHO_EDENIED)
-            ops_detail(error, "etcd member %s: " ETCD_DENIED, peer->address);
+        else if (peer->reason[0] != '\0')
+            ops_detail(error, "etcd member %s says: %s", peer->address, peer->reason);
         else
             ops_detail(error, "%s %s: %s", peer->kind == KHO_PEER_SEED ? "seed" : "etcd member",
                        peer->address, peers_describe(peer->cause, peer->series, &mismatch));

@@ -27,6 +27,7 @@ struct kho_peer_error {
     char name[33];                   /* the node's name in the map; empty for other peers */
     char address[KHO_ADDRESS_SIZE];  /* "HOST:PORT", or the URL of an etcd member */
     char found_at[KHO_ADDRESS_SIZE]; /* where kho_locate found the node instead; otherwise empty */
+    char reason[128];                /* etcd's own message, as printable ASCII; otherwise empty */
 };
 
 /* Lists the peers whose latest connection failed or is overdue. Use it to explain a failed open,

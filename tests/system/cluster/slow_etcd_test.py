@@ -84,18 +84,19 @@ def test_a_wrong_ca_is_named_once_all_members_have_failed(cluster):
 
 
 @pytest.mark.unsanitized
-def test_a_service_logs_a_wrong_ca_as_the_cause(cluster, monkeypatch, caplog):
+@pytest.mark.parametrize("members", ["down healthy healthy", "silent healthy"])
+def test_a_service_logs_a_wrong_ca_as_the_cause(cluster, monkeypatch, caplog, members):
     pytest.importorskip("cffi", reason="the Python binding requires cffi")
     monkeypatch.setenv("KHO_LIBRARY", BIN + "/../lib/libkho.so.1")
     monkeypatch.syspath_prepend(ROOT + "/client/bindings/python/src")
     import kho
 
-    urls, _ = move_map_to_etcd(cluster, "down healthy healthy")
+    urls, _ = move_map_to_etcd(cluster, members)
     other_ca = certificate(path("other")) + ".pem"
     with kho.connect(cluster.seeds(), certs=cluster.admin, etcd=",".join(urls), etcd_ca=other_ca) as client:
         def has_warned():
             client.put("records", "key", b"value")  # The binding logs events during its calls.
-            return "etcd is unusable" in caplog.text
+            return "TLS with etcd failed" in caplog.text
 
         wait_for("the warning", has_warned)
-    assert "TLS with etcd failed" in caplog.text
+    assert "silent" in members or "no response" not in caplog.text

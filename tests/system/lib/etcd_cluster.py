@@ -35,12 +35,12 @@ class Etcd:
         self.process = None
         add_cleanup(self.kill)
 
-    def start(self):
+    def start(self, *options):
         peer = "http://127.0.0.1:%d" % self.ports[1]
         args = ["etcd", "--name", self.name, "--data-dir", path("etcd-" + self.name),
                 "--listen-client-urls", self.url, "--advertise-client-urls", self.url,
                 "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
-                "--initial-cluster", self.cluster, "--initial-cluster-token", "kho-test"]
+                "--initial-cluster", self.cluster, "--initial-cluster-token", "kho-test", *options]
         if self.tls:
             args += ["--cert-file", self.tls + ".pem", "--key-file", self.tls + ".key",
                      "--client-cert-auth", "--trusted-ca-file", self.tls + ".pem"]
