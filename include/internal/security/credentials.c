@@ -346,9 +346,8 @@ static int load_only_cas(struct credentials *credentials, const char *path, char
 static int create(const char *directory, bool only_cas, const uint8_t *node_secret, uint64_t time_s,
                   struct credentials **ret_credentials, char *ret_error)
 {
-    /* By default, exit() makes OpenSSL free its state, although our threads may still use it. */
     fork_guard_enter();
-    bool initialised = OPENSSL_init_ssl(OPENSSL_INIT_NO_ATEXIT, NULL) == 1;
+    bool initialised = OPENSSL_init_ssl(0, NULL) == 1;
     fork_guard_leave();
     if (!initialised)
         return pem_error(ret_error, KHO_ECERTFILES, directory,

@@ -1,10 +1,12 @@
-/* fork_guard.c: owns the lock that fork() takes exclusively (fork_guard.h). If the handlers cannot
- * be registered for lack of memory, fork() does not wait. */
+/* fork_guard.c: owns the lock that fork() and OpenSSL's clean-up take exclusively (fork_guard.h).
+ * If the handlers cannot be registered for lack of memory, those two do not wait. */
 #include <internal/security/fork_guard.h>
 
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdbool.h>
+
+#include <openssl/crypto.h>
 
 static pthread_rwlock_t guard = PTHREAD_RWLOCK_INITIALIZER;
 
@@ -65,4 +67,20 @@ void fork_guard_leave(void)
 {
     if (--depth == 0)
         pthread_rwlock_unlock(&guard);
+}
+
+/* Waits until the other threads have left OpenSSL, and keeps them out for ever. */
+static void before_cleanup(void)
+{
+    if (depth++ == 0)
+        before_fork();
+}
+
+/* The first use of OpenSSL in a process decides whether exit() frees its state. This function runs
+ * before main(), so it is normally that first use. A program can still call OPENSSL_cleanup(), or
+ * load libkho with dlopen() after it has used OpenSSL. */
+__attribute__((constructor)) static void guard_against_exit(void)
+{
+    (void)OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, NULL);
+    (void)OPENSSL_atexit(before_cleanup);
 }

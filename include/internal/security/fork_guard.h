@@ -3,7 +3,11 @@
  * OpenSSL has global locks and no handlers for fork(). A child that inherited a held lock would
  * hang in its first handshake. Code that calls OpenSSL in libkho therefore runs between these two
  * functions. They may be nested, and any number of threads may be between them at once. The code
- * between them must not call the program's callbacks, which may fork. */
+ * between them must not call the program's callbacks, which may fork.
+ *
+ * Our threads may also outlive main(). Loading this module therefore tells OpenSSL not to free its
+ * state at exit. If OpenSSL does so nevertheless, it first waits like fork(), and
+ * fork_guard_enter() never returns in other threads afterwards. */
 #ifndef KHO_INTERNAL_SECURITY_FORK_GUARD_H
 #define KHO_INTERNAL_SECURITY_FORK_GUARD_H
 

@@ -1,0 +1,48 @@
+/* exit_program.c: uses OpenSSL, opens a client, and exits while the client's thread is busy.
+ *
+ * Usage: exit_program LIBKHO DELAY_US. It loads LIBKHO after its first use of OpenSSL. It
+ * prints whether OpenSSL still works at the very end. */
+#include <dlfcn.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <time.h>
+
+#include <kho/queue.h>
+#include <openssl/crypto.h>
+#include <openssl/evp.h>
+
+#define FUNCTION(library, name) ((__typeof__(name) *)dlsym(library, #name))
+
+static void pause_us(long us)
+{
+    nanosleep(&(struct timespec){.tv_nsec = us * 1000}, NULL);
+}
+
+/* Runs after any clean-up of OpenSSL, and gives the client's thread the time to crash. */
+static void at_end(void)
+{
+    pause_us(30000);
+    puts(OPENSSL_init_crypto(0, NULL) == 1 ? "usable" : "freed");
+}
+
+int main(int argc, char **argv)
+{
+    unsigned char digest[EVP_MAX_MD_SIZE];
+    if (argc != 3 || atexit(at_end) != 0 ||
+        EVP_Digest("", 0, digest, NULL, EVP_sha256(), NULL) != 1)
+        return 2;
+    void *library = dlopen(argv[1], RTLD_NOW);
+    if (library == NULL)
+        return 2;
+
+    struct kho_queue *queue;
+    struct kho_options *options = FUNCTION(library, kho_options_create)();
+    FUNCTION(library, kho_options_use_environment)(options);
+    if (FUNCTION(library, kho_queue_open)(options, &queue) != 0)
+        return 2;
+
+    const struct kho_request request = {.tag = 1, .operation = KHO_OP_CONNECT};
+    FUNCTION(library, kho_queue_submit)(queue, &request);
+    pause_us(strtol(argv[2], NULL, 10));
+    return 0;
+}
