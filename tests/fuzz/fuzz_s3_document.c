@@ -1,6 +1,6 @@
 /* fuzz_s3_document.c: checks that the parser of S3's XML documents passes on only bounded UTF-8
  * text, refuses every DTD, and stops when its callback refuses. It also checks that any key which
- * XML can carry survives being written and parsed. */
+ * XML can carry survives being written and parsed, and that any other gives a valid document. */
 #include "tests/fuzz/lib/fuzz.h"
 
 #include "client/s3/protocol/document.h"
@@ -23,6 +23,12 @@ static bool on_key(const char *item, const char *field, const char *text, void *
     return true;
 }
 
+static bool on_any(const char *item, const char *field, const char *text, void *arg)
+{
+    (void)item, (void)field, (void)text, (void)arg;
+    return true;
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
     bool refused = false;
@@ -35,7 +41,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     xml_begin(&xml, "Delete");
     xml_key(&xml, "Key", bytes, len, false);
     xml_end(&xml);
-    document_parse(xml.text, xml.len, "Delete", on_key, &key);
+    if (!xml.is_altered)
+        document_parse(xml.text, xml.len, "Delete", on_key, &key);
+    else if (len <= DOCUMENT_TEXT_MAX / 3 && xml_is_utf8(bytes, len))
+        KHO_ASSERT(document_parse(xml.text, xml.len, "Delete", on_any, NULL));
     free(xml.text);
     return 0;
 }

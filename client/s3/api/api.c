@@ -147,6 +147,23 @@ static bool header_is_honoured(const struct call *call, const struct s3_field *h
     return true;
 }
 
+/* Unless it has sent a checksum, Amazon's SDK 2 for Java takes the ETag of a put for an MD5, and
+ * throws if that is wrong. A record's ETag is no MD5. The SDK expects such an ETag only of an
+ * object that is encrypted by KMS, so naming KMS is the only way to tell it. */
+static void encryption_add_header(const struct call *call)
+{
+    struct s3_request *request = call->request;
+    const char *agent = s3_header(request, "user-agent");
+    bool expects_md5 = request->method == S3_PUT && s3_header(request, COPY_SOURCE) == NULL &&
+                       request->body.checksum.algorithm == S3_NO_CHECKSUM && agent != NULL &&
+                       strstr(agent, "aws-sdk-java/2.") != NULL;
+
+    if (expects_md5 && !call->bucket.info.objects)
+        s3_add_header(request, ENCRYPTION, "aws:kms");
+    else if (call->api->is_encrypted)
+        s3_add_header(request, ENCRYPTION, "AES256");
+}
+
 static bool headers_check(const struct call *call)
 {
     struct s3_request *request = call->request;
@@ -293,11 +310,11 @@ void api_begin(struct api *api, struct s3_request *request)
     /* An access key that may only create must not replace what exists. */
     if (request->credential->only == S3_CREATE)
         call->condition.none_match = "*";
-    if (api->is_encrypted && route->scope == KEY)
-        s3_add_header(request, ENCRYPTION, "AES256");
 
     if (!call_check(call, target_find(call)))
         return;
+    if (route->scope == KEY)
+        encryption_add_header(call);
     hurry_if_overloaded(call);
     if (route->begin != NULL)
         route->begin(call);

@@ -36,8 +36,14 @@ static bool open_if_modified(struct call *call, bool with_data)
     if (result == CONDITION_FALSE)
         return s3_fail(call->request, S3_PRECONDITION_FAILED);
     validators_add(call);
-    if (result == CONDITION_UNMODIFIED)
-        s3_respond(call->request, 304);
+
+    /* A cache replaces its stored headers by those of a 304. That must therefore repeat the headers
+     * on caching, and any Content-Length must be the object's (RFC 9110, 15.4.5 and 8.6). */
+    if (result == CONDITION_UNMODIFIED) {
+        metadata_add_header(call, call->source.head.metadata, "cache-control");
+        metadata_add_header(call, call->source.head.metadata, "expires");
+        s3_respond_bytes(call->request, 304, NULL, call->source.head.info.size);
+    }
     return result == CONDITION_TRUE;
 }
 

@@ -362,10 +362,7 @@ static void write_page(const struct listing *listing, const char *bucket, struct
 {
     xml_begin(xml, listing->kind == LISTING_VERSIONS ? "ListVersionsResult" : "ListBucketResult");
     xml_text(xml, "Name", bucket);
-
-    /* Clients do not decode the prefix of ListObjects, so it is sent without URL encoding. */
-    xml_key(xml, "Prefix", listing->prefix.bytes, listing->prefix.len,
-            listing->url_encoded && listing->kind != LISTING_OBJECTS);
+    write_key(listing, xml, "Prefix", listing->prefix);
     if (listing->delimiter.len > 0)
         write_key(listing, xml, "Delimiter", listing->delimiter);
     xml_number(xml, "MaxKeys", listing->entries_max);
@@ -460,5 +457,5 @@ bool list_keys(struct call *call)
 
     write_page(&listing, bucket->name, &xml);
     s3_unreserve(request, bytes);
-    return s3_respond_xml(request, &xml);
+    return s3_respond_listing(request, &xml);
 }

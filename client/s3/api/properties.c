@@ -82,18 +82,20 @@ static const char *metadata_find(struct object_metadata metadata, const char *wa
     return strcmp(wanted, "content-type") == 0 ? "application/octet-stream" : NULL;
 }
 
+void metadata_add_header(struct call *call, struct object_metadata metadata, const char *name)
+{
+    char override[40];
+    snprintf(override, sizeof override, "response-%s", name);
+    const char *value = call_parameter(call, override);
+    if (value != NULL || (value = metadata_find(metadata, name)) != NULL)
+        s3_add_header(call->request, name, "%s", header_parameters_encode(call->request, value));
+}
+
 void metadata_add_headers(struct call *call, struct object_metadata metadata)
 {
     const char *name, *value;
-    for (size_t i = 0; i < KHO_COUNT_OF(OBJECT_HEADERS); i++) {
-        char override[40];
-        name = OBJECT_HEADERS[i];
-        snprintf(override, sizeof override, "response-%s", name);
-        if ((value = call_parameter(call, override)) != NULL ||
-            (value = metadata_find(metadata, name)) != NULL)
-            s3_add_header(call->request, name, "%s",
-                          header_parameters_encode(call->request, value));
-    }
+    for (size_t i = 0; i < KHO_COUNT_OF(OBJECT_HEADERS); i++)
+        metadata_add_header(call, metadata, OBJECT_HEADERS[i]);
 
     while (object_metadata_next(&metadata, &name, &value))
         if (object_header_is_users(name))

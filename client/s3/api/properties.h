@@ -12,6 +12,8 @@ bool metadata_from_headers(struct call *call, struct object_metadata *ret_metada
 bool metadata_drop(struct call *call, struct object_metadata metadata);
 /* Adds the headers of stored metadata. The request's response-* parameters override them. */
 void metadata_add_headers(struct call *call, struct object_metadata metadata);
+/* Does the same for only one of OBJECT_HEADERS. */
+void metadata_add_header(struct call *call, struct object_metadata metadata, const char *name);
 
 #define IF_VERSION_HEADER "x-amz-kho-if-version"
 #define EXPIRES_HEADER    "x-amz-kho-expires"

@@ -8,7 +8,6 @@
 
 #include <errno.h>
 
-#include "client/ops/base/escape.h"
 #include "client/s3/api/properties.h"
 #include "client/s3/api/record.h"
 #include "client/s3/api/transfer.h"
@@ -96,11 +95,11 @@ static bool source_open(struct call *call, struct bucket *ret_bucket, bool *ret_
     struct s3_request *request = call->request;
     const char *header = s3_header(request, COPY_SOURCE);
     header += header[0] == '/';
-    size_t escaped_len = strcspn(header, "?");
-    char *escaped = s3_copy(request, header, escaped_len);
-    char *path = s3_allocate(request, escaped_len + 1);
-    int len = key_unescape(escaped, (uint8_t *)path, escaped_len);
-    char *slash = len > 0 ? strchr(path, '/') : NULL;
+    size_t escaped_len = strcspn(header, "?"), len = 0;
+    char *path = s3_copy(request, header, escaped_len);
+
+    /* As in Amazon's S3, "+" stands for a space here, and a plus sign is "%2B". */
+    char *slash = s3_unescape(path, true, &len) ? strchr(path, '/') : NULL;
     const char *query = header + escaped_len;
     bool is_current_version = *query == '\0' || strcmp(query, "?versionId=null") == 0;
     if (slash == NULL || !is_current_version)

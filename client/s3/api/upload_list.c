@@ -206,7 +206,7 @@ static bool page_respond(struct call *call, const struct page *page)
         }
         xml_close(&xml);
     }
-    return s3_respond_xml(call->request, &xml);
+    return s3_respond_listing(call->request, &xml);
 }
 
 bool upload_list(struct call *call)

@@ -107,3 +107,13 @@ bool s3_respond_xml(struct s3_request *request, struct xml *xml)
     s3_add_header(request, "Content-Type", "application/xml");
     return s3_respond_bytes(request, 200, xml->text, xml->len);
 }
+
+bool s3_respond_listing(struct s3_request *request, struct xml *xml)
+{
+    if (!xml->is_altered)
+        return s3_respond_xml(request, xml);
+    free(xml->text);
+    return s3_fail_with(request, S3_INVALID_ARGUMENT,
+                        "A key has a character that XML cannot hold, such as a control character. "
+                        "List with the parameter encoding-type=url (EncodingType in the SDKs).");
+}

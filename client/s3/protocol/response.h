@@ -56,5 +56,7 @@ bool s3_respond_stream(struct s3_request *request, unsigned status, uint64_t len
 /* Calls xml_end(), takes over the document, and responds with it and the status 200. Returns false
  * after s3_fail() if the budget has no room for a large document. */
 bool s3_respond_xml(struct s3_request *request, struct xml *xml);
+/* Like s3_respond_xml(), but fails if the document is altered, because clients act on its keys. */
+bool s3_respond_listing(struct s3_request *request, struct xml *xml);
 
 #endif

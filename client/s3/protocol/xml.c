@@ -71,21 +71,35 @@ static bool is_unreserved(uint8_t byte)
            (byte >= '-' && byte <= '9') || byte == '_' || byte == '~';
 }
 
+/* Returns the length of the first character if XML 1.0 forbids it (section 2.2), and else 0. */
+static size_t forbidden_len(const uint8_t *bytes, size_t len)
+{
+    if (bytes[0] < ' ')
+        return bytes[0] != '\t' && bytes[0] != '\n' && bytes[0] != '\r';
+    return len >= 3 && bytes[0] == 0xEF && bytes[1] == 0xBF && bytes[2] >= 0xBE ? 3 : 0;
+}
+
 void xml_key(struct xml *xml, const char *name, const void *key, size_t len, bool url_encoded)
 {
     const uint8_t *bytes = key;
     xml_open(xml, name);
     for (size_t i = 0; i < len; i++) {
         uint8_t byte = bytes[i];
+        size_t forbidden = forbidden_len(bytes + i, len - i);
         char escape[8];
-        if (url_encoded && !is_unreserved(byte))
+        if (url_encoded && !is_unreserved(byte)) {
             append(xml, escape, (size_t)snprintf(escape, sizeof escape, "%%%02X", byte));
-        else if (byte < ' ')
+        } else if (forbidden > 0) {
+            xml_markup(xml, "\xEF\xBF\xBD");
+            xml->is_altered = true;
+            i += forbidden - 1;
+        } else if (byte < ' ') {
             append(xml, escape, (size_t)snprintf(escape, sizeof escape, "&#%u;", byte));
-        else if (byte == '<' || byte == '>' || byte == '&')
+        } else if (byte == '<' || byte == '>' || byte == '&') {
             append_tag(xml, "&", byte == '<' ? "lt" : byte == '>' ? "gt" : "amp", ";");
-        else
+        } else {
             append(xml, &byte, 1);
+        }
     }
     xml_close(xml);
 }

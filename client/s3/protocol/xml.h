@@ -17,6 +17,7 @@ struct xml {
     size_t len, capacity;
     const char *open[XML_DEPTH_MAX]; /* the names of the open elements */
     unsigned depth;
+    bool is_altered; /* a character that XML cannot hold was replaced */
 };
 
 /* Returns true if the bytes are valid UTF-8, which may include control characters. */
@@ -37,7 +38,8 @@ void xml_markup(struct xml *xml, const char *markup);
 
 /* Each of the functions below appends one element with a value. */
 
-/* `text` is UTF-8. Markup and control characters are escaped. NULL appends nothing. */
+/* `text` is UTF-8, and NULL appends nothing. Markup, tabs and line breaks are escaped. XML 1.0 has
+ * no form for the other characters below U+0020, nor for U+FFFE and U+FFFF. They become U+FFFD. */
 void xml_text(struct xml *xml, const char *name, const char *text);
 /* Like xml_text(). If `url_encoded` is set, as by the parameter encoding-type=url, it writes all
  * bytes as %XX, except '/' and the unreserved characters of RFC 3986. */

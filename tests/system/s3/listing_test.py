@@ -346,3 +346,11 @@ def test_right_group_lists_the_uploads_of_one_group(cluster, gateway):
 
     for prefix in "", "42":
         assert error_of(s3.list_multipart_uploads, Bucket="scans", Prefix=prefix) == (403, "AccessDenied")
+
+
+@pytest.mark.parametrize("prefix, encoded", [("+84901/", "%2B84901/"), ("100%/", "100%25/"), ("hà nội", "h%C3%A0%20n%E1%BB%99i")])
+def test_an_encoded_listing_encodes_its_prefix(gateway, prefix, encoded):
+    gateway.s3.put_object(Bucket="records", Key=prefix + "1")
+    for call in gateway.s3.list_objects, gateway.s3.list_objects_v2:
+        page = call(Bucket="records", Prefix=prefix, EncodingType="url")
+        assert (page["Prefix"], names(page)[0]) == (encoded, [encoded + "1"])

@@ -3,6 +3,7 @@ refused request gets S3's own error, and stores nothing."""
 
 import base64
 import concurrent.futures
+import contextlib
 import datetime
 import hashlib
 import http.client
@@ -461,3 +462,50 @@ def test_uploads_are_listed_in_order(site, s3, objects):
     assert listed(Prefix="b/") == [uploads[3:5]]
     assert send(site, "GET", "/%s?uploads&prefix=%%FF" % objects) == (400, "InvalidArgument")
     assert listed(Delimiter="/") == [uploads[:2], [uploads[2], "b/"], uploads[5:]]
+
+
+def test_a_plus_in_the_source_of_a_copy_is_a_space(site, s3, bucket):
+    for key in "a b", "a+b":
+        s3.put_object(Bucket=bucket, Key=key, Body=key)
+    for source, value in ("a+b", b"a b"), ("a%20b", b"a b"), ("a%2Bb", b"a+b"):
+        assert send(site, "PUT", "/%s/copy" % bucket, x_amz_copy_source=bucket + "/" + source)[0] == 200
+        assert read(s3, bucket, "copy") == value
+
+
+def test_not_modified_repeats_the_headers_for_caches(s3, objects):
+    for size in 5, 2 * MIB:
+        etag = s3.put_object(Bucket=objects, Key="k", Body=bytes(size), CacheControl="max-age=60",
+                             Expires=datetime.datetime(2100, 1, 1))["ETag"]
+        for call in s3.get_object, s3.head_object:
+            with pytest.raises(s3.exceptions.ClientError) as raised:
+                call(Bucket=objects, Key="k", IfNoneMatch=etag)
+            response = raised.value.response["ResponseMetadata"]
+            headers = response["HTTPHeaders"]
+            assert (response["HTTPStatusCode"], headers["etag"], headers["cache-control"], headers["expires"]) == (
+                304, etag, "max-age=60", "Fri, 01 Jan 2100 00:00:00 GMT")
+            assert headers.get("content-length", str(size)) == str(size)
+
+
+@pytest.mark.parametrize("key", ["a\x01b", "a\uffffb"])
+def test_a_key_that_xml_cannot_hold_is_listed_only_in_url_encoding(site, s3, objects, key):
+    s3.put_object(Bucket=objects, Key="tab\there\r\n")
+    assert b"<Key>tab&#9;here&#13;&#10;</Key>" in send(site, "GET", "/" + objects)[1]
+
+    s3.put_object(Bucket=objects, Key=key)
+    assert s3.create_multipart_upload(Bucket=objects, Key=key)["Key"] == "a\ufffdb"
+    for query in "", "?list-type=2", "?versions=", "?uploads=":
+        assert send(site, "GET", "/" + objects + query) == (400, "InvalidArgument")
+    assert keys(s3, objects) == [key, "tab\there\r\n"]
+
+
+def test_the_java_sdk_is_told_that_the_etag_of_a_record_is_no_md5(site, s3, records, objects):
+    def put(bucket, agent):
+        url = s3.generate_presigned_url("put_object", {"Bucket": bucket, "Key": "k"})
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", site.port)) as connection:
+            connection.request("PUT", url.removeprefix(site.url), b"value", {"User-Agent": agent})
+            response = connection.getresponse()
+        assert response.headers["ETag"] == s3.head_object(Bucket=bucket, Key="k")["ETag"]
+        return response.headers.get_all("x-amz-server-side-encryption")
+
+    java = "aws-sdk-java/2.29.52 md/io#sync"
+    assert [put(records, java), put(objects, java), put(records, "curl/8")] == [["aws:kms"], ["AES256"], ["AES256"]]
