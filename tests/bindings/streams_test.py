@@ -1,9 +1,12 @@
 """An object behaves like a file of its language, also under that language's libraries."""
 
 import asyncio
+import bz2
+import gc
 import gzip
 import inspect
 import io
+import lzma
 import os
 import random
 import signal
@@ -198,11 +201,40 @@ def test_an_open_wrapper_is_flushed_or_reported(site, caplog):
             text = wrap(file)
             text.write("end")
         assert reopen(site).read() == b"end"
-    with create(site) as file:
-        compressor = gzip.open(file, "wb")
     with pytest.raises(ValueError):
-        compressor.close()
+        file.write(b"late")
     assert caplog.text.count("after its commit") == 1
+
+
+def written(wrapper, data=b"data"):
+    wrapper.write(data)
+    return wrapper
+
+
+def with_member(archive):
+    archive.writestr("a", "data") if isinstance(archive, zipfile.ZipFile) else archive.addfile(tarfile.TarInfo("a"))
+    return archive
+
+
+@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")  # The wrappers' finalizers fail.
+@pytest.mark.parametrize("wrap", [
+    lambda file: gzip.open(file, "wb"), lambda file: written(gzip.open(file, "wt"), "text"),
+    lambda file: written(gzip.open(io.BufferedWriter(file), "wb")), lambda file: bz2.open(file, "wb"),
+    lambda file: written(bz2.open(file, "wb")), lambda file: written(lzma.open(file, "wb")),
+    lambda file: zipfile.ZipFile(file, "w"), lambda file: with_member(zipfile.ZipFile(file, "w")),
+    *(lambda file, mode=mode: with_member(tarfile.open(fileobj=file, mode=mode)) for mode in ("w", "w|", "w:gz", "w|gz"))])
+def test_an_open_compressor_or_archive_fails_the_commit(site, wrap):
+    store(site, b"previous")
+    with pytest.raises(kho.Error, match="ECANCELED.*is still open"), create(site) as file:
+        wrapper = wrap(file)
+    assert reopen(site).read() == b"previous"
+    del wrapper
+    gc.collect()
+
+    with create(site) as file:
+        wrapper = wrap(file)
+        wrapper.close()
+    assert reopen(site).read() != b"previous"
 
 
 def test_listing_a_tar_fetches_each_chunk_once(site):

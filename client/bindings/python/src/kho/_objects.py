@@ -5,11 +5,11 @@ the current request to the nodes.
 """
 
 import errno
-import gc
 import io
 import logging
 import math
 import os
+import sys
 import threading
 import weakref
 from collections.abc import Callable, Mapping
@@ -20,6 +20,7 @@ from ._calls import _actor, _seconds, unsigned
 from ._errors import ChangedError, DeniedError, Error
 from ._native import CData, ffi, from_c_string, library, to_c_string
 from ._types import OMITTED, ObjectInfo, Omitted, Version
+from ._wrappers import Wrappers
 
 _PIECE = 1 << 20  # the most bytes per call of libkho
 
@@ -33,19 +34,6 @@ def _error(status: int, detail: str = "") -> Error:
 def _check_open(file: io.IOBase) -> None:
     if file.closed:
         raise ValueError("the object is closed")
-
-
-def _flush_wrappers(file: io.IOBase) -> None:
-    """Flush the text files and buffers that wrap a file, outermost first.
-
-    Once the file is closed, they consider themselves closed too, and drop
-    their data without an error. Only the garbage collector can find them.
-    """
-    for wrapper in gc.get_referrers(file):
-        if issubclass(type(wrapper), io.BufferedWriter):
-            _flush_wrappers(wrapper)
-        if issubclass(type(wrapper), (io.BufferedWriter, io.TextIOWrapper)):
-            wrapper.flush()
 
 
 def _close_handle(pointer: CData, _queue: CData) -> None:
@@ -201,13 +189,14 @@ class ObjectWriter(io.BufferedIOBase):
         self._handle = handle
         self._size = 0
         self._entered = self._ended = False
-        self._may_be_wrapped = self._wrote_late = False
+        self._wrote_late = False
+        self._wrappers = Wrappers()
         self._warning = _DiscardWarning(handle.subject)
         weakref.finalize(self, self._warning.log)  # This also runs at exit.
 
     def writable(self) -> bool:
         _check_open(self)
-        self._may_be_wrapped = True  # Each wrapper of the module io asks this.
+        self._wrappers.may_hide = True  # The wrappers of io ask this.
         return True
 
     def tell(self) -> int:
@@ -224,6 +213,7 @@ class ObjectWriter(io.BufferedIOBase):
                     "its commit, and lacks that data; close any wrapper first",
                     extra={"kho_event": "object_discarded", "kho_node": ""},
                 )
+            self._wrappers.note(sys._getframe().f_back)
             return self._write_pieces(data)
 
     def _write_pieces(self, data: Any) -> int:
@@ -250,11 +240,14 @@ class ObjectWriter(io.BufferedIOBase):
         Raises:
             ChangedError: The condition is false. It has no version.
             Error: After EINDOUBT, the object may have been stored. There is
-                no token, so examine the object or write it again.
+                no token, so examine the object or write it again. ECANCELED
+                means that nothing was stored, because a wrapper from gzip,
+                bz2, lzma, zipfile or tarfile is still open.
         """
         try:
-            if self._may_be_wrapped and not self.closed:
-                _flush_wrappers(self)
+            if not self.closed:
+                self._wrappers.may_hide |= self._size == 0
+                self._wrappers.finish(self)
             self.info = self._handle.describe(library().kho_object_commit)
         finally:
             self.abort()
