@@ -80,6 +80,17 @@ if(KHO_TOOLS)
   include(tools.cmake)
 endif()
 
+# A project that includes kho gets the same targets as from find_package(). It installs only the
+# shared library, which its own programs need.
+if(NOT KHO_IS_TOP_LEVEL)
+  add_library(kho::kho ALIAS kho)
+  add_library(kho::kho_static ALIAS kho_static)
+  target_link_libraries(kho INTERFACE PkgConfig::UV)
+  set_target_properties(kho_static PROPERTIES EXCLUDE_FROM_ALL ON)
+  install(TARGETS kho LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR} NAMELINK_SKIP)
+  return()
+endif()
+
 # The guides, the files to which they link, and all examples.
 install(CODE "set(KHO_SOURCE [[${PROJECT_SOURCE_DIR}]])" CODE "set(KHO_GUIDES [[${CMAKE_INSTALL_DOCDIR}]])"
   SCRIPT ${PROJECT_SOURCE_DIR}/node/dist/install-guides.cmake)
