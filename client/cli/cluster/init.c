@@ -128,11 +128,23 @@ static void print_preview(const struct args *args, const struct target *target,
         print_tolerance(preview->zone_failures, "zone");
         if (placeholders)
             puts("The nodes' names are placeholders for those in their certificates.");
-        puts("No node was contacted, so it is unknown whether they are running and empty.");
+        if (args_flag(args, "no-probe"))
+            puts("No node was contacted, so it is unknown whether they are running and empty.");
         puts("To create the cluster, run the command without --plan.");
         print_flush();
     }
     zone_warning_report(warning);
+}
+
+/* Fails as the creation would if a node is not running and empty, or is not the expected one. */
+static int check_nodes(const struct target *target, struct kho_cluster_plan plan,
+                       struct ops_error *error)
+{
+    plan.check_only = 1;
+    int rc = cluster_initialise(target, plan, NULL, &terminal_observer, error);
+    if (rc != 0)
+        ops_detail(error, "to see only the placement, without the nodes, add --no-probe");
+    return rc;
 }
 
 /* Creates the cluster and prints the result. */
@@ -197,6 +209,11 @@ static int init_run(const struct args *args)
         !args_number(args, "replicas", 1, 7, &replicas))
         return EXIT_USAGE;
 
+    if (args_flag(args, "no-probe") && !args_flag(args, "plan")) {
+        args_fail(args, "--no-probe applies only to a plan; add --plan, or omit --no-probe");
+        return EXIT_USAGE;
+    }
+
     /* This also checks the etcd options, so that a mistake is found before the cluster exists. */
     if (target_from_args_at(args, NULL, NULL, &target, &error) != 0) {
         report_failure(&error);
@@ -214,6 +231,8 @@ static int init_run(const struct args *args)
     /* A real run needs the preview too, because the warning about unequal zones comes from it. */
     if (rc == 0)
         rc = cluster_preview(&target, plan, &preview, &error);
+    if (rc == 0 && args_flag(args, "plan") && !args_flag(args, "no-probe"))
+        rc = check_nodes(&target, plan, &error);
     if (rc == 0 && args_flag(args, "plan"))
         print_preview(args, &target, &preview);
     else if (rc == 0)
@@ -235,8 +254,9 @@ static const struct option_spec init_options[] = {
      "Number of partitions: a power of two that cannot be changed later (default: 4096)."},
     {"out", "FILE", "File for a copy of the first map (default: kho.map)."},
     {"plan", NULL,
-     "Show the zones, each node's share of the records and the failures that the cluster would "
-     "tolerate. No node is contacted, and nothing is changed."},
+     "Check the nodes, and show the zones, each node's share of the records and the failures that "
+     "the cluster would tolerate. Nothing is changed."},
+    {"no-probe", NULL, "With --plan: contact no node, for example before the servers exist."},
     {NULL, NULL, NULL},
 };
 
@@ -252,7 +272,7 @@ const struct command command_cluster_init = {
                "given, so use loopback addresses for all nodes or for none.",
     .examples = "kho cluster init 10.0.0.1 10.0.0.2 10.0.0.3\n"
                 "kho cluster init db1 db2 db3 --names a,b,c --zones rack1,rack2,rack3\n"
-                "kho cluster init db1 db2 db3 db4 db5 --zones x,x,y,y,z --plan",
+                "kho cluster init db1 db2 db3 db4 db5 --zones x,x,y,y,z --plan --no-probe",
     .options = init_options,
     .run = init_run,
 };

@@ -39,6 +39,7 @@ struct cluster_init {
     uint32_t deadline_ms;
     struct plan plan;
     bool has_names, has_zones; /* the caller has given node names, or zones; else defaults apply */
+    bool check_only;           /* the call ends once it has built the map */
     struct init_node *nodes;   /* one per node of the plan; NULL if the plan is invalid */
     /* How many nodes have sent an accepted HELLO, and how many have stored the map. */
     uint32_t identified_count, stored_count;
@@ -397,6 +398,10 @@ static void init_timer(struct client *client, struct call *call, struct kho_now 
 
     if (rc == 0 && init->identified_count == init->plan.node_count && init->body == NULL) {
         rc = init_build_map(client, init, now);
+        if (rc == 0 && init->check_only) {
+            init_end(client, init, 0, now);
+            return;
+        }
         if (rc == 0)
             init_push(client, init, 0, now);
     }
@@ -468,6 +473,7 @@ int client_cluster_init(struct client *client, const struct kho_cluster_plan *pl
     rc = bootstrap_spec_read(plan, &init->plan, init->message, sizeof init->message);
     init->has_names = plan->names != NULL;
     init->has_zones = plan->zones != NULL;
+    init->check_only = plan->check_only != 0;
     if (rc == 0)
         rc = bootstrap_spec_check_signer(&init->plan, client->crypto, init->message,
                                          sizeof init->message);

@@ -86,7 +86,7 @@ static void init_cb(int status, const char *message, const void *map, size_t map
 {
     struct creation *creation = arg;
     if (map == NULL) {
-        creation->result = fail(creation->error, status, message);
+        creation->result = status != 0 ? fail(creation->error, status, message) : 0;
         return;
     }
 

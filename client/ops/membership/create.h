@@ -29,7 +29,7 @@ int cluster_preview(const struct target *target, struct kho_cluster_plan plan,
                     struct preview *ret_preview, struct ops_error *error);
 /* Creates the cluster, and writes a copy of its map to `map_file`. Returns 1, or an error of
  * kho_cluster_init(). If only the copy cannot be written, it warns and returns 0, because the nodes
- * have the map. */
+ * have the map. With `plan.check_only`, it creates nothing, and returns 0 or such an error. */
 int cluster_initialise(const struct target *target, struct kho_cluster_plan plan,
                        const char *map_file, const struct ops_observer *observer,
                        struct ops_error *error);

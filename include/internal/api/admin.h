@@ -734,6 +734,7 @@ struct kho_cluster_plan {
     const char *zones;     /* one zone per node; NULL puts each node in a zone of its own */
     uint32_t partitions;   /* a power of two up to 8,192; 0 selects 4,096 */
     unsigned replicas;     /* 0 selects 3, or the number of nodes if that is smaller */
+    int check_only;        /* kho_cluster_init() checks the nodes, but gives them no map */
     /* Client options, or NULL. Only `certs` is used. It must name an admin's certificate if the
      * nodes have certificates. */
     const struct kho_options *options;

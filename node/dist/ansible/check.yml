@@ -21,7 +21,7 @@
 
     # The playbooks use kho_admin's certificate, so the one in the environment must not decide.
     - name: Check the placement
-      command: env -u KHO_CERTS kho cluster init --plan {{ init_arguments }}
+      command: env -u KHO_CERTS kho cluster init --plan --no-probe {{ init_arguments }}
       changed_when: false
 
     # The command reads the whole file, and exits with 2 if it is invalid, before it finds no node.

@@ -11,7 +11,7 @@ from harness import KHO, STATUS, path, run
 
 def plan(zones, *options):
     addresses = ["127.0.0.1:%d" % (1 + i) for i in range(len(zones))]  # Nothing listens there.
-    return run(KHO, "cluster", "init", *addresses, "--zones", ",".join(zones), "--plan", "--json",
+    return run(KHO, "cluster", "init", *addresses, "--zones", ",".join(zones), "--plan", "--no-probe", "--json",
                *options).json()
 
 
@@ -37,7 +37,7 @@ def test_a_plan_says_if_the_certificates_will_give_other_names():
     secured = "--certs", issue("admin", "lan")
     assert plan("xy", *secured)["placeholder_names"]
     assert not plan("xy", *secured, "--names", "p,q")["placeholder_names"]
-    assert "names are placeholders" in run(KHO, "cluster", "init", "127.0.0.1:1", "--plan", *secured).text
+    assert "names are placeholders" in run(KHO, "cluster", "init", "127.0.0.1:1", "--plan", "--no-probe", *secured).text
 
 
 def test_a_plan_is_checked_like_the_real_command():
@@ -86,6 +86,16 @@ def test_a_plan_changes_nothing_and_matches_the_real_cluster(members, init):
     assert ([node["partitions"] for node in kho(members, "cluster", "map")["nodes"]] ==
             [node["partitions"] for node in planned["nodes"]]), "the cluster is placed as planned"
     assert overloaded(kho(members, *STATUS)) == ["e"], "kho status warns, and stays healthy"
+
+
+def test_a_plan_fails_like_the_command_if_a_node_is_unusable(clusters):
+    used, empty = (clusters.member(name).start().address for name in "ab")
+    run(KHO, "cluster", "init", used, "--partitions", "16")
+    for addresses, cause in ((empty, used), "already belongs to a cluster"), ((empty, "127.0.0.1:1"), "cannot be reached"):
+        planned, real = (run(KHO, "cluster", "init", *addresses, *mode, expect=None) for mode in (["--plan"], []))
+        assert planned.code == real.code != 0 and cause in " ".join(planned.text.split()), str(planned)
+    run(KHO, "cluster", "init", empty, "--no-probe", expect=2)
+    run(KHO, "cluster", "init", empty, "--partitions", "16")
 
 
 @pytest.mark.slow
