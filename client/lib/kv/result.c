@@ -101,9 +101,9 @@ int result_precise_status(const struct client *client, const struct key_op *key_
         if (r->error == KHO_EDENIED)
             return KHO_EDENIED;
         if (r->error == KHO_EAUDIT)
-            refusal = KHO_EAUDIT;
+            refusal = refusal_choose(KHO_EAUDIT, refusal);
         else if (session_refusal(r->session) != 0)
-            refusal = session_refusal(r->session);
+            refusal = refusal_choose(session_refusal(r->session), refusal);
         else
             accepted |= replica_op_bit(r);
     }

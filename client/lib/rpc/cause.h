@@ -31,6 +31,9 @@ bool cause_is_own_certificate(int cause);
 bool cause_is_refusal(int cause);
 /* Returns the refusal that has made the session unusable, or 0. */
 int session_refusal(const struct session *session);
+/* Returns the refusal that explains a failure best. Either may be 0. One of the client's own
+ * certificate comes first, because it concerns all nodes, and the other may be out of date. */
+int refusal_choose(int first, int second);
 /* Returns a node's refusal if the refusals can prevent a quorum, else 0. */
 int nodes_refusal(const struct client *client);
 

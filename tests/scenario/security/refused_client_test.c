@@ -2,6 +2,7 @@
  * works again as soon as it can. */
 #include "tests/scenario/security/access_rig.h"
 
+#include "client/lib/rpc/cause.h"
 #include "client/lib/rpc/routing.h"
 
 enum { SAMPLE_MS = 100, KEYS = 40 };
@@ -78,7 +79,32 @@ static void test_revoked(void **state)
     expect_rare_attempts(s, client, KHO_ECERTREVOKED);
 }
 
-/* So does a client with an expired certificate. */
+/* The client names its own revocation, whichever node it still remembers for another refusal. */
+static void test_revocation_outranks_earlier_refusal(void **state)
+{
+    struct story *s;
+    struct sim_client *client = connect_service(&s, 4);
+    struct kho_security_change revoke = {.action = KHO_SECURITY_REVOKE,
+                                         .revocation.until_s = FAKE_FOREVER_S};
+    (void)state;
+    fake_crypto_set_period(&tax, 0, FAKE_FOREVER_S);
+    memcpy(revoke.revocation.fingerprint, tax.crypto.self.fingerprint, KHO_FINGERPRINT_SIZE);
+    change(s, revoke);
+    story_run_ms(s, 300000);
+
+    for (uint32_t node = 0; node < client->client->endpoint_count; node++) {
+        struct session *const *sessions = client->client->endpoints[node]->sessions;
+        for (unsigned i = 0; i < NODE_SHARDS_MAX; i++)
+            sessions[i]->error = KHO_ENODEISSUER;
+        assert_int_equal(nodes_refusal(client->client), KHO_ECERTREVOKED);
+        assert_int_equal(story_read(s, client, CLIENT_GET, "key", 0).status, KHO_ECERTREVOKED);
+        for (unsigned i = 0; i < NODE_SHARDS_MAX; i++)
+            sessions[i]->error = KHO_ECERTREVOKED;
+    }
+    story_end(s);
+}
+
+/* A client with an expired certificate backs off too. */
 static void test_expired(void **state)
 {
     struct story *s;
@@ -110,6 +136,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_revoked),
+        cmocka_unit_test(test_revocation_outranks_earlier_refusal),
         cmocka_unit_test(test_expired),
         cmocka_unit_test(test_refused_by_wrong_clock),
     };
