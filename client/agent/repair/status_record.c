@@ -62,9 +62,10 @@ void record_expiry_ended(struct record *record, int status, uint64_t deleted, ui
     if (status == KHO_ECANCELED)
         return;
     record->written = false;
+    bool failed = status != 0 || record->counts.expiry.failed;
     record->counts.expiry = (struct pass_progress){0};
-    record->counts.expiry_failures = status != 0 ? record->counts.expiry_failures + 1 : 0;
-    if (status != 0)
+    record->counts.expiry_failures = failed ? record->counts.expiry_failures + 1 : 0;
+    if (failed)
         return;
     record->counts.expiry_at_ms = now_at_ms;
     record->counts.records_expired = deleted;
@@ -77,13 +78,15 @@ void record_sweep_ended(struct record *record, const struct sweep_result *result
     counts->bytes_swept += result->deleted_bytes;
     if (result->status == KHO_ECANCELED)
         return;
+    bool failed = result->status != 0 || counts->sweep.failed;
+
     /* A sweep that has nothing to report waits for the record's next regular write. */
-    record->written &= result->status == 0 && result->deleted == 0 && counts->sweep_failures == 0;
+    record->written &= !failed && result->deleted == 0 && counts->sweep_failures == 0;
     if (result->status == 0 || result->collections > 0)
         counts->sweep = (struct pass_progress){0};
     counts->objects_broken = result->broken;
-    counts->sweep_failures = result->status != 0 ? counts->sweep_failures + 1 : 0;
-    if (result->status == 0)
+    counts->sweep_failures = failed ? counts->sweep_failures + 1 : 0;
+    if (!failed)
         counts->sweep_at_ms = now_at_ms;
 }
 

@@ -16,6 +16,9 @@
 
 enum { RECORD_PROGRESS_MS = 10000 };
 
+/* The end of a pass's log line if its status does not show a failure of its progress. */
+#define PASS_PART_FAILED "; a part of this pass has failed, and the next pass tries that again"
+
 /* The state from which the job record is built. The caller initialises it to zero. */
 struct record {
     bool inherited;    /* record_inherit() has been called */
@@ -42,7 +45,7 @@ void record_progress(struct record *record, const struct kho_repair_result *resu
 /* Records the end of a repair, whether or not it found work. */
 void record_ended(struct record *record, int status, uint64_t now_at_ms);
 /* Records the end of an expiry pass. A cancelled pass is neither a success nor a failure, and
- * remains unfinished. */
+ * remains unfinished. A resumed one is a failure if its progress says that an earlier part was. */
 void record_expiry_ended(struct record *record, int status, uint64_t deleted, uint64_t now_at_ms);
 /* The same for a sweep. One that fails before its first collection also remains unfinished. */
 void record_sweep_ended(struct record *record, const struct sweep_result *result,

@@ -20,6 +20,7 @@ static bool proceed(const struct sweep_result *so_far, void *arg)
     struct sweeper *sweeper = arg;
     pthread_mutex_lock(&position_lock);
     sweeper->position = so_far->position;
+    sweeper->failed = so_far->failed > 0;
     pthread_mutex_unlock(&position_lock);
     return !sweeper->cancelled;
 }
@@ -29,6 +30,7 @@ static void position_note(const struct sweeper *sweeper, struct record *record)
     pthread_mutex_lock(&position_lock);
     record_pass_reached(&record->counts.sweep, sweeper->position.collection,
                         &sweeper->position.cursor, wall_clock_ms());
+    record->counts.sweep.failed |= sweeper->failed;
     pthread_mutex_unlock(&position_lock);
 }
 
@@ -46,16 +48,18 @@ static void pass_report(struct sweeper *sweeper, struct record *record)
     struct small_text time, deleted, bytes, aborted;
     bool failed = r->status != 0 && r->status != KHO_ECANCELED;
     char *error = failed ? sweep_error_text(r, false) : NULL;
+    const char *suffix = failed ? "; " : record->counts.sweep.failed ? PASS_PART_FAILED : "";
 
     /* A pass that has changed nothing is logged only if its status is new. */
-    if (r->deleted + r->uploads_aborted > 0 || r->status != sweeper->status)
-        logger_event(
-            failed ? LEVEL_ERROR : LEVEL_INFO, "sweep_ended", r->status, sweep_result_json(r),
-            "sweep %s after %s: %s unused records (%s) deleted, %s uploads aborted%s%s",
-            r->status == KHO_ECANCELED ? "was interrupted" : "ended",
-            human_seconds((double)(clock_ms() - sweeper->begun_ms) / 1000, &time),
-            human_count(r->deleted, &deleted), human_bytes(r->deleted_bytes, &bytes),
-            human_count(r->uploads_aborted, &aborted), failed ? "; " : "", failed ? error : "");
+    if (r->deleted + r->uploads_aborted > 0 || r->status != sweeper->status ||
+        (!failed && record->counts.sweep.failed))
+        logger_event(suffix[0] != '\0' ? LEVEL_ERROR : LEVEL_INFO, "sweep_ended", r->status,
+                     sweep_result_json(r),
+                     "sweep %s after %s: %s unused records (%s) deleted, %s uploads aborted%s%s",
+                     r->status == KHO_ECANCELED ? "was interrupted" : "ended",
+                     human_seconds((double)(clock_ms() - sweeper->begun_ms) / 1000, &time),
+                     human_count(r->deleted, &deleted), human_bytes(r->deleted_bytes, &bytes),
+                     human_count(r->uploads_aborted, &aborted), suffix, failed ? error : "");
     free(error);
 
     record_sweep_ended(record, r, wall_clock_ms());
@@ -97,7 +101,7 @@ static int pass_start(struct sweeper *sweeper, const struct connection *connecti
     sweeper->options.proceed = proceed;
     sweeper->options.arg = sweeper;
 
-    sweeper->ended = sweeper->cancelled = false;
+    sweeper->ended = sweeper->cancelled = sweeper->failed = false;
     status = -pthread_create(&sweeper->thread, NULL, pass_run, sweeper);
     sweeper->running = status == 0;
     return status;

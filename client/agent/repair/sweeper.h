@@ -23,6 +23,7 @@ struct sweeper {
     uint64_t begun_ms, next_ms;
     int status;                     /* that of the last pass, so that a failure is logged once */
     struct sweep_position position; /* a copy of result.position, under a lock */
+    bool failed;                    /* `result` has counted a failure; under the same lock */
     /* These belong to the thread while a pass is running. */
     struct sweep sweep;
     struct sweep_options options;

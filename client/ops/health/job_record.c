@@ -83,8 +83,9 @@ static json_t *progress_encode(const struct pass_progress *progress)
     if (progress->begun_at_ms == 0)
         return NULL;
     hex_encode(progress->cursor, sizeof progress->cursor, cursor);
-    return json_pack("{s:I, s:I, s:s}", "begun_at_ms", (json_int_t)progress->begun_at_ms, "unit",
-                     (json_int_t)progress->unit, "cursor", cursor);
+    return json_pack("{s:I, s:I, s:s, s:o*}", "begun_at_ms", (json_int_t)progress->begun_at_ms,
+                     "unit", (json_int_t)progress->unit, "cursor", cursor, "failed",
+                     progress->failed ? json_true() : NULL);
 }
 
 /* Returns zero if the member `name` is missing or malformed. The pass then begins again. */
@@ -99,6 +100,7 @@ static struct pass_progress progress_decode(json_t *json, const char *name)
         return (struct pass_progress){0};
     progress.begun_at_ms = (uint64_t)begun_at_ms;
     progress.unit = (uint32_t)unit;
+    progress.failed = json_is_true(json_object_get(json_object_get(json, name), "failed"));
     return progress;
 }
 

@@ -26,6 +26,7 @@ struct pass_progress {
     uint64_t begun_at_ms;
     uint32_t unit;      /* the id of the current collection */
     uint8_t cursor[16]; /* the position within that, as the job defines it */
+    bool failed;        /* something has failed so far, and the pass will not return to it */
 };
 
 struct repair_record {

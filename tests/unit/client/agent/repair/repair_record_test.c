@@ -85,6 +85,30 @@ static void test_expiry_failures(void **state)
     assert_int_equal(record_get(&record, "host:1", 77).expiry_failures, 0);
 }
 
+/* A pass that a restart has interrupted after a failure ends as a failure, and the next does not.
+ */
+static void test_resumed_pass_keeps_its_failure(void **state)
+{
+    struct record before = {0}, after = {0};
+    (void)state;
+    record_pass_reached(&before.counts.sweep, 7, &(struct kho_cursor){{1}}, 10);
+    record_pass_reached(&before.counts.expiry, 7, &(struct kho_cursor){{1}}, 10);
+    before.counts.sweep.failed = before.counts.expiry.failed = true;
+    const struct repair_record stored = record_get(&before, "holder", 20);
+    char *text = repair_record_encode(&stored);
+    record_inherit(&after, text, strlen(text));
+    free(text);
+
+    for (uint64_t pass = 0; pass < 2; pass++) {
+        record_sweep_ended(&after, &(struct sweep_result){.collections = 1}, 30);
+        record_expiry_ended(&after, 0, 0, 30);
+        assert_int_equal(after.counts.sweep_failures, 1 - pass);
+        assert_int_equal(after.counts.expiry_failures, 1 - pass);
+        assert_int_equal(after.counts.sweep_at_ms, 30 * pass);
+        assert_int_equal(after.counts.expiry_at_ms, 30 * pass);
+    }
+}
+
 /* A sweep that cannot start keeps the position of the interrupted one. */
 static void test_sweep_fails_to_start(void **state)
 {
@@ -116,9 +140,11 @@ static void test_remaining_time(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_states), cmocka_unit_test(test_remaining_time),
-        cmocka_unit_test(test_refused), cmocka_unit_test(test_expiry_failures),
-        cmocka_unit_test(test_sweep_fails_to_start)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_states),
+                                       cmocka_unit_test(test_remaining_time),
+                                       cmocka_unit_test(test_refused),
+                                       cmocka_unit_test(test_expiry_failures),
+                                       cmocka_unit_test(test_resumed_pass_keeps_its_failure),
+                                       cmocka_unit_test(test_sweep_fails_to_start)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
