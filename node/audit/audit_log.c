@@ -797,4 +797,12 @@ void audit_log_stats(const struct audit_log *log, uint64_t *stats)
 
     for (const struct audit_file *f = state->files; f < state->files + state->file_count; f++)
         stats[STAT_audit_backlog_bytes] += last_blocks_bytes(f, audit_retention_backlog(state, f));
+
+    /* No auditor has the entries that are still in memory. A node's removal must wait for them. */
+    for (uint32_t i = 0; i < state->auditor_count; i++) {
+        if (state->auditors[i].removed_ms == 0) {
+            stats[STAT_audit_backlog_bytes] += log->writing.len + log->buffer.batch.len;
+            break;
+        }
+    }
 }

@@ -132,6 +132,23 @@ bool path_is_missing(const char *path)
     return access(path, F_OK) != 0 && (errno == ENOENT || errno == ENOTDIR);
 }
 
+bool directory_is_vacant(const char *directory)
+{
+    char *copy = abort_if_null(strdup(directory)), *path = copy;
+    while (path_is_missing(path) && strcmp(path, ".") != 0)
+        path = dirname(path);
+    DIR *stream = opendir(path);
+    free(copy);
+    if (stream == NULL)
+        return false;
+
+    bool is_empty = true;
+    for (const struct dirent *entry; is_empty && (entry = readdir(stream)) != NULL;)
+        is_empty = strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0;
+    closedir(stream);
+    return is_empty;
+}
+
 bool path_leads_to(const char *path, int fd)
 {
     struct stat opened, named;

@@ -15,6 +15,7 @@
 
 #include "client/ops/audit/archive/verification.h"
 #include "client/ops/audit/continuity.h"
+#include "client/ops/base/directory.h"
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/rotation.h"
@@ -421,14 +422,50 @@ static int collect_until_stopped(struct job *job, struct connection **ret_connec
     return 0;
 }
 
+/* Fails unless the cluster remembers an archive of this auditor, with which the job will compare
+ * its empty directory. Otherwise an unmounted volume's mount point would become the archive. */
+static int require_earlier_archive(struct job *job, struct ops_error *error)
+{
+    const struct collector *collector = &((struct audit_state *)job->state)->collector;
+    char cause[CREDENTIALS_ERROR_SIZE];
+    struct credentials *credentials;
+    struct connection *connection = NULL;
+    int status =
+        credentials_load(collector->certs, NULL, wall_clock_ms() / 1000, &credentials, cause);
+    if (status != 0)
+        return ops_fail(error, status, "%s", cause);
+
+    status = job_connect(job, &connection, error);
+    if (status == 0 &&
+        !directory_watch_has_position(connection, credentials_crypto(credentials)->self.name))
+        status = ops_fail(
+            error, OPS_EUSAGE,
+            "%s has no archive, and may be on a volume that is not mounted; mount "
+            "it, and create the archive with 'kho audit collect %s' or with --accept-empty",
+            collector->dir, shell_word(collector->dir).text);
+    job->connections[0] = NULL;
+    connection_close(connection);
+    credentials_unref(credentials);
+    return status;
+}
+
 static int audit_run(struct job *job, struct ops_error *error)
 {
     struct audit_state *state = job->state;
     struct connection *connection = NULL;
-    int status = collector_init(&state->collector, error);
+
+    /* The check may wait for the cluster, and must precede the lock, which is a file. */
+    bool is_suspect = !state->may_create && directory_is_vacant(state->collector.dir);
+    if (is_suspect)
+        job_ready(job);
+    int status = is_suspect ? require_earlier_archive(job, error) : 0;
+    if (status == 0)
+        status = collector_init(&state->collector, error);
     if (status != 0)
-        return status;
-    job_ready(job);
+        return status == KHO_ECANCELED ? 0 : status;
+    if (!is_suspect)
+        job_ready(job);
+
     status = state->collector.once ? collect_once(job, &connection, error)
                                    : collect_until_stopped(job, &connection, error);
 
@@ -458,6 +495,7 @@ static bool audit_configure(struct job *job, const struct args *args)
                                     .may_continue = may_continue,
                                     .arg = job};
 
+    state->may_create = collector->once || args_flag(args, "accept-empty");
     if (!args_long_duration(args, "verify-every", &state->check.every_ms) ||
         !args_period(args, "retention", DAY_S, &collector->retention_s) ||
         !args_period(args, "skip-after", 0, &collector->skip_after_s))
@@ -473,6 +511,8 @@ static bool audit_configure(struct job *job, const struct args *args)
 
 static const struct option_spec audit_options[] = {
     AUDIT_OPTIONS,
+    {"accept-empty", NULL,
+     "Begin the auditor's first archive even in or below an empty directory."},
     {"verify-every", "TIME", "Verify new and some old volumes this often (default: 7d)."},
     {"ca", "FILE", "The CAs for that, including retired ones (default: those of --certs)."},
     JOB_OPTIONS,

@@ -32,6 +32,7 @@ struct audit_state {
      * the report, and then UINT64_MAX. */
     uint64_t uncompared_position;
     uint64_t report_due_ms, position_due_ms;
+    bool may_create; /* the first archive may begin where a volume seems to be missing */
     bool failing;    /* a failure has been reported, and nothing has been collected since */
     bool has_result; /* a run with `once` has ended, and the collector has its totals */
 };

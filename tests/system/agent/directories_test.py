@@ -64,6 +64,18 @@ def test_an_audit_archive_that_is_cleaned_or_new(cluster):
     wait_for("the warning", lambda: "has lost files" in warnings(cluster).get("volumes/main", ""))
 
 
+@pytest.mark.parametrize("directory", ["mount point", "mount point/audit"])
+def test_the_job_begins_no_first_archive_on_an_empty_mount_point(cluster, directory):
+    cluster.kho("auditor", "add", "main")
+    os.mkdir(path("mount point"))
+    job = AGENT, "audit", path(directory), "--cluster", cluster.cluster, "--certs", issue("auditor", "main")
+    assert "not mounted" in " ".join(run(*job, expect=2).text.split())
+    assert os.listdir(path("mount point")) == []
+
+    Program(*job, "--accept-empty")
+    wait_for("the archive's record", lambda: cluster.kho("get", "kho.health", "volumes/main", expect=None).code == 0)
+
+
 class Audited:
     """A node with a small audit log, whose auditor has collected into "archive". That directory has
     then been replaced by an empty mount point. No status has created kho.health before."""

@@ -148,7 +148,7 @@ job_defaults:
   monitor: {}
   backup: {arguments: /var/lib/kho-backup, key-credential: backup-keys,
            interval: 5m, full-every: 7d, verify-every: 7d, retention: 30d}
-  audit: {arguments: /var/lib/kho-audit}
+  audit: {arguments: /var/lib/kho-audit, accept-empty: true}  # files/job-directory has checked the mount.
   receipts: {arguments: /srv/receipts}
   mirror: {to-certs: /etc/kho/certs/mirror-target}
 
