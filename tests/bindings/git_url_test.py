@@ -83,6 +83,6 @@ def test_go(published, bindings, clusters):
     variables = {"GOMODCACHE": path("modules"), "GOFLAGS": "-modcacherw", "GOPROXY": "off", "GOTOOLCHAIN": "local",
                  "GOCACHE": os.environ.get("GOCACHE") or os.environ["KHO_BINDINGS_BUILD"] + "/go/cache",
                  "PATH": "/usr/lib/go/bin:/usr/lib/go-1.19/bin:" + os.environ["PATH"]}
-    script = f'cd hello; go mod init hello\n{snippet("go mod")}\ngo run -trimpath . "$0"'
+    script = f'cd hello; go mod init hello\n{snippet("go mod")}\ngo run . "$0"'
     result = run("bash", "-ec", script, clusters.local(None, secure=False).seeds(), environment=published | variables, within=600)
     assert result.out.decode() == "xin chào\n"

@@ -1,6 +1,6 @@
 """A citizens' portal on a temporary, secured cluster. Usage: python3 portal.py [PORT]
 
-One process plays three agencies and the auditor, and nobody logs in. A real portal takes the
+One process plays three agencies, the indexer and the auditor, and nobody logs in. A real portal takes the
 official and the citizen from a session, and each agency keeps its certificate to itself.
 """
 
@@ -93,15 +93,23 @@ class Portal:
         return sorted(receipts.glob(f"{citizen}.*.receipt"))
 
 
+def keep_indexing(registry: Registry, stop: threading.Event) -> None:
+    while not stop.wait(1):
+        with contextlib.suppress(kho.Error):  # If the error lasts, look-ups raise SetupError.
+            registry.catch_up()
+
+
 @contextlib.contextmanager
 def open_portal(home: Path, origin: str) -> Iterator[Portal]:
     with trial.cluster(home) as nodes, trial.gateway(home, nodes, origin) as s3, contextlib.ExitStack() as stack:
         secret = secrets.token_bytes(32)  # A real portal keeps its secret as long as its data.
-        with kho.connect(nodes, certs=home / "cluster/pki/admin/local") as admin:
-            Registry(admin, secret, INDEXED, UNIQUE).rebuild()
-        certs = home / "cluster/pki/service"
-        yield Portal(home, {agency: stack.enter_context(kho.connect(nodes, certs=certs / agency, purpose=purpose))
-                            for agency, (purpose, _) in trial.GRANTS.items()}, secret, *s3)
+        clients = {agency: stack.enter_context(kho.connect(nodes, certs=home / "cluster/pki/service" / agency, purpose=purpose))
+                   for agency, (purpose, _) in trial.GRANTS.items()}
+        indexer, stop = Registry(clients["indexer"], secret, INDEXED, UNIQUE), threading.Event()
+        indexer.catch_up()
+        threading.Thread(target=keep_indexing, args=(indexer, stop), daemon=True).start()
+        stack.callback(stop.set)
+        yield Portal(home, clients, secret, *s3)
 
 
 class Handler(BaseHTTPRequestHandler):

@@ -6,17 +6,18 @@ client/doc/recipes.md shows how to use it, and explains the order of its writes.
     history     CITIZEN/VERSION/NONCE    the fields that the record had at that version
                 CITIZEN/VERSION/until-TIME/NONCE
                                          nothing; a note of the expiry time, or 0, that an update of that version gave
-    index       HASH/NONCE               a claim, "CITIZEN/VERSION": an update of that version has asked for a value
-                "settings"               a keyed hash of the indexed fields' names, or nothing during a rebuild
+    index       HASH/NONCE               a claim, "CITIZEN/VERSION": that version has the value, or its update wants it
+                state/SETTINGS           "TIME CURSOR": when the index was last complete, or 0, and the feed's position
     backlinks   CITIZEN/HASH/NONCE       nothing; the key leads an erasure to the claim
 
-HASH is a keyed hash of a field and its value. NONCE is random, so no two attempts ever share a key.
+HASH is a keyed hash of a field and its value. NONCE is random, except in the claims of catch_up().
 An update takes effect with one conditional write of the record, so a process may stop anywhere, for any time.
 """
 
 import hmac
 import itertools
 import json
+import logging
 import os
 import random
 import re
@@ -24,8 +25,10 @@ import secrets
 import time
 import unicodedata
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
+from datetime import date
 from pathlib import Path
 from typing import Any
 
@@ -37,8 +40,7 @@ Hashes = dict[str, str]  # Maps the HASH of a value to its field.
 CLAIM_KEY = re.compile(rb"[0-9a-f]{32}/[0-9a-f]{32}")
 ERASE_KEYS_MAX = 256  # A receipt has room for thousands, but lists a key again for each restored copy.
 NOTE_KEY = re.compile(rb"[^/]+/(?P<version>[^/]+)/until-(?P<time>[0-9]+)/[^/]+")
-RETRY_SECONDS = 30
-SETTINGS_KEY = b"settings"
+RETRY_SECONDS = LAG_SECONDS_MAX = 30
 
 
 class TakenError(ValueError):
@@ -50,7 +52,7 @@ class RemovedError(ValueError):
 
 
 class SetupError(RuntimeError):
-    """The index is not built, or does not match this process's secret and fields."""
+    """The index for this process's secret and fields is not built, or is out of date."""
 
 
 class _Retry(Exception):
@@ -58,7 +60,7 @@ class _Retry(Exception):
 
 
 class Registry:
-    """Any number of threads and processes may use a registry. Call rebuild() once before the first use."""
+    """Any number of threads and processes may use a registry. One of them must keep calling catch_up()."""
 
     def __init__(self, client: kho.Client, secret: bytes, indexed: Iterable[str] = (), unique: Iterable[str] = ()):
         if len(secret) < 32:
@@ -67,25 +69,29 @@ class Registry:
             raise TypeError("The indexed or unique fields are a string. Pass a list of names.")
         self.client, self.secret, self.unique = client, secret, set(unique)
         self.indexed = sorted(self.unique.union(indexed))
-        self.settings = self._hash("", json.dumps([self.indexed, sorted(self.unique)])).encode()
+        self.state_key = "state/" + self._hash("", json.dumps([self.indexed, sorted(self.unique)]))
 
     def get(self, citizen: str) -> Fields | None:
         """Return the citizen's fields, or None if the citizen is not registered."""
         return _fields(self.client.get_record("citizens", _checked(citizen)))
 
-    def find(self, field: str, value: str) -> list[str]:
-        """Return the citizens who have this value. One who gets or loses it during the call may be included."""
+    def find(self, field: str, *values: object) -> list[str]:
+        """Return the citizens who have one of the values. One who gets or loses it during the call may be included."""
         if field not in self.indexed:
             raise ValueError(f"The field '{field}' has no index. Use one of {self.indexed}.")
-        self._require_settings()
-        return self._holders(self._hash(field, value))
+        self._state(newer_than=time.time() - LAG_SECONDS_MAX)
+        return [citizen for value in values for citizen in self._holders(self._hash(field, value))]
+
+    def between(self, field: str, first: date, last: date) -> list[str]:
+        """Return the citizens whose field has a date, as YYYY-MM-DD, from `first` to `last`. They are sorted by it."""
+        return self.find(field, *map(date.fromordinal, range(first.toordinal(), last.toordinal() + 1)))
 
     def history(self, citizen: str) -> list[Fields]:
         """Return the citizen's earlier fields, newest first."""
         record = self.client.get_record("citizens", _checked(citizen))
         if not record or not record.value:
             return []
-        entries = _group(self.client, "history", citizen, values=True, reverse=True, end=_stamp(citizen, record))
+        entries = _listed(self.client, "history", group=citizen, values=True, reverse=True, end=_stamp(citizen, record))
         values = [record.value] + [entry.value for entry in entries if entry.value]
         # An attempt that has crashed may have stored the same fields once more.
         return [json.loads(older) for newer, older in itertools.pairwise(values) if older != newer]
@@ -110,56 +116,76 @@ class Registry:
                 # Others stop an update by changing the record's version, so a registration needs one too.
                 old = old or self._put("citizens", citizen, b"", if_absent=True)
                 self._attempt(citizen, old, added, value, _expiry(old) if expires is None else expires or None)
-                self._release_own(citizen, before.keys() - after.keys())
+                with suppress(_Retry, kho.Error):  # The claims of former values are harmless if they stay.
+                    for hashed in sorted(before.keys() - after.keys()):
+                        for claim in (claim for claimant, claim in self._claims(hashed) if claimant == citizen):
+                            self._release(citizen, hashed, claim)
                 return json.loads(value)
             except _Retry as error:
                 if time.monotonic() > deadline:
                     raise TimeoutError("The record or the cluster is too busy. Repeat the update.") from error
             time.sleep(random.uniform(0, pause))
             pause = min(2 * pause, 1)
-            old = self._read_again(citizen, old)
+            previous, old = old, self.client.get_record("citizens", citizen)
+            if previous and (not old or (previous.value and not old.value)):  # A retry would undo an erasure.
+                raise RemovedError("The citizen's record was removed during the update. Check whether it was erased.")
 
-    def rebuild(self) -> list[tuple[str, list[str]]]:
-        """Index all records with this registry's secret and fields, which every process must use from now on.
+    def catch_up(self, anew: bool = False) -> None:
+        """Index every record that has changed since the last call, in whatever way. Call it about once per second.
 
-        Look-ups, updates and erasures raise SetupError until a rebuild has succeeded.
-        Returns a field and its citizens for each unique value that several citizens have.
+        The first call, or one with `anew`, indexes all records. After a kho.Error or a crash, the next call continues.
         """
-        _require_collections(self.client)
-        started = self.client.put("index", SETTINGS_KEY, b"")
-        for page in self.client.scan("index"):
-            claims = [claim for claim in page if claim.value and claim.key != SETTINGS_KEY]
-            if backlinks := {f"{_citizen(claim.value)}/{claim.key.decode()}": b"" for claim in claims}:
-                self.client.put_batch("backlinks", backlinks)
-        duplicates = {}
-        for record in itertools.chain.from_iterable(self.client.scan("citizens")):
-            citizen = _checked(record.key.decode())
-            for hashed, field in self._hashes(self._settled_fields(citizen, record)).items():
-                if citizen not in (holders := self._holders(hashed)):
-                    key = _new_key(hashed)
-                    self.client.put("backlinks", f"{citizen}/{key}", b"")
-                    self.client.put("index", key, _stamp(citizen, record))
-                    holders.append(citizen)
-                if field in self.unique and len(holders) > 1:
-                    duplicates[hashed] = field, sorted(holders)
-        self.client.put("index", SETTINGS_KEY, self.settings, if_version=started.version)
-        return sorted(duplicates.values())
+        started, (complete, cursor) = int(time.time()), (0, None) if anew else self._state()
+        if not cursor:
+            usable = {one.name for one in self.client.collections() if one.separator == b"/" and not one.retention}
+            if not usable >= {"index", "backlinks"}:
+                raise SetupError("Create 'index' and 'backlinks' with the separator '/', and without a retention.")
+            self.client.put("index", self.state_key, "0 ")
+            for entries in self.client.scan("index"):  # A restore may have brought claims without their backlinks.
+                claims = [claim for claim in entries if claim.value and CLAIM_KEY.fullmatch(claim.key)]
+                self.client.put_batch("backlinks", {f"{_citizen(c.value)}/{c.key.decode()}": b"" for c in claims})
+        try:
+            with self.client.feed("citizens", cursor=cursor) as feed:
+                for page in feed:
+                    self._index(page.records)
+                    self.client.put("index", self.state_key, f"{started if page.caught_up else complete} {page.cursor.hex()}")
+                    if page.caught_up:
+                        return
+        except kho.Error as error:
+            if error.name != "ECURSOR" or not cursor:  # A restore or a failover has replaced the collection.
+                raise
+            self.catch_up(anew=True)
 
-    def _settled_fields(self, citizen: str, record: kho.Record) -> Fields | None:
-        """Return the citizen's fields, once no update that has begun before the rebuild can change them."""
-        # Such an update has stored an empty record, or the history entry of this version.
-        if record.value and not any(_group(self.client, "history", citizen, start=_stamp(citizen, record))):
-            return _fields(record)
-        with suppress(kho.ChangedError):
-            self.client.put("citizens", citizen, record.value, if_version=record.version, expires=_expiry(record))
-        return self.get(citizen)
-
-    def _read_again(self, citizen: str, old: kho.Record | None) -> kho.Record | None:
-        """Return the record for the next attempt, unless that attempt would bring back an erased citizen."""
-        record = self.client.get_record("citizens", citizen)
-        if old and (not record or (old.value and not record.value)):
-            raise RemovedError("The citizen's record was removed during the update. Check whether it was erased.")
-        return record
+    def _index(self, records: list[kho.Record]) -> None:
+        """Claim the records' values by the steps of _prepare(), with one batch per step."""
+        wanted, unique = {}, {}
+        for record in records:
+            try:
+                citizen, hashes = _checked(record.key.decode()), self._hashes(_fields(record))
+                wanted |= {f"{hashed}/{self._hash(hashed, citizen)}": (citizen, record) for hashed in hashes}
+                unique |= {hashed: field for hashed, field in hashes.items() if field in self.unique}
+            except (ValueError, AttributeError):
+                logging.warning("The record %r is not indexed, because its key or its JSON is invalid.", record.key)
+        backlinks = self.client.put_batch("backlinks", {f"{citizen}/{key}": b"" for key, (citizen, _) in wanted.items()})
+        claims = dict(zip(wanted, self.client.stat_batch("index", list(wanted))))
+        absent = [kho.Item(key, b"", if_absent=True) for key, claim in claims.items() if not claim]
+        claims |= {claim.key.decode(): claim for claim in self.client.put_batch("index", absent)}
+        currents = self.client.stat_batch("citizens", [citizen for citizen, _ in wanted.values()])
+        filled = []
+        for (key, (citizen, record)), backlink, current in zip(wanted.items(), backlinks, currents):
+            if current and current.version == record.version:  # Otherwise the feed brings the newer version.
+                # Even a filled claim gets a new version, which stops a _release() that has read an older record.
+                filled.append(kho.Item(key, _stamp(citizen, record), if_version=claims[key].version))
+            elif not claims[key].length:
+                with suppress(kho.ChangedError):
+                    self.client.delete("index", key, if_version=claims[key].version)
+                    if not current:
+                        self.client.delete("backlinks", backlink.key, if_version=backlink.version)
+        self.client.put_batch("index", filled)
+        with ThreadPoolExecutor(32) as pool, suppress(ValueError, AttributeError):
+            for field, holders in zip(unique.values(), pool.map(lambda hashed: self._holders(hashed, 2), unique)):
+                if len(holders) > 1:
+                    logging.warning("The citizens %s have the same %s. Change all but one.", holders, field)
 
     def _attempt(self, citizen: str, old: kho.Record, added: Hashes, value: bytes, expires: float | None) -> None:
         """Replace the record `old` by `value`, or raise _Retry or an error of update()."""
@@ -197,28 +223,20 @@ class Registry:
         for place, (value, expires) in entries.items():
             self._put(*place, value, if_version=reserved[place].version, expires=expires)
 
-    def _require_settings(self) -> None:
-        stored = self.client.get_record("index", SETTINGS_KEY)
-        _require_built(stored)
-        if stored.value != self.settings:
-            raise SetupError("The index was built with another secret or other fields. Use those, or run rebuild().")
+    def _state(self, newer_than: float = -1) -> tuple[int, bytes | None]:
+        """Return when the index was last complete, and the feed's cursor. Raise SetupError if that is too long ago."""
+        complete, _, cursor = (self.client.get("index", self.state_key) or b"0").decode().partition(" ")
+        if int(complete) <= newer_than:
+            raise SetupError("The index is incomplete. Check that catch_up() runs with this secret and these fields.")
+        return int(complete), bytes.fromhex(cursor) or None
 
     def _require_allowed(self, citizen: str, added: Hashes) -> None:
-        """Raise an error unless the settings match, and no other citizen has one of the added unique values."""
-        self._require_settings()
+        """Raise an error if another citizen has one of the added unique values, or if the index is not built."""
         for hashed, field in added.items():
             if field in self.unique:
-                for claimant, claim in self._claims(hashed):
-                    if claimant != citizen and not self._release(claimant, hashed, claim):
-                        raise TakenError(f"Another citizen has this value of '{field}'. Use another value.")
-
-    def _release_own(self, citizen: str, hashes: Iterable[str]) -> None:
-        """Give up the claims of former values. A stale claim is harmless, so errors are ignored."""
-        with suppress(_Retry, kho.Error):
-            for hashed in sorted(hashes):
-                for claimant, claim in self._claims(hashed):
-                    if claimant == citizen:
-                        self._release(citizen, hashed, claim)
+                self._state(newer_than=0)
+                if not all(self._release(other, hashed, claim) for other, claim in self._claims(hashed) if other != citizen):
+                    raise TakenError(f"Another citizen has this value of '{field}'. Use another value.")
 
     def _release(self, citizen: str, hashed: str, claim: kho.Record) -> bool:
         """Give up a claim, or return False if its citizen has the value."""
@@ -228,8 +246,8 @@ class Registry:
         if record and claim.value.decode() == _stamp(citizen, record):
             # The claim's writer may only be slow. A new version of the record makes it start again.
             self._put("citizens", citizen, record.value, if_version=record.version, expires=_expiry(record))
-        with suppress(kho.InDoubtError):
-            self.client.delete("index", claim.key)
+        with suppress(kho.ChangedError, kho.InDoubtError):
+            self.client.delete("index", claim.key, if_version=claim.version)
         return True
 
     def _commit(self, citizen: str, old: kho.Record, value: bytes, expires: float | None) -> None:
@@ -251,22 +269,19 @@ class Registry:
             raise _Retry from error
 
     def _claims(self, hashed: str) -> list[tuple[str, kho.Record]]:
-        claims = _group(self.client, "index", hashed, values=True, unordered=True)
+        claims = _listed(self.client, "index", group=hashed, values=True, unordered=True)
         return [(_citizen(claim.value), claim) for claim in claims if claim.value]
 
-    def _holders(self, hashed: str) -> list[str]:
+    def _holders(self, hashed: str, claimants_min: int = 1) -> list[str]:
         claimants = sorted({citizen for citizen, _ in self._claims(hashed)})
-        return [citizen for citizen in claimants if hashed in self._hashes(self.get(citizen))]
+        records = self.client.get_batch("citizens", claimants) if len(claimants) >= claimants_min else []
+        return [citizen for citizen, record in zip(claimants, records) if hashed in self._hashes(_fields(record))]
 
     def _hashes(self, fields: Fields | None) -> Hashes:
         """Return the hashes of the indexed values. A list is several values."""
-        hashes = {}
-        for field in self.indexed:
-            values = (fields or {}).get(field)
-            for value in values if isinstance(values, list) else [values]:
-                if value not in (None, ""):
-                    hashes[self._hash(field, value)] = field
-        return hashes
+        values = {field: (fields or {}).get(field) for field in self.indexed}
+        return {self._hash(field, one): field for field, value in values.items()
+                for one in (value if isinstance(value, list) else [value]) if one not in (None, "")}
 
     def _hash(self, field: str, value: object) -> str:
         text = unicodedata.normalize("NFC", f"{field}\0{value}")
@@ -284,13 +299,11 @@ def erase(client: kho.Client, citizen: str, receipts: Path, also: Sequence[str] 
     # A slow writer may have reserved a claim after an earlier erasure had removed its backlink.
     earlier, backlinks = _erased_claims(receipts, citizen), eraser.keys("backlinks")
     while True:
-        _require_built(client.stat("index", SETTINGS_KEY))
         # The backlinks were listed before the record goes, so none of them belongs to a later registration.
         eraser.erase_keys("citizens", [citizen.encode()])
         eraser.erase_claims(backlinks, earlier)
         for collection in "history", *also:
             eraser.erase_group(collection)
-        _require_built(client.stat("index", SETTINGS_KEY))  # A rebuild may have read the record just before.
         if not (backlinks := eraser.keys("backlinks")) and not client.stat("citizens", citizen):
             return
 
@@ -301,15 +314,11 @@ def clean_up(client: kho.Client, receipts: Path) -> list[str]:
     It lists the keys of all four collections, and stores receipts as erase() does. It keeps every registered citizen.
     Returns the citizens whose history it has kept because their record is missing, but is not known to have expired.
     """
-    def listed(collection: str) -> Iterator[kho.Record]:
-        return itertools.chain.from_iterable(client.list(collection))
-
     receipts.mkdir(mode=0o700, exist_ok=True)
-    _require_built(client.stat("index", SETTINGS_KEY))
-    empty = [("index", claim) for claim in listed("index") if not claim.length and claim.key != SETTINGS_KEY]
-    empty += [("citizens", record) for record in listed("citizens") if not record.length]
-    unregistered = {_citizen(entry.key) for collection in ("history", "backlinks") for entry in listed(collection)}
-    unregistered.difference_update(record.key.decode() for record in listed("citizens") if record.length)
+    empty = [("index", claim) for claim in _listed(client, "index") if not claim.length]
+    empty += [("citizens", record) for record in _listed(client, "citizens") if not record.length]
+    unregistered = {_citizen(entry.key) for collection in ("history", "backlinks") for entry in _listed(client, collection)}
+    unregistered.difference_update(record.key.decode() for record in _listed(client, "citizens") if record.length)
     for collection, record in empty:
         with suppress(kho.ChangedError):  # Its writer has filled it meanwhile.
             client.delete(collection, record.key, if_version=record.version)
@@ -350,7 +359,7 @@ class _Eraser:
     receipts: Path
 
     def keys(self, collection: str) -> list[bytes]:
-        return [entry.key for entry in _group(self.client, collection, self.citizen, unordered=True)]
+        return [entry.key for entry in _listed(self.client, collection, group=self.citizen, unordered=True)]
 
     def erase_claims(self, backlinks: list[bytes], more_claims: Iterable[bytes] = ()) -> None:
         """Erase the claims before their backlinks, so that a repetition finds what a crash has left."""
@@ -393,20 +402,6 @@ def _erased_claims(directory: Path, citizen: str) -> set[bytes]:
     return {key for file in files if file.suffix == ".receipt" for key in CLAIM_KEY.findall(file.read_bytes())}
 
 
-def _require_collections(client: kho.Client) -> None:
-    collections = {collection.name: collection for collection in client.collections()}
-    for name in "history", "index", "backlinks":
-        if name not in collections or collections[name].separator != b"/":
-            raise SetupError(f"There is no collection '{name}' with the separator '/'. Create it.")
-        if name != "history" and collections[name].retention:
-            raise SetupError(f"The collection '{name}' has a retention, which would delete entries in use. Remove it.")
-
-
-def _require_built(settings: kho.Record | None) -> None:
-    if not settings or not settings.length:
-        raise SetupError("The index is not built. Run rebuild(), or wait for its end, and repeat the call.")
-
-
 def _checked(citizen: str) -> str:
     if not re.fullmatch("[0-9A-Za-z_-]{1,64}", citizen):
         raise ValueError("The citizen's number is invalid. Use 1 to 64 of A-Z, a-z, 0-9, '_' and '-'.")
@@ -436,5 +431,5 @@ def _new_key(prefix: str) -> str:
     return f"{prefix}/{secrets.token_hex(16)}"
 
 
-def _group(client: kho.Client, collection: str, group: str, **options: Any) -> Iterator[kho.Record]:
-    return itertools.chain.from_iterable(client.list(collection, group=group, **options))
+def _listed(client: kho.Client, collection: str, **options: Any) -> Iterator[kho.Record]:
+    return itertools.chain.from_iterable(client.list(collection, **options))

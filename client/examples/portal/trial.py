@@ -9,9 +9,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 COLLECTIONS = "citizens", "history", "index", "backlinks", "scans"
-# Each agency has its own certificate, a purpose, and these rights. None has "list", which would export everybody.
+# Each agency has its own certificate, a purpose, and these rights. "list" can export everybody.
 GRANTS = {"registry": ("registration", dict.fromkeys(COLLECTIONS, "group,write")),
           "tax": ("assessment", {"citizens": "read", "index": "group", "scans": "group"}),
+          "indexer": ("indexing", {"citizens": "list", "index": "list,write", "backlinks": "write"}),
           "privacy": ("erasure", dict.fromkeys(COLLECTIONS, "erase") | {"backlinks": "group,erase"})}
 
 

@@ -16,11 +16,12 @@ import time
 import unicodedata
 import unittest
 from concurrent.futures import ThreadPoolExecutor
+from datetime import date
 from pathlib import Path
 from unittest import mock
 
 import kho
-from registry import SETTINGS_KEY, Registry, RemovedError, SetupError, TakenError, clean_up, erase
+from registry import Registry, RemovedError, SetupError, TakenError, clean_up, erase
 
 COLLECTIONS = "citizens", "history", "index", "backlinks"
 processes = multiprocessing.get_context("fork")
@@ -28,7 +29,7 @@ processes = multiprocessing.get_context("fork")
 
 def connect(service):
     client = kho.connect(certs=Path(os.environ["SERVICES"], service))
-    return Registry(client, Path(os.environ["SECRET"]).read_bytes(), ["phone", "household"], ["email"])
+    return Registry(client, Path(os.environ["SECRET"]).read_bytes(), ["phone", "household", "registered"], ["email"])
 
 
 def command(*arguments):
@@ -44,11 +45,11 @@ def merge(old, **fields):
 class Case(unittest.TestCase):
     def start_services(self):
         self.admin = self.enterContext(kho.connect())
-        services = [connect(call) for call in ("get", "find", "history", "update", "erase", "rebuild")]
+        services = [connect(call) for call in ("get", "find", "history", "update", "erase", "catch-up")]
         for service in services:
             self.enterContext(service.client)
-        reader, finder, historian, self.writer, self.eraser, rebuilder = services
-        self.get, self.find, self.history, self.rebuild = reader.get, finder.find, historian.history, rebuilder.rebuild
+        reader, self.finder, historian, self.writer, self.eraser, self.indexer = services
+        self.get, self.find, self.history = reader.get, self.finder.find, historian.history
 
     def setUp(self):
         self.start_services()
@@ -56,7 +57,8 @@ class Case(unittest.TestCase):
         for collection in COLLECTIONS:
             for page in self.admin.list(collection):
                 self.admin.delete_batch(collection, [record.key for record in page])
-        self.rebuild()
+        self.enterContext(mock.patch("registry.LAG_SECONDS_MAX", 9999))  # No indexer runs in the background.
+        self.indexer.catch_up()
 
     def set(self, citizen, expires=None, **fields):
         self.writer.update(citizen, lambda old: (old or {}) | fields, expires)
@@ -86,7 +88,7 @@ class Case(unittest.TestCase):
     def stored(self, text=""):
         """Returns the collection, the key and the value of each record that contains a text."""
         return sorted((name, record.key, record.value) for name in COLLECTIONS for page in self.admin.scan(name)
-                      for record in page if record.key != SETTINGS_KEY and text.encode() in record.key + record.value)
+                      for record in page if not record.key.startswith(b"state/") and text.encode() in record.key + record.value)
 
 
 class Calls(Case):
@@ -127,11 +129,12 @@ class Calls(Case):
 
     def test_other_settings_are_refused(self):
         self.set("AN", phone="1", email="x")
-        before, secret, fields = self.stored(), self.writer.secret, ["household", "phone", "email"]
+        before, secret, fields = self.stored(), self.writer.secret, ["household", "registered", "phone", "email"]
         for settings in (bytes(32), fields, ["email"]), (secret, ["phone"], ["email"]), (secret, fields, []):
             other = Registry(self.admin, *settings)
-            self.assertRaisesRegex(SetupError, "another secret", other.find, "phone", "1")
-            self.assertRaisesRegex(SetupError, "another secret", other.update, "BINH", lambda old: {"email": "x"})
+            self.assertRaisesRegex(SetupError, "this secret", other.find, "phone", "1")
+            if other.unique:
+                self.assertRaisesRegex(SetupError, "this secret", other.update, "BINH", lambda old: {"email": "x"})
         self.assertEqual(self.stored(), before)
         self.assertEqual(Registry(self.admin, secret, fields, ["email"]).find("phone", "1"), ["AN"])
         self.assertRaises(TypeError, Registry, self.admin, secret, unique="email")
@@ -139,27 +142,50 @@ class Calls(Case):
     def test_unsuitable_collections_are_refused(self):
         for setting in {"separator": None}, {"retention": 86400}:
             collections = [dataclasses.replace(collection, **setting) for collection in self.admin.collections()]
-            with mock.patch.object(self.writer.client, "collections", return_value=collections):
-                self.assertRaisesRegex(SetupError, *setting, self.writer.rebuild)
+            with mock.patch.object(self.indexer.client, "collections", return_value=collections):
+                self.assertRaisesRegex(SetupError, *setting, self.indexer.catch_up, anew=True)
 
-    def test_an_unfinished_rebuild_is_noticed(self):
-        def interrupted_rebuild():
-            with mock.patch.object(kho.Client, "scan", side_effect=InterruptedError):
-                self.assertRaises(InterruptedError, self.rebuild)
-
-        with self.before(self.eraser.client, "erase", interrupted_rebuild):
-            self.assertRaises(SetupError, self.erase, "AN")
-        for call in (self.set, "AN"), (self.find, "phone", "1"), (self.erase, "AN"), (self.clean_up,):
-            self.assertRaisesRegex(SetupError, "not built", *call)
-
-    def test_a_new_secret_stops_the_updates_that_are_running(self):
+    def test_a_look_up_is_refused_while_the_index_is_incomplete_or_old(self):
+        with mock.patch("registry.time", time=lambda: time.time() + 10000):
+            self.assertRaises(SetupError, self.find, "phone", "1")
+        with mock.patch.object(self.indexer, "_index", side_effect=InterruptedError):
+            self.assertRaises(InterruptedError, self.indexer.catch_up, anew=True)
+        self.assertRaises(SetupError, self.find, "phone", "1")
+        self.assertRaises(SetupError, self.set, "AN", email="x")
         self.set("AN", phone="1")
-        other = Registry(self.admin, bytes(32), ["phone"])
-        for citizen, step in itertools.product(("AN", "BINH"), ("_prepare", "_commit")):
-            with self.before(self.writer, step, other.rebuild):
-                self.assertRaises(SetupError, self.set, citizen, phone="2")
-            self.assertEqual((other.find("phone", "1"), self.get("BINH")), (["AN"], None))
-            self.rebuild()
+        self.erase("BINH")
+        self.indexer.catch_up()
+        self.assertEqual(self.find("phone", "1"), ["AN"])
+
+    def test_another_index_is_built_while_the_services_run(self):
+        self.set("AN", phone="1", name="An")
+        other = Registry(self.admin, bytes(32), ["name"])
+        with self.before(other, "_index", lambda: self.set("BINH", phone="1", name="An")):
+            other.catch_up()
+        self.assertEqual(self.find("phone", "1"), ["AN", "BINH"])
+        other.catch_up()
+        self.assertEqual(other.find("name", "An"), ["AN", "BINH"])
+
+    def test_an_import_is_indexed_in_batches_despite_invalid_records(self):
+        rows = {f"{number:04}": json.dumps({"phone": number, "household": number // 4}) for number in range(1000)}
+        self.admin.put_batch("citizens", rows | {"CSV": "1,2", "LIST": "[1]", "a/b": '{"phone": 7}'})
+        with self.assertLogs() as logged, mock.patch.object(self.indexer.client, "_run", wraps=self.indexer.client._run) as run:
+            self.indexer.catch_up()
+        self.assertEqual(sum("is not indexed" in line for line in logged.output), 3)
+        self.assertLess(run.call_count, 500)
+        self.assertEqual((self.find("phone", 7), self.find("household", 249)), (["0007"], ["0996", "0997", "0998", "0999"]))
+
+    def test_a_range_includes_both_ends(self):
+        days = {"AN": "2024-03-01", "BINH": "2024-02-29", "CHI": "2023-12-31", "DUNG": "2023-12-30", "EM": "2024-03-02"}
+        for citizen, day in days.items():
+            self.set(citizen, registered=day)
+        self.assertEqual(self.finder.between("registered", date(2023, 12, 31), date(2024, 3, 1)), ["CHI", "BINH", "AN"])
+
+    def test_the_indexer_brings_back_nothing_of_an_erased_citizen(self):
+        self.set("AN", phone="1")
+        with self.before(self.indexer.client, "stat_batch", lambda: self.erase("AN")):
+            self.indexer.catch_up()
+        self.assertEqual(self.stored(), [])
 
     def test_no_update_or_registration_outlives_an_erasure(self):
         for registered, step in itertools.product((True, False), ("_prepare", "_commit")):
@@ -233,7 +259,7 @@ class Calls(Case):
 
 
 class Kills(Case):
-    rounds, steps = 1, range(2, 5)  # In these steps, an update writes its empty records.
+    rounds, steps = 1, range(1, 4)  # In these steps, an update writes its empty records.
 
     def start(self, function, *arguments):
         process = processes.Process(target=function, args=arguments)
@@ -337,17 +363,29 @@ class Restores(Case):
         self.restore(backup, *COLLECTIONS)
         self.assertEqual(self.stored(), kept)
 
-    def test_a_rebuild_adds_claims_and_backlinks_and_reports_duplicates(self):
+    def test_a_restored_record_is_found(self):
+        self.set("AN", phone="1")
+        backup = self.back_up()
+        self.set("AN", phone="2")
+        self.indexer.catch_up()
+        command("restore", backup, "citizens", "AN", "--yes", "--key-file", f"{backup}.keys")
+        self.indexer.catch_up()
+        self.assertEqual([self.find("phone", phone) for phone in "12"], [["AN"], []])
+
+    def test_the_indexer_starts_again_after_a_take_over_and_reports_duplicates(self):
         self.set("CHI", email="x")
         backup = self.back_up()
         self.set("CHI", email="y")
         self.restore(backup, "citizens", "backlinks")
         self.admin.put("citizens", "DUNG", json.dumps({"email": "x", "phone": "1"}))
-        self.assertEqual(self.find("email", "x"), [])
-        self.assertEqual(self.rebuild(), [("email", ["CHI", "DUNG"])])
+        with self.assertLogs() as logged:
+            self.indexer.catch_up()
+        self.assertIn("['CHI', 'DUNG'] have the same email", logged.output[-1])
         self.set("DUNG", email="z")
+        self.indexer.catch_up()
         before = self.stored()
-        self.assertEqual((self.rebuild(), self.stored()), ([], before))
+        self.indexer.catch_up(anew=True)
+        self.assertEqual(self.stored(), before)
         self.assertEqual((self.find("email", "x"), self.find("phone", "1")), (["CHI"], ["DUNG"]))
         for citizen in "CHI", "DUNG":
             self.erase(citizen)

@@ -64,7 +64,7 @@ class Client:
         self.step, self.attempts = step, attempts
         nonces = itertools.count(number << 16)
         registry.secrets = types.SimpleNamespace(token_hex=lambda size: f"{next(nonces):032x}")
-        registry.time = types.SimpleNamespace(monotonic=lambda: 0, sleep=self.sleep)
+        registry.time = types.SimpleNamespace(monotonic=lambda: 0, time=lambda: 1, sleep=self.sleep)
         registry._store_receipt, registry._erased_claims = self.store_receipt, self.erased_claims
         self.registry = registry.Registry(self, bytes(32), indexed=["phone"], unique=["email"])
 
@@ -81,12 +81,24 @@ class Client:
         return {key.partition("/")[2].encode() for key in self.step("keys", "receipts", citizen)}
 
     def get_record(self, collection, key):
-        if key == registry.SETTINGS_KEY:  # No actor changes the settings, so this needs no step.
-            return to_record(text(key), 1, text(self.registry.settings))
         found = self.step("read", collection, key)
         return found and to_record(key, *found)
 
     stat = get_record
+
+    def get(self, collection, key):
+        return b"1 00"  # No actor changes the state of the index, so this needs no step.
+
+    def get_batch(self, collection, keys):
+        return [self.get_record(collection, key) for key in keys]
+
+    stat_batch = get_batch
+
+    def put_batch(self, collection, items):
+        items = itertools.starmap(kho.Item, items.items()) if isinstance(items, dict) else items
+        return [to_record(item.key, self.put(collection, item.key, item.value, if_absent=item.if_absent,
+                                             if_version=isinstance(item.if_version, kho.Version) and item.if_version or None)
+                          .version.counter, text(item.value)) for item in items]
 
     def put(self, collection, key, value, if_version=None, if_absent=False, expires=None):
         condition = 0 if if_absent else if_version and if_version.counter
@@ -156,7 +168,11 @@ class Actor(NamedTuple):
                 case "expire":
                     client.delete("citizens", self.citizen)
                 case "find":
-                    assert self.citizen in client.registry.find(**self.fields), "a look-up misses a citizen"
+                    assert self.citizen in client.registry.find(*self.fields.values()), "a look-up misses a citizen"
+                case "restore" | "index":
+                    if self.kind == "restore":
+                        client.put("citizens", self.citizen, json.dumps(self.fields | {"log": [number]}))
+                    client.registry._index(list(filter(None, [client.get_record("citizens", self.citizen)])))
                 case _:
                     client.registry.update(self.citizen, change)
         except kho.InDoubtError:
@@ -230,7 +246,7 @@ def check_outcomes(store, actors, outcomes, faulty):
         log = records(store).get(citizen, {}).get("log", [])
         for number, kind, outcome in own:
             assert log.count(number) <= (outcome != "refused"), "an update is applied too often"
-            assert removed or kind in ("find", "clean up") or outcome != "done" or number in log, "an update is lost"
+            assert removed or kind in ("find", "clean up", "index") or outcome != "done" or number in log, "an update is lost"
         if log and "expire" not in kinds and set(erasures) <= {"done"}:
             history = [fields["log"] for fields in alone(store).registry.history(citizen)]
             assert history == [log[:length] for length in range(len(log) - 1, 0, -1)], "the history is wrong"
@@ -287,9 +303,12 @@ def explore(setup, actors, attempts=2, faults=False):
         store, logs, fault = state = stack.pop()
         try:
             requests, outcomes = zip(*itertools.starmap(resume, enumerate(logs)))
-            check_once(check_store, store)
-            check_once(check_actors, store, outcomes, faults and fault != "possible")
-            check_once(check_clean_up, store)
+            restores = [outcome for actor, outcome in zip(actors, outcomes) if actor.kind == "restore"]
+            if set(restores) <= {"done"}:  # The index lacks a restored record until the indexer is done.
+                check_once(check_store, store)
+            if not restores:  # A restore undoes updates.
+                check_once(check_actors, store, outcomes, faults and fault != "possible")
+                check_once(check_clean_up, store)
         except AssertionError as error:
             error.add_note("The steps, from the last to the first:")
             while parents[state]:
@@ -314,7 +333,8 @@ def explore(setup, actors, attempts=2, faults=False):
 
 
 AN, AN_X, BINH = register("AN"), register("AN", email="x"), register("BINH")
-ERASE, EXPIRE, CLEAN_UP = (Actor(kind, "AN") for kind in ("erase", "expire", "clean up"))
+ERASE, EXPIRE, CLEAN_UP, INDEX = (Actor(kind, "AN") for kind in ("erase", "expire", "clean up", "index"))
+RESTORE = Actor("restore", "AN", {"phone": "x"})
 # A scenario has the arguments of explore().
 SMALL = {
     "two updates want one value": ([AN, BINH], [update("AN", email="x"), update("BINH", email="x")], 1),
@@ -329,6 +349,9 @@ SMALL = {
     "a registration during a clean-up": ([AN_X, EXPIRE], [register("AN", phone="x"), CLEAN_UP], 1),
     "a look-up during an update": ([AN_X], [update("AN", phone="y"),
                                             Actor("find", "AN", {"field": "email", "value": "x"})]),
+    "the indexer during an erasure": ([register("AN", phone="x")], [INDEX, ERASE]),
+    "the indexer during an update": ([RESTORE], [INDEX, update("AN", phone="y")], 1),
+    "a restore during an update": ([RESTORE], [update("AN", phone=None), RESTORE], 1),
     "an update with a fault": ([AN_X], [update("AN", email="y")], 2, True),
     "an erasure with a fault": ([AN_X, update("AN", email="y")], [ERASE], 1, True),
 }
@@ -348,13 +371,16 @@ MUTATIONS = [
     ("an update during an erasure", "if_version=reserved[place].version, ", "", "survives|leaves a trace"),
     ("an update during an erasure", "not current or current.version != old.version", "False", "erasure|backup|trace"),
     ("an update during an erasure", "undo.extend(backlinks)", "pass", "without a crash"),
-    ("an update during an erasure", "if not current:", "if True:", "backup"),
+    ("an update during an erasure", "if not current:\n            undo", "if True:\n            undo", "backup"),
     ("an update during an erasure", ".union(more_claims)", "", "leaves a claim"),
     ("an update during an erasure", 'not (backlinks := eraser.keys("backlinks")) and ', "", "survives"),
     ("a registration during an erasure", "[citizen.encode()])",
      '[citizen.encode()]); backlinks = eraser.keys("backlinks")', "look-up|trace"),
     ("a registration during a clean-up", 'if client.stat("citizens", citizen):', "if False:", "look-up|trace"),
     ("a registration during a clean-up", "record.key, if_version=record.version", "record.key", "look-up|lost|trace"),
+    ("the indexer during an erasure", "if current and current.version == record.version", "if True", "erasure|backup|trace"),
+    ("the indexer during an erasure", "record), if_version=claims[key].version", "record)", "erasure|backup|trace"),
+    ("a restore during an update", "claim.key, if_version=claim.version", "claim.key", "look-up"),
     ("an update with a fault", "raise  # The record", "[self.client.delete(*place) for place in undo]; raise  #",
      "look-up|history"),
     ("an update with a fault", 'verdict.name == "ENOTAPPLIED"', "True", "look-up|history|too often"),
