@@ -3,7 +3,8 @@
  * Creation makes each shard's directory with a blank manifest (blank_manifest.h). It then writes
  * DIR/node under a temporary name, renames it, and syncs DIR and its parent. The directory is valid
  * only once DIR/node exists. Opening reads the identity and takes the lock. For each shard, it then
- * probes O_DIRECT and its alignment with a temporary file, and lists the files.
+ * probes O_DIRECT and its alignment with a temporary file, and lists the files. It waits for
+ * each file that a killed node may still be writing (file_lock.h).
  *
  * DIR/node is a text file with these lines in this order, each terminated by "\n":
  *      kho-node 7                   format version
@@ -22,6 +23,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <internal/base/hash.h>
+#include <internal/base/mutation.h>
 #include <internal/program/logger.h>
 #include <internal/proto/map.h>
 #include <sys/file.h>
@@ -31,6 +33,7 @@
 
 #include "node/base/blank_manifest.h"
 #include "node/base/disk_remedy.h"
+#include "node/io/file_lock.h"
 #include "node/io/warnings.h"
 
 #define LOCK_NAME  "lock"
@@ -219,7 +222,9 @@ static int identity_read(const char *path, int dir_fd, struct identity *ret, cha
 static const struct file_system file_systems[] = {
     {0xEF53, "ext4", NULL, NULL},
     {0x58465342, "xfs", NULL, NULL},
-    {0x9123683E, "btrfs", NULL, NULL},
+    {0x9123683E, "btrfs", NULL,
+     "it needs new space even to write a preallocated file, so a full disk would stop deletes too; "
+     "use ext4 or XFS, and move an existing data directory there while its node is stopped"},
     {0x794c7630, "overlayfs", NULL, NULL},
     {0x01021994, "tmpfs", "its files are kept in memory, so a reboot loses all records; use a disk",
      NULL},
@@ -249,7 +254,7 @@ int datadir_file_system(const char *path, int fd, const struct file_system **ret
             *ret_system = &file_systems[i];
     }
 
-    if ((*ret_system)->refusal == NULL)
+    if ((*ret_system)->refusal == NULL || KHO_MUTATION(any_file_system))
         return 0;
     snprintf(error, DATADIR_ERROR_MAX, "%s is on %s: %s", path, (*ret_system)->name,
              (*ret_system)->refusal);
@@ -621,6 +626,13 @@ static int file_add(const char *path, struct shard_dir *shard, const char *text,
             warnings_log(WARNING_UNKNOWN_FILE, "%s/%s/%s is not a kho file and is ignored", path,
                          shard->name, text);
         return 0;
+    }
+
+    int result = inspecting || KHO_MUTATION(lock_not_awaited) ? 0 : file_lock_await(shard, text);
+    if (result != 0) {
+        snprintf(error, DATADIR_ERROR_MAX, "%s/%s/%s: cannot lock the file: %s", path, shard->name,
+                 text, strerror(-result));
+        return result;
     }
 
     struct file_found *files =

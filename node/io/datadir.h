@@ -55,7 +55,8 @@ struct datadir {
  * them. */
 int datadir_init(const char *path, const struct identity *identity, char *error);
 /* Opens, locks and checks a data directory, then finds the alignment and lists the files of each
- * shard. Returns 0, or -errno with the cause and the remedy in `error`; -EWOULDBLOCK means that
+ * shard. It first waits for the writes that a killed node has left in flight (file_lock.h).
+ * Returns 0, or -errno with the cause and the remedy in `error`; -EWOULDBLOCK means that
  * another process has the lock, and -EBADMSG that the identity is invalid. Warnings are logged. */
 int datadir_open(const char *path, struct datadir *ret_datadir, char *error);
 /* Like datadir_open(), but it changes nothing and takes no lock, so a node may be running. It

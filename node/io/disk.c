@@ -4,7 +4,7 @@
  * calls need one request. A short read or write continues where it stopped, rounded down to the
  * direct I/O alignment. Creating a file first unlinks an old file of the same name. OP_CLOSE_FILE
  * waits for all other ops of its file. OP_SPACE calls fstatvfs() directly, because that does not
- * wait for the disk.
+ * wait for the disk. Every open file is locked (file_lock.h).
  *
  * If a file system discards freed blocks, removing a whole segment stalls the disk for several
  * hundred milliseconds. A gradual unlink therefore frees SHRINK_BYTES at a time, with pauses.
@@ -27,6 +27,8 @@
 #include <sys/statvfs.h>
 #include <sys/uio.h>
 #include <unistd.h>
+
+#include "node/io/file_lock.h"
 
 enum { RETRIES_MAX = 10, FILES_MAX = 1 << 20, BALLAST_BYTES = 4 << 20, BALLAST_STEP = 512 << 10 };
 enum { SHRINK_BYTES = 4 << 20, SHRINK_PAUSE_NS = 20000000 };
@@ -240,6 +242,12 @@ static void call_end(struct disk_call *call, int result)
         file_close(disk, file);
 }
 
+/* Returns true if an OP_OPEN is at its first step of creating a file. */
+static bool removes_leftover(const struct disk_call *call)
+{
+    return (call->op->flags & OP_OPEN_CREATE) != 0 && !call->old_file_removed;
+}
+
 static int open_flags(const struct disk_call *call)
 {
     int flags = O_RDWR | O_CLOEXEC | O_NOFOLLOW;
@@ -291,7 +299,7 @@ static struct io_request call_next_request(const struct disk_call *call)
     switch (op->kind) {
     case OP_OPEN:
         /* The file is created with O_EXCL, so a leftover of the same name is removed first. */
-        if ((op->flags & OP_OPEN_CREATE) != 0 && !call->old_file_removed)
+        if (removes_leftover(call))
             return (struct io_request){.kind = IO_UNLINK, .fd = dir_fd, .name = call->name};
         return (struct io_request){
             .kind = IO_OPEN, .fd = dir_fd, .name = call->name, .flags = open_flags(call)};
@@ -364,13 +372,22 @@ static void transfer_ended(struct disk_call *call, uint32_t result)
     call_submit(call);
 }
 
+/* Locks a file that has just been opened. Returns `fd`, or closes the file and returns -errno. */
+static int open_lock(int fd)
+{
+    int error = file_lock_take(fd);
+    if (error != 0)
+        close(fd);
+    return error != 0 ? error : fd;
+}
+
 static void open_ended(struct disk_call *call, int result)
 {
     struct op *op = call->op;
 
     /* The first result of a creation is that of unlinking a leftover, which usually does not
      * exist. */
-    if ((op->flags & OP_OPEN_CREATE) != 0 && !call->old_file_removed) {
+    if (removes_leftover(call)) {
         if (result < 0 && result != -ENOENT) {
             call_end(call, result);
             return;
@@ -428,6 +445,8 @@ static void call_ended(struct task *task, int result)
     if (op->kind == OP_READ && (result == -ENODATA || result == -EILSEQ || result == -EREMOTEIO ||
                                 result == -EUCLEAN || result == -EBADMSG))
         result = -EIO;
+    if (op->kind == OP_OPEN && result >= 0 && !removes_leftover(call))
+        result = open_lock(result);
     if (call_retry(call, result))
         return;
 

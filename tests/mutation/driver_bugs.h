@@ -16,6 +16,9 @@
  *   idle_stay_active          connections still count as active after a pause
  *   lone_client_not_polled    a shard on a contended CPU does not even poll for a single client
  *   disk_coalesced            a completion of the disk waits for further completions
+ *   file_not_locked           a node does not lock the files that it writes
+ *   lock_not_awaited          a starting node does not wait for those locks
+ *   any_file_system           a node runs on btrfs and ZFS
  *   write_passes_its_key      a delete passes a waiting put of its key in a queue, and the reverse
  *   waiting_keys_forgotten    a queue forgets the waiting keys when their table grows
  *   blocked_delete_holds_line later deletes wait behind one that waits for a put

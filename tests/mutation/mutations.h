@@ -40,6 +40,22 @@
     X(damaged_partition_votes, "a partition that may have lost versions votes with what remains")  \
     X(delete_absent, "a deleted key is reported as never written")                                 \
     X(emptied_shard_starts, "a shard that has lost all its files starts as a new one")             \
+    X(late_write_not_awaited, "a node starts before the writes of its killed predecessor arrive")  \
+    X(restart_unannounced, "a shard that has restarted does not say that it is unconfirmed")       \
+    X(blank_copy_confirmed, "a copy from before the node's first start counts as a new node")      \
+    X(read_trusts_unconfirmed, "a read with an unconfirmed vote does not hear the others")         \
+    X(unconfirmed_overrules, "an unconfirmed replica helps to outvote a higher version")           \
+    X(ballot_trusts_unconfirmed, "a ballot with an unconfirmed promise does not hear the others")  \
+    X(refused_version_ignored, "such a ballot ignores a higher version in a refusal")              \
+    X(list_trusts_unconfirmed, "a listing with an unconfirmed vote does not hear the others")      \
+    X(probe_trusts_unconfirmed, "such a listing settles a key without the others")                 \
+    X(feed_trusts_unconfirmed, "a feed with an unconfirmed vote does not hear the others")         \
+    X(stopped_replica_awaited, "an unconfirmed quorum waits for a node that refuses connections")  \
+    X(hung_replica_awaited, "an unconfirmed quorum waits for a stalled replica without end")       \
+    X(confirmation_outlives_restart, "a shard accepts the confirmation of an earlier start")       \
+    X(confirmation_ignores_reconnect, "a repair confirms a shard that has restarted meanwhile")    \
+    X(collections_share_block, "records of different collections are compressed together")         \
+    X(mixed_block_stored, "a client's block with several collections is stored as it is")          \
     X(rollback_forgotten, "a client forgets that it has accepted a shorter log")                   \
     X(rollback_hidden_by_writes, "new writes make up for those that a snapshot lacks")             \
     X(rollback_unwitnessed, "the witness does not advance after a reported rollback")              \

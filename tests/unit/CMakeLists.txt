@@ -32,7 +32,7 @@ target_link_libraries(kho_test_driver PUBLIC kho_client_core kho_security PkgCon
 foreach(name net resolver etcd_json named_options map_view preview_memory)
   target_link_libraries(unit_${name}_test PRIVATE kho_test_driver)
 endforeach()
-foreach(name io_engine disk capacity tls_handshake wait_policy)
+foreach(name io_engine disk datadir capacity tls_handshake wait_policy)
   target_link_libraries(unit_${name}_test PRIVATE kho_node_driver)
 endforeach()
 target_link_libraries(unit_resources_test PRIVATE kho_program)

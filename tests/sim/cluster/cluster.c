@@ -599,6 +599,8 @@ void node_start(struct node *node)
         options.audit_bytes_max = cluster->options.audit_bytes_max;
     if (cluster->options.erasure_period_ms > 0)
         options.erasure_period_ms = cluster->options.erasure_period_ms;
+    for (uint32_t i = 0; i < node->shard_count; i++)
+        vdisk_await_late_writes(node->shards[i].disk);
     CLUSTER_OBSERVE(cluster, starting, node);
     for (uint32_t i = 0; i < node->shard_count; i++)
         if (!create_and_start_shard(&node->shards[i], &options, &rng))

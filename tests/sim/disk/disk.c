@@ -244,6 +244,7 @@ struct vdisk *vdisk_create(struct sim *sim, const char *name, uint32_t alignment
     disk->medium.clock = 1;
     sim_rng(sim, name, 0, &disk->timing_rng);
     sim_rng(sim, name, 1, &disk->crash_rng);
+    sim_rng(sim, name, 2, &disk->late_rng);
     for (int i = 0; i < SIM_FAULT_COUNT; i++) {
         char named[64];
         snprintf(named, sizeof named, "%s %s", name, sim_fault_name((enum sim_fault)i));
@@ -258,6 +259,7 @@ void vdisk_wipe(struct vdisk *disk)
 {
     while (disk->ios != NULL)
         vdisk_io_free(disk, disk->ios);
+    vdisk_drop_late_writes(disk);
     medium_clear(&disk->medium);
     while (disk->misdirected_writes != NULL) {
         struct misdirected_write *write = disk->misdirected_writes;
@@ -310,6 +312,7 @@ bool vdisk_poke_unmarked(struct vdisk *disk, struct file_name name, uint64_t off
     struct inode *inode = dir_find(&disk->medium.visible, name);
     if (inode == NULL || offset + len > inode->size)
         return false;
+    vdisk_drop_late_writes(disk);
     inode_poke(inode, offset, bytes, len);
     return true;
 }
@@ -326,12 +329,14 @@ bool vdisk_poke(struct vdisk *disk, struct file_name name, uint64_t offset, cons
 void vdisk_put_file(struct vdisk *disk, struct file_name name, const uint8_t *bytes, size_t len)
 {
     KHO_ASSERT(disk->ios == NULL);
+    vdisk_drop_late_writes(disk);
     medium_put(&disk->medium, name, bytes, len);
 }
 
 void vdisk_truncate(struct vdisk *disk, struct file_name name, uint64_t size)
 {
     KHO_ASSERT(disk->ios == NULL);
+    vdisk_drop_late_writes(disk);
     inode_truncate(dir_find(&disk->medium.visible, name), size);
     vdisk_mark_damaged(disk);
 }
@@ -378,6 +383,7 @@ bool vdisk_make_unreadable(struct vdisk *disk, struct file_name name, uint64_t o
         return false;
     if (name.kind == FILE_SEGMENT)
         vdisk_mark_damaged(disk);
+    vdisk_drop_late_writes(disk);
     inode_make_unreadable(inode, offset, len);
     return true;
 }

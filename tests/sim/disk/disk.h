@@ -2,7 +2,8 @@
  *
  * It adds latencies and random faults to the disk model (tests/lib/disk/medium.h). At a power cut,
  * the seed decides which unstable sectors survive. A killed process loses no completed write, and
- * each write in flight is either applied or lost as a whole. */
+ * each write in flight is either applied or lost as a whole. A direct write may be *late*: it is
+ * applied up to VDISK_LATE_MAX_NS after the kill. */
 #ifndef KHO_TESTS_SIM_DISK_DISK_H
 #define KHO_TESTS_SIM_DISK_DISK_H
 
@@ -11,6 +12,8 @@
 #include "tests/sim/sim.h"
 
 struct vdisk;
+
+#define VDISK_LATE_MAX_NS (3 * SIM_S)
 
 enum vdisk_crash { VDISK_KILL = 1, VDISK_POWER };
 
@@ -57,6 +60,10 @@ void vdisk_submit(struct vdisk *disk, struct op *op);
 /* Simulates a crash of the node. Operations in flight never complete, and all handles are
  * closed. */
 void vdisk_crash(struct vdisk *disk, enum vdisk_crash crash_kind);
+/* Returns true if a write of a killed process has yet to arrive. */
+bool vdisk_has_late_write(const struct vdisk *disk);
+/* Stands for the wait of a starting node (node/io/file_lock.h): the late writes arrive at once. */
+void vdisk_await_late_writes(struct vdisk *disk);
 /* Lists the directory. Stores at most `max` entries, and returns the total number of files. */
 size_t vdisk_list(const struct vdisk *disk, struct file_found *ret_files, size_t max);
 /* Returns true while an operation is in flight. */

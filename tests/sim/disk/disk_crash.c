@@ -154,6 +154,9 @@ static void io_kill(struct vdisk *disk, struct io *io)
     disk->medium.clock++;
     switch (io->submitted_op.kind) {
     case OP_WRITE: {
+        if (vdisk_delay_write(disk, io))
+            break;
+
         /* The data becomes visible but not stable, because even a durable write has not been
          * flushed yet. */
         struct inode *inode = medium_handle(&disk->medium, io->submitted_op.file)->inode;
@@ -185,6 +188,7 @@ void vdisk_crash(struct vdisk *disk, enum vdisk_crash crash_kind)
         vdisk_io_free(disk, disk->ios);
     }
     if (crash_kind == VDISK_POWER) {
+        vdisk_drop_late_writes(disk);
         directory_crash(disk);
         for (struct inode *inode = disk->medium.inodes; inode != NULL; inode = inode->next)
             file_crash(disk, inode);

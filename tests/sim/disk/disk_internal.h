@@ -31,12 +31,14 @@ struct vdisk {
     void *owner;
     /* `timing_rng` chooses latencies, and `crash_rng` chooses what survives a crash. */
     struct kho_random timing_rng, crash_rng;
+    struct kho_random late_rng;             /* chooses the late writes */
     struct kho_random rng[SIM_FAULT_COUNT]; /* per fault, so that disabling one affects no other */
     struct vdisk_faults faults;
     bool ever_damaged, recently_damaged;
     struct medium medium;
     struct io *ios;
     struct misdirected_write *misdirected_writes;
+    struct late_write *late_writes;
     struct ledger ledger;
     uint64_t last_io_id;
     uint64_t busy_until_ns; /* when a disk with a finite rate has served its queue */
@@ -56,5 +58,12 @@ int32_t vdisk_read(struct vdisk *disk, struct io *io, struct inode *inode);
 /* Injects a short read or write, if that fault fires: it transfers only the first part of the data
  * and returns true. The caller must then continue with the remainder. */
 bool vdisk_try_short_io(struct vdisk *disk, struct io *io, struct inode *inode);
+
+/* --- disk_late.c ------------------------------------------------------------------------------ */
+
+/* Decides whether a write of a killed process is late. If so, it applies the write at a later time,
+ * and returns true. */
+bool vdisk_delay_write(struct vdisk *disk, const struct io *io);
+void vdisk_drop_late_writes(struct vdisk *disk);
 
 #endif
