@@ -16,18 +16,32 @@ void env_init(struct shard_env *env, uint64_t memory_max, uint64_t seed)
     kho_random_init(&env->random, seed);
 }
 
+bool env_charge(struct shard_env *env, size_t size)
+{
+    if (env->memory_bytes > env->memory_max || size > env->memory_max - env->memory_bytes)
+        return false;
+    env->memory_bytes += size;
+    return true;
+}
+
+void env_refund(struct shard_env *env, size_t size)
+{
+    KHO_ASSERT(env->memory_bytes >= size);
+    env->memory_bytes -= size;
+}
+
 void *env_allocate(struct shard_env *env, size_t size, size_t alignment)
 {
     void *memory = NULL;
     KHO_ASSERT((alignment & (alignment - 1)) == 0);
-    if (env->memory_bytes > env->memory_max || size > env->memory_max - env->memory_bytes)
+    if (!env_charge(env, size))
         return NULL;
     if (alignment == 0)
         memory = malloc(size > 0 ? size : 1);
     else if (posix_memalign(&memory, alignment, size > 0 ? size : 1) != 0)
         memory = NULL;
-    if (memory != NULL)
-        env->memory_bytes += size;
+    if (memory == NULL)
+        env_refund(env, size);
     return memory;
 }
 
@@ -35,8 +49,7 @@ void env_release(struct shard_env *env, void *memory, size_t size)
 {
     if (memory == NULL)
         return;
-    KHO_ASSERT(env->memory_bytes >= size);
-    env->memory_bytes -= size;
+    env_refund(env, size);
     free(memory);
 }
 

@@ -27,6 +27,10 @@ void env_init(struct shard_env *env, uint64_t memory_max, uint64_t seed);
  * heap is exhausted. An `alignment` of 0 selects the alignment of malloc(). */
 void *env_allocate(struct shard_env *env, size_t size, size_t alignment);
 void env_release(struct shard_env *env, void *memory, size_t size);
+/* Charges memory that a library allocates by itself to the budget. Returns false if memory_max
+ * would be exceeded. env_refund() undoes it. */
+bool env_charge(struct shard_env *env, size_t size);
+void env_refund(struct shard_env *env, size_t size);
 /* Overwrites secrets with zeros. Unlike memset(), this is not optimised away before free(). */
 static inline void env_wipe(void *memory, size_t size)
 {

@@ -1,6 +1,6 @@
 /* block_zstd.c: masks the content hashes of a block, and compresses it with zstd (block_zstd.h).
  *
- * Each context lives in one allocation, and no block depends on an earlier one. Invalid input gives
+ * No block depends on an earlier one. Invalid input gives
  * an error code, never an assertion, because the bytes come from a disk. */
 #include "node/store/format/block_zstd.h"
 
@@ -8,13 +8,16 @@
 
 #include <internal/proto/record.h>
 
-#define ZSTD_STATIC_LINKING_ONLY /* declares the contexts that work in the caller's memory */
 #include <zstd.h>
 
 enum {
     /* The compression level. On sample records of a citizen registry, level 3 needs 7 % more space.
      * Level 13 needs 2 % less, and takes eight times as long. */
     LEVEL = 6,
+    /* What the budget is charged. zstd's stable calls cannot tell the size of a context in advance,
+     * so these were measured with full blocks. */
+    ENCODER_BYTES = 240 << 10,
+    DECODER_BYTES = 100 << 10,
     RAW_HASH = 16,
     RECORD_AT_HASH = 32 /* the offset of the content hash in a record (proto/record.h) */
 };
@@ -22,48 +25,62 @@ enum {
 struct zstd_encoder {
     ZSTD_CCtx *context;
     uint8_t masked[KHO_BLOCK_RAW_MAX];
-    uint64_t workspace[];
 };
 
 struct zstd_decoder {
     ZSTD_DCtx *context;
-    uint64_t workspace[];
 };
-
-static size_t encoder_workspace_bytes(void)
-{
-    return ZSTD_estimateCCtxSize_usingCParams(ZSTD_getCParams(LEVEL, KHO_BLOCK_RAW_MAX, 0));
-}
 
 struct zstd_encoder *zstd_encoder_create(struct shard_env *env)
 {
-    struct zstd_encoder *encoder =
-        env_allocate(env, sizeof *encoder + encoder_workspace_bytes(), 0);
-    if (encoder == NULL)
+    if (!env_charge(env, ENCODER_BYTES))
         return NULL;
-    encoder->context = ZSTD_initStaticCCtx(encoder->workspace, encoder_workspace_bytes());
-    KHO_ASSERT(encoder->context != NULL);
+
+    struct zstd_encoder *encoder = malloc(sizeof *encoder);
+    ZSTD_CCtx *context = encoder != NULL ? ZSTD_createCCtx() : NULL;
+    if (context == NULL) {
+        free(encoder);
+        env_refund(env, ENCODER_BYTES);
+        return NULL;
+    }
+
+    encoder->context = context;
     return encoder;
 }
 
 void zstd_encoder_destroy(struct zstd_encoder *encoder, struct shard_env *env)
 {
-    env_release(env, encoder, sizeof *encoder + encoder_workspace_bytes());
+    if (encoder == NULL)
+        return;
+    ZSTD_freeCCtx(encoder->context);
+    free(encoder);
+    env_refund(env, ENCODER_BYTES);
 }
 
 struct zstd_decoder *zstd_decoder_create(struct shard_env *env)
 {
-    struct zstd_decoder *decoder = env_allocate(env, sizeof *decoder + ZSTD_estimateDCtxSize(), 0);
-    if (decoder == NULL)
+    if (!env_charge(env, DECODER_BYTES))
         return NULL;
-    decoder->context = ZSTD_initStaticDCtx(decoder->workspace, ZSTD_estimateDCtxSize());
-    KHO_ASSERT(decoder->context != NULL);
+
+    struct zstd_decoder *decoder = malloc(sizeof *decoder);
+    ZSTD_DCtx *context = decoder != NULL ? ZSTD_createDCtx() : NULL;
+    if (context == NULL) {
+        free(decoder);
+        env_refund(env, DECODER_BYTES);
+        return NULL;
+    }
+
+    decoder->context = context;
     return decoder;
 }
 
 void zstd_decoder_destroy(struct zstd_decoder *decoder, struct shard_env *env)
 {
-    env_release(env, decoder, sizeof *decoder + ZSTD_estimateDCtxSize());
+    if (decoder == NULL)
+        return;
+    ZSTD_freeDCtx(decoder->context);
+    free(decoder);
+    env_refund(env, DECODER_BYTES);
 }
 
 /* XORs each content hash with the hash of its value, so a second call undoes the first. Both calls

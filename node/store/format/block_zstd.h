@@ -12,7 +12,7 @@
  * match its writer's hash before still does not. `raw_hash` detects a value that has changed in
  * between, which would otherwise get a hash that matches.
  *
- * zstd works in memory from the shard's budget, and allocates nothing itself. */
+ * zstd allocates its contexts itself, and the shard's budget is charged for them. */
 #ifndef KHO_NODE_STORE_FORMAT_BLOCK_ZSTD_H
 #define KHO_NODE_STORE_FORMAT_BLOCK_ZSTD_H
 
@@ -22,7 +22,7 @@ struct shard_env;
 struct zstd_encoder;
 struct zstd_decoder;
 
-/* An encoder takes about 230 KiB and a decoder 100 KiB. The functions that create them return NULL
+/* An encoder takes about 240 KiB and a decoder 100 KiB. The functions that create them return NULL
  * if there is no memory. Those that destroy them allow NULL. */
 struct zstd_encoder *zstd_encoder_create(struct shard_env *env);
 void zstd_encoder_destroy(struct zstd_encoder *encoder, struct shard_env *env);
@@ -30,7 +30,7 @@ struct zstd_decoder *zstd_decoder_create(struct shard_env *env);
 void zstd_decoder_destroy(struct zstd_decoder *decoder, struct shard_env *env);
 
 /* Encodes a raw body of at most KHO_BLOCK_RAW_MAX bytes. Returns the stored length, or 0 if that
- * would exceed `capacity`. A full block takes about 200 µs. */
+ * would exceed `capacity`, or if the heap is exhausted. A full block takes about 200 µs. */
 uint32_t zstd_encode(struct zstd_encoder *encoder, const uint8_t *raw, uint32_t raw_len,
                      uint8_t *to, uint32_t capacity);
 /* Decodes a stored body into the `raw_len` bytes at `to`. Returns 0, KHO_EMALFORMED or
