@@ -7,6 +7,10 @@
  * that its writer compressed stays compressed in the raw body. Encryption follows compression, and
  * does not change the length.
  *
+ * A node never compresses records of different collections together. The length would otherwise
+ * tell a writer how much its value has in common with a record that it may not read. Readers accept
+ * such a block, because releases up to 0.5.0 have stored them.
+ *
  * Header (192 bytes)
  *    off len field
  *      0   4 magic "khoB"

@@ -1,10 +1,10 @@
 /* log.c: fills commits, closes them and starts their writes (log.h).
  *
  * An appended record is encoded into the open block. When that block is full, it is packed and
- * added to the filling commit. A record that is too large for a packed block gets a block of its
- * own. To start a commit, the log chooses its position in a segment, encodes the headers and queues
- * the write, followed by a footer if one is due. log_apply.c handles completions, log_inflight.c
- * tracks the keys in flight, and log_space.c checks capacity.
+ * added to the filling commit, each collection apart. A record that is too large for a packed block
+ * gets a block of its own. To start a commit, the log chooses its position in a segment, encodes
+ * the headers and queues the write, followed by a footer if one is due. log_apply.c handles
+ * completions, log_inflight.c tracks the keys in flight, and log_space.c checks capacity.
  *
  * If no commit is free, the result is -EAGAIN (backpressure). If the disk is full, the record is
  * refused before anything is appended. If a write fails, neither its commit nor a later one is
@@ -196,6 +196,68 @@ static void block_add(struct log *log, uint32_t collection, uint32_t raw_len, ui
     c->used = end;
 }
 
+/* Packs those records of the open block that have the collection of entries[0], and gives their
+ * entries the new block. `raw` is the record of entries[0], and `count` records follow from there.
+ * Returns false if the block would end after the offset `end`. */
+static bool pack_collection(struct log *log, struct pending_record *entries, uint32_t count,
+                            const uint8_t *raw, uint64_t end)
+{
+    struct commit *c = log->filling;
+    uint8_t gathered[BLOCK_RAW_MAX], packed[BLOCK_RAW_MAX], codec;
+    uint32_t raw_len = 0, records = 0, compressed_bytes = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        uint32_t size = (uint32_t)record_size_from_header(raw, &compressed_bytes);
+        if (entries[i].collection == entries[0].collection) {
+            memcpy(gathered + raw_len, raw, size);
+            raw_len += size;
+            records++;
+            entries[i].block = (uint16_t)c->block_count;
+        }
+        raw += size;
+    }
+
+    uint32_t stored = block_pack(NULL, gathered, raw_len, packed, &codec);
+    if (c->used + block_span(stored) > end)
+        return false;
+    memcpy(c->buffer + c->used + BLOCK_HEADER, packed, stored);
+    block_add(log, entries[0].collection, raw_len, stored, records, codec);
+    return true;
+}
+
+/* Closes an open block that has several collections, which must not be compressed together
+ * (block.h). Each gets a block of its own if that saves space. Otherwise the records stay together,
+ * uncompressed. Either way, they take no more space than log_check_capacity() has allowed for. */
+static void close_mixed_block(struct log *log)
+{
+    struct commit *c = log->filling;
+    struct pending_record *entries = c->entries + c->entry_count - log->raw_records;
+    const uint32_t start = c->used, first_block = c->block_count, count = log->raw_records;
+    const uint16_t unpacked = UINT16_MAX;
+    const uint8_t *raw = log->raw;
+    uint32_t compressed_bytes = 0;
+    bool fits = true;
+    for (uint32_t i = 0; i < count; i++)
+        entries[i].block = unpacked;
+
+    /* Half of the commit's blocks stay free for those that log_check_capacity() has counted. */
+    for (uint32_t i = 0; i < count && fits; i++) {
+        if (entries[i].block == unpacked)
+            fits = c->block_count < LOG_COMMIT_BLOCKS / 2 &&
+                   pack_collection(log, entries + i, count - i, raw,
+                                   start + block_span(log->raw_used));
+        raw += record_size_from_header(raw, &compressed_bytes);
+    }
+    if (fits)
+        return;
+
+    c->used = start;
+    c->block_count = first_block;
+    for (uint32_t i = 0; i < count; i++)
+        entries[i].block = (uint16_t)first_block;
+    memcpy(c->buffer + start + BLOCK_HEADER, log->raw, log->raw_used);
+    block_add(log, 0, log->raw_used, log->raw_used, count, KHO_CODEC_NONE);
+}
+
 /* Packs the open block into the filling commit. commit_add_record() has ensured that it fits. */
 static void close_open_block(struct log *log)
 {
@@ -204,9 +266,14 @@ static void close_open_block(struct log *log)
     if (log->raw_records == 0)
         return;
     KHO_ASSERT(c->used + block_span(log->raw_used) <= c->buffer_bytes);
-    uint32_t stored =
-        block_pack(NULL, log->raw, log->raw_used, c->buffer + c->used + BLOCK_HEADER, &codec);
-    block_add(log, log->raw_collection, log->raw_used, stored, log->raw_records, codec);
+
+    if (log->raw_collection == 0 && !KHO_MUTATION(collections_share_block)) {
+        close_mixed_block(log);
+    } else {
+        uint32_t stored =
+            block_pack(NULL, log->raw, log->raw_used, c->buffer + c->used + BLOCK_HEADER, &codec);
+        block_add(log, log->raw_collection, log->raw_used, stored, log->raw_records, codec);
+    }
     log->raw_used = 0;
     log->raw_records = 0;
 }
@@ -318,7 +385,12 @@ int log_append_block(struct log *log, const struct store_entry *entries,
                      const struct received_block *block, struct kho_now now, uint64_t *ret_sequence)
 {
     uint32_t count = block->records, stored_len = block->stored_len, raw_len = block->raw_len;
+    uint32_t collection = entries[0].record.collection;
     KHO_ASSERT(stored_len < raw_len && raw_len <= BLOCK_RAW_MAX);
+    for (uint32_t i = 1; i < count; i++)
+        if (entries[i].record.collection != collection && !KHO_MUTATION(mixed_block_stored))
+            return -EINVAL;
+
     int error = log_check_space(log, block_span(stored_len) + BLOCK_ALIGN, count, false);
     if (error != 0)
         return error;
@@ -332,12 +404,8 @@ int log_append_block(struct log *log, const struct store_entry *entries,
      * number. */
     close_open_block(log);
 
-    /* A block with records of several collections has the collection 0 (block.h). */
-    uint32_t collection = entries[0].record.collection;
     for (uint32_t i = 0; i < count; i++) {
         const struct store_entry *e = &entries[i];
-        if (e->record.collection != collection)
-            collection = 0;
         pending_add(log, c, c->block_count, e->partition, key_fingerprint(e->hash), &e->record,
                     e->new_key);
     }

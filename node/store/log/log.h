@@ -162,7 +162,8 @@ int log_append(struct log *log, uint32_t partition, struct key_fingerprint finge
                const struct record *record, bool reserved, struct kho_now now,
                uint64_t *ret_sequence);
 /* Appends a compressed block; see store_write_block(). entries[i].new_key means that memory for an
- * index entry is reserved. Returns 0, -EAGAIN or KHO_ENOSPACE. */
+ * index entry is reserved. Returns 0, -EAGAIN, KHO_ENOSPACE, or -EINVAL if the block has records
+ * of several collections, which must be appended one by one (block.h). */
 int log_append_block(struct log *log, const struct store_entry *entries,
                      const struct received_block *block, struct kho_now now,
                      uint64_t *ret_sequence);

@@ -109,8 +109,10 @@ static void part_add(struct sampling *sampling, struct sample_part *part,
         return;
     }
 
-    if (part->raw_used + size > BLOCK_RAW_MAX)
+    /* As in the log, each collection is compressed apart (block.h). */
+    if (part->raw_used + size > BLOCK_RAW_MAX || part->collection != found->record.collection)
         part_pack(sampling, part);
+    part->collection = found->record.collection;
     memcpy(part->raw + part->raw_used, raw + found->end - size, size);
     part->raw_used += size;
 }

@@ -19,7 +19,7 @@ enum { SAMPLING_SPOTS = 32 };
 struct sample_part {
     uint64_t logical_bytes, stored_bytes;
     uint8_t *raw; /* BLOCK_RAW_MAX bytes, for the records that `stored_bytes` still lacks */
-    uint32_t raw_used;
+    uint32_t raw_used, collection; /* of the records in `raw` */
 };
 
 struct sampling {

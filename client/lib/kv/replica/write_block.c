@@ -32,6 +32,14 @@ static bool key_op_can_join_block(const struct key_op *key_op)
            key_op->record.stored_len <= WRITE_BLOCK_VALUE_MAX;
 }
 
+/* A node would have to split a block that has several collections, because its length tells how
+ * much their records have in common. */
+static bool key_op_can_share_block(const struct key_op *key_op, const struct key_op *first)
+{
+    return key_op_can_join_block(key_op) && key_op->replica_set == first->replica_set &&
+           key_op->record.collection == first->record.collection;
+}
+
 /* --- Building --------------------------------------------------------------------------------- */
 
 /* Returns the size of the waiting records that could share blocks with `first`, up to one
@@ -49,7 +57,7 @@ static uint32_t bytes_available(const struct client *client, const struct sessio
         prefetch_bytes(key_op->record.value,
                        kho_min(key_op->record.stored_len, WRITE_BLOCK_VALUE_MAX));
 
-        if (!key_op_can_join_block(key_op) || key_op->replica_set != first->replica_set)
+        if (!key_op_can_share_block(key_op, first))
             continue;
         if (bytes + record_size(&key_op->record) > batch_bytes)
             break;
@@ -120,7 +128,7 @@ bool write_block_make(struct client *client, struct session *session)
         struct key_op *key_op = KHO_CONTAINER_OF(link, struct replica_op, link)->key_op;
         if (left == 0 || target == 0)
             break;
-        if (!key_op_can_join_block(key_op) || key_op->replica_set != first->replica_set)
+        if (!key_op_can_share_block(key_op, first))
             continue;
 
         /* A block that has reached the target stays open if the rest is too small to be compressed

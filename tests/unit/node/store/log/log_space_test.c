@@ -62,21 +62,15 @@ static int block_check(struct rig *rig, uint32_t collection, uint32_t number)
 
 static const uint32_t ONES[2] = {1, 1}, MIXED[2] = {1, 2};
 
-/* A block with records of several collections is readable, also after a restart. */
+/* A block with records of several collections is refused, and leaves no trace. */
 static void mixed_block(void **state)
 {
     struct rig *rig = *state;
     rig_ready(rig);
-    for (uint32_t i = 0; i < 20; i++)
-        assert_true(block_put(rig, i * 2, MIXED));
+    assert_false(block_put(rig, 0, MIXED));
     rig_run(rig);
-    for (uint32_t pass = 0; pass < 2; pass++) {
-        for (uint32_t i = 0; i < 20; i++) {
-            assert_int_equal(block_check(rig, 1, i * 2), 0);
-            assert_int_equal(block_check(rig, 2, i * 2 + 1), 0);
-        }
-        rig_crash(rig);
-    }
+    assert_int_equal(block_check(rig, 1, 0), KHO_ENOTFOUND);
+    assert_int_equal(block_check(rig, 2, 1), KHO_ENOTFOUND);
 }
 
 /* A commit holds a limited number of blocks however small they are, and further blocks go into the

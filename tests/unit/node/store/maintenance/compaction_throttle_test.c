@@ -7,7 +7,7 @@
 static void slow_rate(struct rig *rig, struct model *model, bool far_more)
 {
     rig_ready(rig);
-    fill(rig, model, 8);
+    fill(rig, model, 7); /* with more, a segment is wholly dead, and is freed at the start */
     uint64_t dead_percent = rig_stat(rig, STAT_dead_bytes) * 100 / rig_stat(rig, STAT_sealed_bytes);
     rig_stop(rig);
     rig->options.compact_rate = 1u << 20;
