@@ -56,6 +56,7 @@ struct store {
     uint64_t space_check_ns; /* time of the next disk space check */
     uint64_t started_ns, recovery_ms;
     uint64_t durable_at_start;
+    bool confirmed; /* since this start (R16.8) */
     /* The normal memory limit; the environment's limit is higher during recovery. */
     uint64_t memory_max;
     struct promises promises;
@@ -85,6 +86,8 @@ static inline void store_complete_waiter(struct store *store, struct waiter *wai
     waiter->done.status = status;
     queue_push(&store->completed_waiters, &waiter->link);
 }
+/* Confirms a shard that receives its first map, if that is the one which has added its node. */
+void store_confirm_if_new(struct store *store, const struct map *map);
 /* Converts an index entry to the form that a LIST response contains. */
 struct wire_list_entry store_list_entry(uint32_t partition, const struct index_entry *entry);
 /* Returns the error with which a repair of a new key would be refused now, or 0. */

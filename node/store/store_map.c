@@ -145,6 +145,7 @@ void store_finish_map_install(struct store *store, int status)
 
         /* Apply compression changes again: the log may have begun a segment during the install. */
         state_handle_compression(shared, &map_install->map);
+        store_confirm_if_new(store, &map_install->map);
         state_map_adopt(shared, &map_install->map);
 
         /* The store now owns the map's bytes, so the installer must not free them. */

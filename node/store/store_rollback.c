@@ -6,7 +6,9 @@
  * needs no further state, so it has the same result after every restart.
  *
  * A rollback to a state after the latest stamp is seen only by a client that knew the longer log.
- * No purge lies in between, so the shard has merely lost writes, which is ordinary damage (R2). */
+ * No purge lies in between, so the shard has merely lost writes, which is ordinary damage (R2).
+ *
+ * Any start may be such a rollback, so the shard is unconfirmed until a repair has compared it. */
 #include "node/store/store_internal.h"
 
 bool store_rolled_back(const struct store *store)
@@ -36,6 +38,33 @@ int store_stamp(struct store *store, uint64_t stamp, void *owner)
 uint64_t store_durable_at_start(const struct store *store)
 {
     return store->durable_at_start;
+}
+
+bool store_unconfirmed(const struct store *store)
+{
+    return !store->confirmed && store->shared.map.bytes != NULL &&
+           !KHO_MUTATION(restart_unannounced);
+}
+
+int store_confirm(struct store *store, uint64_t boot)
+{
+    if (boot != kho_load64(store->shared.options.boot.bytes) &&
+        !KHO_MUTATION(confirmation_outlives_restart))
+        return -ENOENT;
+    store->confirmed = true;
+    return 0;
+}
+
+void store_confirm_if_new(struct store *store, const struct map *map)
+{
+    int self = map_node_by_incarnation(map, &store->shared.options.incarnation);
+    if (store->shared.map.bytes != NULL || self < 0)
+        return;
+
+    /* A later map may mean that the directory is a copy from before the node's first start. */
+    struct map_node node;
+    map_node(map, (uint32_t)self, &node);
+    store->confirmed = node.since == map->epoch || KHO_MUTATION(blank_copy_confirmed);
 }
 
 /* Returns true if the marker allows for lost commits, which may have written any key of the shard.

@@ -27,7 +27,7 @@ static const struct model *const models[] = {
     &model_attested_rewrite, &model_erasure,        &model_erasure_segments, &model_erasure_groups,
     &model_erasure_ledger,   &model_erasure_writer, &model_clocks,           &model_dates,
     &model_map_time,         &model_objects,        &model_rollback,         &model_snapshots,
-    &model_disk_order};
+    &model_disk_order,       &model_restarts};
 
 static struct {
     const char *model, *disabled, *json;

@@ -7,7 +7,7 @@
  *
  * The windows of node/doc/durability.md are left out. The shard's vote counts only once the daemon
  * is connected and has delivered the map. A shard that has stored new writes on a snapshot does not
- * restart before that, and one of version 0.1.0 stores none.
+ * restart before that, and one that has resumed from a snapshot of its memory stores none.
  *
  * The implementation is in client/lib/rpc/rollback.c, client/lib/repair/witness.c and
  * node/store/store_rollback.c. */
@@ -22,11 +22,11 @@ enum snapshots_clause { AT_START, REMEMBER, ASK_AGAIN, ADVANCE };
 static const struct clause snapshots_clauses[] = {
     [AT_START] = {"at-start", "after a restart, the log's length at that start counts", "current",
                   NULL},
-    [REMEMBER] = {"remember", "a loss needs its marker until the witness has advanced", "0.1.0",
+    [REMEMBER] = {"remember", "a loss needs its marker until the witness has advanced", "resumed",
                   NULL},
-    [ASK_AGAIN] = {"ask-again", "the marker of an earlier loss explains no later one", "0.1.0",
+    [ASK_AGAIN] = {"ask-again", "the marker of an earlier loss explains no later one", "resumed",
                    NULL},
-    [ADVANCE] = {"advance", "a reported rollback makes the witness advance", "0.1.0", NULL},
+    [ADVANCE] = {"advance", "a reported rollback makes the witness advance", "resumed", NULL},
 };
 
 struct bounds {
@@ -35,7 +35,7 @@ struct bounds {
 
 static const struct scenario snapshots_scenarios[] = {
     {"current", "two writes, and three returns to snapshots", &(const struct bounds){true}},
-    {"0.1.0", "the same, but the node reports only its present log", &(const struct bounds){false}},
+    {"resumed", "the same, but the node resumes without a start", &(const struct bounds){false}},
 };
 
 struct files {

@@ -41,7 +41,7 @@ foreach(name ${programs})
   # The control: the program must pass while no mutation is enabled.
   kho_cpu_limited_test(mutation.control.${name} mutation 120 mutated_${name})
 endforeach()
-foreach(name cached_store encrypted_store erased_store zeros_store)
+foreach(name cached_store compression_leak encrypted_store erased_store zeros_store)
   target_sources(mutated_${name}_test PRIVATE ${PROJECT_SOURCE_DIR}/tests/lib/node/store_rig.c
     ${PROJECT_SOURCE_DIR}/tests/lib/node/memory_disk.c)
 endforeach()
@@ -85,6 +85,9 @@ driver_mutations(tls_handshake node/io/tls_handshake.c one_handshake_thread:test
   handshakes_beyond_quota:test_threads restart_not_behind:test_behind_after_start
   backlog_not_behind:test_behind_with_backlog behind_for_ever:test_behind_with_backlog)
 target_link_options(mutated_tls_handshake_test PRIVATE LINKER:--wrap=resources_get)
+driver_mutations(datadir node/io/datadir.c file_not_locked:test_start_awaits_open_files
+  lock_not_awaited:test_start_awaits_open_files any_file_system:test_btrfs_is_refused)
+target_sources(mutated_datadir_test PRIVATE ${PROJECT_SOURCE_DIR}/node/io/file_lock.c)
 driver_mutations(net client/lib/io/net.c slow_lookup_awaited:hanging_lookup
   connected_host_waits:hanging_lookup idle_host_hurries:hanging_lookup)
 driver_mutations(wait_policy node/io/engine/wait_policy.c short_yield_counts:test_own_cpu

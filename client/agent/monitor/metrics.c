@@ -65,6 +65,8 @@ static const struct stat_metric {
                             "The 99th percentile of the commits of the last one to two minutes, or "
                             "0 without commits."},
     /* A shard reports these as 0 or 1, and the node's value is the sum. */
+    [STAT_unconfirmed] = {"unconfirmed_shards", 1,
+                          "Shards that no repair has compared since their start."},
     [STAT_suspect] = {"suspect_shards", 1, "Shards whose log may have a damaged end."},
     [STAT_readonly] = {"read_only_shards", 1,
                        "Shards that refuse writes because a disk write failed."},

@@ -42,13 +42,14 @@ struct changes_source {
     enum source_state state;
     int status;      /* why the request failed */
     uint64_t due_ns; /* when to stop waiting for it (if REQUESTED), or to retry (if FAILED) */
+    uint64_t requested_ns;
 
     /* The response, which has every change from the requested position up to `end`. */
     struct wire_list_entry *entries; /* allocated with the first entry */
     uint32_t count, next;
     struct position from, end;
     uint64_t fence;
-    bool suspect;
+    bool suspect, unconfirmed;
 };
 
 /* The replicas of the partition that is being merged. */
@@ -131,6 +132,7 @@ static void source_frame(struct client *client, struct request *request,
     if (source->state != SOURCE_REQUESTED || source->status != 0)
         return;
     source->suspect |= (header->flags & KHO_FRAME_SUSPECT) != 0;
+    source->unconfirmed |= (header->flags & KHO_FRAME_UNCONFIRMED) != 0;
     source->status = source_store(client, request->owner, source, header->count, body, len);
 }
 
@@ -200,13 +202,14 @@ static void source_request(struct client *client, struct changes *changes,
     };
 
     source->state = SOURCE_REQUESTED;
+    source->requested_ns = now.mono_ns;
     source->due_ns = now.mono_ns + CHANGES_GRACE_NS;
 
     /* Until a frame moves `end`, the response covers nothing. source_ended() refuses it then. */
     source->from = source->end = changes->position;
     source->count = source->next = 0;
     source->status = 0;
-    source->suspect = false;
+    source->suspect = source->unconfirmed = false;
 
     if (request_send(client, &source->request, source->node, source->shard, now) != 0)
         source_fail(source, -ENOMEM, now);
@@ -305,6 +308,31 @@ static uint64_t replicas_fence(const struct replicas *replicas)
         best = replicas_voted(replicas, fenced & replicas->listed) ? fence : best;
     }
     return best;
+}
+
+/* Returns true if the quorum needs the vote of an unconfirmed replica, and a request is in flight
+ * that is worth waiting for (R16.8). */
+static bool replicas_await_peer(struct client *client, struct changes *changes,
+                                const struct replicas *replicas, struct kho_now now)
+{
+    replica_mask_t confirmed = replicas->listed & (replica_mask_t)~replicas->suspects;
+    for (uint32_t k = 0; k < replicas->count; k++)
+        if (replicas->sources[k]->unconfirmed)
+            confirmed &= (replica_mask_t)~replica_bit(k);
+    if (placements_have_quorum(replicas->placements, confirmed) ||
+        KHO_MUTATION(feed_trusts_unconfirmed))
+        return false;
+
+    for (uint32_t k = 0; k < replicas->count; k++) {
+        const struct changes_source *source = replicas->sources[k];
+        const struct session *session = routing_session(client, source->node, source->shard, now);
+        if ((replicas->requested & replica_bit(k)) != 0 && session != NULL &&
+            session_may_know_more(session, source->requested_ns, now)) {
+            changes->due_ns = kho_min(changes->due_ns, now.mono_ns + UNCONFIRMED_POLL_NS);
+            return true;
+        }
+    }
+    return false;
 }
 
 /* Returns true if the merge should wait for more replicas, although a quorum has responded. `fence`
@@ -495,7 +523,8 @@ int changes_pull(struct client *client, struct changes *changes, struct changes_
         if (!replicas_voted(&replicas, replicas.listed))
             return replicas_retry(client, changes, &replicas, now);
         uint64_t fence = replicas_fence(&replicas);
-        if (replicas_await_others(changes, &replicas, fence, now))
+        if (replicas_await_others(changes, &replicas, fence, now) ||
+            replicas_await_peer(client, changes, &replicas, now))
             break;
 
         /* The cursor may advance only to a fence that holds for every listed partition (R9.4). */

@@ -28,6 +28,7 @@
 #include "client/lib/kv/quorum/doubt.h"
 #include "client/lib/kv/quorum/draw.h"
 #include "client/lib/kv/quorum/hedge.h"
+#include "client/lib/kv/quorum/unconfirmed.h"
 #include "client/lib/kv/quorum/write.h"
 #include "client/lib/kv/replica/congestion.h"
 #include "client/lib/kv/replica/proof.h"
@@ -466,10 +467,30 @@ static void advance_catch_up(struct client *client, struct key_op *key_op,
     }
 }
 
+/* Returns true if the read must hear another replica, although a quorum has voted (R16.8). */
+static bool read_awaits_peer(struct client *client, struct key_op *key_op,
+                             const struct reader_view *view, struct kho_now now)
+{
+    /* The timer belongs either to this wait or to a disagreement. */
+    struct proposer *proposer = proposer_of(key_op);
+    bool waited = proposer->awaits_peer;
+    bool waits = !KHO_MUTATION(read_trusts_unconfirmed) &&
+                 unconfirmed_must_wait(key_op, view->votes, view->pending, now);
+    if (waits != waited)
+        proposer->wake_ns = 0;
+
+    if (waits) {
+        reader_hurry_votes(client, key_op, now);
+        wake_after(client, key_op, UNCONFIRMED_POLL_NS, now);
+    }
+    return waits;
+}
+
 static void advance_reading(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct reader_view view, chosen;
-    if (!read_succeeded(client, key_op, reader_check_votes(client, key_op, &view, now), now))
+    if (!read_succeeded(client, key_op, reader_check_votes(client, key_op, &view, now), now) ||
+        read_awaits_peer(client, key_op, &view, now))
         return;
 
     /* With the votes of a quorum, the read still needs a version that is chosen (R8.7). */
@@ -765,7 +786,10 @@ void key_op_on_timer(struct client *client, struct key_op *key_op, struct kho_no
         }
         break;
     case KEY_OP_READING:
-        on_disagreement_timer(client, key_op, now);
+        if (proposer_of(key_op)->awaits_peer)
+            advance_reading(client, key_op, now);
+        else
+            on_disagreement_timer(client, key_op, now);
         break;
     case KEY_OP_READING_PARENT: /* the write does without the parent's origin */
         transition_to_proposing(client, key_op, now);

@@ -10,7 +10,8 @@
  * whenever a replica fails, has a suspect tail (R3), or has a damage marker in the range (R2). A
  * suspect or damaged replica does not vote, but its entries are merged, because they can only raise
  * a version. Responses from all R replicas count as a quorum even if some are suspect. A repair
- * needs no votes: it queries all replicas outside `skip`, and learns which of them responded.
+ * needs no votes: it queries all replicas outside `skip`, and learns which of them responded. A
+ * quorum that needs the vote of an unconfirmed replica also hears the others (R16.8).
  *
  * If a response is out of order or makes no progress, that replica fails with KHO_EMALFORMED. */
 #include "client/lib/reconcile/list_merge.h"
@@ -46,7 +47,7 @@ void merge_stop(struct client *client, struct merge *merge)
 
     merge->count = merge->shard_count = merge->shard_capacity = merge->run_count = 0;
     merge->record_bytes = 0;
-    merge->first_end_ns = 0;
+    merge->first_end_ns = merge->awaited_since_ns = 0;
     merge->responded = merge->suspects = merge->damaged = 0;
     merge->active = merge->hedged = merge->key_unreadable = false;
 }
@@ -399,6 +400,36 @@ static void merge_query(struct client *client, struct merge *merge, struct kho_n
         }
 }
 
+/* Returns true if the run's quorum needs the vote of an unconfirmed replica, and another replica is
+ * worth waiting for (R16.8). It queries that one if necessary. */
+static bool merge_awaits_peer(struct client *client, struct merge *merge,
+                              const struct merge_run *run, struct kho_now now)
+{
+    replica_mask_t confirmed = 0;
+    for (uint32_t k = 0; k < run->replicas; k++) {
+        const struct merge_replica *replica = &merge->per_replica[run->shards[k]];
+        if (replica->ended && replica->status == 0 && !replica->damaged && !replica->suspect &&
+            !replica->unconfirmed)
+            confirmed |= replica_bit(k);
+    }
+    if (placements_have_quorum(run->placements, confirmed) || KHO_MUTATION(list_trusts_unconfirmed))
+        return false;
+
+    bool waits = false;
+    if (merge->awaited_since_ns == 0)
+        merge->awaited_since_ns = now.mono_ns;
+    for (uint32_t k = 0; k < run->replicas; k++) {
+        const struct merge_replica *replica = &merge->per_replica[run->shards[k]];
+        const struct session *session = routing_session(client, replica->node, replica->shard, now);
+        if (session == NULL || !session_may_know_more(session, merge->awaited_since_ns, now))
+            continue;
+        if (!replica->requested)
+            merge_send(client, merge, run->shards[k], now);
+        waits |= !replica->ended;
+    }
+    return waits;
+}
+
 /* Runs after a replica's response has completed or failed. Ends the merge if the page is complete
  * or cannot be completed. */
 static void merge_advance(struct client *client, struct merge *merge, struct kho_now now)
@@ -407,6 +438,12 @@ static void merge_advance(struct client *client, struct merge *merge, struct kho
     bool voted = merge->by_quorum && runs == merge->run_count;
     if (merge->by_quorum && !voted)
         merge_query(client, merge, now);
+
+    bool awaits_peer = false;
+    for (uint32_t r = 0; merge->by_quorum && r < runs; r++)
+        awaits_peer |= merge_awaits_peer(client, merge, &merge->runs[r], now);
+    if (awaits_peer)
+        return;
 
     /* Without all votes, wait for every request. With them, wait only for the replicas that send
      * records, which would otherwise have to be read by key. A hedge ends that wait too. */
@@ -576,6 +613,7 @@ static void merge_frame(struct client *client, struct request *request,
     /* A replica that is done has listed the whole range, so it does not shorten the page. */
     wire_list_header_decode(body, &page);
     replica->suspect |= (header->flags & KHO_FRAME_SUSPECT) != 0;
+    replica->unconfirmed |= (header->flags & KHO_FRAME_UNCONFIRMED) != 0;
     replica->damaged |= (header->flags & KHO_FRAME_DAMAGED) != 0;
     if (page.done)
         replica->next = (struct position){replica->merge->partition_to, {0}};

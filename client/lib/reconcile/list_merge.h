@@ -61,7 +61,7 @@ struct merge_replica {
     bool sends_records;
     bool requested, ended; /* `status` is valid once `ended` is set */
     int status;
-    bool suspect, damaged;
+    bool suspect, damaged, unconfirmed;
     struct position next; /* where this replica's page ends */
     struct merge_item *items;
     uint32_t count, capacity;
@@ -133,7 +133,8 @@ struct merge {
 
     /* Private state. */
     bool active, hedged;
-    bool key_unreadable; /* with `group`: a replica has failed because it cannot read a key */
+    uint64_t awaited_since_ns; /* when it began to wait for more than a quorum (R16.8), or 0 */
+    bool key_unreadable;       /* with `group`: a replica has failed because it cannot read a key */
     struct merge_run *runs;
     uint32_t shard_count, shard_capacity; /* of `per_replica` */
     size_t record_bytes;
@@ -143,7 +144,8 @@ struct merge {
  * flight. */
 int merge_start(struct client *client, struct merge *merge, struct kho_now now);
 /* Queries all remaining replicas. The owner calls this when a replica is slow. If a quorum has
- * already responded, the merge ends within the call. */
+ * already responded, the merge ends within the call, unless it must hear another replica (R16.8).
+ * The owner must therefore repeat the call for as long as the merge lasts. */
 void merge_hedge(struct client *client, struct merge *merge, struct kho_now now);
 /* Returns true if a replica with a request in flight has not sent any entry yet. */
 bool merge_has_silent_replica(const struct merge *merge);

@@ -299,6 +299,21 @@ static bool reconcile_has_source(const struct reconcile *reconcile,
     return has_source;
 }
 
+/* Returns true if a quorum may need the vote of an unconfirmed replica, and a probe is in flight
+ * that is worth waiting for (R16.8). Its timeout limits the wait. */
+static bool reconcile_awaits_peer(const struct reconcile *reconcile, struct kho_now now)
+{
+    bool unconfirmed = false, awaited = false;
+    for (uint32_t k = 0; k < reconcile->replicas; k++) {
+        const struct reconcile_replica *replica = &reconcile->per_replica[k];
+        if (!replica->requested)
+            unconfirmed |= replica->unconfirmed;
+        else if (replica->request.session != NULL)
+            awaited |= session_may_know_more(replica->request.session, now.mono_ns, now);
+    }
+    return unconfirmed && awaited && !KHO_MUTATION(probe_trusts_unconfirmed);
+}
+
 /* Ends the probe phase if all replicas have responded or failed. A listing ends it as soon as
  * enough have responded. */
 static void reconcile_end_probe_if_done(struct client *client, struct reconcile *reconcile,
@@ -315,7 +330,7 @@ static void reconcile_end_probe_if_done(struct client *client, struct reconcile 
                  (reconcile_check_votes(reconcile, &reconcile->slots[i]) == 0 &&
                   reconcile_has_source(reconcile, &reconcile->slots[i]));
 
-    if (!waiting || enough)
+    if (!waiting || (enough && !reconcile_awaits_peer(reconcile, now)))
         reconcile_probe_done(client, reconcile, now);
 }
 
@@ -329,6 +344,7 @@ static void reconcile_probe_frame(struct client *client, struct request *request
     (void)client;
     (void)now;
     replica->suspect |= (header->flags & KHO_FRAME_SUSPECT) != 0;
+    replica->unconfirmed |= (header->flags & KHO_FRAME_UNCONFIRMED) != 0;
 
     /* The entries arrive in the order of the probed slots, in one or more frames. */
     for (uint32_t i = 0; i < header->count && len >= WIRE_PROBE_RESPONSE; i++) {
@@ -399,7 +415,7 @@ static int reconcile_probe_send(struct client *client, struct reconcile *reconci
     }
 
     replica->next = replica->count = 0;
-    replica->suspect = false;
+    replica->suspect = replica->unconfirmed = false;
     replica->request = (struct request){
         .type = WIRE_PROBE,
         .label = reconcile->label,

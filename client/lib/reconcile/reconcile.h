@@ -80,7 +80,7 @@ struct reconcile_replica {
      * acknowledged. During a probe, `count` is the number of entries received. */
     uint32_t first, count;
     uint32_t next; /* the slot at which the next write begins */
-    bool suspect;
+    bool suspect, unconfirmed;
     int status;  /* why the replica failed, if its bit is set in reconcile.failed */
     int refusal; /* the first error with which the replica refused a copy */
     struct fetch fetch;

@@ -34,6 +34,7 @@ enum repair_phase {
     REPAIR_SUSPENDED,
     REPAIR_RESUME,
     REPAIR_FINISH,
+    REPAIR_CONFIRM,
     REPAIR_FIND,
     REPAIR_SURVEY,
     REPAIR_WATERMARK,
@@ -120,6 +121,7 @@ struct repair_unit {
     uint32_t discards_waiting;
 };
 
+struct confirmation;
 struct purge_find;
 struct repair_purge;
 struct repair_backfill;
@@ -224,8 +226,11 @@ struct repair {
     uint32_t next_copies;
     bool small_records; /* the most recently copied records were small */
     struct witness *witness;
-    uint64_t next_witness_ns; /* no periodic advance of the witnesses begins before this time */
-    bool witness_tried;       /* in this pass */
+    uint64_t next_witness_ns;   /* no periodic advance of the witnesses begins before this time */
+    bool witness_tried;         /* in this pass */
+    uint64_t first_compared_ns; /* when the first digests were requested, or 0 */
+    struct confirmation *confirmations;
+    uint32_t confirmation_count;
     struct purge_find *purge_find;
     struct repair_purge *purge;
     uint64_t purge_watermark; /* the highest counter to purge, or 0 */

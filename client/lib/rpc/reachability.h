@@ -31,6 +31,10 @@
 #include "client/lib/rpc/types.h"
 
 #define REACHABILITY_ATTEMPT_NS (1000 * CLIENT_MS_NS)
+/* How long a quorum that relies on an unconfirmed replica waits for another one (R16.8), and how
+ * often the call meanwhile checks whether that one is down. */
+#define UNCONFIRMED_WAIT_NS (2000 * CLIENT_MS_NS)
+#define UNCONFIRMED_POLL_NS (20 * CLIENT_MS_NS)
 
 /* Returns the time since which the node has not served our requests, because it is not connected,
  * has not responded to a request, or refuses our epoch. Returns CLIENT_NEVER if none of these
@@ -49,6 +53,10 @@ bool session_unavailable(const struct client *client, const struct session *sess
 /* Returns true if the node is unavailable and not merely slow. A call that needs the node keeps
  * trying until this is true. */
 bool session_lost(const struct client *client, const struct session *session, struct kho_now now);
+/* Returns true if a quorum that relies on an unconfirmed replica must wait for this node (R16.8).
+ * It need not if the node is unavailable or refuses connections. Nor does it once the call's wait,
+ * which began at `since_ns`, or the node's silence has lasted for UNCONFIRMED_WAIT_NS. */
+bool session_may_know_more(const struct session *session, uint64_t since_ns, struct kho_now now);
 /* Returns the error for an unavailable session: KHO_EUNAVAILABLE, or why the node at the address is
  * not the node that the map names. */
 int session_unavailable_error(const struct session *session);

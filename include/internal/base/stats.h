@@ -108,7 +108,8 @@
     X(tombstones_percent, "how much of its allowance for tombstones quota_collection uses")        \
     X(cache_bytes, "memory used by the cache")                                                     \
     X(cache_record_bytes, "the part of the cache's memory that is used for single records")        \
-    X(cache_record_hits, "cache hits that a single record has served since start")
+    X(cache_record_hits, "cache hits that a single record has served since start")                 \
+    X(unconfirmed, "1 if no repair has compared the shard with its peers since its start")
 
 enum wire_stat {
 #define KHO_STAT_ENUM(name, sentence) STAT_##name,

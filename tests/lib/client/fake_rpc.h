@@ -46,6 +46,12 @@ uint64_t session_not_serving_since(const struct session *session)
     return CLIENT_NEVER;
 }
 
+bool session_may_know_more(const struct session *session, uint64_t since_ns, struct kho_now at)
+{
+    (void)session;
+    return at.mono_ns < since_ns + UNCONFIRMED_WAIT_NS;
+}
+
 int request_send(struct client *client, struct request *request, uint32_t node, uint32_t shard,
                  struct kho_now at)
 {

@@ -670,6 +670,16 @@ int store_stamp(struct store *store, uint64_t stamp, void *owner)
     fake_done((struct store_done){.kind = STORE_DONE_STAMP, .owner = owner});
     return 0;
 }
+bool store_unconfirmed(const struct store *store)
+{
+    (void)store;
+    return false;
+}
+int store_confirm(struct store *store, uint64_t boot)
+{
+    (void)store, (void)boot;
+    return -ENOENT;
+}
 uint64_t store_durable_at_start(const struct store *store)
 {
     (void)store;

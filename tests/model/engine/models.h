@@ -26,5 +26,6 @@ extern const struct model model_map_time;
 extern const struct model model_objects;
 extern const struct model model_rollback;
 extern const struct model model_snapshots;
+extern const struct model model_restarts;
 
 #endif

@@ -173,6 +173,7 @@ static void test_votes_differ(void **state)
         assert_int_equal(holders("k", counter) | other, N0 | N1 | N2);
         start_nodes(other);
         story_run_ms(s, 30000);
+        assert_int_equal(story_repair(s, NULL), 0); /* an unconfirmed replica outvotes nothing */
     }
     story_end(s);
 }

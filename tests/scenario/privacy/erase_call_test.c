@@ -234,8 +234,10 @@ static void erase_after_clock_fault(int64_t lead_ms, bool restart)
     sim_client_restart_as(s->client, &s->cluster->admin.crypto);
     story_put(s, "42/new", "new");
     bring_back(2);
-    assert_int_equal(story_repair(s, NULL), 0);
+    node_kill(&s->nodes[0]); /* so that the read must spread the record, and cannot overrule it */
     story_expect(s, "42/late", "late");
+    bring_back(0);
+    assert_int_equal(story_repair(s, NULL), 0);
     assert_int_equal(advance(officer, 0), 0);
     assert_false(entry("42/late")->superseded);
     assert_int_equal(story_repair(s, NULL), 0);

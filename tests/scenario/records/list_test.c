@@ -529,6 +529,7 @@ static void test_wide_ranges_with_nodes_down(void **state)
     assert_int_equal(cost.lookups, 0);
     story_start(s, 1);
     story_run_ms(s, 5000);
+    assert_int_equal(story_repair(s, NULL), 0); /* it confirms the node (R16.8) */
     node_pause(&s->nodes[2], 20 * SIM_S);
     uint64_t begun_ns = s->sim.now_ns;
     struct walk walk = walk_all(s, "r", 1000, KHO_LIST_WITH_VALUES, 0);

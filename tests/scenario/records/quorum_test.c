@@ -169,7 +169,8 @@ static void test_slow_disk(void **state)
     /* A restart empties the node's cache. */
     node_kill(&s->nodes[1]);
     story_start(s, 1);
-    story_run_ms(s, 3000); /* the client reconnects to the node */
+    story_run_ms(s, 3000);                      /* the client reconnects to the node */
+    assert_int_equal(story_repair(s, NULL), 0); /* it confirms the node (R16.8) */
     vdisk_faults(s->nodes[1].disk)->read_ns = SIM_S;
     uint64_t reads = node_stat(&s->nodes[1], STAT_disk_reads);
     for (unsigned i = 0; i < 200; i++) {

@@ -157,6 +157,7 @@ static struct story *begin_slow_reads(uint64_t seed, uint64_t read_ns)
         story_start(s, i);
     }
     story_run_ms(s, 3000);
+    assert_int_equal(story_repair(s, NULL), 0); /* it confirms the nodes (R16.8) */
     for (unsigned i = 0; i < 3; i++)
         vdisk_faults(s->nodes[i].disk)->read_delay_ns = read_ns;
     return s;

@@ -3,7 +3,8 @@
  * The key op draws a ballot from the nodes' time (draw.c), and asks all replicas for a promise.
  * With the promises of a quorum in each placement, it proposes a record to all replicas. Q
  * acknowledgements make the record chosen. A ballot lives in one epoch, and is used for at most one
- * proposal. The promise of a suspect replica counts only if all replicas have promised (R3).
+ * proposal. The promise of a suspect replica counts only if all replicas have promised (R3). A
+ * quorum that needs the promise of an unconfirmed replica first hears the others (R16.8).
  *
  * A ballot is lost if other writers, a fence or a restart make too many replicas refuse it. A key
  * op that has not proposed yet releases its promises, so that the next writer need not wait until
@@ -32,6 +33,7 @@
 #include "client/lib/kv/quorum/ballot.h"
 
 #include "client/lib/kv/quorum/draw.h"
+#include "client/lib/kv/quorum/unconfirmed.h"
 #include "client/lib/kv/replica/proof.h"
 #include "client/lib/kv/replica/replica_op.h"
 #include "client/lib/kv/replica/write_block.h"
@@ -162,7 +164,7 @@ static void ballot_reset(struct key_op *key_op, struct kho_now now)
 
     ballot->promised = ballot->votes = 0;
     ballot->position = 0;
-    ballot->highest = (struct version){0};
+    ballot->highest = ballot->unpromised = (struct version){0};
     ballot->highest_state = WIRE_ABSENT;
     ballot->contention = BALLOT_UNCONTENDED;
     ballot->drawn_ns = now.mono_ns;
@@ -286,6 +288,8 @@ static void ballot_note_refusal(struct client *client, struct replica_op *replic
     struct key_op *key_op = replica_op->key_op;
     struct ballot *ballot = ballot_of(key_op);
     KHO_ASSERT(refusal != WIRE_PROMISED && key_op->state == KEY_OP_PREPARING);
+    if (probe->state != WIRE_UNKNOWN && probe->version.counter < KHO_COUNTER_CEILING)
+        ballot->unpromised = version_max(ballot->unpromised, probe->version);
     if (refusal == WIRE_REFUSED_UNABLE) {
         replica_op->report = REPORT_UNKNOWN;
         return;
@@ -321,6 +325,7 @@ void ballot_note_prepare_response(struct client *client, struct replica_op *repl
 
     proposer_note_round_trip(proposer_of(key_op), ballot->drawn_ns, now);
     replica_op->suspect = response->suspect;
+    replica_op->unconfirmed = replica_op->session->unconfirmed;
 
     /* Even a refusal tells us which counter the next ballot must exceed. A damaged replica cannot
      * promise, but with `hears_all` its acknowledgement may be needed, so it counts too. */
@@ -372,6 +377,30 @@ static bool ballot_awaits_more(const struct client *client, struct key_op *key_o
     return ballot_summarise(client, key_op, now).awaited != 0;
 }
 
+/* Returns true if a replica that has refused the ballot has a version which an unconfirmed replica
+ * may have lost, and which the proposal would wrongly replace or fail to replace (R16.8). */
+static bool ballot_misses_version(const struct key_op *key_op)
+{
+    const struct ballot *ballot = ballot_of(key_op);
+    if (version_compare(ballot->unpromised, ballot->highest) <= 0 ||
+        unconfirmed_unneeded(key_op, ballot->votes) || KHO_MUTATION(refused_version_ignored))
+        return false;
+    if (ballot->kind == BALLOT_REWRITE)
+        return !ballot->passes_over;
+    return key_op_requirement(key_op).kind != KHO_ALWAYS ||
+           version_compare(ballot->unpromised, ballot->version) >= 0;
+}
+
+/* Returns true if the promises of a quorum do not suffice until another replica has responded. */
+static bool ballot_awaits_peer(struct key_op *key_op, struct kho_now now)
+{
+    replica_mask_t missing = 0;
+    REPLICA_FOREACH (r, key_op)
+        missing |= r->stage != REPLICA_OP_IDLE ? replica_op_bit(r) : 0;
+    return !KHO_MUTATION(ballot_trusts_unconfirmed) &&
+           unconfirmed_must_wait(key_op, ballot_of(key_op)->votes, missing, now);
+}
+
 /* Returns the outcome for a ballot that wants all promises, and still lacks one. */
 static enum ballot_outcome ballot_await_all(struct client *client, struct key_op *key_op,
                                             struct kho_now now)
@@ -405,11 +434,12 @@ enum ballot_outcome ballot_check_promises(struct client *client, struct key_op *
     }
 
     if (ballot_has_promises(key_op)) {
-        if (ballot->hears_all && ballot_awaits_more(client, key_op, now))
+        if ((ballot->hears_all && ballot_awaits_more(client, key_op, now)) ||
+            ballot_awaits_peer(key_op, now))
             return BALLOT_WAITING_BRIEFLY;
 
         /* The ballot dates the record, so one that has aged during the wait is drawn again. */
-        if (draw_is_outdated(client, key_op, now))
+        if (draw_is_outdated(client, key_op, now) || ballot_misses_version(key_op))
             return ballot_lose(client, key_op, now);
         if (ballot->kind == BALLOT_WRITE || version_compare(ballot->highest, ballot->bound) == 0)
             return BALLOT_SUCCEEDED;

@@ -11,6 +11,7 @@
  */
 #include "client/lib/kv/quorum/chosen.h"
 
+#include "client/lib/kv/quorum/unconfirmed.h"
 #include "client/lib/kv/replica/proof.h"
 #include "client/lib/kv/state/proposer.h"
 
@@ -39,7 +40,10 @@ bool chosen_find(const struct key_op *key_op, const struct reader_view *view,
             *ret_chosen = lower;
             return true;
         }
-    } while (chosen_look_below(key_op, &lower));
+
+        /* An unconfirmed replica may have lost the higher version, so it cannot overrule it. */
+    } while (chosen_look_below(key_op, &lower) &&
+             (unconfirmed_unneeded(key_op, lower.votes) || KHO_MUTATION(unconfirmed_overrules)));
     return false;
 }
 
@@ -120,6 +124,7 @@ struct reader_view chosen_rewrite_target(struct key_op *key_op, const struct rea
         ballot->far_replicas = 0;
         target = chosen_target(key_op, view);
     }
+    ballot->passes_over = !versions_equal(target.highest, view->highest);
     return target;
 }
 

@@ -46,6 +46,9 @@ void reader_forget_record(struct key_op *key_op);
 bool reader_ask(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Probes every replica that has not been queried yet, if the key op is reading. */
 void reader_probe_all(struct client *client, struct key_op *key_op, struct kho_now now);
+/* Does the same. If the read has a record, it also stops waiting for the disks of replicas that
+ * have yet to vote, and probes them instead. */
+void reader_hurry_votes(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Requests the record from one more healthy replica, if there is one, unless the read already has
  * the highest reported version. It also probes every replica that has not been queried yet. */
 void reader_hedge(struct client *client, struct key_op *key_op, struct kho_now now);

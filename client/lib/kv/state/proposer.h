@@ -30,8 +30,9 @@ enum ballot_contention {
 struct ballot {
     /* The current ballot (ballot.c). */
     struct version version;
-    struct version bound;   /* a promise that reports a higher version is not counted */
-    struct version highest; /* the highest version that the promises report */
+    struct version bound;      /* a promise that reports a higher version is not counted */
+    struct version highest;    /* the highest version that the promises report */
+    struct version unpromised; /* the highest version that the refusals report */
     uint64_t drawn_ns;
     uint64_t refused_after_ns;      /* its age when a replica first refused its proposal, or 0 */
     replica_mask_t promised, votes; /* `votes` omits the promises of suspects (R3) */
@@ -52,7 +53,8 @@ struct ballot {
     bool beyond_limit;           /* the ballot was too far ahead for a restricted client (R11.7) */
     bool insist;                 /* PREPARE asks replicas to accept a ballot over a day ahead */
     bool hears_all;              /* the promises of a quorum did not suffice for a proposal */
-    uint8_t far_retries;         /* how many proposals were too far ahead for a needed replica */
+    bool passes_over;    /* a rewrite knows of a higher version, which cannot be rewritten */
+    uint8_t far_retries; /* how many proposals were too far ahead for a needed replica */
 };
 
 /* The search for a chosen version (chosen.c). */
@@ -79,6 +81,8 @@ struct proposer {
     uint64_t wake_ns;                  /* when key_op_on_timer() is due, or 0 */
     uint64_t started_ns;               /* when the key op last left a queue or met a new map */
     uint32_t round_trip_ns;            /* the response time of the latest PREPARE or read */
+    bool awaits_peer;                  /* the latest result of unconfirmed_must_wait() */
+    uint64_t awaited_since_ns;         /* when that wait began, or 0 if responses have ended it */
     struct ballot ballot;
     struct chosen_search search;
     struct key_writer writer; /* must be the last member */

@@ -58,6 +58,7 @@ struct replica_op {
     uint8_t proposal;      /* enum replica_proposal */
     bool was_deferred : 1; /* the shard has deferred this proposal before */
     bool maybe_stored : 1; /* a finished request may have stored the proposal (doubt.c) */
+    bool unconfirmed : 1;  /* the report is from an unconfirmed shard (R16.8) */
     int16_t error;       /* why the replica refused the latest request that was sent to it, or 0 */
     int16_t value_error; /* why it cannot supply the value, although it may still vote, or 0 */
     struct version version; /* what it has reported to a read */

@@ -1,0 +1,32 @@
+/* unconfirmed.c: see unconfirmed.h. */
+#include "client/lib/kv/quorum/unconfirmed.h"
+
+#include "client/lib/kv/state/proposer.h"
+#include "client/lib/rpc/reachability.h"
+
+bool unconfirmed_unneeded(const struct key_op *key_op, replica_mask_t votes)
+{
+    REPLICA_FOREACH (r, key_op)
+        if (r->unconfirmed)
+            votes &= (replica_mask_t)~replica_op_bit(r);
+    return placements_have_quorum(key_op->placements, votes);
+}
+
+bool unconfirmed_must_wait(struct key_op *key_op, replica_mask_t votes, replica_mask_t missing,
+                           struct kho_now now)
+{
+    struct proposer *proposer = proposer_of(key_op);
+    proposer->awaits_peer = false;
+    if (missing == 0 || unconfirmed_unneeded(key_op, votes)) {
+        proposer->awaited_since_ns = 0;
+        return false;
+    }
+
+    /* A wait that has timed out keeps its start, so that later rounds do not wait in vain too. */
+    if (proposer->awaited_since_ns == 0)
+        proposer->awaited_since_ns = now.mono_ns;
+    REPLICA_FOREACH (r, key_op)
+        proposer->awaits_peer |= (missing & replica_op_bit(r)) != 0 &&
+                                 session_may_know_more(r->session, proposer->awaited_since_ns, now);
+    return proposer->awaits_peer;
+}
