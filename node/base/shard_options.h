@@ -38,8 +38,8 @@ struct shard_options {
     uint32_t empty_commit_ms;
     /* After this long without a write, background work may treat the disk as idle. */
     uint32_t write_idle_ms;
-    /* User writes are refused if less disk space than this is free. Repair is refused below half of
-     * it, and only compaction may create a segment from the last quarter (R4). */
+    /* Puts are refused if less disk space is free than this, or than 1/32 of the node's logs.
+     * Copies are refused below half of it, and the rest is for deletes and compaction (R4). */
     uint64_t reserve_bytes;
     /* Segment bytes that compaction reads per second; 0 disables compaction. */
     uint64_t compact_rate;

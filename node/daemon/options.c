@@ -144,8 +144,9 @@ static const struct spec run_specs[] = {
       "with less than 105M of memory per shard (2G with --certs)."},
      KIND_NUMBER, FILE_AT_START, FIELD(connections), 1, 16384},
     {{"reserve", "SIZE",
-      "Refuse user writes if less disk space is free, and compaction cannot free enough. Repairs "
-      "continue down to half of it, and deletes for longer. Default: 1G."},
+      "Refuse puts if less disk space is free than this, or than 1/32 of the log, and compaction "
+      "cannot free enough. Repairs continue down to half of SIZE, and deletes for longer. "
+      "Default: 1G."},
      KIND_SIZE, FILE_RELOADED, FIELD(reserve_bytes), 0, 16384 * GIB},
     {{"compact-rate", "SIZE",
       "Bytes per second that compaction reads to reclaim disk space. It starts once half of the "

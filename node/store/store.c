@@ -641,12 +641,16 @@ static void manifest_written(struct store *store, int status, struct kho_now now
 /* --- Segments and space ----------------------------------------------------------------------- */
 
 /* Returns true if the disk has space for a new segment plus a reserve for compaction (R4). The
- * reserve is waived if compaction itself is waiting for the segment. */
+ * reserve is waived if compaction itself is waiting for the segment. An erasure that waits for the
+ * log to leave its current segment must leave compaction only one. */
 static bool segment_affordable(const struct store *store)
 {
     const struct store_state *shared = &store->shared;
     uint64_t needed = store->compaction.out_of_space ? shared->options.segment_bytes
                                                      : state_new_segment_bytes(shared);
+    if (log_recompaction_waits(&store->log))
+        needed = kho_min(needed, 2 * shared->options.segment_bytes);
+
     /* A reused file needs no more space. */
     return state_has_spare_file(shared) || shared->disk_free >= needed;
 }
@@ -705,16 +709,25 @@ static void segment_created(struct store *store, const struct segment *segment, 
 
 static void space_check(struct store *store, struct kho_now now)
 {
-    bool is_due = now.mono_ns >= store->space_check_ns || store->shared.space_is_outdated;
+    /* Writes change the room of a low disk quickly, those of the other shards too. */
+    bool has_changed = state_disk_low(&store->shared) &&
+                       store->log.records_accepted != store->space_checked_records &&
+                       now.mono_ns >= store->space_checked_ns + LOW_SPACE_CHECK_NS;
+    bool is_due =
+        now.mono_ns >= store->space_check_ns || store->shared.space_is_outdated || has_changed;
     if (store->space_check_in_flight || store->shared.map.bytes == NULL || !is_due)
         return;
     store->space_check_in_flight = true;
+    store->space_checked_ns = now.mono_ns;
+    store->space_checked_records = store->log.records_accepted;
     store->space_check_ns = env_next_check_ns(now.mono_ns, SPACE_CHECK_NS);
 
     /* A segment is freed only once a new manifest is durable. */
     room_measure(&store->room, now);
-    if (store->mark.error == KHO_ENOSPACE)
+    if (store->mark.error == KHO_ENOSPACE) {
         store->room.reclaimable_bytes = 0;
+        store->shared.compacts_scraps = false;
+    }
 
     store->space_op =
         (struct op){.file = -1, .conn = -1, .reclaimable_bytes = store->room.reclaimable_bytes};
@@ -733,7 +746,7 @@ static void space_checked(struct store *store, const struct op *op, struct kho_n
     shared->disk_reclaimable = op->reclaimable_bytes;
     store_memory_check(store, now);
 
-    if (state_disk_low(shared) && shared->disk_reclaimable > 0) {
+    if (state_disk_low(shared) && (shared->disk_reclaimable > 0 || shared->compacts_scraps)) {
         compaction_hurry(&store->compaction, now);
         store->space_check_ns = kho_min(store->space_check_ns, now.mono_ns + LOW_SPACE_CHECK_NS);
     }

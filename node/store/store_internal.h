@@ -53,7 +53,8 @@ struct store {
     struct queue reads;             /* struct store_read, ready for store_next_done() */
     struct op space_op;
     bool space_check_in_flight;
-    uint64_t space_check_ns; /* time of the next disk space check */
+    uint64_t space_check_ns;                          /* time of the next disk space check */
+    uint64_t space_checked_ns, space_checked_records; /* the last one, and log.records_accepted */
     uint64_t started_ns, recovery_ms;
     uint64_t durable_at_start;
     bool confirmed; /* since this start (R16.8) */
@@ -90,8 +91,9 @@ static inline void store_complete_waiter(struct store *store, struct waiter *wai
 void store_confirm_if_new(struct store *store, const struct map *map);
 /* Converts an index entry to the form that a LIST response contains. */
 struct wire_list_entry store_list_entry(uint32_t partition, const struct index_entry *entry);
-/* Returns the error with which a repair of a new key would be refused now, or 0. */
-int store_copy_refusal_error(const struct store *store);
+/* Returns why the store takes no writes at all, KHO_ENOSPACE if its disk is exhausted (room.h),
+ * KHO_EFULL if it has no memory for the put of a new key, or 0. */
+int store_exhaustion_error(const struct store *store);
 /* Returns how much the index can still grow. */
 uint64_t store_index_room_bytes(const struct store *store);
 /* Clears the memory_full statistic if new keys fit again and none has been refused for a minute. */

@@ -93,6 +93,19 @@
     X(repairs_outrun_compaction, "the copies of a repair do not wait for compaction")              \
     X(copies_stored_in_part, "a shard stores a part of a frame of copies, and defers the rest")    \
     X(copied_tombstones_wait, "the tombstones that a repair copies wait with its values")          \
+    X(fullness_concealed, "a full replica lets the others go on storing puts")                     \
+    X(full_replica_not_awaited, "a put is proposed before a full replica has responded")           \
+    X(rewrites_are_puts, "a full disk, index or quota refuses the rewrite of a get")               \
+    X(rewrite_claim_trusted, "a service gets the reserves by claiming a rewrite")                  \
+    X(refused_rewrite_given_up, "a writer does not attest a rewrite that lacked room")             \
+    X(full_index_refuses_repairs, "copies and rewrites get no reserve of the index")               \
+    X(reports_are_puts, "a full cluster refuses the reports of its jobs")                          \
+    X(reserve_ignores_log, "the reserve does not grow with the log")                               \
+    X(scraps_stay, "a full disk keeps the dead data of scattered deletes")                         \
+    X(deletes_ignore_scraps, "deletes fail although compaction is making space for them")          \
+    X(deletes_take_kept_segment, "deletes fill the segment that compaction has just created")      \
+    X(hopeless_victim_copied, "copies that cannot free a segment take the deletes' space")         \
+    X(copies_await_free_space, "a repair stops until half of the reserve is free again")           \
     X(erasure_awaits_space, "an erasure waits for as long as overwrites keep the disk low")        \
     X(outdated_space_trusted, "a put is refused if others took the space since the last check")    \
     X(compression_taken_for_even, "dead data is missed if the live records compress better")       \

@@ -117,6 +117,13 @@ static unsigned shard_abilities(const struct status_query *shard, const struct m
     return ABILITY_ALL & ~lacks;
 }
 
+/* Returns true if the shard refuses puts only to keep its reserves, and says so to writers (R4). */
+static bool shard_is_full(const uint64_t *stats, unsigned abilities)
+{
+    return (stats[STAT_disk_low] != 0 || stats[STAT_memory_full] != 0) &&
+           stats[STAT_disk_full] == 0 && (abilities & ABILITY_PROMISE) != 0;
+}
+
 static void health_update_shards(const struct client *client, struct health *health)
 {
     const struct status *status = &health->status;
@@ -133,9 +140,11 @@ static void health_update_shards(const struct client *client, struct health *hea
         bool known = damage != NULL && damage->phase == DAMAGE_KNOWN;
         if (needs_damage_query(query) && !known)
             abilities &= ~(unsigned)(ABILITY_RESPOND | ABILITY_INTACT);
-        health->shards[i] = (struct availability_shard){.abilities = (uint8_t)abilities,
-                                                        .marked = known ? damage->marked : NULL,
-                                                        .unknown = known ? damage->unknown : NULL};
+        health->shards[i] =
+            (struct availability_shard){.abilities = (uint8_t)abilities,
+                                        .full = shard_is_full(query->stats, abilities),
+                                        .marked = known ? damage->marked : NULL,
+                                        .unknown = known ? damage->unknown : NULL};
     }
 }
 

@@ -27,6 +27,7 @@
 #include "client/lib/kv/quorum/chosen.h"
 #include "client/lib/kv/quorum/doubt.h"
 #include "client/lib/kv/quorum/draw.h"
+#include "client/lib/kv/quorum/fullness.h"
 #include "client/lib/kv/quorum/hedge.h"
 #include "client/lib/kv/quorum/unconfirmed.h"
 #include "client/lib/kv/quorum/write.h"
@@ -276,7 +277,13 @@ static void advance_preparing(struct client *client, struct key_op *key_op, stru
 
     /* A write that must read backs off to release its promises. Its next attempt begins with the
      * read. */
-    switch (writer_check_promises(key_op)) {
+    enum writer_outcome outcome = writer_check_promises(key_op);
+    if (outcome != WRITER_MUST_READ && fullness_forbids_proposal(client, key_op)) {
+        key_op_fail(client, key_op, now);
+        return;
+    }
+
+    switch (outcome) {
     case WRITER_READY:
         transition_to_proposing(client, key_op, now);
         break;

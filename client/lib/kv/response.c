@@ -161,6 +161,9 @@ static bool request_frame_query_response(struct client *client, struct request_f
             response.entry.refusal >= WIRE_REFUSAL_END)
             return false;
 
+        if (prepare && !frame->attested)
+            frame->session->full = response.entry.fullness != WIRE_NOT_FULL;
+
         /* The entry is NULL if its key op has ended or withdrawn the request in the meantime. */
         request_frame_prefetch(client, frame);
         struct replica_op *replica_op = request_frame_take(frame, frame->responded++);
@@ -191,6 +194,8 @@ static inline void response_write_entry(struct client *client, struct replica_op
                                         int status, struct kho_now now)
 {
     if (status == 0 || !response_status_is_transient(status)) {
+        replica_op->session->full |= status == KHO_ENOSPACE || status == KHO_EFULL;
+
         /* A ballot is checked before the space, so its refusal does not show that there is room. */
         if (status != KHO_EPROMISED)
             replica_op_note_taken(replica_op);

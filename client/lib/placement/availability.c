@@ -19,7 +19,7 @@ struct replica_set {
     /* One mask per bit of enum ability: the replicas that have that ability. */
     replica_mask_t respond, vote, supply, write, promise, intact, restart;
     replica_mask_t working; /* the replicas that have all abilities */
-    replica_mask_t stopping;
+    replica_mask_t full, stopping;
 };
 
 static bool bitmap_has(const uint8_t *bitmap, uint32_t partition)
@@ -55,7 +55,9 @@ static void replica_set_init(struct replica_set *set, const struct map *map,
     *set = (struct replica_set){.replicas = replicas};
     set->count = placements_nodes(map, partition, replicas, set->nodes, &set->placements);
     for (uint32_t k = 0; k < set->count; k++) {
-        unsigned abilities = abilities_in(&nodes[set->nodes[k]], partition);
+        const struct availability_node *node = &nodes[set->nodes[k]];
+        unsigned abilities = abilities_in(node, partition);
+        set->full |= bit_if(node->shards[partition % node->shard_count].full, k);
         set->respond |= bit_if(has_all(abilities, ABILITY_RESPOND), k);
         set->vote |= bit_if(has_all(abilities, ABILITY_RESPOND | ABILITY_VOTE), k);
         set->supply |= bit_if(has_all(abilities, ABILITY_RESPOND | ABILITY_SUPPLY), k);
@@ -64,7 +66,7 @@ static void replica_set_init(struct replica_set *set, const struct map *map,
         set->intact |= bit_if(has_all(abilities, ABILITY_INTACT), k);
         set->restart |= bit_if(has_all(abilities, ABILITY_RESTART), k);
         set->working |= bit_if(abilities == ABILITY_ALL, k);
-        set->stopping |= bit_if(nodes[set->nodes[k]].stopping, k);
+        set->stopping |= bit_if(node->stopping, k);
     }
 }
 
@@ -89,11 +91,17 @@ static bool can_vote(const struct replica_set *set, replica_mask_t up)
     return placements_voted(set->placements, set->vote & up, set->respond & up);
 }
 
-/* Returns true if a put can get the promises of a quorum, and then Q acknowledgements. */
-static bool can_write(const struct replica_set *set, replica_mask_t up)
+/* Returns true if a rewrite can get the promises of a quorum, and then Q acknowledgements. */
+static bool can_rewrite(const struct replica_set *set, replica_mask_t up)
 {
     return can_vote(set, set->promise & up) &&
-           placements_have_quorum(set->placements, set->write & up);
+           placements_have_quorum(set->placements, (set->write | set->full) & up);
+}
+
+/* Returns true if a put can do the same, and no replica stops it (fullness.h). */
+static bool can_write(const struct replica_set *set, replica_mask_t up)
+{
+    return can_rewrite(set, up) && (set->full & up) == 0;
 }
 
 /* Returns true if a get can reach a quorum of voting replicas, one replica with the value, and a
@@ -102,7 +110,8 @@ static bool has_read_quorum(const struct replica_set *set, replica_mask_t up)
 {
     replica_mask_t old = set->placements.previous;
     return can_vote(set, up) && (set->supply & old & up) != 0 &&
-           (placements_have_quorum(set->placements, set->respond & old & up) || can_write(set, up));
+           (placements_have_quorum(set->placements, set->respond & old & up) ||
+            can_rewrite(set, up));
 }
 
 /* Returns the replicas that are certain to have every value. */
@@ -233,11 +242,9 @@ static void examine(const struct replica_set *set, const struct availability_nod
 {
     replica_mask_t all = placements_all(set->placements);
     bool readable = can_read(set, all), writable = can_write(set, all);
-    bool available = readable && writable;
     findings->unreadable |= !readable;
     findings->unwritable |= !writable;
-    findings->lost_if_stopped |=
-        set->stopping != 0 && !(available && can_spare(set, set->stopping));
+    findings->lost_if_stopped |= set->stopping != 0 && !can_spare(set, set->stopping);
     findings->no_read_quorum |= !has_read_quorum(set, all);
 
     /* The stop is blamed only if it takes an intact copy away. A remaining copy counts only if it
@@ -259,7 +266,7 @@ static void examine(const struct replica_set *set, const struct availability_nod
 
     for (uint32_t k = 0; k < set->count; k++) {
         struct kho_node_health *health = &node_health[set->nodes[k]];
-        health->safe_to_stop = health->safe_to_stop && available && can_spare(set, replica_bit(k));
+        health->safe_to_stop = health->safe_to_stop && can_spare(set, replica_bit(k));
         health->can_read &= (set->respond & replica_bit(k)) != 0;
     }
 }

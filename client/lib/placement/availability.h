@@ -20,6 +20,7 @@ enum ability {
 
 struct availability_shard {
     uint8_t abilities;
+    bool full; /* it stores rewrites, but stops the puts of all replicas (R4) */
     /* Bitmaps with one bit per partition of the cluster, or NULL if no bit is set. In a `marked`
      * partition the shard lacks ABILITY_INTACT, and in an `unknown` one ABILITY_RESPOND. */
     const uint8_t *marked, *unknown;

@@ -513,6 +513,7 @@ bool session_hello_received(struct client *client, struct session *session, cons
 
     session->hello = hello;
     session->hello_known = true;
+    session->full = (hello.flags & KHO_HELLO_FULL) != 0;
     status = session_hello_check(client, session, &hello);
 
     /* The peer's incarnation differs from the one in our map, but its newer map may list it. Keep

@@ -194,6 +194,7 @@ struct session {
     bool quiet;        /* the latest response had the flag KHO_FRAME_QUIET */
     bool crowded;      /* it had the flag KHO_FRAME_CROWDED */
     bool unconfirmed;  /* it had the flag KHO_FRAME_UNCONFIRMED */
+    bool full;         /* the shard's latest word on its room was that it is full (fullness.h) */
     uint64_t durable_sequence;
     uint64_t boot;       /* the first bytes of `boot` in the last accepted HELLO */
     uint64_t loss_epoch; /* the shard's epoch before its log became shorter, or 0 (rollback.c) */

@@ -303,7 +303,7 @@ static inline void wire_prepare_response_encode(const struct wire_prepare_respon
 {
     wire_probe_response_encode(&e->probe, to);
     kho_store64(to + 32, e->promise);
-    kho_store64(to + 40, e->refusal | (uint64_t)e->position << 8);
+    kho_store64(to + 40, e->refusal | (uint64_t)e->position << 8 | (uint64_t)e->fullness << 16);
 }
 static inline void wire_prepare_response_decode(const uint8_t *from,
                                                 struct wire_prepare_response *ret)
@@ -312,6 +312,7 @@ static inline void wire_prepare_response_decode(const uint8_t *from,
     ret->promise = kho_load64(from + 32);
     ret->refusal = from[40];
     ret->position = from[41];
+    ret->fullness = from[42];
 }
 static inline void wire_block_header_encode(const struct wire_block_header *e, uint8_t *to)
 {

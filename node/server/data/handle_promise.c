@@ -62,6 +62,7 @@ static uint64_t prepare_group(struct conn *conn, struct access_policy *policy, c
     struct wire_probe_response probes[STORE_LOOKUP_BATCH];
     struct store_proposer proposer = {.client = conn->handle,
                                       .restricted = access_restricted(conn)};
+    enum wire_fullness fullness = store_fullness(server->store);
     uint64_t mark = 0;
     KHO_ASSERT(count > 0 && count <= STORE_LOOKUP_BATCH);
 
@@ -82,9 +83,15 @@ static uint64_t prepare_group(struct conn *conn, struct access_policy *policy, c
 
         /* The lookup reports a key of an unknown collection as absent, so its result alone does not
          * show whether a promise is allowed. */
-        if (access_policy(conn, policy, keys[i].collection, ACCESS_DELETE) == 0)
+        if (access_policy(conn, policy, keys[i].collection, ACCESS_DELETE) == 0) {
             store_promise(server->store, &entries[i], &proposer, &probes[i], server->shared.now,
                           &response);
+
+            /* Ledgers and the jobs' reports may use the reserves (R4). */
+            response.fullness = policy->ledger || policy->reports ? WIRE_NOT_FULL : fullness;
+        }
+        if (response.fullness == WIRE_INDEX_FULL && probes[i].state == WIRE_ABSENT)
+            store_note_key_refused(server->store, server->shared.now);
 
         /* The mark must be above each promised counter (R8.3). An entry that only releases a
          * reservation has asked for no promise, so it does not count as refused. */

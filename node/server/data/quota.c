@@ -8,8 +8,8 @@
  * The writers check the sum of all shards (client/object/quota.h).
  *
  * The quota stops new values. Deletes must continue, because they free the space. So must the
- * writes that replicate an existing value: copies and attested rewrites are exempt, and other
- * rewrites have a higher limit.
+ * writes that replicate an existing value: copies, attested rewrites and those of admins are
+ * exempt, and other rewrites have a higher limit.
  *
  * Tombstones take index memory too, and a client can delete any number of keys that it invents.
  * They therefore have a separate allowance of the same size. While that is used up, no ordinary put
@@ -28,6 +28,8 @@ enum { QUOTA_TOMBSTONES_MIN_BYTES = 1 << 20 };
 /* In a collection of objects, values that may be heads can exceed the quota by this much. An object
  * that fills the quota then gets its head, and the sweep can rewrite heads to free space. */
 enum { QUOTA_HEADS_BYTES = 1 << 20, QUOTA_HEAD_MAX = 256 << 10 };
+/* A collection of the jobs' reports may use the reserves of a full shard up to this size. */
+enum { QUOTA_REPORTS_BYTES = 4 << 20 };
 /* All ledgers together may have this fraction of the keys that the index can have. */
 enum { QUOTA_LEDGERS_DIVISOR = 8 };
 
@@ -149,6 +151,12 @@ int quota_check_erasure(struct server *server, const struct store_entry *entry)
         return 0;
     server->writes_over_quota++;
     return KHO_EQUOTA;
+}
+
+bool quota_allows_report(const struct server *server, uint32_t collection)
+{
+    return store_collection_bytes(server->store, collection) < QUOTA_REPORTS_BYTES &&
+           !KHO_MUTATION(reports_are_puts);
 }
 
 static void ledgers_survey(const struct server *server, struct ledger_survey *survey)

@@ -13,6 +13,9 @@ int quota_check(struct server *server, const struct access_policy *policy,
 void quota_stats(struct server *server, uint64_t *stats);
 /* Replaces quota_check() for the delete of a service that may erase, even without a quota. */
 int quota_check_erasure(struct server *server, const struct store_entry *entry);
+/* Returns true if a report in kho.health or kho.mirror may use the reserves of a full shard (R4).
+ */
+bool quota_allows_report(const struct server *server, uint32_t collection);
 
 /* What quota_check_ledger() needs of the map, kept for a batch of writes. It starts zeroed. */
 struct ledger_survey {

@@ -144,6 +144,8 @@ struct log {
     /* The live data of the segment that compaction must copy before it can free one. room_step()
      * sets it. It is zero if there is none, and may be while a new segment can be created. */
     uint64_t victim_live_bytes, victim_live_records;
+    /* What compaction has yet to read, if that estimate may be far too low, and otherwise 0. */
+    uint64_t victim_unread_bytes;
     struct commit_latency latency;
 };
 #define LOG_NO_SEGMENT UINT32_MAX

@@ -40,6 +40,16 @@ int log_check_space(const struct log *log, uint64_t bytes, uint32_t records, boo
 /* Returns true if no next segment could be created, so that the rest of the current one is kept for
  * deletes and compaction. Nothing is kept on a disk without a reserve. */
 bool log_has_only_last_segment(const struct log *log);
+/* Returns true if the free space suffices for a segment, but only compaction may create it. If more
+ * is free and a segment has failed nevertheless, compaction cannot count on one. */
+bool log_segment_is_kept_for_compaction(const struct store_state *shared);
+/* Returns true if deletes can expect compaction to make space for them. */
+bool log_shortage_will_pass(const struct store_state *shared);
+/* Returns the bytes of the current and the next segment that no started write uses. */
+uint64_t log_unwritten_bytes(const struct log *log);
+/* Returns the size of the next commit that wastes the least space. A large commit saves padding,
+ * but one that does not fit leaves the rest of the current segment unused. */
+uint64_t log_frugal_commit_bytes(const struct log *log);
 /* Returns the bytes at the end of the last segment that compaction must leave to deletes. */
 uint64_t log_bytes_kept_for_deletes(const struct log *log);
 /* Returns true if the filling commit cannot accept `records` more records in `blocks` more blocks,

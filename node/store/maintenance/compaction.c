@@ -4,6 +4,7 @@
  * later resumes at the same record. */
 #include "node/store/maintenance/compaction.h"
 
+#include "node/store/log/log_space.h"
 #include "node/store/maintenance/victim.h"
 #include "node/store/read/liveness.h"
 #include "node/store/state/damage.h"
@@ -295,6 +296,7 @@ static void victim_open(struct compaction *compaction)
     bool separates = compaction->reclustering && compaction->separation.count > 0;
     compaction->separation.next += separates;
     compaction->collection = separates ? compaction->separation.collection : KHO_ALL;
+    compaction->frugal = shared->no_space || state_room_is_used_up(shared);
     compaction->output_separated = separates || stays_separated(&shared->manifest, segment);
 
     /* A recompaction's victim may free nothing, but must not stop the paced puts altogether. */
@@ -334,8 +336,8 @@ static void note_blocked(struct compaction *compaction, bool blocked, struct kho
         compaction->blocked_since_ns = now.mono_ns;
 }
 
-/* Chooses a victim and starts compacting it. Compaction stays idle if there is no victim, or no
- * memory for the buffers. */
+/* Chooses a victim and starts compacting it. Compaction stays idle if there is no victim, no
+ * space for its copies, or no memory for the buffers. */
 static void begin_compaction(struct compaction *compaction, struct kho_now now)
 {
     KHO_ASSERT(compaction->phase == PHASE_IDLE);
@@ -348,8 +350,10 @@ static void begin_compaction(struct compaction *compaction, struct kho_now now)
     compaction->choose_ns = env_next_check_ns(now.mono_ns, CHECK_NS);
     compaction->newest_at_choice = compaction->shared->manifest.newest;
 
-    bool begins =
-        victim != MANIFEST_NO_SLOT && (compaction->memory != NULL || memory_allocate(compaction));
+    const struct store_state *shared = compaction->shared;
+    bool begins = victim != MANIFEST_NO_SLOT &&
+                  victim_may_fit(shared, manifest_segment(&shared->manifest, victim)) &&
+                  (compaction->memory != NULL || memory_allocate(compaction));
     note_blocked(compaction, victim != MANIFEST_NO_SLOT && !begins, now);
     if (!begins || (compaction->reclustering && !can_recluster(compaction))) {
         if (compaction->memory != NULL && !keeps_memory(compaction, now))
@@ -577,7 +581,7 @@ static bool copy_record(struct compaction *compaction, const struct record_liven
     if (header->raw_len > BLOCK_RAW_MAX)
         return submit_block(compaction, collection, raw, header->raw_len, &found->copy, 1, now);
 
-    if (compaction->recluster.memory == NULL)
+    if (compaction->recluster.memory == NULL || compaction->frugal)
         return add_to_output(compaction, collection, bytes, size, &found->copy, now);
     compaction->draining =
         !recluster_add(&compaction->recluster, collection, bytes, size, &found->copy);
@@ -683,6 +687,8 @@ static void throttle(struct compaction *compaction, double bytes, struct kho_now
  * small slice would become a commit of its own. */
 static uint64_t slice_bytes(const struct compaction *compaction)
 {
+    if (compaction->frugal)
+        return kho_max(log_frugal_commit_bytes(compaction->log), SLOWED_SLICE);
     bool small =
         is_slowed(compaction) && !compaction->clients_busy && compaction->recluster.memory != NULL;
     return small ? SLOWED_SLICE : COMPACT_SLICE;
@@ -694,6 +700,8 @@ static uint64_t slice_bytes(const struct compaction *compaction)
 static bool packed_enough(const struct compaction *compaction, uint32_t packed)
 {
     const struct commit *commit = compaction->log->filling;
+    if (compaction->frugal && compaction->zstd_bytes == 0)
+        return packed >= slice_bytes(compaction);
     if (packed >= COMPACT_SLICE || compaction->zstd_bytes >= ZSTD_BYTES_IDLE)
         return true;
     bool quota_used = packed >= slice_bytes(compaction) ||
@@ -955,8 +963,10 @@ static bool is_enabled(const struct compaction *compaction)
 
 bool compaction_can_free_space(const struct compaction *compaction, struct kho_now now)
 {
+    /* The shards may have to take turns with the last free segment. */
+    uint64_t patience_ns = CHECK_NS * kho_max(compaction->shared->options.shard_count, 1);
     bool blocked = compaction->blocked_since_ns != 0 &&
-                   now.mono_ns - compaction->blocked_since_ns >= CHECK_NS &&
+                   now.mono_ns - compaction->blocked_since_ns >= patience_ns &&
                    !KHO_MUTATION(blocked_compaction_is_room);
     return is_enabled(compaction) && compaction->shared->options.compact_rate != 0 && !blocked;
 }
@@ -964,6 +974,13 @@ bool compaction_can_free_space(const struct compaction *compaction, struct kho_n
 uint32_t compaction_victim(const struct compaction *compaction)
 {
     return compaction->phase != PHASE_IDLE ? compaction->victim : MANIFEST_NO_SLOT;
+}
+
+uint64_t compaction_frugal_unread_bytes(const struct compaction *compaction)
+{
+    const struct block_iter *iter = &compaction->block_iter;
+    bool reads = compaction->phase == PHASE_COPY && compaction->frugal;
+    return reads ? iter->end - kho_min(iter->position, iter->end) : 0;
 }
 
 bool compaction_frees_space(const struct compaction *compaction)

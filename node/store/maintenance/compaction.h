@@ -22,8 +22,7 @@
  *
  * Recompacting: the segments that a recompaction covers (recompaction.h) are compacted oldest
  * first, however few dead bytes they have, and even if options.compact_rate is 0. They alternate
- * with the victims that free space. If the disk is nearly full of live data, only empty ones are
- * chosen.
+ * with the victims that free space. One whose copies may not fit on the disk is left for later.
  *
  * Versions and digests do not change. Tombstones are copied like other records until they are
  * purged (R7). A segment is compacted before others if it holds versions that are shadowed by
@@ -99,7 +98,10 @@ struct compaction {
                                (recompaction.h) */
     bool recheck; /* buffered copies are compared with the index again before they are written */
     bool clients_busy, clients_idle; /* client load in the last second: high, or near zero */
-    bool draining;               /* the recluster buffer must be drained before reading continues */
+    bool draining; /* the recluster buffer must be drained before reading continues */
+    /* The disk is full, so the copies must take no more space than the originals. They
+     * keep their order, in which they may compress better, and large commits save padding. */
+    bool frugal;
     bool victim_has_zstd;        /* a block read from the victim was compressed with zstd */
     uint32_t zstd_bytes;         /* raw bytes that this step has packed with zstd */
     uint32_t victim;             /* slot of the segment being compacted */
@@ -154,10 +156,13 @@ void compaction_set_rates(struct compaction *compaction, uint64_t compact_rate,
 void compaction_step(struct compaction *compaction, struct kho_now now);
 /* Tells compaction that a check has found the disk low, so that it acts in this step. */
 void compaction_hurry(struct compaction *compaction, struct kho_now now);
-/* Returns false if compaction is turned off, or has been unable to proceed for a second. */
+/* Returns false if compaction is turned off, or has been unable to proceed for a second per shard.
+ */
 bool compaction_can_free_space(const struct compaction *compaction, struct kho_now now);
 /* Returns the slot of the segment that is being compacted, or MANIFEST_NO_SLOT. */
 uint32_t compaction_victim(const struct compaction *compaction);
+/* Returns how much of its victim a frugal compaction has yet to read, and otherwise 0. */
+uint64_t compaction_frugal_unread_bytes(const struct compaction *compaction);
 /* Returns true if compaction is working on a victim, and urgently needs to free space. */
 bool compaction_frees_space(const struct compaction *compaction);
 /* Returns the time at which compaction next needs a step, or UINT64_MAX if it needs none. */

@@ -113,7 +113,7 @@ static uint32_t next_large(const struct separation *separation, const struct sto
 static struct separation batch_plan(const struct store_state *shared, uint64_t written_ns)
 {
     const struct shard_options *options = &shared->options;
-    uint64_t space = shared->disk_free - kho_min(options->reserve_bytes, shared->disk_free);
+    uint64_t space = shared->disk_free - kho_min(state_reserve_bytes(shared), shared->disk_free);
     uint64_t count_max =
         kho_min(space / 2 / options->shard_count / options->segment_bytes, SEPARATION_BATCH);
     struct separation batch = {0};

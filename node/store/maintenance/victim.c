@@ -9,12 +9,16 @@
 
 enum {
     LOW_SPACE_DEAD_PERCENT = 12, /* minimum dead percentage of a victim if disk space is low */
-    URGENT_PERCENT = 15,         /* urgent if dead percent >= compact_dead_percent + this */
+    /* The same if the room is used up. It is below the reserve's share of the log (state.h), so
+     * that a victim exists before the tombstones of scattered deletes have filled the reserve. */
+    SCRAP_PERCENT = 1,
+    URGENT_PERCENT = 15, /* urgent if dead percent >= compact_dead_percent + this */
     /* A segment is compacted even under load if repacking would save this percentage of it. That is
      * typical for records written one at a time, which take several times the space needed. */
     VERY_LOOSE_PERCENT = 33,
     /* An unsealed segment is repacked only if loose_bytes >= size / OPEN_LOOSE_DIVISOR. */
     OPEN_LOOSE_DIVISOR = 64,
+    ESTIMATE_DIVISOR = 16, /* the copies of a segment may differ from its live bytes by this part */
     SMALL_RECORD_BYTES = 2048,   /* records are small if their mean stored size is below this */
     FOOTER_BYTES_PER_RECORD = 24 /* upper bound for a record's footer entry */
 };
@@ -103,6 +107,50 @@ static uint64_t reclaimable_bytes(const struct segment *s)
 static bool is_worth_copying(const struct segment *s)
 {
     return s->open && reclaimable_bytes(s) >= s->size / 100 * LOW_SPACE_DEAD_PERCENT;
+}
+
+/* Returns the stored bytes of a segment's dead records. Padding is left out, because the copies
+ * need some too, and so small a gain would otherwise be promised again after each compaction. */
+static uint64_t scrap_bytes(const struct segment *s)
+{
+    return s->live_logical_bytes < s->logical_bytes ? s->stored - usage_live_bytes(s) : 0;
+}
+
+uint32_t victim_choose_for_scraps(const struct store_state *shared, struct kho_now now)
+{
+    const struct segment *s;
+    uint32_t best = MANIFEST_NO_SLOT;
+    uint64_t best_bytes = 0;
+    if (!state_room_is_used_up(shared) || shared->options.reserve_bytes == 0 ||
+        KHO_MUTATION(scraps_stay))
+        return MANIFEST_NO_SLOT;
+
+    for (uint32_t i = shared->manifest.oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
+        s = manifest_segment(&shared->manifest, i);
+        if (!s->sealed || !s->open || s->uncompactable || now.mono_ns < s->retry_ns)
+            continue;
+        uint64_t bytes = scrap_bytes(s);
+        if (bytes > best_bytes && bytes >= s->size / 100 * SCRAP_PERCENT) {
+            best = i;
+            best_bytes = bytes;
+        }
+    }
+    return best;
+}
+
+/* Returns the bytes that compaction's copies can take without another segment being freed. */
+static uint64_t space_for_copies(const struct store_state *shared)
+{
+    uint64_t segment_bytes = shared->options.segment_bytes;
+    uint64_t segments = kho_min(shared->disk_free / segment_bytes, 2);
+    return shared->log_unwritten_bytes + (segments + state_has_spare_file(shared)) * segment_bytes;
+}
+
+bool victim_may_fit(const struct store_state *shared, const struct segment *s)
+{
+    uint64_t live_bytes = usage_live_bytes(s);
+    return live_bytes - live_bytes / ESTIMATE_DIVISOR <= space_for_copies(shared) ||
+           shared->options.reserve_bytes == 0 || KHO_MUTATION(hopeless_victim_copied);
 }
 
 uint64_t victim_reclaimable_bytes(const struct store_state *shared, struct kho_now now)
@@ -221,27 +269,26 @@ uint32_t victim_choose_for_space(const struct store_state *shared, struct kho_no
         }
     }
 
-    if (best == MANIFEST_NO_SLOT)
-        return very_loose;
-    if (dead_percent(shared, now) >= shared->options.compact_dead_percent)
+    if (best != MANIFEST_NO_SLOT &&
+        dead_percent(shared, now) >= shared->options.compact_dead_percent)
         return best;
 
     /* If disk space is low, a much smaller gain is worth the copying. A short segment may offer
      * that although the best one does not. */
-    if (!state_disk_low(shared) || worthwhile == MANIFEST_NO_SLOT)
-        return very_loose;
-    return is_worth_copying(manifest_segment(manifest, best)) ? best : worthwhile;
+    if (state_disk_low(shared) && worthwhile != MANIFEST_NO_SLOT)
+        return is_worth_copying(manifest_segment(manifest, best)) ? best : worthwhile;
+    return very_loose != MANIFEST_NO_SLOT ? very_loose : victim_choose_for_scraps(shared, now);
 }
 
-/* Returns true if the disk can take the copies of a segment that may free nothing. Under constant
- * overwrites, an aged disk is always low, which must not keep an erasure waiting (R14.4). */
-static bool has_space_to_spare(const struct store_state *shared)
+/* Returns true if the disk can certainly take the copies of a segment that may free nothing. That
+ * is so on a disk that puts have filled, which must not keep an erasure waiting (R14.4). */
+static bool has_space_to_spare(const struct store_state *shared, const struct segment *s)
 {
-    uint64_t ample_bytes = shared->options.reserve_bytes + state_headroom_bytes(shared);
-    if (!state_disk_low(shared))
-        return true;
-    return !shared->no_space && shared->disk_free >= state_new_segment_bytes(shared) &&
-           state_compaction_will_free(shared, ample_bytes) && !KHO_MUTATION(erasure_awaits_space);
+    uint64_t live_bytes = usage_live_bytes(s);
+    uint64_t needed_bytes =
+        live_bytes + live_bytes / ESTIMATE_DIVISOR + s->live_records * FOOTER_BYTES_PER_RECORD;
+    return !state_disk_low(shared) ||
+           (needed_bytes <= space_for_copies(shared) && !KHO_MUTATION(erasure_awaits_space));
 }
 
 uint32_t victim_choose_for_recompaction(const struct store_state *shared, struct kho_now now)
@@ -252,7 +299,7 @@ uint32_t victim_choose_for_recompaction(const struct store_state *shared, struct
         if (!manifest_must_recompact(&shared->manifest, s))
             continue;
         if (s->sealed && !s->uncompactable && !held_for_repair(shared, s) &&
-            now.mono_ns >= s->retry_ns && (s->live_records == 0 || has_space_to_spare(shared)))
+            now.mono_ns >= s->retry_ns && (s->live_records == 0 || has_space_to_spare(shared, s)))
             return i;
     }
     return MANIFEST_NO_SLOT;

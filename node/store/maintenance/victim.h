@@ -19,9 +19,17 @@ bool victim_is_urgent(const struct store_state *shared, struct kho_now now);
  * space for copies. One that need not be read is preferred. */
 uint32_t victim_choose_empty(const struct store_state *shared, struct kho_now now);
 /* Returns the next segment to compact for space, or MANIFEST_NO_SLOT. Empty segments come first,
- * then those that must be compacted, then the one with the most dead bytes, and last one that
- * repacking would shrink a lot. */
+ * then those that must be compacted, then the one with the most dead bytes, then one that
+ * repacking would shrink a lot, and last that of victim_choose_for_scraps(). */
 uint32_t victim_choose_for_space(const struct store_state *shared, struct kho_now now);
+/* Returns the segment with the most dead records if the disk's room is used up, or
+ * MANIFEST_NO_SLOT. Such *scraps* may be as little as a hundredth of it. Freeing them is too slow
+ * for a put to wait for, so they are not reclaimable bytes, but it lets deletes go on whichever
+ * records they hit. */
+uint32_t victim_choose_for_scraps(const struct store_state *shared, struct kho_now now);
+/* Returns false if the disk certainly lacks the space for a segment's copies. They would then only
+ * fill the last segment, which deletes need. */
+bool victim_may_fit(const struct store_state *shared, const struct segment *s);
 /* Returns the oldest segment that a recompaction covers and that can be compacted now, or
  * MANIFEST_NO_SLOT. If the disk has no space to spare for copies, only empty segments qualify. */
 uint32_t victim_choose_for_recompaction(const struct store_state *shared, struct kho_now now);

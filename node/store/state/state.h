@@ -52,16 +52,18 @@ struct store_state {
     struct footer_builder
         pending_footer; /* records of the current segment that no footer covers yet */
     uint32_t ops_in_flight;
-    bool read_only;              /* a write or sync failed; permanent (R4) */
-    bool metadata_failed;        /* writing the manifest or map failed; neither is written again */
-    bool manifest_dirty;         /* the manifest has changed since its last write began */
-    uint64_t durable_generation; /* newest manifest generation written since startup */
-    uint64_t disk_free;          /* free bytes at the last check; UINT64_MAX before the first */
-    uint64_t disk_total;         /* the file system's size at the last check, or 0 */
-    uint64_t disk_reclaimable;   /* what all its shards could free at that check (room.h) */
-    struct map map;              /* the current map; `bytes` is NULL if there is none */
-    int self;                    /* this node's index in the map, or -1 */
-    uint64_t epoch;              /* epoch of the current map, or 0 */
+    bool read_only;               /* a write or sync failed; permanent (R4) */
+    bool metadata_failed;         /* writing the manifest or map failed; neither is written again */
+    bool manifest_dirty;          /* the manifest has changed since its last write began */
+    uint64_t durable_generation;  /* newest manifest generation written since startup */
+    uint64_t disk_free;           /* free bytes at the last check; UINT64_MAX before the first */
+    uint64_t disk_total;          /* the file system's size at the last check, or 0 */
+    uint64_t disk_reclaimable;    /* what all its shards could free at that check (room.h) */
+    uint64_t log_unwritten_bytes; /* what the current and the next segment can still take */
+    bool compacts_scraps;         /* compaction is freeing thinly spread dead data (victim.h) */
+    struct map map;               /* the current map; `bytes` is NULL if there is none */
+    int self;                     /* this node's index in the map, or -1 */
+    uint64_t epoch;               /* epoch of the current map, or 0 */
     /* Set if some partition's purge watermark is higher than the map's, which is unusual. Writes
      * are then checked against both watermarks. */
     bool watermark_above_map;
@@ -93,6 +95,18 @@ static inline bool state_has_spare_file(const struct store_state *shared)
            manifest_may_recycle(&shared->manifest, shared->spare_segment_id);
 }
 
+/* Returns the free space that puts must leave. The option is only its minimum, because deletes that
+ * are scattered over a large log need space in proportion to it (R4). */
+static inline uint64_t state_reserve_bytes(const struct store_state *shared)
+{
+    enum { LOG_DIVISOR = 32 };
+    const struct shard_options *options = &shared->options;
+    uint64_t logs_bytes = options->segment_bytes * shared->manifest.listed * options->shard_count;
+    if (options->reserve_bytes == 0 || KHO_MUTATION(reserve_ignores_log))
+        return options->reserve_bytes;
+    return kho_max(options->reserve_bytes, logs_bytes / LOG_DIVISOR);
+}
+
 /* Returns the free space that compaction tries to keep above the reserve: at least two segments.
  * All shards begin to compact together, and each may take a segment before it frees one. But space
  * that is kept free cannot hold dead data, so a cramped disk keeps only an eighth of its room. */
@@ -100,7 +114,7 @@ static inline uint64_t state_headroom_bytes(const struct store_state *shared)
 {
     const struct shard_options *options = &shared->options;
     uint64_t available = shared->disk_free + shared->disk_reclaimable;
-    uint64_t room = available - kho_min(options->reserve_bytes, available);
+    uint64_t room = available - kho_min(state_reserve_bytes(shared), available);
     uint64_t shards = KHO_MUTATION(headroom_ignores_shards) ? 1 : options->shard_count;
     uint64_t wanted = (shards + 1) * options->segment_bytes;
     return kho_max(kho_min(wanted, room / 8), 2 * options->segment_bytes);
@@ -110,13 +124,16 @@ static inline uint64_t state_headroom_bytes(const struct store_state *shared)
 static inline bool state_disk_low(const struct store_state *shared)
 {
     return shared->no_space ||
-           shared->disk_free < shared->options.reserve_bytes + state_headroom_bytes(shared);
+           shared->disk_free < state_reserve_bytes(shared) + state_headroom_bytes(shared);
 }
 
-/* Returns the free space that a new segment needs, unless compaction waits for it (R4). */
+/* Returns the free space that a new segment needs, unless compaction waits for it (R4). It must
+ * leave two segments for compaction's copies, and the audit log's eighth of the reserve. */
 static inline uint64_t state_new_segment_bytes(const struct store_state *shared)
 {
-    return shared->options.segment_bytes + shared->options.reserve_bytes / 4;
+    const struct shard_options *options = &shared->options;
+    uint64_t kept_bytes = 2 * options->segment_bytes + options->reserve_bytes / 8;
+    return options->segment_bytes + kho_min(kept_bytes, options->reserve_bytes / 2);
 }
 
 /* Returns true if compaction has dead data to free, and will leave at least `bytes` of the disk
@@ -126,13 +143,22 @@ static inline bool state_compaction_will_free(const struct store_state *shared, 
     /* If the file system refused a segment despite ample free space, it has a quota or the like.
      * The other shards then see no reason to compact. */
     if (shared->no_space && !shared->space_is_outdated &&
-        shared->disk_free >= shared->options.reserve_bytes + state_headroom_bytes(shared))
+        shared->disk_free >= state_reserve_bytes(shared) + state_headroom_bytes(shared))
         return false;
 
     uint64_t needed = kho_max(bytes, shared->no_space ? state_new_segment_bytes(shared) : 0);
     return shared->disk_reclaimable > 0 &&
            (shared->disk_free + shared->disk_reclaimable >= needed ||
             KHO_MUTATION(full_disk_defers_puts));
+}
+
+/* Returns true if the disk has no room for puts, even once compaction has freed the dead data that
+ * is normally worth it. */
+static inline bool state_room_is_used_up(const struct store_state *shared)
+{
+    uint64_t reserve_bytes = state_reserve_bytes(shared);
+    return (shared->no_space || shared->disk_free < reserve_bytes) &&
+           !state_compaction_will_free(shared, reserve_bytes);
 }
 
 /* Returns the alignment for large I/O buffers. They start on a page boundary, because otherwise the

@@ -16,6 +16,7 @@ struct store_entry {
     int status; /* non-zero if the caller has refused the record, which is then not written */
     uint64_t purge_generation; /* set by the caller: the purge generation that the client saw */
     uint8_t replicas;          /* the collection's replica count; used only by handle_write.c */
+    bool reserved;             /* it gets STORE_WRITE_RESERVED; used only by handle_write.c */
     bool new_key;              /* set by the store: memory for a new index entry is needed */
 };
 

@@ -307,6 +307,20 @@ bool store_write_block(struct store *store, struct store_entry *entries,
     store->blocks++;
     return true;
 }
+uint64_t store_table_tombstones(const struct store *store, uint32_t collection, uint32_t partition)
+{
+    (void)store, (void)collection, (void)partition;
+    return 0;
+}
+enum wire_fullness store_fullness(const struct store *store)
+{
+    (void)store;
+    return WIRE_NOT_FULL;
+}
+void store_note_key_refused(struct store *store, struct kho_now now)
+{
+    (void)store, (void)now;
+}
 int store_stream_begin(struct store *store, void *owner, const struct wire_stream_request *request,
                        const uint8_t *wanted)
 {
@@ -418,7 +432,7 @@ void store_promise(struct store *store, const struct wire_prepare_request *reque
         refusal = WIRE_REFUSED_BALLOT;
     else
         store->promised = request->ballot.counter;
-    *ret_response = (struct wire_prepare_response){*probe, store->promised, refusal, 0};
+    *ret_response = (struct wire_prepare_response){*probe, store->promised, refusal, 0, 0};
 }
 bool store_counter_allowed(const struct store *store, const struct store_entry *entry,
                            struct kho_now now)

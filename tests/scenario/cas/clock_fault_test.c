@@ -282,13 +282,13 @@ static void lead_alone(unsigned node, int64_t lead_ms)
     s->nodes[node].skew_ms = 0;
 }
 
-/* Fills the disk of n1, which then gives promises but stores no records. */
+/* Fills the disk of n1, which then gives promises but stores no puts. */
 static void fill_disk(void)
 {
     for (unsigned shard = 0; shard < 2; shard++) {
         struct vdisk *disk = s->nodes[1].shards[shard].disk;
         vdisk_faults(disk)->space_max =
-            vdisk_space_used(disk) + s->cluster->options.reserve_bytes * 3 / 4;
+            vdisk_space_used(disk) + s->cluster->options.reserve_bytes / 4;
     }
     story_run_ms(s, 6000);
 }

@@ -174,13 +174,41 @@ static inline void delay(unsigned nodes, uint64_t ms)
         vnet_options(s->cluster->net)->node_delay_ns[node] = ms * SIM_MS;
 }
 
-/* Leaves the nodes' disks less than their reserve, so that they refuse puts. */
+/* Leaves the nodes' disks less than half of their reserve. They then refuse puts, and count as
+ * failed (R4). */
 static inline void fill_disks(unsigned nodes)
 {
     FOR_NODES (node, nodes)
         vdisk_faults(s->nodes[node].disk)->space_max =
-            vdisk_space_used(s->nodes[node].disk) + s->cluster->options.reserve_bytes * 3 / 4;
+            vdisk_space_used(s->nodes[node].disk) + s->cluster->options.reserve_bytes / 4;
     story_run_ms(s, 10000);
+}
+
+/* Makes the nodes refuse even rewrites, but not deletes. For that, tombstones fill more than half
+ * of their last segment. */
+static inline void exhaust_disks(unsigned nodes)
+{
+    enum { DELETES = 1000, KEY_BYTES = 1000 };
+    static uint64_t keys[DELETES][KEY_BYTES / 8];
+    static struct kho_item items[DELETES];
+    struct kho_random generator;
+    kho_random_init(&generator, 1);
+    FOR_NODES (node, nodes)
+        vdisk_faults(s->nodes[node].disk)->space_max =
+            vdisk_space_used(s->nodes[node].disk) + s->cluster->options.reserve_bytes * 3 / 4;
+    story_run_ms(s, 2000);
+
+    for (uint64_t bytes = 0; bytes <= s->cluster->options.segment_bytes / 2; bytes += sizeof keys) {
+        struct call_result call = {0};
+        for (size_t i = 0; i < DELETES; i++) {
+            for (size_t k = 0; k < KHO_COUNT_OF(keys[i]); k++)
+                keys[i][k] = kho_random_next(&generator);
+            items[i] = (struct kho_item){.key = keys[i], .key_len = KEY_BYTES};
+        }
+        int submitted = submit_records(&call, s->admin, CLIENT_DEL, "events", items, DELETES, 0);
+        assert_int_equal(story_finish(s, &call, submitted), 0);
+    }
+    story_run_ms(s, 8000);
 }
 
 /* The ways in which a replica can fail to vote for "k", or to supply its value. */

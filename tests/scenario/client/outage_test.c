@@ -225,7 +225,7 @@ static void test_full_disks(void **state)
 {
     (void)state;
     begin();
-    fill_disks(N1 | N2);
+    exhaust_disks(N1 | N2);
     expect_detail(CLIENT_PUT, 0, KHO_EINDOUBT,
                   N1_AND_N2("the node's disk has only its reserved space left"));
     kill_nodes(N2);
@@ -241,18 +241,20 @@ static void test_delete_passes_failing_gets(void **state)
     (void)state;
     struct call_result gets[32];
     begin();
-    fill_disks(N1 | N2);
+    exhaust_disks(N1 | N2);
     expect(CLIENT_PUT, KHO_EINDOUBT);
     kill_nodes(N2);
     story_run_ms(s, 3000);
     for (size_t i = 0; i < KHO_COUNT_OF(gets); i++)
         story_submit(s, &gets[i], CLIENT_GET, "k", NULL, 0);
+    uint64_t refusals = story_counter(s->client, "node.n1.writes_refused");
     story_run_ms(s, 50);
     expect(CLIENT_DEL, 0);
+    assert_true(story_counter(s->client, "node.n1.writes_refused") > refusals);
     unsigned refused = 0;
     for (size_t i = 0; i < KHO_COUNT_OF(gets); i++)
         refused += story_outcome(s, &gets[i]).status != KHO_ENOTFOUND;
-    assert_in_range(refused, 1, 2);
+    assert_in_range(refused, 0, 2);
     story_end(s);
 }
 

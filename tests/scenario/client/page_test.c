@@ -142,7 +142,7 @@ static void test_rewrite_refused(void **state)
 {
     (void)state;
     begin_filled(0);
-    fill_disks(N1);
+    exhaust_disks(N1);
     story_put(s, "r0", text(150000, false));
     kill_nodes(N2);
     page_begin(10, 0);

@@ -33,8 +33,7 @@ static uint64_t used(const struct vdisk *disk)
 }
 
 /* Disks fill up until only their reserve is left, which is the space that puts may not use. With
- * two such disks a put is in doubt, because only the third node stores it. With three it fails with
- * KHO_ENOSPACE and is not applied. Reads continue, and so do deletes, which may use the reserve. */
+ * two or three such disks, a put fails with KHO_ENOSPACE and is not applied. Reads continue, and so do deletes, which may use the reserve. */
 static void test_two_full_disks(void **state)
 {
     (void)state;
@@ -48,10 +47,9 @@ static void test_two_full_disks(void **state)
     /* The nodes check their free space every few seconds. */
     story_run_ms(s, 30000);
     struct outcome o = story_write(s, s->client, CLIENT_PUT, "a", "2", NULL, 6000);
-    assert_int_not_equal(o.status, 0);
-    assert_int_equal(o.outcome, KHO_IN_DOUBT); /* the third node has stored it */
-    struct outcome read = story_read(s, s->client, CLIENT_GET, "a", 0);
-    assert_int_equal(read.status, 0);
+    assert_int_equal(o.status, KHO_ENOSPACE);
+    assert_int_equal(o.outcome, KHO_NOT_APPLIED); /* not even the third node has stored it */
+    story_expect(s, "a", "1");
     vdisk_faults(s->nodes[2].disk)->space_max = used(s->nodes[2].disk) + reserve * 3 / 4;
     story_run_ms(s, 30000);
     o = story_write(s, s->client, CLIENT_PUT, "b", "1", NULL, 6000);

@@ -402,6 +402,24 @@ static void a_repair_waits_for_compaction(void **state)
     story_end(s);
 }
 
+/* It does not wait until half of the reserve is free again, which may take far too long. */
+static void a_repair_goes_on_below_half_of_the_reserve(void **state)
+{
+    (void)state;
+    struct cluster_options options = small_options(3);
+    struct story *s = begin_aged(options, 2);
+    node_kill(&s->nodes[2]);
+    story_put(s, "new", "1");
+    story_restart_client(s);
+    story_start(s, 2);
+
+    delay_reads(s, 2, 2000);
+    leave_free(s, 2, RESERVE_BYTES / 2 - MIB);
+    assert_int_equal(story_repair(s, NULL), 0);
+    assert_int_equal(node_stat(&s->nodes[2], STAT_compacted_segments), 0);
+    story_end(s);
+}
+
 /* While the copies of a repair wait, the node serves the same client's erasures and maps. */
 static void nothing_waits_behind_a_copy(void **state)
 {
@@ -613,6 +631,12 @@ static int delete_records(struct story *s, uint32_t count, uint32_t stride)
     return finish_batch(s, &call);
 }
 
+static bool lacks_next_segment(const struct node *node)
+{
+    return node_stat(node, STAT_disk_full) != 0 &&
+           node_stat(node, STAT_segments) == node_stat(node, STAT_sealed_bytes) / SEGMENT_BYTES + 1;
+}
+
 /* Returns a node that puts have filled. Other shards have taken the whole reserve for their next
  * segments, and left none for this one. */
 static struct story *begin_full(void)
@@ -623,8 +647,8 @@ static struct story *begin_full(void)
     assert_int_equal(put_range(s, 0, RECORDS, 1), 0);
 
     /* The free space is gone whenever the shard asks for a segment, but not when it checks. */
-    for (uint32_t next = RECORDS; node_stat(&s->nodes[0], STAT_disk_full) == 0; next += BATCH) {
-        leave_free(s, 0, RESERVE_BYTES + 2 * SEGMENT_BYTES);
+    for (uint32_t next = RECORDS; !lacks_next_segment(&s->nodes[0]); next += BATCH) {
+        leave_free(s, 0, RESERVE_BYTES + 3 * SEGMENT_BYTES);
         vdisk_faults(disk)->space_max = vdisk_space_used(disk) + MIB;
         put_range(s, next, next + 1, 1);
     }
@@ -640,6 +664,23 @@ static void deletes_empty_a_full_disk(void **state)
     struct story *s = begin_full();
     assert_int_equal(delete_records(s, RECORDS, 1), 0);
     story_run_ms(s, 10000);
+    story_put(s, "new", "1");
+    story_end(s);
+}
+
+/* Compaction does not fill the last segment with copies that could not free their victim. Deletes
+ * go on, and it recovers once they have emptied a segment far enough. */
+static void a_victim_must_fit(void **state)
+{
+    (void)state;
+    struct story *s = begin_full();
+    uint64_t copied_bytes = node_stat(&s->nodes[0], STAT_compaction_read_bytes);
+    assert_int_equal(delete_records(s, RECORDS / 80, 80), 0);
+    story_run_ms(s, 5000);
+    assert_int_equal(node_stat(&s->nodes[0], STAT_compaction_read_bytes), copied_bytes);
+
+    assert_int_equal(delete_records(s, RECORDS / 2, 2), 0);
+    story_run_ms(s, 20000);
     story_put(s, "new", "1");
     story_end(s);
 }
@@ -901,6 +942,7 @@ int main(void)
         cmocka_unit_test(waiting_puts_take_turns),
         cmocka_unit_test(deferred_puts_are_no_congestion),
         cmocka_unit_test(a_repair_waits_for_compaction),
+        cmocka_unit_test(a_repair_goes_on_below_half_of_the_reserve),
         cmocka_unit_test(nothing_waits_behind_a_copy),
         cmocka_unit_test(copied_tombstones_do_not_wait),
         cmocka_unit_test(copies_are_deferred_as_a_whole),
@@ -912,6 +954,7 @@ int main(void)
         cmocka_unit_test(headroom_grows_with_the_shards),
         cmocka_unit_test(deletes_empty_a_full_disk),
         cmocka_unit_test(a_free_segment_lets_deletes_go_on),
+        cmocka_unit_test(a_victim_must_fit),
         cmocka_unit_test(a_narrow_miss_waits_for_compaction),
         cmocka_unit_test(too_little_dead_data),
         cmocka_unit_test(thinly_spread_dead_data),

@@ -197,7 +197,7 @@ def restart(member, options):
     member.start()
 
 
-def test_cursor_survives_a_rename_and_a_follower_waits_for_a_full_node(clusters):
+def test_cursor_survives_a_rename_and_a_follower_goes_on_with_a_full_node(clusters):
     cluster = start_cluster(clusters)
     write_some(cluster)
     cluster.kho(*NOW)
@@ -218,7 +218,7 @@ def test_cursor_survives_a_rename_and_a_follower_waits_for_a_full_node(clusters)
         with open(path("waiting"), "rb") as output:
             return text in output.read()
 
-    wait_for("the follower waits", lambda: has_printed(b"the inodes; the feed waits"))
+    wait_for("the follower finishes the write", lambda: has_printed(b'"doubtful"'))
     restart(cluster.members[2], NODE_OPTIONS)
     cluster.kho("put", "renamed", "afterwards", "value")
     wait_for("the follower continues", lambda: has_printed(b'"afterwards"'))

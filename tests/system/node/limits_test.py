@@ -216,9 +216,7 @@ def test_backlog_does_not_take_the_reserve_and_the_admin_and_the_auditor_can_wor
     assert cluster.kho("get", "records", "lan", "--certs", os.environ["KHO_CERTS"]).out == b"v"
     cluster.kho("collection", "drop", "junk", "--permanent", "--yes")
 
-    # The collector cannot record its new directory while the node refuses writes, but it frees the log anyway.
-    result = cluster.kho("audit", "collect", "archive", "--certs", auditor, expect=None)
-    assert result.code == 0 or (result.code == 8 and "may now free its blocks" in result.text), str(result)
+    cluster.kho("audit", "collect", "archive", "--certs", auditor)
     wait_for("the service to read again", lambda: succeeds(cluster, "get", "records", "lan"))
 
 

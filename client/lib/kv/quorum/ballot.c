@@ -13,9 +13,10 @@
  * replica, because the other replicas may accept a new ballot. After a refused proposal, it waits
  * at least as long as such a ballot would take.
  *
- * A full replica gives promises, but stores nothing. The proposal then needs a replica that did not
- * promise, because it is slow or damaged. If that one finds the ballot too low, later ballots wait
- * for all replicas to report their promises (`hears_all`).
+ * A full replica stops a put before its proposal (fullness.h). One whose disk is exhausted gives
+ * promises too, but stores nothing. The proposal then needs a replica that did not promise, because
+ * it is slow or damaged. If that one finds the ballot too low, later ballots wait for all replicas
+ * to report their promises (`hears_all`).
  *
  * Replicas remember the order in which they have refused the writers of a key, and tell each its
  * position. The pause then follows from that, so that the writers take turns. If the key is
@@ -33,6 +34,7 @@
 #include "client/lib/kv/quorum/ballot.h"
 
 #include "client/lib/kv/quorum/draw.h"
+#include "client/lib/kv/quorum/fullness.h"
 #include "client/lib/kv/quorum/unconfirmed.h"
 #include "client/lib/kv/replica/proof.h"
 #include "client/lib/kv/replica/replica_op.h"
@@ -162,7 +164,7 @@ static void ballot_reset(struct key_op *key_op, struct kho_now now)
             ballot->kind == BALLOT_REWRITE ? ballot->bound : (struct version){0};
     ballot->beyond_limit = false;
 
-    ballot->promised = ballot->votes = 0;
+    ballot->promised = ballot->votes = ballot->disk_full = ballot->index_full = 0;
     ballot->position = 0;
     ballot->highest = ballot->unpromised = (struct version){0};
     ballot->highest_state = WIRE_ABSENT;
@@ -326,6 +328,7 @@ void ballot_note_prepare_response(struct client *client, struct replica_op *repl
     proposer_note_round_trip(proposer_of(key_op), ballot->drawn_ns, now);
     replica_op->suspect = response->suspect;
     replica_op->unconfirmed = replica_op->session->unconfirmed;
+    fullness_note(replica_op, response->entry.fullness);
 
     /* Even a refusal tells us which counter the next ballot must exceed. A damaged replica cannot
      * promise, but with `hears_all` its acknowledgement may be needed, so it counts too. */
@@ -434,7 +437,8 @@ enum ballot_outcome ballot_check_promises(struct client *client, struct key_op *
     }
 
     if (ballot_has_promises(key_op)) {
-        if ((ballot->hears_all && ballot_awaits_more(client, key_op, now)) ||
+        bool hears_more = ballot->hears_all || fullness_is_suspected(key_op);
+        if ((hears_more && ballot_awaits_more(client, key_op, now)) ||
             ballot_awaits_peer(key_op, now))
             return BALLOT_WAITING_BRIEFLY;
 
@@ -555,7 +559,11 @@ enum ballot_outcome ballot_check_acks(struct client *client, struct key_op *key_
         (ballot_is_unprepared(ballot) && key_op->error == KHO_ETOOFAR) ||
         ballot_retries_too_far(key_op, view))
         return ballot_lose(client, key_op, now);
-    return BALLOT_FAILED;
+
+    if (!fullness_needs_attestations(client, key_op))
+        return BALLOT_FAILED;
+    ballot->must_attest = true;
+    return ballot_lose(client, key_op, now);
 }
 
 /* --- Backing off ------------------------------------------------------------------------------ */

@@ -151,7 +151,8 @@ enum reader_outcome chosen_fetch_target(struct client *client, struct key_op *ke
             !client_has_right(client, collection, KHO_RIGHT_WRITE | KHO_RIGHT_ERASE, now))
             return target->pending != 0 ? READER_WAITING : reader_fail(key_op, KHO_EUNAVAILABLE);
         key_op->attested = false;
-    } else if (!key_op->attested && !client_has_right(client, collection, KHO_RIGHT_WRITE, now)) {
+    } else if (!key_op->attested && (ballot_of(key_op)->must_attest ||
+                                     !client_has_right(client, collection, KHO_RIGHT_WRITE, now))) {
         if (proof_begin(client, key_op) != 0)
             return reader_fail(key_op, -ENOMEM);
         reader_read_again(client, key_op, now);

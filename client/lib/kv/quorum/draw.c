@@ -5,6 +5,7 @@
  * nodes' time as it can. Nothing here can fail. */
 #include "client/lib/kv/quorum/draw.h"
 
+#include "client/lib/kv/quorum/fullness.h"
 #include "client/lib/kv/replica/congestion.h"
 #include "client/lib/kv/replica/proof.h"
 #include "client/lib/rpc/clock_relay.h"
@@ -166,7 +167,7 @@ static struct version draw_unique(struct client *client, uint64_t floor, uint64_
  * - The partition is not being rebalanced, because a joining replica may lack a feed's fences. */
 static bool draw_may_skip_promises(const struct key_op *key_op, uint64_t wall_ms)
 {
-    return key_op->fresh_key && !writer_of(key_op)->own_saved &&
+    return key_op->fresh_key && !writer_of(key_op)->own_saved && !fullness_is_suspected(key_op) &&
            ballot_of(key_op)->version.counter >> KHO_COUNTER_TIME_BITS == wall_ms &&
            (!placements_joint(key_op->placements) || KHO_MUTATION(unprepared_in_rebalance));
 }

@@ -36,10 +36,11 @@ struct ballot {
     uint64_t drawn_ns;
     uint64_t refused_after_ns;      /* its age when a replica first refused its proposal, or 0 */
     replica_mask_t promised, votes; /* `votes` omits the promises of suspects (R3) */
-    uint8_t highest_state;          /* enum wire_state of `highest` */
-    uint8_t kind;                   /* enum ballot_kind */
-    uint8_t contention;             /* enum ballot_contention */
-    uint8_t position;               /* the lowest that a replica has reported (wire.h), or 0 */
+    replica_mask_t disk_full, index_full; /* the replicas that have said so (fullness.h) */
+    uint8_t highest_state;                /* enum wire_state of `highest` */
+    uint8_t kind;                         /* enum ballot_kind */
+    uint8_t contention;                   /* enum ballot_contention */
+    uint8_t position; /* the lowest that a replica has reported (wire.h), or 0 */
 
     /* What the earlier ballots mean for the next one (draw.c). */
     uint8_t losses;              /* the number of lost ballots, which determines the backoff */
@@ -53,6 +54,7 @@ struct ballot {
     bool beyond_limit;           /* the ballot was too far ahead for a restricted client (R11.7) */
     bool insist;                 /* PREPARE asks replicas to accept a ballot over a day ahead */
     bool hears_all;              /* the promises of a quorum did not suffice for a proposal */
+    bool must_attest;            /* a full replica has refused a rewrite without attestations */
     bool passes_over;    /* a rewrite knows of a higher version, which cannot be rewritten */
     uint8_t far_retries; /* how many proposals were too far ahead for a needed replica */
 };

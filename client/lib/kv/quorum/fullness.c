@@ -1,0 +1,54 @@
+/* fullness.c: what a ballot does about full replicas (fullness.h). */
+#include "client/lib/kv/quorum/fullness.h"
+
+#include "client/lib/kv/replica/replica_op.h"
+#include "client/lib/kv/replica/proof.h"
+
+static bool proposes_put(const struct key_op *key_op)
+{
+    return ballot_of(key_op)->kind == BALLOT_WRITE && key_op->call->verb != CLIENT_DEL;
+}
+
+bool fullness_is_suspected(const struct key_op *key_op)
+{
+    bool any = false;
+    REPLICA_FOREACH (r, key_op)
+        any |= r->session->full && !r->session->unavailable;
+    return any && proposes_put(key_op) && !KHO_MUTATION(full_replica_not_awaited);
+}
+
+void fullness_note(struct replica_op *replica_op, uint8_t fullness)
+{
+    struct ballot *ballot = ballot_of(replica_op->key_op);
+    if (fullness == WIRE_DISK_FULL)
+        ballot->disk_full |= replica_op_bit(replica_op);
+    else if (fullness == WIRE_INDEX_FULL)
+        ballot->index_full |= replica_op_bit(replica_op);
+}
+
+bool fullness_forbids_proposal(struct client *client, struct key_op *key_op)
+{
+    const struct ballot *ballot = ballot_of(key_op);
+    replica_mask_t full = ballot->disk_full;
+    if (full == 0 && version_is_zero(ballot->highest))
+        full = ballot->index_full;
+    if (full == 0 || !proposes_put(key_op))
+        return false;
+
+    key_op->error = ballot->disk_full != 0 ? KHO_ENOSPACE : KHO_EFULL;
+    REPLICA_FOREACH (r, key_op)
+        if ((full & replica_op_bit(r)) != 0)
+            replica_op_note_error(client, r, key_op->error);
+    return true;
+}
+
+bool fullness_needs_attestations(const struct client *client, const struct key_op *key_op)
+{
+    const struct ballot *ballot = ballot_of(key_op);
+    bool lacks_room = false;
+    REPLICA_FOREACH (r, key_op)
+        lacks_room |= r->error == KHO_ENOSPACE || r->error == KHO_EFULL || r->error == KHO_EQUOTA;
+    return lacks_room && ballot->kind == BALLOT_REWRITE && !key_op->attested &&
+           !ballot->must_attest && client_is_restricted(client) &&
+           !KHO_MUTATION(refused_rewrite_given_up);
+}
