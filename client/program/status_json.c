@@ -134,7 +134,7 @@ static json_t *principal_json(const struct snapshot_principal *principal)
 static json_t *quota_json(const struct snapshot_collection *collection, bool measured)
 {
     return json_pack("{s:s, s:o, s:o, s:o}", "collection", collection->name, "used_bytes",
-                     count_if(measured, snapshot_quota_used_bytes(collection)), "quota_bytes",
+                     count_if(measured, collection->contents.bytes), "quota_bytes",
                      count(collection->quota_bytes), "percent",
                      count(snapshot_quota_percent(collection)));
 }

@@ -43,6 +43,7 @@ struct request {
     bool has_turn;                    /* it has taken a slot in its current run */
     bool reading_large;               /* READ: the read in flight is for a large value */
     bool done;                        /* LIST: all reads have been issued */
+    bool values_only;                 /* DIGEST: the bytes leave out the tombstones */
     /* LIST, CHANGES, DIGEST: the range. partition_from and the fingerprint are the cursor. */
     struct wire_list_request query;
     uint32_t page_bytes, page_entries;

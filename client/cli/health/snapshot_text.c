@@ -603,7 +603,7 @@ static void print_throttled(const struct snapshot_security *security)
 
 static double quota_share(const struct snapshot_collection *collection)
 {
-    return (double)snapshot_quota_used_bytes(collection) / (double)collection->quota_bytes;
+    return (double)collection->contents.bytes / (double)collection->quota_bytes;
 }
 
 /* Prints the fullest quota, or all of them. */
@@ -618,7 +618,7 @@ static void print_quotas(const struct snapshot *snapshot, bool all)
     LIST_EACH (one, snapshot->collections)
         if (all ? one->quota_bytes > 0 : one == fullest)
             PRINT_ROW(lines++ > 0 ? "" : "Quota", "%s uses %s of %s%s", one->name,
-                      snapshot->has_contents ? human_bytes(snapshot_quota_used_bytes(one), &used)
+                      snapshot->has_contents ? human_bytes(one->contents.bytes, &used)
                                              : "an unknown part",
                       human_bytes(one->quota_bytes, &limit),
                       !all && quotas > 1 ? "; no other quota is fuller" : "");

@@ -200,6 +200,7 @@ static void verify_start(struct client *client, struct admin_call *base, struct 
 
     verify->started_ns = now.mono_ns;
     verify->digest_set.collection = collection;
+    verify->digest_set.values_only = true;
     /* The requests time out shortly before the call, so that a silent node does not prevent a
      * report about the others. */
     uint64_t left = deadline_ns > now.mono_ns ? deadline_ns - now.mono_ns : 0;

@@ -147,11 +147,11 @@ static int digest_set_request(struct client *client, struct digest_set *digest_s
                               struct kho_now now)
 {
     /* The request covers all partitions, because a shard reports only its own. Its body has the
-     * collection, the start and the end of that range, and a reserved field (wire.h). */
+     * collection, the start and the end of that range, and `values_only` (wire.h). */
     kho_store32(query->body, digest_set->collection);
     kho_store32(query->body + 4, 0);
     kho_store32(query->body + 8, client->map.partitions);
-    kho_store32(query->body + 12, 0);
+    kho_store32(query->body + 12, digest_set->values_only);
     query->digest_set = digest_set;
     query->node = node;
 

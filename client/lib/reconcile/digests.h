@@ -38,6 +38,7 @@ typedef void (*digest_set_end_fn)(struct client *client, struct digest_set *dige
 struct digest_set {
     /* The owner zeroes the struct and sets these fields. */
     uint32_t collection; /* a collection id, or KHO_ALL */
+    bool values_only;    /* the digests' bytes leave out the tombstones, as a quota does */
     /* Optional, per node: if not 0, the node is not queried and gets this status. */
     const int *skip;
     uint64_t deadline_ns;

@@ -70,7 +70,6 @@ struct snapshot_collection {
     uint64_t quota_bytes;         /* 0 for none */
     uint64_t shard_quota_percent; /* 0 unless a node reports this collection as its fullest */
     uint64_t tombstones_percent;  /* the same, for a shard's allowance for tombstones alone */
-    uint64_t quota_used_below;    /* a bound in bytes from the nodes' statistics; 0 for none */
     struct collection_contents {
         uint64_t records, bytes, partitions_differing;
     } contents; /* zero unless snapshot.has_contents is set */
@@ -198,17 +197,10 @@ void snapshot_add_mirror(struct snapshot *snapshot, struct snapshot_copy copy);
 struct snapshot_node *snapshot_node(const struct snapshot *snapshot, const char *name);
 struct snapshot_collection *snapshot_collection(const struct snapshot *snapshot, const char *name);
 
-/* Returns at most how many bytes count towards a collection's quota. Its contents include the
- * tombstones, which the nodes do not count. */
-static inline uint64_t snapshot_quota_used_bytes(const struct snapshot_collection *collection)
-{
-    uint64_t bytes = collection->contents.bytes, below = collection->quota_used_below;
-    return below > 0 ? kho_min(bytes, below - 1) : bytes;
-}
 /* Returns how much of its quota a collection uses. Each shard enforces its own share of it. */
 static inline unsigned snapshot_quota_percent(const struct snapshot_collection *collection)
 {
-    uint64_t percent = stat_percent(snapshot_quota_used_bytes(collection), collection->quota_bytes);
+    uint64_t percent = stat_percent(collection->contents.bytes, collection->quota_bytes);
     return (unsigned)kho_max(collection->shard_quota_percent, percent);
 }
 /* Returns the name of the map authority, or "etcd". */

@@ -144,13 +144,6 @@ static void copy_settings(struct snapshot *snapshot, const struct kho_cluster_in
             collection->tombstones_percent =
                 kho_max(collection->tombstones_percent, node->stats[STAT_tombstones_percent]);
         }
-
-        /* No collection uses more of its quota than the fullest one does in any shard. That is not
-         * true of objects, for which each shard allows the whole quota. */
-        uint64_t fullest_percent = snapshot_max(snapshot, STAT_quota_percent);
-        if (!from->objects && fullest_percent < 100)
-            collection->quota_used_below =
-                (uint64_t)((unsigned __int128)from->quota_bytes * (fullest_percent + 1) / 100);
     }
 }
 

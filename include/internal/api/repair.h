@@ -18,8 +18,8 @@ struct kho_largest_partition {
 /* The result of comparing all replicas of one collection, partition by partition. */
 struct kho_verify_result {
     const char *collection;
-    uint64_t records; /* the sum, over all partitions, of the largest count among the replicas */
-    uint64_t bytes;
+    uint64_t records;    /* the sum, over all partitions, of the largest count among the replicas */
+    uint64_t bytes;      /* what counts towards a quota, so not the tombstones */
     uint64_t copies;     /* the records of all reachable replicas together */
     uint32_t partitions; /* partitions that hold records */
     uint32_t partitions_differing;

@@ -14,8 +14,8 @@ enum frame_result handle_digest(struct conn *conn, const struct wire_header *hea
     struct access_policy policy = {0};
     int status = 0;
 
-    /* The request has the collection, a range of partitions, and four bytes that must be zero. */
-    if (len != WIRE_DIGEST_REQUEST || kho_load32(body + 12) != 0)
+    /* The request has the collection, a range of partitions, a flag and three zero bytes. */
+    if (len != WIRE_DIGEST_REQUEST || kho_load32(body + 12) > 1)
         return FRAME_MALFORMED;
 
     uint32_t collection = kho_load32(body), from = kho_load32(body + 4), to = kho_load32(body + 8);
@@ -34,6 +34,7 @@ enum frame_result handle_digest(struct conn *conn, const struct wire_header *hea
     request->query.collection = collection;
     request->query.partition_from = from;
     request->query.partition_to = to;
+    request->values_only = body[12] != 0;
     coroutine_begin(request);
     return FRAME_DONE;
 }
@@ -81,6 +82,9 @@ static uint32_t digest_partition(struct request *request, uint32_t partition)
 
         if (!may_see_sums(request))
             entry.sum_low = entry.sum_high = 0;
+        if (request->values_only)
+            entry.bytes -=
+                store_table_tombstones(server->store, ids[i], partition) * KHO_RECORD_HEADER;
         entry.collection = ids[i];
         entry.partition = partition;
         digest_write(request, &entry);

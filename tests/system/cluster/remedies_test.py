@@ -1,6 +1,7 @@
 """The command that an error message or `kho status` suggests solves the problem, and `kho node replace`
 may keep the node's name. Each step takes the suggested command from the output and runs it."""
 
+import os
 import re
 import shlex
 import shutil
@@ -247,11 +248,14 @@ def test_status_does_not_add_the_tombstones_to_the_records_of_a_quota(clusters):
     members = clusters.loopback("a", shards=1)
     members.kho("collection", "set", "records", "--quota", "1M", "--yes")
     members.kho("put", "records", "k", "-", stdin=b"x" * 600000)
+    members.kho("collection", "create", "fuller", "--quota", "1M")
+    members.kho("put", "fuller", "k", "-", "--certs", os.environ["KHO_CERTS"], stdin=b"x" * 900000)
     members.kho("del", "records", *map(str, range(10500)), "--deadline", "60s", within=120)
     status = snapshot(members)
     assert "quota_filling" not in [warning["code"] for warning in status["warnings"]]
-    quota, = status["security"]["quotas"]
-    assert quota["percent"] == 57 and 600000 <= quota["used_bytes"] < 620000
+    quota, = [one for one in status["security"]["quotas"] if one["collection"] == "records"]
+    assert (quota["percent"], quota["used_bytes"]) == (57, 600048)
+    assert members.kho("import", "records", "-", "--format", "lines", "--plan", "--json", stdin=b"x\n").code == 0
 
 
 @pytest.mark.slow

@@ -145,7 +145,7 @@ static void test_malformed_bodies(void **state)
     } cases[] = {{WIRE_LIST, WIRE_LIST_REQUEST, 14},
                  {WIRE_LIST, WIRE_LIST_REQUEST, 28},
                  {WIRE_LIST, WIRE_LIST_REQUEST, 13},
-                 {WIRE_DIGEST, WIRE_DIGEST_REQUEST, 12},
+                 {WIRE_DIGEST, WIRE_DIGEST_REQUEST, 13},
                  {WIRE_MARKER_CLEAR, WIRE_MARKER_CLEAR_REQUEST, 12},
                  {WIRE_DISCARD, WIRE_DISCARD_REQUEST, 36},
                  {WIRE_LEASE, WIRE_LEASE_REQUEST, 20},
