@@ -144,6 +144,8 @@ struct injector {
     X(cursors_kept, "feed cursors valid after a loss")                                             \
     X(refused_full, "new keys refused as full")                                                    \
     X(updates_full, "writes at the memory limit")                                                  \
+    X(full_clusters, "clusters filled by puts")                                                    \
+    X(full_replacements, "nodes replaced in full clusters")                                        \
     X(map_losses, "nodes lost while the nodes' maps differed")                                     \
     X(uncommitted, "uncommitted maps not relayed")                                                 \
     X(secured, "secured runs")                                                                     \

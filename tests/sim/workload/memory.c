@@ -3,8 +3,8 @@
  *
  * A node's minimum memory holds a million records, and no run writes that many. However, each
  * non-empty collection needs index tables for dozens of partitions, so filler collections
- * ("ballast") use up the memory. After the first round's faults and the check of updates, the admin
- * gives the nodes more memory, because a repair may have to copy new keys. */
+ * ("ballast") use up the memory. The first round's reads, feeds and repairs must finish on the full
+ * nodes (R4). Only then does the admin give them more memory. */
 #include "tests/sim/workload/memory.h"
 
 #include "client/lib/rpc/types.h"

@@ -499,8 +499,6 @@ void verdict(struct workload *w)
     struct sim_client *reader = grants_pick_reader(w, sim_client);
     if (w->plan.at_memory_limit && w->round == 1 && !w->sim->failed)
         memory_check(w, sim_client);
-    if (w->plan.at_memory_limit && w->round == 1 && !w->sim->failed)
-        memory_raise_limit(w);
     if (!w->sim->failed)
         probe_all(w, false);
     /* The feeds come before the gets, which would settle the writes in doubt for them. */
@@ -524,6 +522,8 @@ void verdict(struct workload *w)
         if (!w->sim->failed)
             read_on_every_replica(w);
     }
+    if (w->plan.at_memory_limit && w->round == 1 && !w->sim->failed)
+        memory_raise_limit(w);
     if (!w->sim->failed && membership_rebalance_if_needed(w, sim_client))
         repair(w, sim_client);
     if (!w->sim->failed)

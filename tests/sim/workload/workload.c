@@ -11,6 +11,7 @@
 #include "tests/sim/workload/actions/membership.h"
 #include "tests/sim/workload/buggy_client.h"
 #include "tests/sim/workload/faults.h"
+#include "tests/sim/workload/fill.h"
 #include "tests/sim/workload/hostile/hostile.h"
 #include "tests/sim/workload/map_loss.h"
 #include "tests/sim/workload/memory.h"
@@ -387,6 +388,9 @@ void workload_run_limited(struct workload *w, struct sim *sim, const struct limi
     }
     if (!sim->failed)
         privacy_run_end(w);
+    if (!sim->failed && !w->limits.keep_running && fill_is_quick(&w->plan, &options) &&
+        one_in(sim, "fill", 2))
+        fill_check(w);
     if (!sim->failed && !w->plan.unsurvivable && !w->limits.keep_running)
         map_loss_check(w);
     w->exempted[EXEMPT_unsurvivable] = w->plan.unsurvivable;
