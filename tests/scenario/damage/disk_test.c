@@ -33,7 +33,8 @@ static uint64_t used(const struct vdisk *disk)
 }
 
 /* Disks fill up until only their reserve is left, which is the space that puts may not use. With
- * two or three such disks, a put fails with KHO_ENOSPACE and is not applied. Reads continue, and so do deletes, which may use the reserve. */
+ * two or three such disks, a put fails with KHO_ENOSPACE and is not applied. Reads continue, and so
+ * do deletes, which may use the reserve. */
 static void test_two_full_disks(void **state)
 {
     (void)state;

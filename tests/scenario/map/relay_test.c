@@ -130,8 +130,7 @@ static void test_needed_node_stores_map_slowly(void **state)
 static void fill_disk(struct story *s, unsigned node)
 {
     struct vdisk *disk = s->nodes[node].disk;
-    vdisk_faults(disk)->space_max =
-        vdisk_space_used(disk) + s->cluster->options.reserve_bytes / 4;
+    vdisk_faults(disk)->space_max = vdisk_space_used(disk) + s->cluster->options.reserve_bytes / 4;
 }
 
 /* n2 cannot vote because it awaits its rebuild, or cannot write because it is full. One or two

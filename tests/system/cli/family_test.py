@@ -217,12 +217,12 @@ def test_a_take_over_keeps_the_erasures_of_a_given_up_name(main):
     assert values(main, "cases") == ONLY_SECOND
 
 
-def test_a_rename_on_full_disks_warns_that_its_old_name_keeps_no_erasures(clusters):
+def test_a_rename_on_full_disks_is_recorded(clusters):
     node = clusters.member("a", options=("--reserve", "10000G")).start()
     run(KHO, "cluster", "init", node.address, "--out", path("map"))
     kho = KHO, "--cluster", node.address, "collection"
     run(*kho, "create", "cases")
-    assert "the rename cannot be recorded" in " ".join(run(*kho, "rename", "cases", "cases-old", "--yes").text.split())
+    assert "the rename cannot be recorded" not in " ".join(run(*kho, "rename", "cases", "cases-old", "--yes").text.split())
     assert "cases-old" in run(*kho, "ls").text
 
 

@@ -40,7 +40,7 @@ def test_full_disks_are_backed_up_and_repaired_and_get_room_from_a_new_node(clus
     assert "disk low" in cluster.kho(*STATUS, expect=3).text
 
     say("the jobs finish")
-    cluster.kho("backup", "create", path("backups"), "records", within=120)
+    cluster.kho("backup", "create", path("backups"), "records", "--unencrypted", within=120)
     assert b'"lan"' in cluster.kho("feed", "records", within=120).out
     cluster.kho("repair", within=120)
     cluster.kho("audit", "collect", "archive", "--certs", auditor)

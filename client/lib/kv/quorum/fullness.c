@@ -1,8 +1,8 @@
 /* fullness.c: what a ballot does about full replicas (fullness.h). */
 #include "client/lib/kv/quorum/fullness.h"
 
-#include "client/lib/kv/replica/replica_op.h"
 #include "client/lib/kv/replica/proof.h"
+#include "client/lib/kv/replica/replica_op.h"
 
 static bool proposes_put(const struct key_op *key_op)
 {
