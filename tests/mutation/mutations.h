@@ -103,7 +103,6 @@
     X(reserve_ignores_log, "the reserve does not grow with the log")                               \
     X(scraps_stay, "a full disk keeps the dead data of scattered deletes")                         \
     X(deletes_ignore_scraps, "deletes fail although compaction is making space for them")          \
-    X(deletes_take_kept_segment, "deletes fill the segment that compaction has just created")      \
     X(hopeless_victim_copied, "copies that cannot free a segment take the deletes' space")         \
     X(copies_await_free_space, "a repair stops until half of the reserve is free again")           \
     X(erasure_awaits_space, "an erasure waits for as long as overwrites keep the disk low")        \

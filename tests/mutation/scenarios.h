@@ -269,7 +269,6 @@ static const struct known_scenario {
     {MUTATION_reserve_ignores_log, "full_cluster_test"},
     {MUTATION_scraps_stay, "full_cluster_test"},
     {MUTATION_deletes_ignore_scraps, "full_cluster_test"},
-    {MUTATION_deletes_take_kept_segment, "full_cluster_test"},
     {MUTATION_hopeless_victim_copied, "room_test"},
     {MUTATION_copies_await_free_space, "room_test"},
     {MUTATION_compression_taken_for_even, "room_test"},

@@ -316,6 +316,7 @@ static void reports_are_stored(void **state)
     const struct kho_item item = {.key = "backup", .key_len = 6, .value = "{}", .value_len = 2};
     struct call_result call = {0};
     assert_int_equal(story_create(s, "kho.health"), 0);
+    node_kill(&s->nodes[0]); /* so that the quorum needs the full node */
     story_await(s, &call, submit_records(&call, s->admin, CLIENT_PUT, "kho.health", &item, 1, 0));
     assert_int_equal(call.results[0].status, 0);
     call_result_fini(&call);

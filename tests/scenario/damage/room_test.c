@@ -459,6 +459,7 @@ static void copied_tombstones_do_not_wait(void **state)
     leave_free(s, 2, RESERVE_BYTES / 2 - MIB);
     assert_int_equal(story_repair(s, NULL), 0);
     assert_int_equal(story_probe(s, 2, "doomed").state, WIRE_TOMBSTONE);
+    assert_int_equal(node_stat(&s->nodes[2], STAT_writes_deferred), 0);
     assert_int_equal(node_stat(&s->nodes[2], STAT_compacted_segments), 0);
     story_end(s);
 }
