@@ -282,7 +282,16 @@ static void full_indexes(void **state)
     }
 
     story_put(s, "kept", "2");
-    assert_int_equal(claim_rewrite(s, "new"), KHO_EFULL);
+
+    /* False claims get only what is left for puts, so the rewrites below still find the reserve. */
+    int status = 0;
+    for (uint32_t i = 0; status == 0; i++) {
+        char key[24];
+        assert_true(i < RECORDS_MAX);
+        snprintf(key, sizeof key, "claim%u", i);
+        status = claim_rewrite(s, key);
+    }
+    assert_int_equal(status, KHO_EFULL);
     expect_only_new_data_refused(s, KHO_EFULL);
     story_end(s);
 }
