@@ -136,14 +136,6 @@ def test_the_jobs_get_their_grants_however_the_policy_is_written(site, start):
     Path("policy.conf").write_text(start + "\r\n[end]\r\n", encoding="utf-8")
     site.play("policy.yml")
 
-    if "kho.imports" not in start:
-        say("a service exports CSV without a further grant, as long as nobody has imported a header")
-        site.kho("put", "people", "1", "1,An")
-        site.kho("grant", "add", "tax", "people", "list", "--purpose", "tax", "--until", "1d")
-        assert b"1,An" in site.kho("export", "people", "-", "--format", "csv", "--certs", site.ca.issue("service", "tax")).out
-        site.kho("import", "people", "-", "--format", "csv", "--key", "id", stdin=b"id,name\n2,Binh\n")
-        site.play("policy.yml")
-
     grants = site.kho("grant", "ls", "--json").json()["grants"]
     assert sorted((one["service"], one["collection"]) for one in grants) == [
         ("kho-backup", "kho.health"), ("kho-backup", "kho.imports"), ("kho-backup", "people"),

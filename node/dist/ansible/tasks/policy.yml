@@ -3,16 +3,8 @@
   become: false
   run_once: true
   block:
-    - name: List the collections
-      command: "{{ kho }} collection ls --all --json"
-      register: listed
-      changed_when: false
-      check_mode: false
-
     - name: Add the jobs' grants to the policy
       template: {src: policy.conf.j2, dest: "{{ cluster_dir }}/policy-applied.conf", mode: "644"}
-      vars:
-        existing: "{{ (listed.stdout | from_json).collections | map(attribute='name') | list }}"
 
     - name: Retire the jobs that the inventory lacks, whose grants the next command would protect
       command: "{{ kho }} grant rm kho-{{ item }} kho.health"
