@@ -272,7 +272,7 @@ int job_connect(struct job *job, struct connection **ret_connection, struct ops_
     while ((rc = connection_create(&target, ret_connection, error)) != 0) {
         job_report(job, LEVEL_WARNING, "no_cluster", rc, NULL,
                    "cannot get the cluster map from %s: %s; retrying", target.seeds,
-                   kho_strerror(rc));
+                   cause_is_release(rc) ? error->message : kho_strerror(rc));
         if (!job_sleep(job, RECONNECT_DELAY_MS)) {
             rc = ops_fail(error, KHO_ECANCELED, "stopped before a node returned the cluster map");
             break;

@@ -74,7 +74,7 @@ enum kho_error_class {
     X(ECHECKSUM, -1013, DAMAGED, "the data is corrupt: it does not match its checksum")            \
     X(EVERSION, -1014, MISCONFIGURED,                                                              \
       "the node or file is of a release that this program does not work with; upgrade whichever "  \
-      "is older")                                                                                  \
+      "is older, and the nodes first ('kho status' names their release)")                          \
     X(ECLUSTER, -1015, MISCONFIGURED, "the node belongs to another cluster; check its address")    \
     X(EINCARNATION, -1016, MISCONFIGURED,                                                          \
       "the node's data directory is not the one that the cluster map names; if it was "            \

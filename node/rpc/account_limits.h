@@ -88,7 +88,7 @@ struct account {
     uint64_t audit_bytes;            /* the bytes of audit log it uses (auditing.c) */
     bool collecting;                 /* it has an AUDIT request in flight */
     uint64_t memory_bytes;           /* scratch space for admission_reclaim_memory() */
-    /* Scratch space for handle_principals(): the lowest values among its connections. */
+    /* Scratch space for handle_principals(): the oldest release among its connections. */
     uint32_t release;
 };
 

@@ -29,7 +29,7 @@ void cluster_log_node(struct kho *client, const struct watched_node *node)
                      "node %s is unreachable", node->name);
     else
         logger_event(LEVEL_WARNING, "node_refused", node->status, facts, "node %s: %s%s",
-                     node->name, kho_strerror(node->status),
+                     node->name, peers_strerror(client, node->status),
                      node->status == KHO_ECLUSTER
                          ? ", or restart this daemon if the cluster was recreated"
                          : "");

@@ -119,8 +119,12 @@ static int init_node_error(struct cluster_init *init, uint32_t index, int status
     struct address_text address;
     /* The description of KHO_EDEADLINE mentions a majority, which does not apply to one node. */
     int cause = status == KHO_EDEADLINE ? -ETIMEDOUT : status;
+    struct mismatch_text mismatch;
+    const char *text = cause_is_release(cause)
+                           ? release_mismatch(endpoint_series(init->nodes[index].adhoc), &mismatch)
+                           : init_error_text(cause);
     snprintf(init->message, sizeof init->message, "node %s (%s) %s: %s%s", n->name,
-             address_format(n->address, n->port, &address), what, init_error_text(cause),
+             address_format(n->address, n->port, &address), what, text,
              init->stored_count > 0
                  ? "; the cluster exists, run 'kho repair' to send the map to this node"
                  : "");

@@ -630,6 +630,13 @@ int kho_etcd_check(struct kho *client, kho_done_cb cb, void *arg)
     return client->etcd != NULL ? etcd_check(client->etcd, cb, arg) : KHO_EETCD;
 }
 
+const char *kho_mismatch(const struct kho *client)
+{
+    bool has_text =
+        client != NULL && client->core != NULL && client->core->mismatch.text[0] != '\0';
+    return has_text ? client->core->mismatch.text : NULL;
+}
+
 size_t kho_peer_errors(struct kho *client, struct kho_peer_error *ret_errors, size_t capacity)
 {
     if (!async_usable(client))

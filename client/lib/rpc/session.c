@@ -439,8 +439,6 @@ static int session_hello_check(const struct client *client, struct session *sess
     const struct endpoint *endpoint = session->endpoint;
     if (hello->status != 0)
         return hello->status;
-    if (hello->series < SERIES_OWN)
-        return KHO_EVERSION;
     if (endpoint->adhoc)
         return 0; /* any node is acceptable */
     if (endpoint->seed && kho_id_is_zero(&hello->cluster))
@@ -510,6 +508,12 @@ bool session_hello_received(struct client *client, struct session *session, cons
         session_break(client, session, status, now);
         return false;
     }
+
+    /* An old node does not know that it is refused. Everybody who reads its HELLO must see that. */
+    if (hello.status == 0 && hello.series < SERIES_OWN)
+        hello.status = KHO_EVERSION;
+    if (cause_is_release(hello.status))
+        release_mismatch(hello.series, &client->mismatch);
 
     session->hello = hello;
     session->hello_known = true;

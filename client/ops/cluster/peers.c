@@ -52,9 +52,20 @@ const char *peers_describe(int cause, uint16_t series, struct mismatch_text *tex
     return cause_is_release(cause) ? release_mismatch(series, text) : peers_describe_error(cause);
 }
 
+const char *peers_strerror(const struct kho *client, int status)
+{
+    const char *mismatch = cause_is_release(status) ? kho_mismatch(client) : NULL;
+    return mismatch != NULL ? mismatch : ops_strerror(status);
+}
+
 /* Returns the remedy for a node that responds but is refused, or NULL for any other peer. */
 static const char *refused_remedy(const struct kho_peer_error *peer, struct remedy_text *text)
 {
+    if (peer->kind == KHO_PEER_NODE && cause_is_release(peer->cause)) {
+        snprintf(text->text, sizeof text->text, "node %s cannot be used: %s", peer->name,
+                 release_mismatch(peer->series, &(struct mismatch_text){0}));
+        return text->text;
+    }
     if (peer->kind != KHO_PEER_NODE || peer->cause != KHO_EINCARNATION)
         return NULL;
     snprintf(text->text, sizeof text->text,
@@ -107,7 +118,7 @@ void peers_explain(const struct peers *failed, const struct peers *located, stru
 
         struct remedy_text remedy;
         struct mismatch_text mismatch;
-        if (refused_remedy(peer, &remedy) != NULL)
+        if (peer->cause == KHO_EINCARNATION && refused_remedy(peer, &remedy) != NULL)
             ops_detail(
                 error,
                 "node %s (%s): its data directory is not the one that the cluster map names; %s",

@@ -27,10 +27,12 @@ const struct kho_peer_error *peers_find(const struct peers *peers, const char *n
 const char *peers_describe_error(int cause);
 /* Does the same for a node of `series`, and names both releases if they are the cause. */
 const char *peers_describe(int cause, uint16_t series, struct mismatch_text *text);
+/* Does the same for the status of a call that concerns one node, which the caller names. */
+const char *peers_strerror(const struct kho *client, int status);
 struct remedy_text {
     char text[256];
 };
-/* If a node is refused because it has a new data directory, writes the advice to readmit it to
+/* If a node is refused because of its release or a new data directory, writes the advice to
  * `text`, and returns that. If there is no such node, returns `otherwise`. */
 const char *peers_remedy(struct kho *client, const char *otherwise, struct remedy_text *text);
 /* Adds the errors of up to 16 peers in `failed` to the details of `error`. If `located` lists a

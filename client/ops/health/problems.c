@@ -445,13 +445,20 @@ void problems_conclude(struct snapshot *snapshot)
 }
 
 void problems_conclude_no_map(struct snapshot *snapshot, const char *seeds, int status,
-                              const char *refusal)
+                              const char *message)
 {
+    if (cause_is_release(status)) {
+        struct finding *mismatch =
+            finding_add(snapshot, FINDING_release_mismatch, NULL, FACTS({"refusal", message}));
+        mismatch->cause = status;
+        snapshot->next = mismatch;
+        return;
+    }
+
     int cause = status == KHO_EDEADLINE ? -ETIMEDOUT : status;
     struct finding *problem =
         finding_add(snapshot, FINDING_no_response, NULL,
-                    FACTS({"seeds", seeds},
-                          {"cause", refusal != NULL ? refusal : peers_describe_error(cause)}));
+                    FACTS({"seeds", seeds}, {"cause", peers_describe_error(cause)}));
     problem->cause = cause;
     advise_on_no_response(snapshot, problem);
     snapshot->next = problem;

@@ -8,8 +8,8 @@
  * the verdict at best degraded, and a failed probe makes it unavailable. */
 void problems_conclude(struct snapshot *snapshot);
 /* Like problems_conclude(), for a snapshot without a map. `status` is why no seed returned one.
- * `refusal` is the error message if the nodes are of an unsuitable release, else NULL. */
+ * `message` describes it, and is used if the nodes are of an unsuitable release. */
 void problems_conclude_no_map(struct snapshot *snapshot, const char *seeds, int status,
-                              const char *refusal);
+                              const char *message);
 
 #endif

@@ -410,8 +410,9 @@ struct snapshot *collect_snapshot(const struct target *target, struct connection
         struct snapshot *empty = abort_if_null(calloc(1, sizeof *empty));
         empty->taken_at_ms = wall_clock_ms();
         empty->reader = options->reader;
-        bool is_refused = *connection == NULL && cause_is_release(rc);
-        problems_conclude_no_map(empty, target->seeds, rc, is_refused ? error->message : NULL);
+        if (*connection != NULL)
+            (void)survey_fail(*connection, rc, error);
+        problems_conclude_no_map(empty, target->seeds, rc, error->message);
         return empty;
     }
 

@@ -215,9 +215,27 @@ int survey_nodes(struct connection *connection, const struct kho_health_options 
     struct survey survey = {.snapshot = NULL};
     int rc = kho_health(connection->client, options, connection->deadline_ms, health_cb, &survey);
     rc = connection_await(connection, rc, &survey.waited);
-    if (rc == 0)
+    if (rc != 0)
+        return rc;
+
+    /* The nodes that this program cannot use may well serve the others, so it cannot judge. */
+    LIST_EACH (node, survey.snapshot->nodes)
+        if (cause_is_release(node->status) &&
+            survey.snapshot->availability.partitions_unreadable > 0)
+            rc = node->status;
+    if (rc != 0)
+        snapshot_destroy(survey.snapshot);
+    else
         *ret_snapshot = survey.snapshot;
     return rc;
+}
+
+int survey_fail(const struct connection *connection, int status, struct ops_error *error)
+{
+    return ops_fail(error, status,
+                    cause_is_release(status) ? "cannot use a node of the cluster: %s"
+                                             : "cannot query the nodes: %s",
+                    peers_strerror(connection->client, status));
 }
 
 static void copy_overloads(struct snapshot *snapshot, const struct kho_principal *principals,

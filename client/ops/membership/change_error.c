@@ -177,6 +177,9 @@ static int describe_status(struct rebalance *rebalance, const struct kho_node_ch
                     ? "; first initialise an empty node there with 'kho-node init', and start it"
                     : "");
         }
+        if (wanted->address != NULL && cause_is_release(rc))
+            return ops_fail(error, rc, "cannot use the node at %s: %s", wanted->address,
+                            peers_strerror(rebalance->connection->client, rc));
         return ops_fail(error, rc, "node %s: %s", name, kho_strerror(rc));
     }
 }

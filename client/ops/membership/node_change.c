@@ -455,6 +455,6 @@ int node_readmit(struct connection *connection, const char *name, struct ops_err
             "node replace %s %s HOST:PORT' if the new data directory is at another address",
             name, name, name);
     if (rc != 0)
-        return ops_fail(error, rc, "node %s: %s", name, kho_strerror(rc));
+        return ops_fail(error, rc, "node %s: %s", name, peers_strerror(connection->client, rc));
     return 0;
 }

@@ -232,7 +232,7 @@ int stop_check_run(struct stop_check *check, struct connection *connection,
     if (rc == 0 && proven && stops_writer(check))
         rc = find_slow(check);
     if (rc != 0)
-        return ops_fail(error, rc, "%s", kho_strerror(rc));
+        return survey_fail(connection, rc, error);
 
     /* A node whose files were removed could not start again, so its records must be saved first. */
     for (size_t i = 0; i < count && !options.accept_lost_files; i++) {

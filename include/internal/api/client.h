@@ -37,6 +37,10 @@ struct kho_peer_error {
 KHO_API size_t kho_peer_errors(struct kho *client, struct kho_peer_error *ret_errors,
                                size_t capacity);
 
+/* Returns release_mismatch() for the last node that had an unsuitable release, even one outside the
+ * map, or NULL. The text is valid until the loop runs again. */
+KHO_API const char *kho_mismatch(const struct kho *client);
+
 /* An allocator. `release` must accept NULL. A blocking client and a queue call the functions from
  * several threads at once. */
 struct kho_heap {

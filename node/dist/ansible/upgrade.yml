@@ -18,7 +18,7 @@
         msg: >-
           This machine's kho does not work with the release of every node. Install the kho-tools of the oldest
           node here, run this playbook again, and upgrade this machine last.
-      when: "'\"EVERSION\"' in nodes_state.stdout"
+      when: nodes_state.stdout is search('"(match_releases|upgrade_node)"')
 
 - name: Find the machines that respond
   hosts: all

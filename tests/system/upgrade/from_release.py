@@ -97,19 +97,37 @@ def test_an_upgrade_fails_no_call(clusters, release):
         assert load.get("registry", "people", "library/0", KHO_LIBRARY=version.library).code == 0
 
 
+def is_refusal(result, release):
+    series, text = release.number.rpartition(".")[0], " ".join(result.text.split())
+    assert f"runs kho {series}" in text and f"{PRESENT.number}, so upgrade the nodes first" in text, str(result)
+    return result.code > 0
+
+
 def test_new_tools_refuse_the_nodes_of_the_release(clusters, release):
     site = Site(clusters, release, PRESENT)
-    series = ".".join(release.number.split(".")[:2])
     for command in ("get", "people", "key"), ("repair",), STATUS:
-        result = site.next(*command, "--deadline", "1h", expect=None)
-        text = " ".join(result.text.split())
-        assert result.code > 0 and f"runs kho {series}" in text and f"{PRESENT.number}, so upgrade the nodes first" in text
+        assert is_refusal(site.next(*command, "--deadline", "1h", expect=None), release)
+
+    say("a half-upgraded cluster is refused too, instead of being reported as unavailable")
+    site.install(site.nodes[0], PRESENT.node)
+    assert [one["code"] for one in site.status(site.next)["problems"]] == ["release_mismatch"]
+    assert is_refusal(site.next("node", "ok-to-stop", "b", expect=None), release)
 
     say("once most nodes are upgraded, the status names the last one")
-    for node in site.nodes[:2]:
-        site.install(node, PRESENT.node)
+    site.install(site.nodes[1], PRESENT.node)
+    assert is_refusal(site.next("repair", expect=None), release)
     problem, = (one for one in site.status(site.next)["problems"] if one["code"] == "node_error")
-    assert problem["message"].startswith(f"Node c: it runs kho {series}") and problem["advice"] == "upgrade_node"
+    assert problem["message"].startswith("Node c: it runs kho") and problem["advice"] == "upgrade_node"
+
+    say("an old node gets no place in the map")
+    site.install(site.nodes[2], PRESENT.node)
+    stranger, before = site.member("d").start(), site.next("cluster", "map", "--json").json()
+    for command in ("node", "add", "d"), ("node", "replace", "c", "d"), ("cluster", "init"):
+        assert is_refusal(site.next(*command, stranger.address, expect=None), release)
+    site.nodes[2].stop()
+    site.clusters.member("c", site.nodes[2].address, certs=certs("node", "c")[1], data=path("empty"), program=release.node).start()
+    assert is_refusal(site.next("node", "readmit", "c", expect=None), release)
+    assert site.next("cluster", "map", "--json").json()["nodes"] == before["nodes"]
 
 
 def age(site):

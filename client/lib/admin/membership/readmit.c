@@ -278,6 +278,8 @@ static void readmit_contacted(struct client *client, struct request *request, in
     else if (status == KHO_EUNAVAILABLE && !session_unavailable(client, session, now))
         /* The connection broke, and another incarnation may respond next. */
         readmit_retry(client, admin, now);
+    else if (cause_is_release(session->error))
+        admin_call_end(client, &admin->base, session->error, now);
     else if (!session->hello_known)
         admin_call_end(client, &admin->base, status != 0 ? status : KHO_EUNAVAILABLE, now);
     else
