@@ -147,9 +147,9 @@ static bool header_is_honoured(const struct call *call, const struct s3_field *h
     return true;
 }
 
-/* Unless it has sent a checksum, Amazon's SDK 2 for Java takes the ETag of a put for an MD5, and
- * throws if that is wrong. A record's ETag is no MD5. The SDK expects such an ETag only of an
- * object that is encrypted by KMS, so naming KMS is the only way to tell it. */
+/* Unless it has sent a checksum, Amazon's SDK 2 for Java takes the ETag of a put for an MD5,
+ * whatever its shape, and throws if that is wrong. A record's ETag is no MD5. The SDK omits the
+ * check if the response has the header for a customer's encryption, even one that says "none". */
 static void encryption_add_header(const struct call *call)
 {
     struct s3_request *request = call->request;
@@ -159,8 +159,8 @@ static void encryption_add_header(const struct call *call)
                        strstr(agent, "aws-sdk-java/2.") != NULL;
 
     if (expects_md5 && !call->bucket.info.objects)
-        s3_add_header(request, ENCRYPTION, "aws:kms");
-    else if (call->api->is_encrypted)
+        s3_add_header(request, ENCRYPTION "-customer-algorithm", "none");
+    if (call->api->is_encrypted)
         s3_add_header(request, ENCRYPTION, "AES256");
 }
 

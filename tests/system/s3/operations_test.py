@@ -505,7 +505,8 @@ def test_the_java_sdk_is_told_that_the_etag_of_a_record_is_no_md5(site, s3, reco
             connection.request("PUT", url.removeprefix(site.url), b"value", {"User-Agent": agent})
             response = connection.getresponse()
         assert response.headers["ETag"] == s3.head_object(Bucket=bucket, Key="k")["ETag"]
-        return response.headers.get_all("x-amz-server-side-encryption")
+        assert response.headers.get_all("x-amz-server-side-encryption") == ["AES256"]
+        return response.headers["x-amz-server-side-encryption-customer-algorithm"]
 
     java = "aws-sdk-java/2.29.52 md/io#sync"
-    assert [put(records, java), put(objects, java), put(records, "curl/8")] == [["aws:kms"], ["AES256"], ["AES256"]]
+    assert [put(records, java), put(objects, java), put(records, "curl/8")] == ["none", None, None]
