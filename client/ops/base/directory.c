@@ -142,11 +142,14 @@ bool directory_is_vacant(const char *directory)
     if (stream == NULL)
         return false;
 
-    bool is_empty = true;
-    for (const struct dirent *entry; is_empty && (entry = readdir(stream)) != NULL;)
-        is_empty = strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0;
+    /* A mounted volume has another device than the directory above it. */
+    struct stat own, above;
+    bool is_vacant = fstat(dirfd(stream), &own) != 0 ||
+                     fstatat(dirfd(stream), "..", &above, 0) != 0 || own.st_dev == above.st_dev;
+    for (const struct dirent *entry; is_vacant && (entry = readdir(stream)) != NULL;)
+        is_vacant = strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0;
     closedir(stream);
-    return is_empty;
+    return is_vacant;
 }
 
 bool path_leads_to(const char *path, int fd)

@@ -35,8 +35,9 @@ bool status_is_errno(int status);
 int file_remove(const char *path);
 /* Returns true only if `path` is known not to exist. A failed look-up proves nothing. */
 bool path_is_missing(const char *path);
-/* Returns true if `directory` is empty, as a mount point is without its volume. If it is missing,
- * its nearest existing ancestor decides. Returns false if that cannot be read. */
+/* Returns true if `directory` is empty and has no volume mounted on it, like a mount point whose
+ * volume is missing. If it does not exist, its nearest existing ancestor decides. Returns false if
+ * that cannot be read. */
 bool directory_is_vacant(const char *directory);
 /* Returns true if `path` still leads to the open file or directory `fd`. That ends if the file is
  * removed or replaced, or if a volume is mounted over it. */

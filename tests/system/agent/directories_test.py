@@ -76,6 +76,16 @@ def test_the_job_begins_no_first_archive_on_an_empty_mount_point(cluster, direct
     wait_for("the archive's record", lambda: cluster.kho("get", "kho.health", "volumes/main", expect=None).code == 0)
 
 
+def test_the_job_begins_its_first_archive_on_an_empty_volume(cluster):
+    if run("unshare", "--mount", "true", expect=None).code != 0:
+        pytest.skip("it needs a mount namespace")
+    cluster.kho("auditor", "add", "main")
+    os.mkdir(path("volume"))
+    Program("unshare", "--mount", "sh", "-ec", 'mount -t tmpfs tmpfs "$0"; exec "$@"', path("volume"),
+            AGENT, "audit", path("volume"), "--cluster", cluster.cluster, "--certs", issue("auditor", "main"))
+    wait_for("the archive's record", lambda: cluster.kho("get", "kho.health", "volumes/main", expect=None).code == 0)
+
+
 class Audited:
     """A node with a small audit log, whose auditor has collected into "archive". That directory has
     then been replaced by an empty mount point. No status has created kho.health before."""
