@@ -341,6 +341,35 @@ static void blocks_are_kept_for_every_auditor(void **state)
     audit_rig_destroy(rig);
 }
 
+static int hold_writes(struct audit_rig *rig, const struct op *op)
+{
+    (void)rig;
+    return op->kind == OP_WRITE;
+}
+
+/* `kho node rm` removes a node once its backlog is 0. An entry therefore counts from the moment at
+ * which it is logged until every auditor has it. */
+static void the_backlog_includes_the_entries_in_memory(void **state)
+{
+    struct audit_rig *rig = begin("a");
+    (void)state;
+    acknowledge(rig, "a", audit_rig_write(rig, "entry", 1));
+    assert_int_equal(audit_rig_stat(rig, STAT_audit_backlog_bytes), 0);
+
+    audit_rig_add(rig, "buffered");
+    assert_true(audit_rig_stat(rig, STAT_audit_backlog_bytes) > 0);
+    audit_rig_sleep(rig, AUDIT_WINDOW_MS);
+    assert_true(audit_rig_stat(rig, STAT_audit_backlog_bytes) > 0);
+    acknowledge(rig, "a", audit_rig_publish(rig) - 1);
+    assert_int_equal(audit_rig_stat(rig, STAT_audit_backlog_bytes), 0);
+
+    rig->filter = hold_writes;
+    audit_rig_write(rig, "being written", 1);
+    assert_int_equal(rig->log->buffer.batch.len, 0);
+    assert_true(audit_rig_stat(rig, STAT_audit_backlog_bytes) > 0);
+    audit_rig_destroy(rig);
+}
+
 /* Without an auditor, the log stays within its limit, and says what it has dropped. */
 static void without_an_auditor_the_oldest_blocks_are_dropped(void **state)
 {
@@ -533,6 +562,7 @@ int main(void)
         cmocka_unit_test(failed_ops_are_repeated),
         cmocka_unit_test(a_full_disk_can_be_collected),
         cmocka_unit_test(blocks_are_kept_for_every_auditor),
+        cmocka_unit_test(the_backlog_includes_the_entries_in_memory),
         cmocka_unit_test(without_an_auditor_the_oldest_blocks_are_dropped),
         cmocka_unit_test(a_removed_auditor_holds_its_blocks),
         cmocka_unit_test(a_replaced_auditor_does_not_fill_the_log),
