@@ -1,4 +1,4 @@
-"""A C program that has used OpenSSL before libkho exits normally with an open client."""
+"""A C program that has used OpenSSL before libkho exits normally with an open client, and can close it at exit."""
 
 import pytest
 

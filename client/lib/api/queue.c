@@ -20,7 +20,8 @@
  *
  * A request fails at submission if it is invalid, memory is short or the queue is shutting down. A
  * forked child lacks the client's thread and may have inherited the mutex in its locked state, so
- * calls in the child return without using the queue. */
+ * calls in the child return without using the queue. So do the calls of an exit handler that runs
+ * after OpenSSL's clean-up, which has stopped the client's thread. */
 #include <errno.h>
 #include <poll.h>
 #include <sys/eventfd.h>
@@ -28,6 +29,7 @@
 
 #include <internal/api/event.h>
 #include <internal/base/mutation.h>
+#include <internal/security/fork_guard.h>
 
 #include "client/lib/api/options.h"
 #include "client/lib/api/queue_internal.h"
@@ -45,7 +47,7 @@ enum {
 
 static bool usable(const struct kho_queue *q)
 {
-    return q != NULL && q->forks == os_forks();
+    return q != NULL && q->forks == os_forks() && !fork_guard_has_stopped_others();
 }
 
 static void lock(struct kho_queue *q)
@@ -448,7 +450,7 @@ int kho_queue_submit(struct kho_queue *q, const struct kho_request *request)
     uint64_t cost;
     struct ticket *ticket = NULL;
     if (!usable(q))
-        return q != NULL ? KHO_EFORKED : KHO_ECLOSED;
+        return q != NULL && q->forks != os_forks() ? KHO_EFORKED : KHO_ECLOSED;
     int status = ticket_check(request, &cost);
     if (status != 0)
         return status;

@@ -4,7 +4,6 @@
 
 #include <pthread.h>
 #include <stdatomic.h>
-#include <stdbool.h>
 
 #include <openssl/crypto.h>
 
@@ -17,6 +16,9 @@ static atomic_bool forking;
 
 /* Counts the nesting. A thread that already holds `guard` must not wait at the gate. */
 static _Thread_local unsigned depth;
+
+static atomic_bool is_used;            /* some thread has entered the guard */
+static _Thread_local bool holds_final; /* this thread keeps the others out for ever */
 
 static void before_fork(void)
 {
@@ -46,6 +48,7 @@ static void after_fork_in_child(void)
 
 static void register_handlers(void)
 {
+    atomic_store(&is_used, true);
     pthread_atfork(before_fork, after_fork_in_parent, after_fork_in_child);
 }
 
@@ -74,6 +77,12 @@ static void before_cleanup(void)
 {
     if (depth++ == 0)
         before_fork();
+    holds_final = atomic_load(&is_used);
+}
+
+bool fork_guard_has_stopped_others(void)
+{
+    return holds_final;
 }
 
 /* The first use of OpenSSL in a process decides whether exit() frees its state. This function runs

@@ -11,7 +11,13 @@
 #ifndef KHO_INTERNAL_SECURITY_FORK_GUARD_H
 #define KHO_INTERNAL_SECURITY_FORK_GUARD_H
 
+#include <stdbool.h>
+
 void fork_guard_enter(void);
 void fork_guard_leave(void);
+
+/* Returns true if this thread has run OpenSSL's clean-up, in a process that has used the guard. It
+ * must then not wait for any thread that calls OpenSSL. */
+bool fork_guard_has_stopped_others(void);
 
 #endif

@@ -1,7 +1,7 @@
 /* exit_program.c: uses OpenSSL, opens a client, and exits while the client's thread is busy.
  *
  * Usage: exit_program LIBKHO DELAY_US. It loads LIBKHO after its first use of OpenSSL. It
- * prints whether OpenSSL still works at the very end. */
+ * prints whether OpenSSL still works at the very end, and then closes the client. */
 #include <dlfcn.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,6 +13,9 @@
 
 #define FUNCTION(library, name) ((__typeof__(name) *)dlsym(library, #name))
 
+static void *library;
+static struct kho_queue *queue;
+
 static void pause_us(long us)
 {
     nanosleep(&(struct timespec){.tv_nsec = us * 1000}, NULL);
@@ -23,6 +26,8 @@ static void at_end(void)
 {
     pause_us(30000);
     puts(OPENSSL_init_crypto(0, NULL) == 1 ? "usable" : "freed");
+    if (queue != NULL)
+        FUNCTION(library, kho_queue_destroy)(queue);
 }
 
 int main(int argc, char **argv)
@@ -31,11 +36,10 @@ int main(int argc, char **argv)
     if (argc != 3 || atexit(at_end) != 0 ||
         EVP_Digest("", 0, digest, NULL, EVP_sha256(), NULL) != 1)
         return 2;
-    void *library = dlopen(argv[1], RTLD_NOW);
+    library = dlopen(argv[1], RTLD_NOW);
     if (library == NULL)
         return 2;
 
-    struct kho_queue *queue;
     struct kho_options *options = FUNCTION(library, kho_options_create)();
     FUNCTION(library, kho_options_use_environment)(options);
     if (FUNCTION(library, kho_queue_open)(options, &queue) != 0)
