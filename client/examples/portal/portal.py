@@ -93,22 +93,15 @@ class Portal:
         return sorted(receipts.glob(f"{citizen}.*.receipt"))
 
 
-def keep_indexing(registry: Registry, stop: threading.Event) -> None:
-    while not stop.wait(1):
-        with contextlib.suppress(kho.Error):  # If the error lasts, look-ups raise SetupError.
-            registry.catch_up()
-
-
 @contextlib.contextmanager
 def open_portal(home: Path, origin: str) -> Iterator[Portal]:
     with trial.cluster(home) as nodes, trial.gateway(home, nodes, origin) as s3, contextlib.ExitStack() as stack:
         secret = secrets.token_bytes(32)  # A real portal keeps its secret as long as its data.
         clients = {agency: stack.enter_context(kho.connect(nodes, certs=home / "cluster/pki/service" / agency, purpose=purpose))
                    for agency, (purpose, _) in trial.GRANTS.items()}
-        indexer, stop = Registry(clients["indexer"], secret, INDEXED, UNIQUE), threading.Event()
+        indexer = Registry(clients["indexer"], secret, INDEXED, UNIQUE)
         indexer.catch_up()
-        threading.Thread(target=keep_indexing, args=(indexer, stop), daemon=True).start()
-        stack.callback(stop.set)
+        threading.Thread(target=indexer.run_indexer, daemon=True).start()
         yield Portal(home, clients, secret, *s3)
 
 

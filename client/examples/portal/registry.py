@@ -40,7 +40,8 @@ Hashes = dict[str, str]  # Maps the HASH of a value to its field.
 CLAIM_KEY = re.compile(rb"[0-9a-f]{32}/[0-9a-f]{32}")
 ERASE_KEYS_MAX = 256  # A receipt has room for thousands, but lists a key again for each restored copy.
 NOTE_KEY = re.compile(rb"[^/]+/(?P<version>[^/]+)/until-(?P<time>[0-9]+)/[^/]+")
-RETRY_SECONDS = LAG_SECONDS_MAX = 30
+LAG_SECONDS_MAX = 0  # For this long, a look-up may miss a write that has bypassed update().
+RETRY_SECONDS = 30
 
 
 class TakenError(ValueError):
@@ -60,7 +61,7 @@ class _Retry(Exception):
 
 
 class Registry:
-    """Any number of threads and processes may use a registry. One of them must keep calling catch_up()."""
+    """Any number of threads and processes may use a registry. At least one of them must run run_indexer()."""
 
     def __init__(self, client: kho.Client, secret: bytes, indexed: Iterable[str] = (), unique: Iterable[str] = ()):
         if len(secret) < 32:
@@ -79,8 +80,10 @@ class Registry:
         """Return the citizens who have one of the values. One who gets or loses it during the call may be included."""
         if field not in self.indexed:
             raise ValueError(f"The field '{field}' has no index. Use one of {self.indexed}.")
-        self._state(newer_than=time.time() - LAG_SECONDS_MAX)
-        return [citizen for value in values for citizen in self._holders(self._hash(field, value))]
+        needed = time.time() - LAG_SECONDS_MAX  # Only a round of the feed that begins later has every earlier write.
+        while self._complete_at(newer_than=time.time() - LAG_SECONDS_MAX - RETRY_SECONDS) < needed:
+            time.sleep(0.05)
+        return list(dict.fromkeys(citizen for value in values for citizen in self._holders(self._hash(field, value))))
 
     def between(self, field: str, first: date, last: date) -> list[str]:
         """Return the citizens whose field has a date, as YYYY-MM-DD, from `first` to `last`. They are sorted by it."""
@@ -130,34 +133,56 @@ class Registry:
             if previous and (not old or (previous.value and not old.value)):  # A retry would undo an erasure.
                 raise RemovedError("The citizen's record was removed during the update. Check whether it was erased.")
 
+    def run_indexer(self) -> None:
+        """Keep the index complete until the client is closed."""
+        while True:
+            try:
+                self.catch_up()
+            except kho.Error as error:
+                if error.name == "ECLOSED":
+                    return
+                logging.warning("The indexer has failed, and will try again: %s", error)
+            time.sleep(0.2)
+
     def catch_up(self, anew: bool = False) -> None:
-        """Index every record that has changed since the last call, in whatever way. Call it about once per second.
+        """Index every record that has changed since the last call, in whatever way.
 
         The first call, or one with `anew`, indexes all records. After a kho.Error or a crash, the next call continues.
         """
-        started, (complete, cursor) = int(time.time()), (0, None) if anew else self._state()
+        while True:
+            try:
+                return self._follow(anew)
+            except kho.Error as error:
+                anew = error.name == "ECURSOR"  # A restore or a failover has replaced the collection.
+                if not anew and error.name != "ECHANGED":  # Another indexer, an update or an erasure has interfered.
+                    raise
+            time.sleep(random.uniform(0, 1))
+
+    def _follow(self, anew: bool) -> None:
+        started, state = time.time(), self.client.get_record("index", self.state_key)
+        complete, _, cursor = (state.value.decode() if state and not anew else "0").partition(" ")
+        if anew or not state:
+            state = self.client.put("index", self.state_key, complete)
         if not cursor:
             usable = {one.name for one in self.client.collections() if one.separator == b"/" and not one.retention}
             if not usable >= {"index", "backlinks"}:
                 raise SetupError("Create 'index' and 'backlinks' with the separator '/', and without a retention.")
-            self.client.put("index", self.state_key, "0 ")
             for entries in self.client.scan("index"):  # A restore may have brought claims without their backlinks.
                 claims = [claim for claim in entries if claim.value and CLAIM_KEY.fullmatch(claim.key)]
                 self.client.put_batch("backlinks", {f"{_citizen(c.value)}/{c.key.decode()}": b"" for c in claims})
-        try:
-            with self.client.feed("citizens", cursor=cursor) as feed:
-                for page in feed:
-                    self._index(page.records)
-                    self.client.put("index", self.state_key, f"{started if page.caught_up else complete} {page.cursor.hex()}")
-                    if page.caught_up:
-                        return
-        except kho.Error as error:
-            if error.name != "ECURSOR" or not cursor:  # A restore or a failover has replaced the collection.
-                raise
-            self.catch_up(anew=True)
+        with self.client.feed("citizens", cursor=bytes.fromhex(cursor) or None) as feed:
+            for page in feed:
+                records = page.records
+                while changed := self._index(records):  # The feed would bring these only in its next round.
+                    records = list(filter(None, self.client.get_batch("citizens", changed)))
+                progress = f"{started if page.caught_up else complete} {page.cursor.hex()}"
+                # Without the condition, this could undo another indexer's new start.
+                state = self.client.put("index", self.state_key, progress, if_version=state.version)
+                if page.caught_up:
+                    return
 
-    def _index(self, records: list[kho.Record]) -> None:
-        """Claim the records' values by the steps of _prepare(), with one batch per step."""
+    def _index(self, records: list[kho.Record]) -> list[str]:
+        """Claim the records' values by the steps of _prepare(), in batches. Return the citizens who changed meanwhile."""
         wanted, unique = {}, {}
         for record in records:
             try:
@@ -171,12 +196,14 @@ class Registry:
         absent = [kho.Item(key, b"", if_absent=True) for key, claim in claims.items() if not claim]
         claims |= {claim.key.decode(): claim for claim in self.client.put_batch("index", absent)}
         currents = self.client.stat_batch("citizens", [citizen for citizen, _ in wanted.values()])
-        filled = []
+        filled, changed = [], set()
         for (key, (citizen, record)), backlink, current in zip(wanted.items(), backlinks, currents):
-            if current and current.version == record.version:  # Otherwise the feed brings the newer version.
+            if current and current.version == record.version:
                 # Even a filled claim gets a new version, which stops a _release() that has read an older record.
                 filled.append(kho.Item(key, _stamp(citizen, record), if_version=claims[key].version))
-            elif not claims[key].length:
+                continue
+            changed.add(citizen)
+            if not claims[key].length:
                 with suppress(kho.ChangedError):
                     self.client.delete("index", key, if_version=claims[key].version)
                     if not current:
@@ -186,6 +213,7 @@ class Registry:
             for field, holders in zip(unique.values(), pool.map(lambda hashed: self._holders(hashed, 2), unique)):
                 if len(holders) > 1:
                     logging.warning("The citizens %s have the same %s. Change all but one.", holders, field)
+        return sorted(changed)
 
     def _attempt(self, citizen: str, old: kho.Record, added: Hashes, value: bytes, expires: float | None) -> None:
         """Replace the record `old` by `value`, or raise _Retry or an error of update()."""
@@ -223,18 +251,18 @@ class Registry:
         for place, (value, expires) in entries.items():
             self._put(*place, value, if_version=reserved[place].version, expires=expires)
 
-    def _state(self, newer_than: float = -1) -> tuple[int, bytes | None]:
-        """Return when the index was last complete, and the feed's cursor. Raise SetupError if that is too long ago."""
-        complete, _, cursor = (self.client.get("index", self.state_key) or b"0").decode().partition(" ")
-        if int(complete) <= newer_than:
-            raise SetupError("The index is incomplete. Check that catch_up() runs with this secret and these fields.")
-        return int(complete), bytes.fromhex(cursor) or None
+    def _complete_at(self, newer_than: float) -> float:
+        """Return when the index was last complete. Raise SetupError if that is too long ago."""
+        complete = float((self.client.get("index", self.state_key) or b"0").split()[0])
+        if complete <= newer_than:
+            raise SetupError("The index is incomplete. Check that an indexer runs with this secret and these fields.")
+        return complete
 
     def _require_allowed(self, citizen: str, added: Hashes) -> None:
         """Raise an error if another citizen has one of the added unique values, or if the index is not built."""
         for hashed, field in added.items():
             if field in self.unique:
-                self._state(newer_than=0)
+                self._complete_at(newer_than=0)
                 if not all(self._release(other, hashed, claim) for other, claim in self._claims(hashed) if other != citizen):
                     raise TakenError(f"Another citizen has this value of '{field}'. Use another value.")
 

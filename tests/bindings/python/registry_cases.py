@@ -12,6 +12,7 @@ import shutil
 import signal
 import subprocess
 import tempfile
+import threading
 import time
 import unicodedata
 import unittest
@@ -21,7 +22,7 @@ from pathlib import Path
 from unittest import mock
 
 import kho
-from registry import Registry, RemovedError, SetupError, TakenError, clean_up, erase
+from registry import LAG_SECONDS_MAX, Registry, RemovedError, SetupError, TakenError, clean_up, erase
 
 COLLECTIONS = "citizens", "history", "index", "backlinks"
 processes = multiprocessing.get_context("fork")
@@ -95,7 +96,8 @@ class Calls(Case):
     def test_the_code_of_the_guide_runs(self):
         shutil.copy(os.environ["SECRET"], ".")
         guide, names = Path(os.environ["GUIDE"]).read_text(encoding="utf-8"), {}
-        exec("\n".join(re.findall(r"^```python\n(.*?)^```$", guide, re.M | re.S)), names)
+        with mock.patch("registry.LAG_SECONDS_MAX", LAG_SECONDS_MAX):
+            exec("\n".join(re.findall(r"^```python\n(.*?)^```$", guide, re.M | re.S)), names)
         names["client"].close()
         self.assertEqual(self.find("email", "an@example.org"), [names["binh"]])
 
@@ -146,7 +148,7 @@ class Calls(Case):
                 self.assertRaisesRegex(SetupError, *setting, self.indexer.catch_up, anew=True)
 
     def test_a_look_up_is_refused_while_the_index_is_incomplete_or_old(self):
-        with mock.patch("registry.time", time=lambda: time.time() + 10000):
+        with mock.patch("registry.time", time=lambda: time.time() + 20000):
             self.assertRaises(SetupError, self.find, "phone", "1")
         with mock.patch.object(self.indexer, "_index", side_effect=InterruptedError):
             self.assertRaises(InterruptedError, self.indexer.catch_up, anew=True)
@@ -156,6 +158,44 @@ class Calls(Case):
         self.erase("BINH")
         self.indexer.catch_up()
         self.assertEqual(self.find("phone", "1"), ["AN"])
+
+    def test_a_look_up_waits_for_the_indexer(self):
+        self.admin.put("citizens", "AN", '{"phone": ["1", "2"]}')
+        with mock.patch("registry.LAG_SECONDS_MAX", LAG_SECONDS_MAX), mock.patch("registry.RETRY_SECONDS", 9999):
+            with mock.patch("registry.time", time=time.time, sleep=lambda seconds: self.indexer.catch_up()):
+                self.assertEqual(self.find("phone", "1", "2"), ["AN"])
+
+    def test_a_round_covers_a_record_that_changes_during_it(self):
+        self.admin.put("citizens", "AN", '{"phone": "1"}')
+        with self.before(self.indexer.client, "stat_batch", lambda: self.set("AN", name="An")):
+            self.indexer.catch_up()
+        self.assertEqual(self.find("phone", "1"), ["AN"])
+
+    def test_an_indexer_does_not_undo_the_new_start_of_another(self):
+        def start_anew():
+            other = Registry(self.admin, self.indexer.secret, self.indexer.indexed, self.indexer.unique)
+            with mock.patch.object(other, "_index", side_effect=InterruptedError):
+                self.assertRaises(InterruptedError, other.catch_up, anew=True)
+
+        self.admin.put("citizens", "AN", '{"phone": "1"}')
+        time.sleep(1)  # The feed repeats the latest writes.
+        self.indexer.catch_up()
+        self.admin.delete_batch("index", [key for name, key, _ in self.stored() if name == "index"])
+        with self.before(self.indexer, "_index", start_anew):
+            self.indexer.catch_up()
+        self.assertEqual(self.find("phone", "1"), ["AN"])
+
+    def test_two_indexers_share_an_import_and_end_with_their_clients(self):
+        self.admin.put_batch("citizens", {f"{number:03}": json.dumps({"phone": number}) for number in range(200)})
+        indexers = [connect("catch-up") for _ in range(2)]
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(Registry.catch_up, indexers))
+        self.assertEqual(len(self.find("phone", *range(200))), 200)
+        for indexer in indexers:
+            (thread := threading.Thread(target=indexer.run_indexer, daemon=True)).start()
+            indexer.client.close()
+            thread.join(120)
+            self.assertFalse(thread.is_alive())
 
     def test_another_index_is_built_while_the_services_run(self):
         self.set("AN", phone="1", name="An")
