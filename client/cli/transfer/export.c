@@ -39,6 +39,10 @@ static void print_totals(const struct args *args, const struct export_counts *co
         report_message("%s record%s will get another key when this is imported, because the key "
                        "field (--key) differs from the stored key",
                        human_count(counts->other_keys, &count), plural(counts->other_keys));
+    if (counts->multiline > 0)
+        report_message("the lines of %s record%s look like several rows, so import the file with "
+                       "--accept-multiline",
+                       human_count(counts->multiline, &count), plural(counts->multiline));
     if (counts->marked > 0)
         report_message(
             "marked %s cell%s with an apostrophe, so that a spreadsheet runs no formula; "

@@ -141,12 +141,11 @@ enum json_position {
     JSON_ARRAY_CLOSED
 };
 
-/* A *code* is a key with a digit, and without a space before its first '/'. These are the totals of
- * a CSV file's keys. */
-struct csv_codes {
-    uint64_t bytes, digits;
-    uint64_t wordy_line; /* that of the only record so far, if it has no digit; else 0 */
-    bool ended;          /* one of the keys is no code */
+/* What the keys of a CSV file have been so far. A *code* has a digit, and no space before its first
+ * '/'. A *label* names a column or a total. Any other key is a *word*. */
+struct csv_keys {
+    uint64_t codes, words;
+    uint64_t word_line, label_line; /* that of the first one, or 0 */
 };
 
 struct splitter {
@@ -182,8 +181,9 @@ struct splitter {
     uint64_t repeated_headers; /* csv: how many rows equal the header and were skipped */
     uint64_t empty_rows;       /* csv: how many rows have only delimiters and were skipped */
     uint64_t marks;            /* csv: how many marks were removed */
-    struct csv_codes codes;
-    size_t keyless_len; /* deb822: the length of the last stanza if it only lacks a key field */
+    struct csv_keys keys;
+    bool needs_multiline; /* csv: an import would take the exported row for joined rows */
+    size_t keyless_len;   /* deb822: the length of the last stanza if it only lacks a key field */
     struct json_scan json;
     enum json_position json_position;
     struct json_member json_members[2 + KEY_FIELDS_MAX]; /* those of an envelope, then the key's */

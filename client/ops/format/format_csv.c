@@ -43,8 +43,11 @@ static bool csv_scan(struct splitter *s)
             csv_find_row_end(&s->csv, s->bytes + s->scan, s->bytes + s->end, &s->mode);
         s->value_end = s->scan = (size_t)(end - s->bytes);
         bool has_row = s->scan > s->begin || s->overlong;
-        if (s->scan == s->end)
+        if (s->scan == s->end) {
+            /* DOS ends a file with the byte 0x1A, even one whose last row has no line end. */
+            s->value_end -= s->ended && s->scan > s->begin + 1 && end[-1] == 0x1A;
             return s->ended && has_row;
+        }
 
         s->scan++;
         if (has_row)
@@ -310,6 +313,11 @@ static bool joins_rows(const struct splitter *s, const struct format_record *rec
     if (format_find_line_end(at, end) == end)
         return false;
 
+    /* Excel ends a row with CRLF, but a line within a cell with LF. */
+    if (s->value_end < s->scan && s->bytes[s->value_end] == '\r' &&
+        memchr(at, '\r', record->value_len) == NULL)
+        return false;
+
     while (at < end) {
         const uint8_t *line = at;
         size_t columns = 1;
@@ -350,14 +358,15 @@ static int split_row(struct splitter *s, const struct format_record *record,
         return splitter_fail(s, record->line, KHO_EMALFORMED,
                              "the row ends after column %zu, before the key; check --key",
                              row.count);
-    if (s->options.checks_export)
-        return 0;
 
     /* A file that encloses a key in quotes evidently means its quotes. */
     const struct csv_row *key = &ret_keys[0];
-    if (!s->options.allow_multiline && joins_rows(s, record) &&
-        (key->begin == key->end || *key->begin != '"' ||
-         format_find_line_end(key->begin, key->end) != key->end))
+    s->needs_multiline =
+        joins_rows(s, record) && (key->begin == key->end || *key->begin != '"' ||
+                                  format_find_line_end(key->begin, key->end) != key->end);
+    if (s->options.checks_export)
+        return 0;
+    if (s->needs_multiline && !s->options.allow_multiline)
         return splitter_fail(s, record->line, KHO_EMALFORMED,
                              "quotes join several complete rows into the one that begins here; "
                              "give --no-quotes if they are ordinary characters, or "
@@ -373,14 +382,6 @@ static int split_row(struct splitter *s, const struct format_record *record,
                                      "--delimiter none if the file has one column",
                                      csv_delimiter_name((uint8_t)*c, (char[2]){0}));
     return 0;
-}
-
-static size_t count_digits(const uint8_t *text, size_t len)
-{
-    size_t digits = 0;
-    for (size_t i = 0; i < len; i++)
-        digits += text[i] >= '0' && text[i] <= '9';
-    return digits;
 }
 
 /* Returns a name's bit in s->header_name_bits, which does not depend on the letter case. */
@@ -404,6 +405,25 @@ static int read_header(struct splitter *s, const struct format_record *record)
     return choose_key_columns(s, record->line) < 0 || split_row(s, record, keys) < 0 ? -EINVAL : 0;
 }
 
+/* Returns true if a key reads like the name of a column, a total, or a remark below a table. */
+static bool is_label(const char *key, struct csv_row row)
+{
+    static const char *const words[] = {
+        "id", "code", "key", "no", "number", "name", "total", "totals", "subtotal", "sum",  "count",
+        "số", "so",   "mã",  "ma", "stt",    "cccd", "cmnd",  "tên",    "tổng",     "tong", "cộng"};
+    char text[KHO_KEY_MAX + 1], *rest = text;
+    snprintf(text, sizeof text, "%s", key);
+    for (const char *word; (word = strsep(&rest, " _.:/")) != NULL;)
+        for (size_t i = 0; i < KHO_COUNT_OF(words); i++)
+            if (csv_names_equal(word, words[i]))
+                return true;
+
+    /* Database tools underline the header. */
+    const struct shape shape = shape_of(row);
+    return key[strspn(key, "-:")] == '\0' ||
+           (shape.columns > 1 && shape.filled == 1 && strchr(key, ' ') != NULL);
+}
+
 /* Tells the records below a header from further headers and from footers. `field` has the first
  * part of the row's key. Returns 1 for a record, 0 for the same header again, or -EINVAL. */
 static int check_is_record(struct splitter *s, const struct format_record *record,
@@ -412,10 +432,9 @@ static int check_is_record(struct splitter *s, const struct format_record *recor
     const struct csv_row row = csv_row(&s->csv, record->value, record->value_len);
     const struct csv_row header = csv_row(&s->csv, s->header, s->header_len);
     const char *key = csv_row_name(field, s->key);
-    const size_t len = strlen(key), digits = count_digits((const uint8_t *)key, len);
-    struct csv_codes *codes = &s->codes;
+    const size_t len = strlen(key);
+    struct csv_keys *keys = &s->keys;
 
-    const bool is_code = digits > 0 && key[strcspn(key, " /")] != ' ';
     const bool may_be_name = (s->header_name_bits & name_bit(key)) != 0;
     if (s->csv.columns > 1 && may_be_name && csv_rows_have_same_names(row, header)) {
         s->repeated_headers++;
@@ -424,25 +443,28 @@ static int check_is_record(struct splitter *s, const struct format_record *recor
     if (s->options.force_header || len == 0)
         return 1;
 
-    /* A header or a footer in other words shows only in that it borders on a column of codes. */
-    const bool is_wordy =
-        !is_code && !codes->ended && count_digits(record->value, record->value_len) == 0;
-    const bool ends_codes = !is_code && !codes->ended && codes->bytes > 0 &&
-                            (is_wordy || 2 * codes->digits > codes->bytes);
-    if (codes->wordy_line != 0 && is_code && 2 * digits > len)
-        return splitter_fail(s, codes->wordy_line, -EINVAL,
-                             "this row has words above a column of codes, so it may be a second "
-                             "row of the header; delete it, or give --header if it is a record");
+    /* A header or a footer in other words shows only as a label in a column of codes. Forms number
+     * their columns in parentheses, and psql counts its rows in them. */
+    const bool is_aside = *key == '(' && key[len - 1] == ')';
+    const bool is_code =
+        !is_aside && strpbrk(key, "0123456789") != NULL && key[strcspn(key, " /")] != ' ';
+    if (is_code)
+        keys->codes++;
+    else if (keys->words == 0 && (is_aside || is_label(key, row)))
+        keys->label_line = keys->label_line != 0 ? keys->label_line : record->line;
+    else if (keys->words++ == 0)
+        keys->word_line = record->line;
 
-    codes->wordy_line = is_wordy ? record->line : 0;
-    codes->ended |= !is_code;
-    codes->bytes += len;
-    codes->digits += digits;
+    const bool has_label = keys->label_line != 0 && keys->codes > 0 && keys->words == 0;
+    if (has_label && is_code)
+        return splitter_fail(s, keys->label_line, -EINVAL,
+                             "this row has a label above a column of codes, so it may be a second "
+                             "row of the header; delete it, or give --header if it is a record");
 
     const char *name = may_be_name && !is_code ? header_name(s) : NULL;
     size_t column;
-    if (ends_codes || (name != NULL && csv_row_find(header, key, &column) > 0 &&
-                       csv_row_find(row, name, &column) > 0))
+    if (has_label || (name != NULL && csv_row_find(header, key, &column) > 0 &&
+                      csv_row_find(row, name, &column) > 0))
         return splitter_fail(s, record->line, -EINVAL,
                              "the row with the key \"%.60s\" may be a footer or another header, so "
                              "the import ends here; delete a footer, import concatenated files one "

@@ -45,6 +45,17 @@ const uint8_t *key_field_trim(const uint8_t *text, size_t *len)
     return text;
 }
 
+/* Returns true for a formula's error, a number that is too wide for its column, and SQL's NULL. */
+static bool is_placeholder(const char *text)
+{
+    static const char *const known[] = {"#N/A",  "#REF!",  "#VALUE!", "#NAME?",
+                                        "#NUM!", "#NULL!", "#DIV/0!", "\\N"};
+    for (size_t i = 0; i < KHO_COUNT_OF(known); i++)
+        if (strcmp(text, known[i]) == 0)
+            return true;
+    return strspn(text, "#") > 3 && text[strspn(text, "#")] == '\0';
+}
+
 /* Returns true for the forms in which a spreadsheet saves a long integer: 1.00109E+11,
  * 1090012345.00 and 1,090,012,345, also with a decimal comma. */
 static bool is_formatted_number(const char *text)
@@ -83,8 +94,9 @@ static bool has_separate_accent(const uint8_t *text, size_t len)
 const char *key_field_problem(const uint8_t *text, size_t len)
 {
     /* Each problem shows in a byte that most keys lack. */
-    static const bool is_sign[256] = {['\''] = true, ['='] = true,  ['.'] = true,  [','] = true,
-                                      ['+'] = true,  [0xCC] = true, [0xCD] = true, [0xE2] = true};
+    static const bool is_sign[256] = {
+        ['\''] = true, ['='] = true,  ['.'] = true,  [','] = true,  ['+'] = true,
+        ['#'] = true,  ['\\'] = true, [0xCC] = true, [0xCD] = true, [0xE2] = true};
     size_t at = 0;
     while (at < len && !is_sign[text[at]])
         at++;
@@ -98,6 +110,8 @@ const char *key_field_problem(const uint8_t *text, size_t len)
     char key[KHO_KEY_MAX + 1];
     KHO_ASSERT(len < sizeof key);
     *(char *)mempcpy(key, text, len) = '\0';
+    if (is_placeholder(key))
+        return "is what a spreadsheet or a database writes instead of a value; correct the record";
     if (strpbrk(key, DIGITS) == NULL)
         return NULL;
     if (*key == '\'' || strncmp(key, "=\"", 2) == 0 || strncmp(key, u8"\u2018", 3) == 0 ||

@@ -163,15 +163,6 @@ bool csv_layout_name_key(const struct csv_layout *layout, const char *key,
     return key_template_format(&template, names, ret_key) && key_template_parse(&template, ret_key);
 }
 
-/* Returns advice for a denied access. Only an admin's import can create LAYOUT_COLLECTION. */
-static const char *denial_remedy(const struct connection *connection)
-{
-    if (connection_collection(connection, LAYOUT_COLLECTION) != NULL)
-        return "access is denied; ask an admin to grant write on it";
-    return "it does not exist yet; ask an admin to run this import once, which creates it, and "
-           "then to grant write on it";
-}
-
 /* Writes the layout of a collection if its record still has the version `replaced`, which is zero
  * for none. Returns 0, KHO_ECHANGED or another error. */
 static int store(struct connection *connection, uint32_t collection_id,
@@ -231,46 +222,81 @@ static struct csv_layout merge(const struct csv_layout *old, const struct csv_la
     return merged;
 }
 
+static bool is_same_layout(const struct csv_layout *a, const struct csv_layout *b)
+{
+    size_t len_a, len_b;
+    uint8_t *value_a = encode(a, &len_a), *value_b = encode(b, &len_b);
+    bool same = len_a == len_b && memcmp(value_a, value_b, len_a) == 0;
+    free(value_a);
+    free(value_b);
+    return same;
+}
+
 /* Merges a layout into the stored one. Returns KHO_ECHANGED if another import came in between. */
-static int try_save(struct connection *connection, const char *collection, uint32_t collection_id,
-                    const struct csv_layout *layout, const struct ops_observer *observer)
+static int try_save(struct connection *connection, const struct csv_layout_change *change,
+                    const struct ops_observer *observer)
 {
     struct csv_layout old;
     struct kho_version version;
-    int rc = fetch(connection, collection_id, &old, &version);
+    int rc = fetch(connection, change->collection_id, &old, &version);
     if (rc != 0 && rc != KHO_ENOTFOUND)
         return rc;
 
-    const struct csv_layout merged = merge(&old, layout);
-    rc = store(connection, collection_id, &merged, version);
+    const struct csv_layout merged = merge(&old, &change->layout);
+    const bool differs = has_other_columns(&old, &change->layout);
+    if (is_same_layout(&old, &merged))
+        rc = 0;
+    else if (change->plan)
+        rc = change->may_write ? 0 : KHO_EDENIED;
+    else
+        rc = store(connection, change->collection_id, &merged, version);
 
     struct key_text text;
-    if (rc == 0 && old.header != NULL && has_other_columns(&old, layout))
+    if (rc == 0 && old.header != NULL && differs)
         ops_warn(observer,
                  "warning: %s was imported before with another header (%s); the older records keep "
                  "their columns, so a CSV export needs --columns",
-                 collection, bytes_escape(old.header, kho_min(old.header_len, 200), &text));
+                 change->collection, bytes_escape(old.header, kho_min(old.header_len, 200), &text));
+    if (rc == KHO_EDENIED && old.header != NULL && !differs)
+        rc = 0;
 
     free(old.header);
     return rc;
 }
 
-void csv_layout_save(struct connection *connection, const char *collection, uint32_t collection_id,
-                     const struct csv_layout *layout, const struct ops_observer *observer)
+int csv_layout_save(struct connection *connection, const struct csv_layout_change *change,
+                    const struct ops_observer *observer, struct ops_error *error)
 {
     /* Merging twice does no harm, so a put whose outcome later puts have hidden is repeated too. */
     int rc, tries = 0;
     do
-        rc = try_save(connection, collection, collection_id, layout, observer);
+        rc = try_save(connection, change, observer);
     while ((rc == KHO_ECHANGED || rc == KHO_EUNDECIDABLE) && ++tries < SAVE_TRIES_MAX);
 
-    if (rc != 0)
+    /* A file without a header differs only in its rows' shape, which an export checks itself. */
+    if (rc == 0 || (rc == KHO_EDENIED && change->layout.header == NULL))
+        return 0;
+
+    /* There is no earlier header either, so an export only numbers the columns. */
+    if (connection_collection(connection, LAYOUT_COLLECTION) == NULL) {
         ops_warn(
             observer,
-            "warning: the records were imported, but the CSV header of %s could not be saved in "
-            "the collection " LAYOUT_COLLECTION
+            "warning: the CSV header of %s could not be saved in the collection " LAYOUT_COLLECTION
             ": %s; run the import again later, or export with --columns",
-            collection, rc == KHO_EDENIED ? denial_remedy(connection) : kho_strerror(rc));
+            change->collection,
+            rc == KHO_EDENIED ? "it does not exist yet; ask an admin to run this import once, "
+                                "which creates it, and then to grant write on it"
+                              : kho_strerror(rc));
+        return 0;
+    }
+
+    return ops_fail(error, rc,
+                    "cannot save the CSV header of %s in the collection " LAYOUT_COLLECTION
+                    ": %s; nothing was imported, because an export could put the values into the "
+                    "wrong columns",
+                    change->collection,
+                    rc == KHO_EDENIED ? "access is denied; ask an admin to grant write on it"
+                                      : kho_strerror(rc));
 }
 
 /* Stores a layout that was read with this status, unless the collection has its own. It frees the

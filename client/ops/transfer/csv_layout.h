@@ -32,12 +32,24 @@ int csv_layout_load(struct connection *connection, const char *collection,
 bool csv_layout_name_key(const struct csv_layout *layout, const char *key,
                          char ret_key[KEY_TEMPLATE_SIZE]);
 
-/* Stores the layout of a collection, and warns if the stored one has other columns. If `layout` has
- * no header, the stored header is kept, provided that the delimiter and the number of columns are
- * the same. Several imports may call it at once. `collection` is the name for messages. A failure
- * is only a warning, because the records are stored regardless. */
-void csv_layout_save(struct connection *connection, const char *collection, uint32_t collection_id,
-                     const struct csv_layout *layout, const struct ops_observer *observer);
+/* The layout of a file whose rows an import is about to store. */
+struct csv_layout_change {
+    const char *collection; /* the name for messages */
+    uint32_t collection_id;
+    struct csv_layout layout;
+    bool plan;      /* only predict the result */
+    bool may_write; /* in a plan: the client may write LAYOUT_COLLECTION */
+};
+
+/* Stores the layout of a collection, and warns if the stored one has other columns. If the new one
+ * has no header, the stored header is kept, provided that the delimiter and the number of columns
+ * are the same. Several imports may call it at once.
+ *
+ * Returns 0, or an error of the cluster. The rows must then not be stored, because an export could
+ * write them below another header. A denial is no error if the stored header is the same, or if
+ * the file has none. If LAYOUT_COLLECTION cannot be created, that is only a warning. */
+int csv_layout_save(struct connection *connection, const struct csv_layout_change *change,
+                    const struct ops_observer *observer, struct ops_error *error);
 
 /* Gives the collection `to_id` the layout of `from_id`, unless it has its own. The latter need no
  * longer exist. A failure is only a warning, because an export says that the header is unknown. */

@@ -249,6 +249,7 @@ static void export_record(struct export_lane *own, const struct kho_result *resu
         omit_record(own, result, fit, json && !is_row);
         return;
     }
+    own->counts.multiline += own->validator.needs_multiline;
     own->counts.other_keys += fit == FORMAT_OTHER_KEY && !enveloped;
 
     /* A lane cannot know which record will be the array's first, so each gets a comma. write_page()
@@ -306,6 +307,7 @@ static int write_page(struct exporting *ex, struct export_lane *own)
     ex->counts.enveloped += own->counts.enveloped;
     ex->counts.other_keys += own->counts.other_keys;
     ex->counts.marked += own->counts.marked;
+    ex->counts.multiline += own->counts.multiline;
     own->counts = (struct export_counts){0};
     own->len = 0;
 

@@ -33,6 +33,7 @@ struct export_counts {
     uint64_t enveloped;      /* JSON values that were written in an envelope with their key */
     uint64_t other_keys;     /* JSON or deb822 records that an import would give another key */
     uint64_t marked;         /* CSV cells that were marked as text (csv_row.h) */
+    uint64_t multiline;      /* CSV rows that an import accepts only with `allow_multiline` */
 };
 
 /* Returns 0 if the output was kept. If records were omitted, that output is FILE.part, not FILE.

@@ -14,6 +14,8 @@
  * is to skip existing records, it reports the keys whose record equals an earlier row but not the
  * last.
  *
+ * The layout of a CSV file is saved before the first put, so that no row is stored without it.
+ *
  * Failure: an invalid record is reported and skipped. An error that would affect
  * the next records too, such as an unavailable or full cluster, stops the reading. The batches in
  * flight complete, and a second run continues where this one stopped. */
@@ -55,10 +57,13 @@ struct import {
     bool have_record;
     bool waits_for_batches;      /* `record` waits until no batch is in flight */
     uint64_t number;             /* number of the next record */
-    bool has_rows_in_collection; /* a record was stored, or was found with the same value */
+    bool has_rows_in_collection; /* a record was stored or planned, or has the same value */
     struct batch *current;
     struct batch *waiting;   /* batches that wait for space in the client's buffer */
     struct batch *unchecked; /* batches that wait for check_erasures() */
+    struct batch *unsaved;   /* batches that wait for save_layout_first() */
+    bool layout_due;         /* the file's CSV layout has yet to be saved */
+    bool layout_failed;
     unsigned in_flight;
     size_t records_in_flight, bytes_in_flight;
     size_t bulk_records;     /* see topology_bulk_records() */
@@ -208,8 +213,10 @@ static void batch_finish(struct batch *batch)
             if (slot->survives)
                 report_survivor(im, batch, slot);
             break;
-        case SLOT_REPEATED:
         case SLOT_PLANNED:
+            im->has_rows_in_collection = true;
+            break;
+        case SLOT_REPEATED:
             break;
         case SLOT_WAITING:
         case SLOT_SAME_HASH:
@@ -311,6 +318,13 @@ static void batch_continue(struct batch *batch)
 
     if (done) {
         batch_finish(batch);
+        return;
+    }
+
+    if (im->layout_due && batch_writes(batch)) {
+        batch->next = im->unsaved;
+        im->unsaved = batch;
+        uv_stop(&im->connection->loop);
         return;
     }
 
@@ -416,6 +430,56 @@ static void check_erasures(struct import *im)
             check_stored(im, batch);
         else
             check_waiting(batch, rc);
+    }
+    advance(im);
+}
+
+/* Returns the layout of the file as far as it has been read. It borrows the splitter's header. */
+static struct csv_layout layout_of(const struct import *im)
+{
+    const struct splitter *s = &im->source.reader.splitter;
+    struct csv_layout layout = {.dialect = s->csv,
+                                .header = s->header,
+                                .header_len = s->header_len,
+                                .has_bom =
+                                    s->has_bom || im->source.reader.decoding == READER_ICONV};
+    if (!key_template_by_columns(&s->key_template, s->columns, layout.key))
+        *layout.key = '\0';
+    return layout;
+}
+
+/* Saves the layout, or stops the import. It blocks, so no callback may call it. */
+static void save_layout(struct import *im)
+{
+    struct csv_layout_change change = {.collection = im->options->collection,
+                                       .collection_id = im->collection_id,
+                                       .layout = layout_of(im),
+                                       .plan = im->plan != NULL};
+    struct ops_error failure;
+    change.may_write = change.plan && import_forecast_may_save_layout(im->connection);
+    if (csv_layout_save(im->connection, &change, im->options->observer, &failure) == 0) {
+        im->layout_due = false;
+        return;
+    }
+
+    fail_import(im, &failure);
+    im->stopping = im->layout_failed = true;
+}
+
+/* Lets the batches that wait for the layout write. If it cannot be saved, they write nothing. */
+static void save_layout_first(struct import *im)
+{
+    if (!im->layout_failed)
+        save_layout(im);
+
+    struct batch *next = im->unsaved;
+    im->unsaved = NULL;
+    for (struct batch *batch = next; batch != NULL; batch = next) {
+        next = batch->next;
+        for (size_t i = 0; im->layout_failed && i < batch->count; i++)
+            if (batch->slots[i].state == SLOT_WAITING)
+                batch->slots[i].state = SLOT_PLANNED;
+        batch_continue(batch);
     }
     advance(im);
 }
@@ -774,6 +838,7 @@ static void store_records(struct import *im)
     if (im->plan != NULL)
         import_forecast_init(&im->forecast, connection, im->options);
 
+    im->layout_due = format_is_csv(im->options->splitter.format);
     im->bulk_records = topology_bulk_records(connection->client);
     im->begun = im->throttle_begun = seconds_now();
     uv_timer_init(&connection->loop, &im->throttle);
@@ -790,12 +855,21 @@ static void store_records(struct import *im)
         if (im->finished)
             break;
 
-        /* A batch that waits for the ledger has no call in flight, so nothing might wake the
-         * loop. */
-        uv_run(&connection->loop, im->unchecked != NULL ? UV_RUN_NOWAIT : UV_RUN_ONCE);
+        /* A batch that waits for the ledger or the layout has no call in flight, so nothing might
+         * wake the loop. */
+        const bool waits = im->unchecked != NULL || im->unsaved != NULL;
+        uv_run(&connection->loop, waits ? UV_RUN_NOWAIT : UV_RUN_ONCE);
+
+        /* One step per turn, so that no uv_stop() is pending when the import finishes. */
         if (im->unchecked != NULL)
             check_erasures(im);
+        else if (im->unsaved != NULL)
+            save_layout_first(im);
     }
+
+    /* A plan has sent no put, and neither has an import whose rows the collection already has. */
+    if (im->layout_due && im->error->status == 0 && im->has_rows_in_collection)
+        save_layout(im);
 
     import_forecast_fini(&im->forecast);
     connection_off_interrupt(connection);
@@ -839,13 +913,7 @@ static int report_and_destroy(struct import *im, struct import_result *ret_resul
                  s->options.source);
 
     ret_result->counts = im->counts;
-    ret_result->layout =
-        (struct csv_layout){.dialect = s->csv,
-                            .header = s->header,
-                            .header_len = s->header_len,
-                            .has_bom = s->has_bom || im->source.reader.decoding == READER_ICONV};
-    if (!key_template_by_columns(&s->key_template, s->columns, ret_result->layout.key))
-        *ret_result->layout.key = '\0';
+    ret_result->layout = layout_of(im);
 
     /* The result now owns the header, so the source must not free it. */
     s->header = NULL;
@@ -879,17 +947,7 @@ int import_run(struct connection *connection, const struct import_options *optio
      * them. */
     if (error->status == 0)
         store_records(im);
-    bool has_rows = im->has_rows_in_collection;
-    uint32_t collection_id = im->collection_id;
-    int rc = report_and_destroy(im, ret_result);
-
-    /* Do not save the CSV layout after an outage. The import has to be run again, and saves it
-     * then. */
-    bool outage = kho_error_classify(rc) == KHO_CLASS_UNAVAILABLE || rc == KHO_EINDOUBT;
-    if (format_is_csv(options->splitter.format) && !outage && !options->plan && has_rows)
-        csv_layout_save(connection, options->collection, collection_id, &ret_result->layout,
-                        options->observer);
-    return rc;
+    return report_and_destroy(im, ret_result);
 }
 
 int import_dry_run(const struct import_options *options, struct import_result *ret_result,

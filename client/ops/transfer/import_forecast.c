@@ -9,6 +9,7 @@
 
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/collection.h"
+#include "client/ops/cluster/reserved.h"
 #include "client/ops/policy/policy.h"
 
 struct forecast_shard {
@@ -106,6 +107,13 @@ void import_forecast_init(struct import_forecast *forecast, struct connection *c
     /* Without the right, the measurement would only add a denial to the audit log. */
     if (forecast->quota_bytes != 0 && (rights & KHO_RIGHT_LIST) != 0)
         forecast->used_bytes = collection_measure(connection, collection).bytes;
+}
+
+bool import_forecast_may_save_layout(const struct connection *connection)
+{
+    const struct kho_collection_info *layouts =
+        connection_collection(connection, LAYOUT_COLLECTION);
+    return layouts == NULL || (own_rights(connection, layouts) & KHO_RIGHT_WRITE) != 0;
 }
 
 void import_forecast_fini(struct import_forecast *forecast)

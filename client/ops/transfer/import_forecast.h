@@ -40,4 +40,7 @@ void import_forecast_fini(struct import_forecast *forecast);
 int import_forecast_put(struct import_forecast *forecast, const struct batch *batch,
                         const struct slot *slot);
 
+/* Returns false if the client may not write the collection with the CSV headers. */
+bool import_forecast_may_save_layout(const struct connection *connection);
+
 #endif

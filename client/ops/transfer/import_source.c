@@ -156,6 +156,12 @@ void import_source_report_notes(const struct import_source *source)
         ops_warn(observer, "%s: note: skipped %s row%s with only empty fields", name,
                  human_count(s->empty_rows, &count), plural(s->empty_rows));
 
+    if (s->keys.words > 0 && s->keys.words < s->keys.codes)
+        ops_warn(observer,
+                 "%s:%llu: note: unlike most keys, this one is no number or code; the row counts "
+                 "as a record",
+                 name, (unsigned long long)s->keys.word_line);
+
     if (s->marks > 0)
         ops_warn(observer,
                  "%s: note: removed the apostrophe that keeps a formula as text from %s cell%s; "

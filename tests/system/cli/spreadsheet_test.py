@@ -67,7 +67,7 @@ def test_no_form_of_an_erased_key_brings_the_person_back(cluster):
     cluster.kho("collection", "create", "erased")
     cluster.kho("erase", "erased", "001090012345", "--receipt", "receipts")
     for cell, code in (("001090012345 ", 0), ("\u00a0001090012345", 0), ("'001090012345", FAILED),
-                       ('="001090012345"', FAILED), ("1.00109E+11", FAILED)):
+                       ('="001090012345"', FAILED), ("1.00109E+11", FAILED), ("\\N", FAILED)):
         cluster.kho("import", "erased", sheet("id,name", cell + ",An"), expect=code)
         cluster.kho("import", "erased", write(json.dumps({"id": cell}), "in.jsonl"), expect=code)
     assert cluster.kho("ls", "erased", "--keys").out == b""
@@ -117,6 +117,22 @@ def test_an_export_keeps_the_byte_order_mark(cluster):
     cluster.kho("import", "marked", sheet("\ufeff" + HEADER, AN), "--create")
     cluster.kho("import", "marked", sheet(HEADER.upper(), AN))
     assert export(cluster, "marked").out.decode() == "\ufeff%s\n%s\n" % (HEADER.upper(), AN)
+
+
+def test_an_export_with_mixed_keys_is_imported_again(cluster):
+    for name, word in ("mixed", "admin"), ("accented", "Hà Nội"):
+        result = cluster.kho("import", name, sheet(HEADER, AN, word + ",Root,Vinh", BINH), "--create")
+        assert "in.csv:3: note: unlike most keys" in result.text
+        cluster.kho("import", name + "-2", write(export(cluster, name).out), "--create")
+        assert values(cluster, name + "-2") == PEOPLE | {word: word + ",Root,Vinh"}
+
+
+def test_an_export_names_the_option_that_its_cells_with_several_lines_need(cluster):
+    row = '007,"12 Lê Lợi\nHuế, VN"'
+    cluster.kho("import", "addresses", sheet("id,address", row), "--create")
+    assert "import the file with --accept-multiline" in cluster.kho("export", "addresses", "addresses.csv").text
+    cluster.kho("import", "addresses-2", "addresses.csv", "--create", "--accept-multiline")
+    assert values(cluster, "addresses-2") == values(cluster, "addresses") and len(values(cluster, "addresses")) == 1
 
 
 def test_formulas_stay_text_and_survive_a_round_trip(cluster):

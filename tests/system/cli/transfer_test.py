@@ -198,7 +198,7 @@ def test_first_csv_import_succeeds_while_the_map_authority_is_down(clusters):
     cluster = clusters.local("rows")
     cluster.kill("a")
     result = cluster.kho("import", "rows", write("rows.csv", b"id,name\n1,a\n"), "--deadline", "3s")
-    assert "warning: the records were imported" in result.text, "the lost header is reported: %s" % result
+    assert "header of rows could not be saved" in result.text, "the lost header is reported: %s" % result
     assert records(cluster, "rows") == {"1": "1,a"}
 
 

@@ -123,7 +123,20 @@ def test_records_are_imported_and_copied_with_the_least_rights(clusters, cluster
     assert "an admin's CSV import creates it" in text and "collection create" not in text, \
         "the advice works: " + text
     cluster.kho(*import_csv[:-2], stdin=CSV)
-    assert "ask an admin to grant write on it" in cluster.kho(*import_csv, stdin=CSV).text
+
+    say("a service that cannot save its header stores no row, unless it finds that header there")
+    same, swapped = b"id,name\nnew,Vu\n", b"name,id\nVu,swapped\n"
+    for rows in same, swapped:
+        for plan in ("--plan",), ():
+            assert "ask an admin to grant write on it" in cluster.kho(*import_csv, *plan, stdin=rows, expect=DENIED).text
+        cluster.grant("tax", "kho.imports", "read")
+    with open(path("large.csv"), "wb") as file:
+        file.write(swapped + b"".join(b"Vu,k%d\n" % number for number in range(30000)))
+    cluster.kho("import", "records", "large.csv", "--certs", tax, expect=DENIED)
+    for key in "new", "swapped", "k0":
+        cluster.kho("get", "records", key, expect=1)
+    cluster.kho(*import_csv, stdin=b"ID,Name\nnew,Vu\n")
+    cluster.kho("del", "records", "new")
     cluster.kho("collection", "create", "other")
     cluster.grant("tax", "kho.imports", "write")
     assert "warning" not in cluster.kho(*import_csv, stdin=CSV).text, "the header is saved"

@@ -16,6 +16,9 @@
     "!f:3: the row with the key \"" key "\" may be a footer or another header, so the import "     \
     "ends here; delete a footer, import concatenated files one by one, or give --header if all "   \
     "further rows are records|"
+#define SECOND_ROW                                                                                 \
+    "!f:2: this row has a label above a column of codes, so it may be a second row of the "        \
+    "header; delete it, or give --header if it is a record|"
 
 static void expect_csv(struct splitter_options options, const char *file, const char *expected)
 {
@@ -33,6 +36,7 @@ static void test_rows(void **state)
     expect(&format_csv, NULL, "id,name\n1,x\n\n, \n\"\",\"\"\n2,y\n\x1A", "1@2=1,x|2@6=2,y|");
     expect(&format_csv, NULL, "id,name\r\n1,\"x\r\ny\"\r\n2,\"\"\"q\"\",\"\r\n",
            "1@2=1,\"x\r\ny\"|2@4=2,\"\"\"q\"\",\"|");
+    expect(&format_csv, NULL, "b,id\r\nx,1\x1A", "1@2=x,1|");
     expect(&format_csv, NULL, "id,b\r1,\"x\ry\nz\"\r2,y\r", "1@2=1,\"x\ry\nz\"|2@5=2,y|");
     expect(&format_csv, "na\"me", "id,\"na\"\"me\"\n1,\"a,\"\"b\"\"\"\n",
            "a,\"b\"@2=1,\"a,\"\"b\"\"\"|");
@@ -128,7 +132,9 @@ static void test_joined_rows(void **state)
     expect(&format_tsv, NULL, "id\tb\n1\t\"x\n2\ty\"\n", JOINED("2"));
     expect(&format_csv, NULL, "id\n\"k\nl\"\n", JOINED("2"));
     expect(&format_csv, NULL, "id,\"b\nk,x\"\nm,z\n", JOINED("1"));
+    expect(&format_csv, NULL, "id,b\r\n1,\"x\r\n2,y\"\r\n", JOINED("2"));
 
+    expect(&format_csv, NULL, "id,b\r\n1,\"x\n2,y\"\r\n", "1@2=1,\"x\n2,y\"|");
     expect(&format_csv, NULL, "id,b\n\"1\",\"x\n2,y\"\n", "1@2=\"1\",\"x\n2,y\"|");
     expect(&format_csv, NULL, "id,b\n1,\"12, Le Loi\nHue, VN\"\n",
            "1@2=1,\"12, Le Loi\nHue, VN\"|");
@@ -149,15 +155,20 @@ static void test_further_headers(void **state)
     expect(&format_csv, NULL, "id,name\n001,An\nsố,tên\n002,Vu\n", "001@2=001,An|" NO_RECORD("số"));
     expect(&format_csv, NULL, "id,sum\nC123,5\nTotal,5\n", "C123@2=C123,5|" NO_RECORD("Total"));
     expect(&format_csv, NULL, "id,sum\n1,5\n(1 row),\n", "1@2=1,5|" NO_RECORD("(1 row)"));
-    expect(&format_csv, NULL, "id,name\nsố,tên\n001,An\n",
-           "số@2=số,tên|!f:2: this row has words above a column of codes, so it may be a second "
-           "row of the header; delete it, or give --header if it is a record|");
+    expect(&format_csv, NULL, "id,a\n1,x\nNgười lập,\n", "1@2=1,x|" NO_RECORD("Người lập"));
+    expect(&format_csv, NULL, "id,a\n1,x\nMÃ NV,b\n", "1@2=1,x|" NO_RECORD("MÃ NV"));
+    expect(&format_csv, NULL, "id,name\nsố,tên\n001,An\n", "số@2=số,tên|" SECOND_ROW);
+    expect(&format_csv, NULL, "id,name\n--,----\n001,An\n", "--@2=--,----|" SECOND_ROW);
+    expect(&format_csv, NULL, "id,name\n(1),(2)\n001,An\n", "(1)@2=(1),(2)|" SECOND_ROW);
 
     expect(&format_csv, NULL, "id,country\n1,VN\n2,ID\n", "1@2=1,VN|2@3=2,ID|");
     expect(&format_csv, NULL, "id,v\n001,a\n001/tax 2,b\n", "001@2=001,a|001/tax 2@3=001/tax 2,b|");
     expect(&format_csv, NULL, "id,age\nlan1,30\nminh,40\n", "lan1@2=lan1,30|minh@3=minh,40|");
-    expect_csv((struct splitter_options){.force_header = true}, "id,name\n1,An\nadmin,Root\n",
-               "1@2=1,An|admin@3=admin,Root|");
+    expect(&format_csv, NULL, "id,name\n1,An\nadmin,Root\n", "1@2=1,An|admin@3=admin,Root|");
+    expect(&format_csv, NULL, "id,name\nHà Nội,x\n1,An\n", "Hà Nội@2=Hà Nội,x|1@3=1,An|");
+    expect(&format_csv, NULL, "id,v\nsum,x\nage,y\n3,z\n", "sum@2=sum,x|age@3=age,y|3@4=3,z|");
+    expect_csv((struct splitter_options){.force_header = true}, "id,sum\n1,5\ntotal,5\n",
+               "1@2=1,5|total@3=total,5|");
 }
 
 /* Only the apostrophe before a formula is a mark, and only one is removed. */

@@ -109,9 +109,12 @@ static void test_altered_keys(void **state)
         {"1.00109E+11", "rounded"},      {"1,00109E+11", "rounded"},
         {"1.00109e11", "rounded"},       {"1E+11", "rounded"},
         {"1090012345.0", "rounded"},     {"1,090,012,345", "rounded"},
-        {"1.090.012.345", "rounded"},    {"Nguye\u0302\u0303n", "NFC"}};
+        {"1.090.012.345", "rounded"},    {"Nguye\u0302\u0303n", "NFC"},
+        {"#N/A", "instead of a value"},  {"########", "instead of a value"}};
     static const char *const kept[] = {"'s-Hertogenbosch",
                                        "1e5",
+                                       "#12",
+                                       "C#",
                                        "12E45",
                                        "1.0",
                                        "1.234",
