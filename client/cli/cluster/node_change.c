@@ -9,6 +9,7 @@
 #include "client/cli/output/print.h"
 #include "client/cli/output/progress.h"
 #include "client/cli/output/table.h"
+#include "client/ops/base/escape.h"
 #include "client/ops/cluster/topology.h"
 
 /* Prints what the change would move. The estimated time is negative if the rate is unlimited. */
@@ -109,12 +110,12 @@ static void interrupted_cb(void *arg)
     ops_progress(&terminal_observer, NULL);
     if (wanted->verb == KHO_NODE_ADD)
         report_message(
-            "interrupted: run the command again, or cancel the change with 'kho node rm %s%s'",
-            name, more);
+            "interrupted: run the command again, or cancel the change with 'kho node rm %s%s%s'",
+            shell_dashes(name), name, more);
     else if (wanted->verb == KHO_NODE_DRAIN)
-        report_message(
-            "interrupted: run the command again, or cancel the change with 'kho node undrain %s%s'",
-            name, more);
+        report_message("interrupted: run the command again, or cancel the change with 'kho node "
+                       "undrain %s%s%s'",
+                       shell_dashes(name), name, more);
     else
         report_message("interrupted: run the command again to resume");
     raise(SIGINT);

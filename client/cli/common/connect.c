@@ -175,11 +175,12 @@ int report_way_out(const struct args *args, const struct connection *connection,
     if (code != EXIT_UNAVAILABLE || connection->refresh_error != KHO_EAUTHORITYUNREACHABLE ||
         !authority_successor(connection->client, NULL, &successor))
         return code;
-    char *options = cluster_options_text(args);
+    char *cluster = cluster_options_text(args), *options = ops_format("--force%s", cluster);
     report_message("if the change cannot wait for the map authority, make sure that its node is "
                    "not running, name another one, and repeat the change:\n"
-                   "  kho cluster set-authority %s --force%s",
-                   successor.name, options);
+                   "  kho cluster set-authority %s",
+                   shell_with_options(successor.name, options).text);
+    free(cluster);
     free(options);
     return code;
 }

@@ -12,6 +12,7 @@
 #include "client/cli/output/print.h"
 #include "client/cli/output/table.h"
 #include "client/cli/repair/repair_report.h"
+#include "client/ops/base/escape.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/cluster/topology.h"
 #include "client/ops/copy/collection_name.h"
@@ -79,9 +80,10 @@ static void report_corruption(struct kho *client, const struct kho_replica_check
         report_error(KHO_EDAMAGED,
                      "node %s returns wrong content for %s record%s of the collection %s, which a "
                      "repair cannot fix; check its memory, start it on a new directory from "
-                     "'kho-node init', and run 'kho node replace %s %s %s'",
+                     "'kho-node init', and run 'kho node replace %s%s %s %s'",
                      check->node, human_count(check->records_mismatched, &count),
-                     plural(check->records_mismatched), check->collection, node.name, node.name,
+                     plural(check->records_mismatched), check->collection, shell_dashes(node.name),
+                     node.name, node.name,
                      address_format(node.address, node.port, &(struct address_text){0}));
 }
 

@@ -10,6 +10,7 @@
 
 #include "client/cli/output/print.h"
 #include "client/cli/security/policy_print.h"
+#include "client/ops/base/escape.h"
 #include "client/ops/base/time_text.h"
 #include "client/ops/policy/document.h"
 
@@ -249,8 +250,8 @@ static void warn_of_unknown_service(const struct kho_map *map, const struct kho_
 
     report_message("warning: no service named '%s' has a grant, so the limit slows nothing down "
                    "yet; check the name with 'kho grant ls', and remove a wrong limit with 'kho "
-                   "limit set %s --ops 0 --bytes 0'",
-                   limit->service, limit->service);
+                   "limit set %s'",
+                   limit->service, shell_with_options(limit->service, "--ops 0 --bytes 0").text);
 }
 
 static int limit_commit(const struct args *args, struct connection *connection,

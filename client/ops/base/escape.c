@@ -136,6 +136,16 @@ struct key_text shell_word(const char *text)
     return word;
 }
 
+struct key_text shell_with_options(const char *argument, const char *options)
+{
+    struct key_text text;
+    if (*argument == '-')
+        snprintf(text.text, sizeof text.text, "%s -- %s", options, argument);
+    else
+        snprintf(text.text, sizeof text.text, "%s %s", argument, options);
+    return text;
+}
+
 struct key_text shell_path(const char *path)
 {
     struct key_text text;

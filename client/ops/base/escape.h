@@ -40,6 +40,8 @@ static inline const char *shell_dashes(const char *argument)
 {
     return *argument == '-' ? "-- " : "";
 }
+/* Joins a command's argument and its options. If the argument begins with '-', it comes last. */
+struct key_text shell_with_options(const char *argument, const char *options);
 /* Reverses key_escape(). Returns the key's length, -EINVAL if a '%' lacks its two hex digits, or
  * -E2BIG if the key has more than `max` bytes. */
 int key_unescape(const char *text, uint8_t *to, size_t max);

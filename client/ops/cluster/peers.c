@@ -5,6 +5,7 @@
 
 #include <internal/base/address.h>
 
+#include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/topology.h"
 
@@ -69,8 +70,8 @@ static const char *refused_remedy(const struct kho_peer_error *peer, struct reme
     if (peer->kind != KHO_PEER_NODE || peer->cause != KHO_EINCARNATION)
         return NULL;
     snprintf(text->text, sizeof text->text,
-             "if node %s was reinitialised, run 'kho node readmit %s' and then 'kho repair'",
-             peer->name, peer->name);
+             "if node %s was reinitialised, run 'kho node readmit %s%s' and then 'kho repair'",
+             peer->name, shell_dashes(peer->name), peer->name);
     return text->text;
 }
 
@@ -90,10 +91,11 @@ void peers_explain_moved(const struct peers *peers, struct ops_error *error)
     for (size_t i = 0; i < peers->count; i++) {
         const struct kho_peer_error *peer = &peers->errors[i];
         if (peer->found_at[0] != '\0' && moved++ < LINES_MAX)
-            ops_detail(
-                error,
-                "node %s is not at %s but at %s; if it has moved, run 'kho node set-address %s %s'",
-                peer->name, peer->address, peer->found_at, peer->name, peer->found_at);
+            ops_detail(error,
+                       "node %s is not at %s but at %s; if it has moved, run 'kho node set-address "
+                       "%s%s %s'",
+                       peer->name, peer->address, peer->found_at, shell_dashes(peer->name),
+                       peer->name, peer->found_at);
     }
 
     if (moved > 0)

@@ -11,6 +11,7 @@
 #include <internal/base/address.h>
 #include <internal/base/hash.h>
 
+#include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 
 bool topology_map(struct kho *client, struct kho_map *ret_map)
@@ -117,9 +118,10 @@ void topology_warn_addresses(struct kho *client, const struct ops_observer *obse
             problem = "is a loopback address, which other machines cannot reach";
         address_format(node.address, node.port, &text);
         if (problem != NULL)
-            ops_warn(observer,
-                     "warning: node %s: %s %s; change it with 'kho node set-address %s HOST:PORT'",
-                     node.name, text.text, problem, node.name);
+            ops_warn(
+                observer,
+                "warning: node %s: %s %s; change it with 'kho node set-address %s%s HOST:PORT'",
+                node.name, text.text, problem, shell_dashes(node.name), node.name);
 
         for (uint32_t k = 0; k < i; k++) {
             kho_map_node(&map, k, &other);

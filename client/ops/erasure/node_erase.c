@@ -9,6 +9,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "client/ops/base/escape.h"
 #include "client/ops/base/text.h"
 #include "client/ops/cluster/node_conditions.h"
 #include "client/ops/cluster/topology.h"
@@ -219,8 +220,8 @@ static void warn_if_lost(const struct rebalance *rebalance, const uint8_t incarn
         if (memcmp(lost.incarnation, incarnation, sizeof lost.incarnation) == 0)
             ops_warn(rebalance->observer,
                      "the data directory of node %s may still hold records, so it keeps "
-                     "every new receipt open; destroy it, and then run 'kho node destroyed %s'",
-                     lost.node, lost.node);
+                     "every new receipt open; destroy it, and then run 'kho node destroyed %s%s'",
+                     lost.node, shell_dashes(lost.node), lost.node);
     }
 }
 

@@ -7,6 +7,7 @@
 
 #include <internal/base/base.h>
 
+#include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/node_conditions.h"
 #include "client/ops/cluster/peers.h"
@@ -133,8 +134,9 @@ static int check_not_moved(struct kho *client, struct ops_error *error)
         ops_fail(
             error, OPS_EFAILED,
             "the map authority, node %s, is not lost: it is running at %s; record that with 'kho "
-            "node set-address %s %s'",
-            authority->name, authority->found_at, authority->name, authority->found_at);
+            "node set-address %s%s %s'",
+            authority->name, authority->found_at, shell_dashes(authority->name), authority->name,
+            authority->found_at);
     free(peers.errors);
     return moved ? OPS_EFAILED : 0;
 }

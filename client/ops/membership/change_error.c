@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
 #include "client/ops/cluster/peers.h"
@@ -36,8 +37,8 @@ static int describe_invalid(const struct kho_node_change *wanted, struct ops_err
         return ops_fail(
             error, OPS_EFAILED,
             "node %s cannot leave: fewer nodes would remain than each record has replicas; use "
-            "'kho node replace %s NEW HOST:PORT' instead",
-            name, name);
+            "'kho node replace %s%s NEW HOST:PORT' instead",
+            name, shell_dashes(name), name);
     case KHO_NODE_SET_AUTHORITY:
         return ops_fail(error, OPS_EFAILED,
                         "node %s cannot become the map authority while it is joining or draining",
@@ -89,11 +90,13 @@ static int describe_status(struct rebalance *rebalance, const struct kho_node_ch
             return ops_fail(
                 error, rc,
                 "node %s still responds at its old address, and the node at %s is empty; move "
-                "its records there under a new name with 'kho node replace %s NEW %s', or stop it "
+                "its records there under a new name with 'kho node replace %s%s NEW %s', or stop "
+                "it "
                 "first if they are lost",
-                name, wanted->address, name, wanted->address);
-        return ops_fail(error, rc, "node %s still holds partitions; run 'kho node drain %s' first",
-                        name, name);
+                name, wanted->address, shell_dashes(name), name, wanted->address);
+        return ops_fail(error, rc,
+                        "node %s still holds partitions; run 'kho node drain %s%s' first", name,
+                        shell_dashes(name), name);
     case -EINVAL:
         return describe_invalid(wanted, error);
     case KHO_EREBALANCING:
@@ -196,9 +199,9 @@ static bool describe_lost_authority(struct kho *client, const struct kho_node_ch
 
     char *remedy = authority_is_drained(client, wanted)
                        ? ops_format("run the same command with --force")
-                       : ops_format("run 'kho cluster set-authority %s --force'; then run the same "
+                       : ops_format("run 'kho cluster set-authority %s'; then run the same "
                                     "command again",
-                                    node.name);
+                                    shell_with_options(node.name, "--force").text);
     ops_fail(error, KHO_EAUTHORITYUNREACHABLE,
              "the authority node, %s, does not respond at its address in the map; start it, or if "
              "it is permanently lost, %s",
@@ -220,7 +223,8 @@ static void suggest_drain(struct kho *client, struct ops_error *error)
     for (char *comma = names; comma != NULL && (comma = strchr(comma, ',')) != NULL;)
         *comma = ' ';
     if (names != NULL)
-        ops_detail(error, "to give up the unreachable nodes, run 'kho node drain %s'", names);
+        ops_detail(error, "to give up the unreachable nodes, run 'kho node drain %s%s'",
+                   *names == '-' || strstr(names, " -") != NULL ? "-- " : "", names);
     free(names);
     free(peers.errors);
 }
@@ -239,8 +243,8 @@ static bool describe_refused_authority(struct kho *client, struct ops_error *err
         ops_fail(error, KHO_EINCARNATION,
                  "the authority node, %s, cannot commit the change, because its data directory "
                  "is not the one that the map names; if it was reinitialised, run 'kho node "
-                 "readmit %s' first",
-                 authority->name, authority->name);
+                 "readmit %s%s' first",
+                 authority->name, shell_dashes(authority->name), authority->name);
     free(peers.errors);
     return refused;
 }
@@ -257,8 +261,8 @@ static bool describe_rebuild_failure(const struct rebalance *rebalance,
                  "nothing was changed, because the old node %s may hold the only copy of some "
                  "records: too few other replicas are reachable and undamaged; start and "
                  "repair the other nodes first, or give up its data with 'kho node "
-                 "set-address %s %s'",
-                 name, name, wanted->address);
+                 "set-address %s%s %s'",
+                 name, shell_dashes(name), name, wanted->address);
     else if (rc == KHO_EOVERLAP || rc == KHO_EDAMAGED)
         ops_fail(error, rc,
                  "node %s is replaced, but the other replicas cannot restore all its records; "

@@ -7,6 +7,7 @@
 
 #include <internal/base/address.h>
 
+#include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
 #include "client/ops/cluster/node_conditions.h"
@@ -100,27 +101,28 @@ static int check_repeated_add(const struct connection *connection,
 
     struct ops_error differences = {.status = 0};
     if (draining)
-        ops_detail(
-            &differences,
-            "node %s is already in the map, but it is draining; 'kho node undrain %s' cancels that",
-            name, name);
+        ops_detail(&differences,
+                   "node %s is already in the map, but it is draining; 'kho node undrain %s%s' "
+                   "cancels that",
+                   name, shell_dashes(name), name);
     if (other_address)
         ops_detail(&differences,
                    "node %s is already in the map, but at %s, not %s; choose another name, or run "
-                   "'kho node set-address %s %s' if it has moved",
+                   "'kho node set-address %s%s %s' if it has moved",
                    name, address_format(node.address, node.port, &(struct address_text){0}),
-                   wanted->address, name, wanted->address);
+                   wanted->address, shell_dashes(name), name, wanted->address);
     if (other_zone)
         ops_detail(&differences,
                    "node %s is already in the map, but its zone is '%s', not '%s'; 'kho node "
-                   "set-zone %s %s' changes it",
-                   name, node.zone, wanted->zone, name, wanted->zone);
+                   "set-zone %s%s %s' changes it",
+                   name, node.zone, wanted->zone, shell_dashes(*name == '-' ? name : wanted->zone),
+                   name, wanted->zone);
     if (other_weight)
-        ops_detail(
-            &differences,
-            "node %s is already in the map, but its weight is %u, not %u; 'kho node set-weight %s "
-            "%u' changes it",
-            name, node.weight, wanted->weight, name, wanted->weight);
+        ops_detail(&differences,
+                   "node %s is already in the map, but its weight is %u, not %u; 'kho node "
+                   "set-weight %s%s "
+                   "%u' changes it",
+                   name, node.weight, wanted->weight, shell_dashes(name), name, wanted->weight);
 
     /* Unless the old node is missing, the first difference becomes the error's message. */
     char *rest = differences.details;
@@ -356,8 +358,8 @@ int node_change_run(struct rebalance *rebalance, struct kho_node_change wanted,
         return ops_fail(
             error, rc,
             "node %s is already in the map and has its own records, so it cannot replace %s; name "
-            "a new node, or move the data to all other nodes with 'kho node drain %s'",
-            wanted.replacement, wanted.name, wanted.name);
+            "a new node, or move the data to all other nodes with 'kho node drain %s%s'",
+            wanted.replacement, wanted.name, shell_dashes(wanted.name), wanted.name);
     return change_error_describe(rebalance, &wanted, rc, error);
 }
 
@@ -452,8 +454,8 @@ int node_readmit(struct connection *connection, const char *name, struct ops_err
         return ops_fail(
             error, rc,
             "node %s or a majority of the nodes is unreachable; start them, or run 'kho "
-            "node replace %s %s HOST:PORT' if the new data directory is at another address",
-            name, name, name);
+            "node replace %s%s %s HOST:PORT' if the new data directory is at another address",
+            name, shell_dashes(name), name, name);
     if (rc != 0)
         return ops_fail(error, rc, "node %s: %s", name, peers_strerror(connection->client, rc));
     return 0;

@@ -15,6 +15,7 @@
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 
+#include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 
 /* --- The map authority ------------------------------------------------------------------------ */
@@ -90,9 +91,9 @@ static int check_not_authority(const struct revoker *revoker, const char *path,
     return ops_fail(error, -EBUSY,
                     "%s: node %s is the map authority and uses this key, so the map could not "
                     "be changed any more; first renew and install its certificate ('kho cert "
-                    "issue node %s --renew') and revoke the old copy in issued/, or move the "
+                    "issue node %s') and revoke the old copy in issued/, or move the "
                     "authority ('kho cluster set-authority'); --force revokes it anyway",
-                    path, node.name, node.name);
+                    path, node.name, shell_with_options(node.name, "--renew").text);
 }
 
 /* --- Revoking --------------------------------------------------------------------------------- */
@@ -204,8 +205,8 @@ int revocations_check_unused(struct connection *connection,
         if (node_fingerprint(&revoker, &node, key) && is_among(revocations, count, key))
             rc = ops_fail(error, -EPERM,
                           "the policy revokes the key that node %s is using; first give that node "
-                          "a new certificate ('kho cert issue node %s --renew')",
-                          node.name, node.name);
+                          "a new certificate ('kho cert issue node %s')",
+                          node.name, shell_with_options(node.name, "--renew").text);
     }
 
     revoker_fini(&revoker);

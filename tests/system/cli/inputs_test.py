@@ -210,6 +210,12 @@ def test_advised_commands_work_for_names_that_begin_with_a_dash(cluster):
     denied = cluster.kho("get", "--certs", cluster.issue("service", "dash"), "--", "-old", "1", expect=None)
     assert "'kho grant add --purpose PURPOSE --until DATE -- dash -old read'" in denied.text
 
+    unknown = cluster.kho("limit", "set", "--ops", "5", "--", "-typo")
+    assert follow(unknown, r"wrong limit with 'kho (.*)'") == "limit set --ops 0 --bytes 0 -- -typo"
+    run(KHO, "cert", "issue", "--ca", cluster.ca, "--", "auditor", "-main")
+    unlisted = cluster.kho("audit", "collect", "dashed", "--certs", cluster.ca + "/auditor/-main", expect=None)
+    assert follow(unlisted, r"'kho (auditor add .*)'") == "auditor add -- -main"
+
 
 def test_the_dir_of_a_job_overrides_the_cluster_of_its_file():
     write("job.conf", b"cluster = 127.0.0.1:1\n")
@@ -410,6 +416,14 @@ def test_imports_that_end_together_record_that_their_layouts_differ(cluster):
     assert ["another header" in running.wait(stdin=None).text for running in imports].count(True) == 1
 
     assert "different columns" in cluster.kho("export", "together", "out.csv", expect=USAGE).text
+
+
+def test_a_killed_import_has_recorded_its_columns(cluster):
+    cluster.kho("import", "killed", "-", "--format", "csv", "--create", stdin=b"id,a,b\nk,x,y\n")
+    running = start_import(cluster, "killed", b"id,b,a", b"l,y,x")
+    running.process.kill()
+    running.process.communicate()
+    assert "different columns" in cluster.kho("export", "killed", "killed.csv", expect=USAGE).text
 
 
 def test_an_import_stops_if_its_name_passes_to_another_collection(cluster):
