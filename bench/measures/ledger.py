@@ -98,7 +98,7 @@ def costs(bench, erased):
         # A mirror applies the first erasure at once, and leaves the second to the promotion.
         with job(main, "mirror", *to):
             for _ in range(2):
-                erase(main, next(citizens), "nobody")
+                erase(main, next(citizens), "nobody", "--accept-absent")
                 time.sleep(3)
         yield "failover", *measured(lambda: cost(spare, "mirror", "promote", "--no-rules", "--accept-lost-source", "--yes"))
 

@@ -17,6 +17,7 @@
 #include "client/cli/common/passphrase_prompt.h"
 #include "client/cli/common/peer_errors.h"
 #include "client/cli/output/print.h"
+#include "client/cli/output/progress.h"
 #include "client/ops/audit/archive/mapping_guard.h"
 #include "client/ops/base/directory.h"
 #include "client/program/kho_conf.h"
@@ -250,7 +251,7 @@ static int run_command(struct args *args, int argc, char **argv, int at)
     }
     if (!args_check_usage(args, command))
         return EXIT_USAGE;
-    return config_load(args) ? command->run(args) : EXIT_USAGE;
+    return config_load(args) ? terminal_exit_code(command->run(args)) : EXIT_USAGE;
 }
 
 static int dispatch(struct args *args, int argc, char **argv)

@@ -34,7 +34,13 @@ enum {
     KHO_ERASE_NO_KEYS = 4, /* there are no items; the nodes only recompact their files */
     /* With KHO_ERASE_GROUPS: the call ends with -EINVAL and deletes nothing if the collection has
      * no separator, or if an item's group is empty, or if the item continues after it. */
-    KHO_ERASE_EXACT = 8
+    KHO_ERASE_EXACT = 8,
+    /* Also erases the keys and groups of which the cluster has nothing, because a person may be
+     * only in backups. */
+    KHO_ERASE_ACCEPT_ABSENT = 16,
+    /* The call only makes the checks that precede the deletes, and returns no receipt. Use it if a
+     * list needs several calls, and none of it may be erased unless all can. */
+    KHO_ERASE_CHECK = 32
 };
 
 /* What to erase: either records of a collection, or all that is left on a drained node. */
@@ -149,6 +155,13 @@ typedef void (*kho_receipt_cb)(struct kho *client, int status, const struct kho_
  * the versions of all earlier writes (R14.10). That can take 60 s, so the default deadline for
  * groups is 60 s longer than usual. If the deadline ends first, the status is KHO_EDEADLINE.
  *
+ * If no collection of the family has a record or a tombstone of some key or group, that may be
+ * mistyped. Without KHO_ERASE_ACCEPT_ABSENT, the call then ends with KHO_ENOTFOUND, and kho_denial
+ * names the item. No other failure has that status.
+ *
+ * A tombstone can be ahead of the clocks, for example after a node's restart. The call then waits
+ * for up to 25 s, but not beyond its deadline, so that the erasure covers no later put (R14.17).
+ *
  * The erasure covers the collection's whole family: its original, its restored copies, and their
  * predecessors in the trash (R14.13). The call ends with KHO_EDENIED if the collection is a copy
  * whose original is in use, if it is a dropped copy and any relative is in use, or if a mirror
@@ -160,9 +173,9 @@ typedef void (*kho_receipt_cb)(struct kho *client, int status, const struct kho_
  *
  * The call itself can return KHO_EKEYSIZE or KHO_ECOLLECTIONNAME. `cb` can receive:
  * - before anything is deleted: KHO_EUNSIGNED (the cluster is not secured), KHO_EHELD, KHO_EDENIED,
- *   KHO_ENOCOLLECTION, -E2BIG (the keys need more parts), -EXDEV (a copy has another separator, so
- *   it does not have the same groups), -ENOENT (the node to erase does not exist) or -EBUSY (it
- *   still has partitions);
+ *   KHO_ENOCOLLECTION, KHO_ENOTFOUND, -E2BIG (the keys need more parts), -EXDEV (a copy has another
+ * separator, so it does not have the same groups), -ENOENT (the node to erase does not exist) or
+ * -EBUSY (it still has partitions);
  * - the status of a failed delete, or of a failed write to the ledger, which is KHO_EQUOTA if
  *   erasures have used up the share of the nodes' memory that services may take;
  * - if too few nodes sign: KHO_EHELD, KHO_EAUDIT, KHO_ENOTDELETED, KHO_EUNAVAILABLE or -EBUSY (a

@@ -97,7 +97,7 @@ enum kho_operation {
     /* kho_erase of keys: `collection`, `items`, `count`, `part` and `parts`. The completion has
      * `receipt`, and `done` is set if that is complete. After an error, records may have been
      * deleted without a receipt, so repeat the request. After KHO_EHELD, `detail` names the case.
-     */
+     * After KHO_ENOTFOUND, nothing was deleted, and `detail` names the absent key. */
     KHO_OP_ERASE = 16,
     /* Like KHO_OP_ERASE, but each item names a group. It fails with KHO_ENOMAP until the client has
      * connected. */
@@ -132,7 +132,8 @@ enum kho_request_flag {
      * KHO_EINDOUBT, the queue pauses and presents its token again, until the deadline, a
      * cancellation or the shutdown. It never repeats the write, so the status may be
      * KHO_ENOTAPPLIED. If a request with a token fails as a whole, its write remains in doubt. */
-    KHO_REQUEST_RESOLVE = 512
+    KHO_REQUEST_RESOLVE = 512,
+    KHO_REQUEST_ACCEPT_ABSENT = 1024 /* the flag KHO_ERASE_ACCEPT_ABSENT of an erasure */
 };
 
 /* A request. Zero it, then set what applies. The queue copies everything that it points to.

@@ -65,6 +65,7 @@ type call struct {
 	cursor      Cursor
 	scan        uint64
 	part, parts uint16
+	absentOK    bool // an erasure accepts absent keys
 	settings    *Collection
 	feedCursor  *FeedCursor // the response replaces it with the position after the page
 

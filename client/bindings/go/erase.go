@@ -16,8 +16,9 @@ type Receipt struct {
 // and the right "erase". Store the receipt, and pass it to [Client.AdvanceReceipt] daily until it
 // is complete.
 //
-// After an error, records may have been deleted without a receipt, so repeat the call. The message
-// of [ErrHeld] names the legal hold's case.
+// After [ErrNotFound], nothing was deleted, because the cluster has no record or tombstone of the
+// key that the message names; see [Client.EraseWith]. After any other error, records may have been
+// deleted without a receipt, so repeat the call. The message of [ErrHeld] names the legal hold's case.
 //
 // In a collection of objects, a key stands for the object with all of its uploads. After
 // [ErrTooManyKeys], use [Client.ErasePart].
@@ -43,6 +44,23 @@ func (c *Client) EraseGroups(ctx context.Context, collection string, groups [][]
 func (c *Client) EraseGroupsPart(ctx context.Context, collection string, groups [][]byte, part, parts uint16) (Receipt, error) {
 	return c.receipt(ctx, &call{op: opEraseGroups, collection: collection, items: keyItems(groups),
 		part: part, parts: parts})
+}
+
+// EraseOptions are the options of [Client.EraseWith].
+type EraseOptions struct {
+	Groups       bool   // each key is the name of a group, as for [Client.EraseGroups]
+	Part, Parts  uint16 // as for [Client.EraseGroupsPart]; 0 parts mean 1
+	AcceptAbsent bool   // also erase the keys that have no record, because backups may have one
+}
+
+// EraseWith works like [Client.Erase], with options.
+func (c *Client) EraseWith(ctx context.Context, collection string, keys [][]byte, options EraseOptions) (Receipt, error) {
+	op := opErase
+	if options.Groups {
+		op = opEraseGroups
+	}
+	return c.receipt(ctx, &call{op: op, collection: collection, items: keyItems(keys),
+		part: options.Part, parts: options.Parts, absentOK: options.AcceptAbsent})
 }
 
 // AdvanceReceipt returns a newer receipt in place of the one with these Bytes.

@@ -383,6 +383,9 @@ func (q *queue) submit(c *call) C.int {
 	if c.withValues {
 		q.request.base.flags = C.ABI_REQUEST_WITH_VALUES
 	}
+	if c.absentOK {
+		q.request.base.flags |= C.ABI_REQUEST_ACCEPT_ABSENT
+	}
 	if c.ordered {
 		q.request.base.flags |= C.ABI_REQUEST_ORDERED
 	}

@@ -209,6 +209,7 @@ static int restore_command(const struct args *args)
         .allow_empty = args_flag(args, "accept-empty"),
         .plan_only = args_flag(args, "plan"),
         .accept_erasures = args_flag(args, "accept-erasures"),
+        .accept_erased = args_flag(args, "accept-erased"),
         .take_over = args_flag(args, "take-over"),
         .keys_only = args->word_count > 2 || args_flag(args, "keys-from"),
         .proceed = proceed_until_signal,
@@ -271,6 +272,9 @@ static const struct option_spec restore_options[] = {
      "Restore no grants, limits or auditors. A backup from another CA or security level needs "
      "this."},
     {"accept-erasures", NULL, "Proceed even if erasures cover records that were never deleted."},
+    {"accept-erased", NULL,
+     "Proceed even if erased records may return, because a ledger is missing, or because the "
+     "point's cluster has stored them again without knowing of their erasure."},
     {"trust-until", "WHEN",
      "After the theft of a key: ignore all points, policies and erasures that were not saved "
      "before this time, by the clock of the backup's machine. Services are locked out until 'kho "

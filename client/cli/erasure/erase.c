@@ -68,6 +68,7 @@ static int erase_run(const struct args *args)
     struct erase erase = {.collection = args->words[0],
                           .directory = args_text(args, "receipt"),
                           .now = args_flag(args, "now"),
+                          .accept_absent = args_flag(args, "accept-absent"),
                           .observer = &terminal_observer,
                           .stored = stored_cb,
                           .arg = &report};
@@ -99,6 +100,8 @@ static const struct option_spec erase_options[] = {
     {"receipt", "DIR", "Store the receipt in this directory, which may hold others (required)."},
     {"group", NULL, "Each KEY is the name of a group, such as all records of one person."},
     {"keys-from", "FILE", "Read keys from FILE, one per line; '-' is standard input."},
+    {"accept-absent", NULL,
+     "Also erase the keys of which the cluster has no record, because backups may have one."},
     {"now", NULL, "Start the nodes' recompactions at once, instead of within a day (admins only)."},
     {"escaped", NULL, "In keys, %XX stands for one byte."},
     {"literal", NULL,
@@ -121,8 +124,9 @@ const struct command command_erase = {
         "majority of the nodes is up. It refuses records that a legal hold preserves. It is also "
         "refused in a mirror's copy, in a restored copy whose original is in use, and in a dropped "
         "copy while any relative is in use.\n\n"
-        "All keys are checked before any is erased. One without a record is refused if it seems "
-        "mistyped, for example if a spreadsheet has dropped its leading zeros.\n\n"
+        "All keys are checked before any is erased. If the cluster has no record or tombstone of "
+        "one, the exit code is 1. It is 2 if that key seems mistyped, for example if a spreadsheet "
+        "has dropped its leading zeros.\n\n"
         "The name of an object also erases its replaced and unfinished uploads. "
         "A receipt holds up to 4,096 keys in clear, and more keys get several receipts. A key in "
         "the form of a UUID erases both that text and its 16 bytes. The command is safe to repeat, "

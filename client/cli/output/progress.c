@@ -80,4 +80,23 @@ static void progress_cb(void *arg, const struct ops_progress *progress)
     }
 }
 
-const struct ops_observer terminal_observer = {warning_cb, progress_cb, NULL};
+static char gap[OPS_MESSAGE_MAX]; /* the first warning of an incomplete result, or "" */
+
+static void incomplete_cb(void *arg, const char *message)
+{
+    (void)arg;
+    if (gap[0] == '\0')
+        snprintf(gap, sizeof gap, "%s", message);
+}
+
+const struct ops_observer terminal_observer = {
+    .warning = warning_cb, .progress = progress_cb, .incomplete = incomplete_cb};
+
+int terminal_exit_code(int code)
+{
+    if (code != EXIT_OK || gap[0] == '\0')
+        return code;
+
+    print_set_error(OPS_EUNHEALTHY, gap);
+    return EXIT_DEGRADED;
+}

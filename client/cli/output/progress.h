@@ -9,5 +9,8 @@
 
 /* Prints the warnings of an operation on stderr, and draws its progress line. */
 extern const struct ops_observer terminal_observer;
+/* Returns a command's exit code `code`, or 8 instead of 0 if that observer has heard of an
+ * incomplete result. */
+int terminal_exit_code(int code);
 
 #endif

@@ -7,6 +7,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <internal/base/family.h>
+
 #include "client/cli/common/commands.h"
 #include "client/cli/common/connect.h"
 #include "client/cli/output/print.h"
@@ -184,29 +186,17 @@ static void print_result_json(const struct import_result *result, bool dry_run)
     print_json_result(json, false);
 }
 
-static void warn_of_suspects(const char *name, const struct import_counts *counts)
-{
-    const bool is_one = counts->suspect == 1;
-    struct small_text count;
-    report_message(
-        "warning: the file has %s record%s whose key%s erased in the collection that "
-        "was renamed from '%s', %sin line %llu, and the import does not leave %s out; if "
-        "those are the same people, repeat their erasures in '%s' after the import",
-        human_count(counts->suspect, &count), plural(counts->suspect), is_one ? " was" : "s were",
-        name, is_one ? "" : "the first ", (unsigned long long)counts->first_suspect_line,
-        is_one ? "it" : "them", name);
-}
-
 static void print_result(const struct args *args, const struct import_result *result)
 {
     bool dry_run = args_flag(args, "plan");
     struct small_text erased;
     if (result->counts.erased > 0)
-        report_message("warning: left out %s erased record%s; to store new records under erased "
-                       "keys, import a file with only those, and add --accept-erased",
-                       human_count(result->counts.erased, &erased), plural(result->counts.erased));
-    if (result->counts.suspect > 0)
-        warn_of_suspects(args->words[0], &result->counts);
+        report_message("warning: left out %s erased record%s; %s",
+                       human_count(result->counts.erased, &erased), plural(result->counts.erased),
+                       args_flag(args, "accept-erasures")
+                           ? "remove them from the file too"
+                           : "add --accept-erasures if that is right, and import those who have "
+                             "registered again from a file of their own, with --accept-erased");
     if (args_flag(args, "json")) {
         print_result_json(result, dry_run);
         return;
@@ -219,37 +209,28 @@ static void print_result(const struct args *args, const struct import_result *re
         print_counts(&result->counts);
 }
 
-/* An admin may replace a collection by renaming it, and importing its records under the old name.
- * If the file is an export, and the name was in service, this adds the renamed collection's ledger
- * to the guard. Otherwise the records may as well be unrelated, so the import only warns of those
- * that the ledger covers, which goes into `renamed`. Returns 0 or an error. */
-static int consider_renamed(const struct import_options *options, struct ledger *renamed,
-                            struct ops_error *error)
+/* A note can show that another family has had the collection's name before. An old file may be that
+ * family's, so this adds its ledger to the guard. Returns 0 or an error. */
+static int consider_renamed(struct guard *guard, struct ops_error *error)
 {
-    struct guard *guard = options->guard;
     struct connection *connection = guard->connection;
     struct rename_vacancy vacancy;
     int rc = rename_find_vacancy(connection, guard->collection, &vacancy, error);
     if (rc != 0 || vacancy.dataset == 0 ||
-        vacancy.dataset == ledger_dataset_of(connection, guard->collection))
+        family_same_line(vacancy.dataset, ledger_dataset_of(connection, guard->collection)))
         return rc;
-
-    const bool leaves_out = options->splitter.format == &format_records && vacancy.had_erasures;
-    return ledger_load(leaves_out ? &guard->view.found : renamed, connection, vacancy.dataset,
-                       error);
+    return ledger_load(&guard->view.found, connection, vacancy.dataset, error);
 }
 
 /* Reads the ledgers of the collection. Returns 0 or an error. */
-static int load_ledger(const struct args *args, const struct import_options *options,
-                       struct ledger *renamed, struct ops_error *error)
+static int load_ledger(const struct args *args, struct guard *guard, struct ops_error *error)
 {
-    struct guard *guard = options->guard;
     connection_refresh(guard->connection);
 
     /* Only an admin can read the notes on renames. */
     int rc = 0;
     if (role_check(args, "certs", ROLES_ADMIN, &(struct ops_error){0}) == 0)
-        rc = consider_renamed(options, renamed, error);
+        rc = consider_renamed(guard, error);
     if (rc == 0)
         rc = guard_check(guard, NULL, 0, error);
     if (rc == KHO_EDENIED)
@@ -333,10 +314,9 @@ static int import_into_cluster(const struct args *args, struct import_options *o
     /* The guard keeps erased records from returning through the import (R14.11). */
     struct guard guard = {
         .connection = connection, .collection = name, .view.observer = &terminal_observer};
-    struct ledger renamed = {.count = 0};
     char saved_key[KEY_TEMPLATE_SIZE];
     options->guard = args_flag(args, "accept-erased") ? NULL : &guard;
-    options->renamed = &renamed;
+    options->accept_erasures = args_flag(args, "accept-erasures");
     options->create = connection_collection_id(connection, name) == 0;
     if (options->create && !args_flag(args, "create")) {
         code = report_error(
@@ -349,7 +329,7 @@ static int import_into_cluster(const struct args *args, struct import_options *o
                             "tool such as 'aws s3 sync'",
                             name);
     } else if (check_writable(args, connection, name, &error) != 0 ||
-               (options->guard != NULL && load_ledger(args, options, &renamed, &error) != 0) ||
+               (options->guard != NULL && load_ledger(args, &guard, &error) != 0) ||
                adopt_saved_key(connection, options, saved_key, &error) != 0) {
         code = report_failure(&error);
     } else {
@@ -366,9 +346,7 @@ static int import_into_cluster(const struct args *args, struct import_options *o
 
     /* The caller's options outlive these local variables. */
     options->guard = NULL;
-    options->renamed = NULL;
     options->splitter.key_field = NULL;
-    ledger_fini(&renamed);
     guard_fini(&guard);
     connection_close(connection);
     return code;
@@ -448,6 +426,8 @@ static const struct option_spec import_options_table[] = {
     {"if-absent", NULL, "Skip each key that has a record, even one with a different value."},
     {"no-compare", NULL,
      "Store every record, and replace any existing one, without comparing them."},
+    {"accept-erasures", NULL,
+     "Leave out the records whose keys have been erased, and exit with 0."},
     {"accept-erased", NULL, "Also store records whose keys have been erased from the collection."},
     KEY_OPTIONS("Decrypt an encrypted export with"),
     {NULL, NULL, NULL},
@@ -474,14 +454,15 @@ const struct command command_import = {
         "Records that the cluster already has with the same value are skipped, so a second "
         "run resumes an interrupted one. A record with a different value is replaced only with "
         "--yes. The import uses up to 48 bytes of memory per key.\n\n"
-        "Erased keys are left out. Each one that nevertheless has the file's value is reported. "
-        "The exit code is then 8, unless a record has failed.",
+        "Erased keys are left out, and the first 100 are named. Each one that nevertheless has the "
+        "file's value is reported. In both cases the exit code is 8, unless a record has failed.",
     .examples = "kho import people people.csv --key id --create --plan\n"
                 "kho import people people.csv --key id --create\n"
                 "kho import notes notes.kho",
     .options = import_options_table,
     .rules = OPTION_RULES({"header", OPTION_EXCLUDES, "no-header"},
                           {"accept-multiline", OPTION_EXCLUDES, "no-quotes"},
+                          {"accept-erasures", OPTION_EXCLUDES, "accept-erased"},
                           {"if-absent", OPTION_EXCLUDES, "yes"},
                           {"if-absent", OPTION_EXCLUDES, "no-compare"}),
     .run = import_command,

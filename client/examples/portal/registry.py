@@ -396,13 +396,15 @@ class _Eraser:
 
     def erase_keys(self, collection: str, keys: list[bytes]) -> None:
         for start in range(0, len(keys), ERASE_KEYS_MAX):
-            receipt = self.client.erase(collection, keys[start:start + ERASE_KEYS_MAX])
+            receipt = self.client.erase(collection, keys[start:start + ERASE_KEYS_MAX], accept_absent=True)
             _store_receipt(self.receipts, self.citizen, collection, receipt)
 
     def erase_group(self, collection: str, parts: int = 1) -> None:
         try:
             for part in range(parts):
-                receipt = self.client.erase_groups(collection, [self.citizen], part=part, parts=parts)
+                # A citizen need not have records in every collection, and a backup may still have some.
+                receipt = self.client.erase_groups(collection, [self.citizen], part=part, parts=parts,
+                                                   accept_absent=True)
                 _store_receipt(self.receipts, self.citizen, collection, receipt)
         except kho.Error as error:
             if error.name != "E2BIG":

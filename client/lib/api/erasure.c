@@ -13,8 +13,11 @@ int kho_erase(struct kho *client, const struct kho_erasure *erasure, uint32_t de
 {
     struct submission s = submission_begin(client, erasure != NULL && cb != NULL,
                                            (struct callback){.receipt = cb, .arg = arg});
-    if (s.error == 0)
-        s.error = client_erase(client->core, erasure, deadline_ms, s.callback, os_now(), &s.call);
+    if (s.error == 0) {
+        struct kho_erasure awaited = *erasure;
+        awaited.flags |= ERASE_AWAIT_CLOCKS;
+        s.error = client_erase(client->core, &awaited, deadline_ms, s.callback, os_now(), &s.call);
+    }
     return submission_end(client, &s, ret_call);
 }
 

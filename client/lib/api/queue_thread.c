@@ -429,9 +429,11 @@ static void on_usage(struct kho *client, int status, const struct kho_verify_res
 static void on_receipt(struct kho *client, int status, const struct kho_receipt *receipt, void *arg)
 {
     struct ticket *ticket = arg;
-    (void)client;
     if (status != 0) {
         ticket_end(ticket, status);
+        if (status == KHO_ENOTFOUND)
+            ticket->completion.detail =
+                completion_copy_text(&ticket->completion, &ticket->queue->heap, kho_denial(client));
         if (status == -E2BIG)
             ticket->completion.detail = "too many keys for one receipt; erase fewer, or use parts";
         if (status == -EINVAL)
@@ -453,13 +455,17 @@ static void on_receipt(struct kho *client, int status, const struct kho_receipt 
 static int erasure_start(struct kho *client, struct ticket *ticket, uint32_t deadline_ms)
 {
     const struct kho_request *request = &ticket->request;
-    const struct kho_erasure erasure = {
-        .collection = request->collection,
-        .items = request->items,
-        .count = request->count,
-        .flags = request->operation == KHO_OP_ERASE_GROUPS ? KHO_ERASE_GROUPS | KHO_ERASE_EXACT : 0,
-        .part = request->part,
-        .parts = request->parts};
+    unsigned flags =
+        (request->flags & KHO_REQUEST_ACCEPT_ABSENT) != 0 ? KHO_ERASE_ACCEPT_ABSENT : 0;
+    if (request->operation == KHO_OP_ERASE_GROUPS)
+        flags |= KHO_ERASE_GROUPS | KHO_ERASE_EXACT;
+
+    const struct kho_erasure erasure = {.collection = request->collection,
+                                        .items = request->items,
+                                        .count = request->count,
+                                        .flags = flags,
+                                        .part = request->part,
+                                        .parts = request->parts};
     return kho_erase(client, &erasure, deadline_ms, on_receipt, ticket, &ticket->call);
 }
 

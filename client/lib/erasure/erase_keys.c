@@ -142,11 +142,14 @@ static bool list_record(struct client *client, struct erasure_call *call,
     if (!kho_bytes_equal(listing->group.key, listing->group.key_len, record->key, group_len))
         return false;
 
-    /* The group may also have keys of another part of the erasure, or of another object. Those
+    /* The group may also have keys of another object, or of another part of the erasure. Those
      * stay. */
-    if (!receipt_part_has_key(claim, record->key, len) ||
-        (claim->objects &&
-         !kho_bytes_equal(listing->subject->key, listing->subject->key_len, record->key, name_len)))
+    if (claim->objects &&
+        !kho_bytes_equal(listing->subject->key, listing->subject->key_len, record->key, name_len))
+        return true;
+    if (call->step == ERASE_LIST)
+        erasure_presence_listed(call, listing->subject);
+    if (!receipt_part_has_key(claim, record->key, len) || (call->flags & KHO_ERASE_CHECK) != 0)
         return true;
 
     /* The second listing only checks the deletes. A key that is new or has returned makes the
@@ -304,7 +307,7 @@ int erasure_list_end(struct client *client, struct erasure_call *call)
         return -E2BIG;
 
     if (!call->started)
-        return time_is_too_early(call) ? -EAGAIN : 0;
+        return (call->flags & KHO_ERASE_CHECK) == 0 && time_is_too_early(call) ? -EAGAIN : 0;
 
     /* These keys were found late, so they are deleted only if their version is below the erasure's
      * time (R14.10). */

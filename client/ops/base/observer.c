@@ -17,6 +17,18 @@ void ops_warn(const struct ops_observer *observer, const char *format, ...)
         observer->warning(observer->arg, message);
 }
 
+void ops_incomplete(const struct ops_observer *observer, const char *format, ...)
+{
+    char message[OPS_MESSAGE_MAX];
+    va_list list;
+    va_start(list, format);
+    vsnprintf(message, sizeof message, format, list);
+    va_end(list);
+    ops_warn(observer, "%s", message);
+    if (observer != NULL && observer->incomplete != NULL)
+        observer->incomplete(observer->arg, message);
+}
+
 void ops_progress(const struct ops_observer *observer, const struct ops_progress *progress)
 {
     if (observer != NULL && observer->progress != NULL)

@@ -10,16 +10,22 @@ struct ops_progress {
     uint64_t done, total; /* `done` of `total` units are finished; `total` is 0 if unknown */
 };
 
-/* Either callback may be NULL, and so may a pointer to an observer. The arguments of a callback are
+/* Each callback may be NULL, and so may a pointer to an observer. The arguments of a callback are
  * borrowed until it returns. */
 struct ops_observer {
     void (*warning)(void *arg, const char *message);
     /* `progress` is NULL when the work that was reported has ended. */
     void (*progress)(void *arg, const struct ops_progress *progress);
     void *arg;
+    /* Follows a warning that says what the operation's result lacks. */
+    void (*incomplete)(void *arg, const char *message);
 };
 
 void ops_warn(const struct ops_observer *observer, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+/* Warns that the operation goes on, but that its result is incomplete. A command then exits with 8.
+ */
+void ops_incomplete(const struct ops_observer *observer, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 void ops_progress(const struct ops_observer *observer, const struct ops_progress *progress);
 

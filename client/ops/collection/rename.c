@@ -124,9 +124,6 @@ static void note_store(struct connection *connection, uint32_t id, bool is_aside
     free(text);
 }
 
-/* This suffix says that an original has had erasures under the name, which thus was in service. */
-#define NOTE_ERASED " erased"
-
 /* Notes under the old name which data set has given it up. A failure only causes a warning, so that
  * a cluster with full disks can still rename its collections. */
 static void vacancy_store(struct connection *connection, struct rename_vacancy vacancy,
@@ -138,8 +135,7 @@ static void vacancy_store(struct connection *connection, struct rename_vacancy v
 
     char key[HEALTH_KEY_SIZE];
     char *text =
-        ops_format("%" PRIx64 "%s%s", vacancy.dataset, vacancy.had_erasures ? NOTE_ERASED : "",
-                   vacancy.moved_aside ? NOTE_MOVED_ASIDE : "");
+        ops_format("%" PRIx64 "%s", vacancy.dataset, vacancy.moved_aside ? NOTE_MOVED_ASIDE : "");
     int rc = reserved_store(connection, health_key(HEALTH_PREFIX_VACATED, rename->from, key), text);
     free(text);
     if (rc != 0)
@@ -163,7 +159,6 @@ int rename_find_vacancy(struct connection *connection, const char *name,
 
     if (text != NULL) {
         ret_vacancy->dataset = strtoull(text, NULL, 16);
-        ret_vacancy->had_erasures = strstr(text, NOTE_ERASED) != NULL;
         ret_vacancy->moved_aside = strstr(text, NOTE_MOVED_ASIDE) != NULL;
     }
     free(text);
@@ -520,7 +515,7 @@ static int apply_ledgers(struct ledger *ledger, struct connection *connection,
 
 /* --- The switch ------------------------------------------------------------------------------- */
 
-static int switch_name(struct connection *connection, const uint64_t datasets[2], bool has_erased,
+static int switch_name(struct connection *connection, const uint64_t datasets[2],
                        const struct rename *rename, struct ops_error *error)
 {
     const struct kho_collection_info *from = connection_collection(connection, rename->from);
@@ -528,7 +523,6 @@ static int switch_name(struct connection *connection, const uint64_t datasets[2]
         const uint32_t id = from->id; /* the calls below may replace the map */
         const struct rename_vacancy vacancy = {.dataset = datasets[TO] != 0 ? datasets[TO]
                                                                             : datasets[FROM],
-                                               .had_erasures = has_erased,
                                                .moved_aside = moves_aside(connection, id, rename)};
         note_store(connection, id, vacancy.moved_aside, rename);
         vacancy_store(connection, vacancy, rename);
@@ -615,8 +609,6 @@ int rename_run(struct connection *connection, const struct rename *rename, struc
 
     /* The calls below may replace the map, and with it `from`. */
     const uint32_t id = from->id, replaced_id = connection_collection_id(connection, rename->to);
-    const bool has_erased =
-        family_is_root(datasets[FROM]) && ledger_find(connection, datasets[FROM], 0) != NULL;
     if (is_trashed && replaced_id == 0)
         warn_of_relation(connection, id, rename);
 
@@ -629,7 +621,7 @@ int rename_run(struct connection *connection, const struct rename *rename, struc
     const bool merges = merged.count > 0 || (datasets[TO] != 0 && datasets[TO] != datasets[FROM]);
     if (rc == 0 && !merges && !is_trashed && datasets[TO] == 0) {
         ledger_fini(&merged);
-        return switch_name(connection, datasets, has_erased, rename, error);
+        return switch_name(connection, datasets, rename, error);
     }
 
     if (rc == 0)
@@ -644,7 +636,7 @@ int rename_run(struct connection *connection, const struct rename *rename, struc
     if (rc == 0)
         rc = apply_ledgers(&ledger, connection, datasets, rename->from, rename->observer, error);
     if (rc == 0)
-        rc = switch_name(connection, datasets, has_erased, rename, error);
+        rc = switch_name(connection, datasets, rename, error);
 
     const bool has_switched = rc == 0;
     if (has_switched)

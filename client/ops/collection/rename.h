@@ -17,8 +17,6 @@ struct rename {
 /* Describes the rename that has last given up a name. Take-overs do not count. */
 struct rename_vacancy {
     uint64_t dataset; /* 0 if there is no such rename */
-    /* It was an original with a ledger by then, so the name was not a temporary one. */
-    bool had_erasures;
     bool moved_aside; /* it has neither succeeded another collection nor returned to its name */
 };
 

@@ -16,6 +16,7 @@
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/cluster/trash.h"
+#include "client/ops/erasure/absence.h"
 #include "client/ops/erasure/walk.h"
 
 /* --- The keys --------------------------------------------------------------------------------- */
@@ -170,12 +171,13 @@ static int part_cb(int status, const struct kho_receipt *receipt, void *arg)
 }
 
 /* Erases the items, which are keys or groups. */
-static int erase_items(struct erase *erase, bool groups)
+static int erase_items(struct erase *erase, bool groups, bool accept_absent)
 {
     size_t limit = groups ? KHO_RECEIPT_GROUPS_MAX : KHO_RECEIPT_KEYS_MAX;
     struct kho_erasure erasure = {.collection = erase->collection,
                                   .flags = (groups ? KHO_ERASE_GROUPS : 0u) |
-                                           (erase->now ? KHO_ERASE_NOW : 0u)};
+                                           (erase->now ? KHO_ERASE_NOW : 0u) |
+                                           (accept_absent ? KHO_ERASE_ACCEPT_ABSENT : 0u)};
 
     int rc = 0;
     for (size_t at = 0; at < erase->count && rc == 0; at += limit) {
@@ -260,14 +262,34 @@ int erase_keys(struct erase *erase, bool groups, bool uuids, struct ops_error *e
     if (status != 0)
         return status;
 
-    if (collection.id != 0 && !groups && collection.separator > 0 &&
-        may_name_group(erase, collection.separator))
+    /* A single call checks its own keys. Its refusal is examined below, to name all of them. */
+    const size_t limit = groups ? KHO_RECEIPT_GROUPS_MAX : KHO_RECEIPT_KEYS_MAX;
+    const bool may_mean_groups = collection.id != 0 && !groups && collection.separator > 0 &&
+                                 may_name_group(erase, collection.separator);
+    if (!erase->accept_absent && !uuids && erase->count <= limit && !may_mean_groups) {
+        status = erase_items(erase, groups, false);
+        if (status != KHO_ENOTFOUND)
+            return status;
+    }
+
+    const int separator = groups ? collection.separator : -1;
+    const struct absence_search search = {.erase = erase,
+                                          .dataset = collection.dataset,
+                                          .groups = groups,
+                                          .uuids = uuids,
+                                          .separator = separator};
+    status = erase->accept_absent ? 0 : absence_check(&search, error);
+    if (status == KHO_ENOTFOUND && may_mean_groups)
+        ops_detail(error, "to erase all records of a group, add --group");
+    if (status != 0)
+        return status == KHO_ENOTFOUND ? status : explain_failure(erase, status, false);
+
+    if (may_mean_groups)
         ops_warn(erase->observer,
                  "only the given keys are erased; add --group to erase their groups too");
-
     if (uuids)
-        add_binary_uuids(erase, groups ? collection.separator : -1);
-    return erase_items(erase, groups);
+        add_binary_uuids(erase, separator);
+    return erase_items(erase, groups, true);
 }
 
 /* --- Advancing a receipt ---------------------------------------------------------------------- */

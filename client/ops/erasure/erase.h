@@ -13,6 +13,7 @@ struct erase {
     const char *collection;
     const char *directory; /* where receipts are stored; created if necessary */
     bool now;              /* see KHO_ERASE_NOW */
+    bool accept_absent;    /* see KHO_ERASE_ACCEPT_ABSENT */
     const struct ops_observer *observer;
     /* Receives each receipt once it is durable. The arguments are borrowed. */
     void (*stored)(const char *path, const struct kho_receipt *receipt, void *arg);
@@ -30,7 +31,8 @@ void erase_add_key(struct erase *erase, const void *key, size_t key_len);
 int erase_look_up(const struct erase *erase, bool groups, const struct kho_item *keys, size_t count,
                   bool *ret_found);
 /* Erases the keys from erase_add_key(), or their groups if `groups` is set. At least one key is
- * required. With `uuids`, a key that is a UUID in text form is also erased in its 16-byte form. */
+ * required. With `uuids`, a key that is a UUID in text form is also erased in its 16-byte form.
+ * Unless `accept_absent` is set, it erases nothing if absence_check() fails. */
 int erase_keys(struct erase *erase, bool groups, bool uuids, struct ops_error *error);
 /* Frees the added keys. */
 void erase_fini(struct erase *erase);

@@ -78,8 +78,7 @@ static void table_grow(struct ledger *ledger)
     free(old);
 }
 
-/* Returns true if the ledger has the entry, or one with a higher version for its key or group. */
-static bool ledger_implies(const struct ledger *ledger, const struct ledger_entry *entry)
+bool ledger_implies(const struct ledger *ledger, const struct ledger_entry *entry)
 {
     return ledger->count > 0 &&
            version_compare(slot_find(ledger, entry)->entry.version, entry->version) >= 0;
@@ -172,6 +171,13 @@ bool ledger_suppresses(const struct ledger *ledger, const void *key, size_t key_
     return version.counter <= ledger->newest &&
            version_compare((struct version){version.counter, version.writer},
                            erased_below(ledger, key, key_len)) < 0;
+}
+
+bool ledger_is_unknown_to(const struct ledger *ledger, const struct ledger *other, const void *key,
+                          size_t key_len)
+{
+    const struct version below = erased_below(ledger, key, key_len);
+    return below.counter != 0 && version_compare(below, erased_below(other, key, key_len)) > 0;
 }
 
 size_t ledger_count_beyond(const struct ledger *ledger, const struct ledger *other)

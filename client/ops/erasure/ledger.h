@@ -78,6 +78,12 @@ void ledger_add_object(struct ledger *ledger, const void *name, size_t name_len,
  * erasure of the key. Never ask this about the records of a hold. */
 bool ledger_suppresses(const struct ledger *ledger, const void *key, size_t key_len,
                        struct kho_version version);
+/* Returns true if the ledger has the entry, or one with a higher version for its key or group. */
+bool ledger_implies(const struct ledger *ledger, const struct ledger_entry *entry);
+/* Returns true if `ledger` has a later erasure of the key than `other`. Where only `other` was
+ * known, not even a newer value is then proof of a new registration (R14.19). */
+bool ledger_is_unknown_to(const struct ledger *ledger, const struct ledger *other, const void *key,
+                          size_t key_len);
 /* Returns the number of keys and groups for which `ledger` suppresses more than `other`. */
 size_t ledger_count_beyond(const struct ledger *ledger, const struct ledger *other);
 

@@ -17,10 +17,11 @@ enum { RESULT_S = 10, RESULT_FACTOR = 20 };
 enum { NAMED_MAX = 10 };
 
 struct search {
-    struct ledger known;   /* the source's entries, and those of the target that were visited */
-    struct ledger entries; /* those that only the target has */
-    bool objects;          /* the collection holds objects */
-    uint64_t count;        /* of the records or objects that `entries` suppresses */
+    struct ledger known;              /* the source's entries */
+    struct ledger entries;            /* those that only the target has */
+    bool objects;                     /* the collection holds objects */
+    bool accept_erased;               /* a record that is newer than its entry does not count */
+    uint64_t count;                   /* of the records or objects under `entries` */
     struct key_text named[NAMED_MAX]; /* the keys of the first ones */
 };
 
@@ -29,7 +30,7 @@ static void entry_visit(void *arg, const struct kho_result *record)
     struct search *search = arg;
     struct ledger_entry entry;
     if (ledger_entry_decode(record->key, record->key_len, &entry) &&
-        ledger_add_entry(&search->known, entry))
+        !ledger_implies(&search->known, &entry))
         (void)ledger_add_entry(&search->entries, entry);
 }
 
@@ -53,8 +54,6 @@ static int find_entries(const struct track *track, struct search *search)
         rc = ledger_walk_since(walk, target, own, &(struct ledger_mark){0}, mirror->error);
     if (rc == 0 && named != own)
         rc = ledger_walk_since(walk, target, named, &(struct ledger_mark){0}, mirror->error);
-
-    ledger_fini(&search->known);
     return rc;
 }
 
@@ -65,7 +64,9 @@ static bool is_suppressed(const void *arg, const struct kho_result *record)
     /* Only an object's head counts, because its old chunks remain after it was written again. */
     if (search->objects && !object_key_is_head(record->key, record->key_len))
         return false;
-    return ledger_suppresses(&search->entries, record->key, record->key_len, record->version);
+    return ledger_suppresses(&search->entries, record->key, record->key_len, record->version) ||
+           (!search->accept_erased &&
+            ledger_is_unknown_to(&search->entries, &search->known, record->key, record->key_len));
 }
 
 static void record_visit(void *arg, const struct kho_result *record)
@@ -102,10 +103,12 @@ int unshared_check(struct track *track, const struct kho_collection_info *source
         began_s < result->until_s)
         return 0;
 
-    struct search search = {.objects = source->objects};
+    struct search search = {.objects = source->objects,
+                            .accept_erased = mirror->options->accept_erased};
     int rc = find_entries(track, &search);
     if (rc == 0 && search.entries.count > 0)
         rc = find_records(track, &search);
+    ledger_fini(&search.known);
     ledger_fini(&search.entries);
     if (rc != 0)
         return rc;
@@ -128,9 +131,11 @@ int unshared_check(struct track *track, const struct kho_collection_info *source
 int unshared_refuse(const struct track *track)
 {
     const struct unshared *result = &track->unshared;
-    return ops_fail(track->mirror->error, OPS_EFAILED,
-                    "a new copy would lack %" PRIu64 " %s%s that only the target has erased; "
-                    "repeat those erasures in the source, or write a value there again if its "
-                    "erasure was a mistake ('If a new copy is refused' in the mirror's guide)",
-                    result->count, result->objects ? "object" : "record", plural(result->count));
+    return ops_fail(
+        track->mirror->error, OPS_EFAILED,
+        "a new copy would lack or revive %" PRIu64 " %s%s that only the target has erased; "
+        "repeat those erasures in the source, or write each record that must stay there again, "
+        "and run 'kho mirror sync --accept-erased' ('If a new copy is refused' in the mirror's "
+        "guide)",
+        result->count, result->objects ? "object" : "record", plural(result->count));
 }

@@ -2,7 +2,7 @@
  *
  * A site's ledger outlasts its collection. If the other site has missed an erasure, as in a
  * failover, that ledger would keep a record out of every later copy, although the source serves it.
- */
+ * If the source has stored the record again since, a copy would revive the person instead. */
 #ifndef KHO_CLIENT_OPS_MIRROR_UNSHARED_H
 #define KHO_CLIENT_OPS_MIRROR_UNSHARED_H
 

@@ -38,6 +38,7 @@
 #include "client/ops/transfer/key_set.h"
 
 enum { BATCH_RECORDS = 1000, BATCHES_MIN = 8, THROTTLE_MS = 10 };
+enum { ERASED_NAMED_MAX = 100 };
 
 struct import {
     struct connection *connection;
@@ -141,6 +142,17 @@ static void report_slot(struct import *im, const struct batch *batch, const stru
         im->options->failed(im->options->arg, &failure);
 }
 
+/* Counts a record that is left out, and names the first ones. Only the admin can tell whether the
+ * person has registered again (R14.19). */
+static void count_erased(struct import *im, const void *key, size_t key_len, uint64_t line)
+{
+    struct key_text text;
+    if (im->counts.erased++ < ERASED_NAMED_MAX && !im->options->accept_erasures)
+        ops_incomplete(im->options->observer, "%s:%llu: %s is left out, because it has been erased",
+                       im->options->splitter.source, (unsigned long long)line,
+                       key_escape(key, key_len, &text));
+}
+
 /* An import that was killed may have stored the record during its erasure. It may also have been
  * stored on purpose, so it is not deleted. */
 static void report_survivor(struct import *im, const struct batch *batch, const struct slot *slot)
@@ -209,7 +221,7 @@ static void batch_finish(struct batch *batch)
             im->has_rows_in_collection |= !slot->differs;
             break;
         case SLOT_ERASED:
-            im->counts.erased++;
+            count_erased(im, batch->bytes + slot->key, slot->key_len, slot->line);
             if (slot->survives)
                 report_survivor(im, batch, slot);
             break;
@@ -630,18 +642,6 @@ static bool record_is_erased(const struct import *im)
                               (struct kho_version){0});
 }
 
-/* Counts the current record if its key was erased in a collection that has had this name. */
-static void count_suspect(struct import *im)
-{
-    const struct ledger *renamed = im->options->renamed;
-    if (renamed == NULL ||
-        !ledger_suppresses(renamed, im->record.key, im->record.key_len, (struct kho_version){0}))
-        return;
-
-    if (im->counts.suspect++ == 0)
-        im->counts.first_suspect_line = im->record.line;
-}
-
 /* Adds the current record to a batch, or skips it as a duplicate. Returns false if it must wait. */
 static bool add_to_batch(struct import *im)
 {
@@ -660,9 +660,6 @@ static bool add_to_batch(struct import *im)
 
     if (im->plan != NULL)
         preview_key(im, im->plan);
-
-    if (!erased)
-        count_suspect(im);
 
     im->have_record = false;
     im->waits_for_batches = false;
@@ -967,9 +964,7 @@ int import_dry_run(const struct import_options *options, struct import_result *r
         entry->number = im->counts.records++;
         preview_key(im, ret_result);
         if (record_is_erased(im))
-            im->counts.erased++;
-        else
-            count_suspect(im);
+            count_erased(im, im->record.key, im->record.key_len, im->record.line);
 
         /* The import creates a collection with the default settings, which allow no expiry. */
         if (options->create && im->record.expires_s != 0 && !options->drop_expiry) {

@@ -133,13 +133,13 @@ class Client:
             elif (not end or key < end) and (record := self.get_record(collection, key)):
                 yield [record]
 
-    def erase(self, collection, keys):
+    def erase(self, collection, keys, accept_absent):
         for key in keys:
             self.delete(collection, key)
         return keys
 
-    def erase_groups(self, collection, groups, part, parts):
-        return self.erase(collection, self.step("keys", collection, *groups))
+    def erase_groups(self, collection, groups, part, parts, accept_absent):
+        return self.erase(collection, self.step("keys", collection, *groups), accept_absent)
 
 
 def alone(store, number=9):

@@ -119,7 +119,7 @@ static int claim_rewrite(struct story *s, const char *key)
 static void expect_erasure_completes(struct story *s, const char *key)
 {
     const struct kho_item item = {.key = key, .key_len = strlen(key)};
-    const struct kho_erasure erasure = {"records", &item, 1, .flags = 0};
+    const struct kho_erasure erasure = {"records", &item, 1, .flags = KHO_ERASE_ACCEPT_ABSENT};
     struct call_result call = {0};
     story_await(s, &call, submit_erase(&call, s->admin, &erasure, 0));
     for (int i = 0; call.status == 0 && call.receipt->state != KHO_RECEIPT_COMPLETE; i++) {

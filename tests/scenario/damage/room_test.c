@@ -215,7 +215,7 @@ static void nothing_waits_behind_a_put(void **state)
         assert_in_range(deleted.took_ms, 0, 20);
 
         const struct kho_item item = {.key = "other", .key_len = 5};
-        const struct kho_erasure erasure = {"records", &item, 1, .flags = 0};
+        const struct kho_erasure erasure = {"records", &item, 1, .flags = KHO_ERASE_ACCEPT_ABSENT};
         assert_int_equal(story_finish(s, &erased, submit_erase(&erased, s->admin, &erasure, 0)), 0);
         assert_int_equal(story_create(s, "drafts"), 0);
         assert_false(put.done);
@@ -273,7 +273,7 @@ static void deletes_pass_a_backlog_of_puts(void **state)
 
     struct call_result erased = {0};
     const struct kho_item item = {.key = "other", .key_len = 5};
-    const struct kho_erasure erasure = {"records", &item, 1, .flags = 0};
+    const struct kho_erasure erasure = {"records", &item, 1, .flags = KHO_ERASE_ACCEPT_ABSENT};
     assert_int_equal(story_finish(s, &erased, submit_erase(&erased, s->client, &erasure, 200)), 0);
 
     for (uint32_t i = 0; i < CALLS; i++)

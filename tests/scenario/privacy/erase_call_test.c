@@ -604,7 +604,7 @@ static void a_late_key_of_a_node_that_has_left_is_found(void **state)
     }
     node_kill(leaving);
     assert_int_equal(change_node(KHO_NODE_DRAIN, NULL), 0);
-    assert_int_equal(erase(officer, group, KHO_ERASE_GROUPS), 0);
+    assert_int_equal(erase(officer, group, KHO_ERASE_GROUPS | KHO_ERASE_ACCEPT_ABSENT), 0);
     assert_int_equal(receipt->key_count, 0);
     bring_back(3);
     rebalance();

@@ -360,7 +360,7 @@ static void a_slow_clock_dates_no_later_write_before_the_erasure(void **state)
         begin();
         story_grant(s, "tax", RECORDS, KHO_RIGHT_WRITE);
         story_run_ms(s, 600000);
-        assert_int_equal(erase(service, "7", KHO_ERASE_GROUPS), 0);
+        assert_int_equal(erase(service, "7", KHO_ERASE_GROUPS | KHO_ERASE_ACCEPT_ABSENT), 0);
         node_kill(&s->nodes[1]);
         service->skew_ms = s->nodes[2].skew_ms = -slow_ms;
         act_as("tax");
@@ -496,7 +496,8 @@ static void entries_separate_a_lead_in_a_copy_from_later_puts(void **state)
 static void erase_with_new_map_before_renewal(unsigned flags, bool copy_is_late)
 {
     const struct kho_item item = {.key = "42/late", .key_len = 7};
-    const struct kho_erasure erasure = {"records", &item, 1, .flags = flags};
+    const struct kho_erasure erasure = {"records", &item, 1,
+                                        .flags = flags | KHO_ERASE_ACCEPT_ABSENT};
     struct call_result result = {0};
     uint64_t written = 0;
     begin();

@@ -197,7 +197,8 @@ static void an_erasure_stops_at_a_held_record(void **state)
     assert_int_equal(erase("42/name", 0), KHO_EHELD);
     assert_int_equal(erase("42/other", KHO_ERASE_GROUPS), KHO_EHELD);
     story_expect(s, "42/name", "An");
-    assert_int_equal(erase("42/other", 0), 0);
+    assert_int_equal(erase("42/other", 0), KHO_ENOTFOUND);
+    assert_int_equal(erase("42/other", KHO_ERASE_ACCEPT_ABSENT), 0);
     assert_int_equal(erase("421", KHO_ERASE_GROUPS), 0);
     story_expect(s, "421/name", NULL);
     assert_int_equal(state_set(KHO_COLLECTION_TRASHED), 0);

@@ -279,8 +279,10 @@ static void person_submit(struct eraser *e, struct receipt_state *state)
 {
     struct tracked_key keys[PERSON_KEYS];
     struct kho_item items[PERSON_KEYS];
-    struct kho_erasure erasure = {
-        .collection = "persons", .items = items, .flags = state->group ? KHO_ERASE_GROUPS : 0};
+    struct kho_erasure erasure = {.collection = "persons",
+                                  .items = items,
+                                  .flags = KHO_ERASE_ACCEPT_ABSENT |
+                                           (state->group ? KHO_ERASE_GROUPS : 0u)};
     for (uint32_t key = 0; key < (state->group ? 1 : PERSON_KEYS); key++) {
         keys[key] = key_of(state->person, key);
         if ((state->keys >> key & 1) != 0)

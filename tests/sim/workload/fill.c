@@ -243,7 +243,7 @@ static void check_erasure(struct fill *fill)
 {
     static const uint32_t number = 0;
     const struct kho_item item = {.key = &number, .key_len = sizeof number};
-    const struct kho_erasure erasure = {"bulk", &item, 1, .flags = 0};
+    const struct kho_erasure erasure = {"bulk", &item, 1, .flags = KHO_ERASE_ACCEPT_ABSENT};
     struct call_result call = {0};
     int submitted = submit_erase(&call, fill->admin, &erasure, DEADLINE_MS);
     fill->expected[number] = EXPECT_NOTHING;

@@ -104,7 +104,8 @@ def test_a_damaged_block_of_a_ledger_is_found_at_once_and_can_be_set_aside(site)
         assert findings() == []
 
     # These entries reach beyond the encrypted chunk that has the header.
-    site.kho("erase", "records", "large/1", *("absent/%d" % number for number in range(4000)), "--receipt", path("receipts"))
+    site.kho("erase", "records", "large/1", *("absent/%d" % number for number in range(4000)), "--accept-absent",
+             "--receipt", path("receipts"))
     site.back_up()
     point = max(Path(path("backup")).glob("kho.erased.*.incremental"))
     flip_a_bit(point)

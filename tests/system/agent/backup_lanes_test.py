@@ -95,7 +95,8 @@ def test_the_other_jobs_in_lanes(clusters):
     lanes = "--lanes", "3"
     assert len(main.kho("export", "permits", "--format", "json", *lanes).json()) == 5000
     assert main.kho("expire", "--max-rate", "unlimited", "--json", *lanes).json()["deleted"] == 0
-    main.kho("erase", "permits", "absent", "--receipt", "receipts")  # The lanes then compare all keys with the ledger.
+    # The lanes then compare all keys with the ledger.
+    main.kho("erase", "permits", "absent", "--accept-absent", "--receipt", "receipts")
     ledger = re.search(r"kho\.erased\.\w+", main.kho("cluster", "map", "--json").text)[0]
     client = Client(main.cluster, os.environ["KHO_CERTS"])
     for number in range(6):  # These entries are too old to suppress anything, and make the lanes search for their keys.

@@ -344,7 +344,7 @@ def test_commands_by_root_leave_their_files_to_the_job(cluster):
         os.mkdir(path(name), 0o700)
         os.chown(path(name), job_user, job_user)
     cluster.kho("auditor", "add", "main")
-    cluster.kho("erase", "records", "k", "--receipt", path("receipts"))
+    cluster.kho("erase", "records", "k", "--accept-absent", "--receipt", path("receipts"))
     cluster.kho("backup", "create", path("backup"), "--unencrypted")
     cluster.kho("audit", "collect", path("archive"), "--certs", issue("auditor", "main"))
     for name in directories:

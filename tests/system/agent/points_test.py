@@ -48,7 +48,7 @@ def test_idle_collection_gets_no_points_and_is_not_overdue(clock, cluster):
 def test_unchanged_collection_gets_a_point_after_its_ledger(clock, cluster):
     """That point tells a restore which records have outlived their entries. Moving a point away
     leaves a directory in which only the ledger has changed."""
-    cluster.kho("erase", "records", "k", "--receipt", path("receipts"))
+    cluster.kho("erase", "records", "k", "--accept-absent", "--receipt", path("receipts"))
     clock.step(10)
     for _ in range(2):
         cluster.kho("backup", "create", *BACKUP)

@@ -67,7 +67,7 @@ def test_an_erasure_in_a_cluster_with_only_copies_reaches_a_later_restore_of_the
     say("a service that reads the original's ledgers reads that one too")
     other.grant("backup", "cases", "list", "backup")
     other.kho("backup", "create", "later", "cases", *KEY, who="service/backup")
-    other.kho("import", "cases", "-", "--format", "csv", "--key", "id", "--yes", stdin=b"id,name\np1,An\n")
+    other.kho("import", "cases", "-", "--format", "csv", "--key", "id", "--yes", stdin=b"id,name\np1,An\n", expect=8)
     assert values(other, "cases") == ONLY_SECOND
 
 
@@ -156,13 +156,13 @@ def test_a_replacement_by_two_renames_brings_back_no_erased_record(main, fate):
     for key, old, left in ("p1", "old-1", ONLY_SECOND), ("p2", "old-2", ["", ""]):
         main.kho("export", "cases", old + ".kho")
         erase(main, "cases", key)
-        main.kho("import", "cases-new", old + ".kho", "--create")
+        main.kho("import", "new-" + key, old + ".kho", "--create")
         rename(main, "cases", old)
         if fate is not None:
             main.kho("collection", "drop", old, "--yes", *fate)
 
-        assert "would bring back 1 record" in rename(main, "cases-new", "cases", expect=2)
-        rename(main, "cases-new", "cases", "--accept-erasures")
+        assert "would bring back 1 record" in rename(main, "new-" + key, "cases", expect=2)
+        rename(main, "new-" + key, "cases", "--accept-erasures")
         assert values(main, "cases") == left
 
 
@@ -171,39 +171,22 @@ def test_an_export_brings_back_no_erased_record_under_the_name_that_its_collecti
     erase(main, "cases")
     rename(main, "cases", "cases-old")
     for flags in ("--create",), ():
-        assert "left out 1 erased record" in main.kho("import", "cases", "cases.kho", *flags).text
+        assert "left out 1 erased record" in main.kho("import", "cases", "cases.kho", *flags, expect=8).text
         assert values(main, "cases") == ONLY_SECOND
 
-    say("other files may have the records of an unrelated collection")
-    import_people(main, "cases", "--yes")
-    assert values(main, "cases") == ["p1,An", "p2,Lan"]
 
-    say("a temporary name keeps no erasures")
-    main.kho("import", "incoming", "cases.kho", "--create")
-    rename(main, "incoming", "cars")
-    erase(main, "cars")
-    main.kho("import", "incoming", "cases.kho", "--create")
-    assert values(main, "incoming") == BOTH
-
-
-def test_an_import_under_a_given_up_name_warns_of_the_erased_keys_that_it_stores(main):
-    warning = "the file has 1 record whose key was erased in the collection that was renamed from 'cases', in line 2"
+def test_no_file_brings_back_a_record_that_was_erased_after_the_rename(main):
     rename(main, "cases", "cases-old")
-    erase(main, "cases-old", "p3")
     assert "warning" not in import_people(main, "cases", "--plan")
 
-    say("a record that a service has put meanwhile does not silence the warning")
     erase(main, "cases-old")
-    assert warning in import_people(main, "cases", "--plan")
-    main.kho("collection", "create", "cases")
-    main.kho("put", "cases", "p4", "new")
-    assert warning in import_people(main, "cases")
-    assert warning in import_people(main, "cases", "--json")
-
-    say("the erasure that the warning advises also holds for later imports")
-    erase(main, "cases")
-    assert "left out 1 erased record" in import_people(main, "cases")
+    for flags in ("--plan",), (), ("--json",):
+        assert ":2: p1 is left out, because it has been erased" in import_people(main, "cases", *flags, expect=8)
     assert values(main, "cases") == ["", "p2,Lan"]
+
+    say("the admin says that the records are unrelated")
+    import_people(main, "cases", "--accept-erased")
+    assert values(main, "cases") == ["p1,An", "p2,Lan"]
 
 
 def test_a_take_over_keeps_the_erasures_of_a_given_up_name(main):
@@ -213,7 +196,7 @@ def test_a_take_over_keeps_the_erasures_of_a_given_up_name(main):
     main.kho("collection", "create", "cases")
     rename(main, "cases", "cases-old", "--take-over")
     for flags in ("--plan",), ():
-        assert "left out 1 erased record" in main.kho("import", "cases", "cases.kho", "--create", *flags).text
+        assert "left out 1 erased record" in main.kho("import", "cases", "cases.kho", "--create", *flags, expect=8).text
     assert values(main, "cases") == ONLY_SECOND
 
 
@@ -259,7 +242,7 @@ def test_a_copy_in_the_trash_does_not_hide_the_erasures_of_the_names_later_owner
     import_people(main, "people")
     erase(main, "people")
     main.kho("collection", "drop", "people", "--permanent", "--yes")
-    import_people(main, "people")
+    import_people(main, "people", expect=8)
     assert values(main, "people") == ["", "p2,Lan"]
 
 
@@ -381,7 +364,7 @@ def test_no_rename_gives_a_mirrors_copy_the_erasures_of_another_collection(main,
     assert "only the target has erased this key of cars: p1" in mirror(main, spare, expect=6).text
     assert values(spare, "cases") == BOTH
     main.kho("put", "cars", "p1", "real")
-    mirror(main, spare)
+    mirror(main, spare, "--accept-erased")
     assert values(spare, "cars") == BOTH
     spare.kho("verify", "--deep")
 
@@ -501,7 +484,7 @@ def test_a_failback_repeats_the_erasures_of_a_dropped_collection_in_the_fenced_o
 def test_the_mirror_of_a_copy_passes_on_the_erasures_that_a_refused_original_has_missed(main, new):
     spare = new()
     main.restore("cases", "--as", "people")
-    erase(main, "cases", "p0")
+    main.kho("erase", "cases", "p0", "--accept-absent", "--receipt", "receipts")
     mirror(main, spare)
     main.kho("collection", "drop", "cases", "--yes")
     mirror(main, spare)

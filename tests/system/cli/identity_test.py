@@ -71,7 +71,7 @@ def test_a_reused_name_keeps_the_records_and_erasures_of_two_collections_apart(n
     at = moment()
     back_up(cluster, "cases")
     target = new()
-    assert target.restore("--at", at) == {"cases": "copy", "cases-2026": "copy"}
+    assert target.restore("--at", at, expect=8) == {"cases": "copy", "cases-2026": "copy"}
     assert (values(target, "cases"), values(target, "cases-2026")) == (["new", "new"], ["old", "old"])
 
     assert "is of another collection" in refusal(cluster, "cases", "--point", "2", "--take-over",
@@ -199,7 +199,7 @@ def test_a_take_over_replaces_only_a_fenced_collection_or_an_empty_namesake(new)
     fill(rebuilt, "cases", "other")
     check_refused(rebuilt, spare)
     spare.kho("cluster", "fence", "cases", "--yes")
-    mirror(rebuilt, spare, "--take-over")
+    mirror(rebuilt, spare, "--take-over", "--accept-erased")
     assert values(spare, "cases") == ["other", "other"]
 
 
@@ -263,7 +263,7 @@ def test_a_time_between_a_take_over_or_a_rename_and_the_next_point_is_refused(ne
     target = new()
     assert "restore 'citizens --point 1'" in refusal(target, "--at", at)
     target.restore("people", "--point", "4", "--as", "citizens")
-    assert target.restore("--at", at) == {"cars": "copy", "citizens": "exists"}
+    assert target.restore("--at", at, expect=8) == {"cars": "copy", "citizens": "exists"}
     assert values(target, "citizens") == ["good", "good"]
 
 

@@ -240,7 +240,7 @@ def test_the_guide_finds_the_wrong_keys_in_the_receipts(cluster):
     wrong = ["%EF%BB%BF001", '"002"', "003 ", " 004", "005\u200b", "006,Lan", "007%09Lan", "m%FCller",
              "010 (old)"]
     cluster.kho("collection", "create", "checked")
-    cluster.kho("erase", "checked", "--receipt", "checked", "--keys-from", "-", "--escaped",
+    cluster.kho("erase", "checked", "--receipt", "checked", "--keys-from", "-", "--escaped", "--accept-absent",
                 stdin="\n".join(["008", "009/name", *wrong]).encode())
 
     command = blocks("erasure.md", "Check past erasures")[0]

@@ -49,16 +49,17 @@ def test_the_mirror_refuses_a_copy_that_would_lack_what_only_the_target_has_eras
     fill(main, "cases", "real", KEYS)
     erase_only_in_the_target(main, spare, "p1", "p2")
     for words in (), (), ("--take-over",):
-        assert "would lack 2 records" in refused_mirror(main, spare, *words)
+        assert "would lack or revive 2 records" in refused_mirror(main, spare, *words)
     assert "this key of cases: p2" in refused_mirror(main, spare)
 
     say("one erasure was real")
     main.kho("erase", "cases", "p1", "--receipt", "receipts-main")
-    assert "would lack 1 record " in refused_mirror(main, spare)
+    assert "would lack or revive 1 record " in refused_mirror(main, spare)
 
     say("the other was not")
     fill(main, "cases", "real", ["p2"])
-    mirror(main, spare)
+    assert "this key of cases: p2" in refused_mirror(main, spare), "a nightly load may have stored it"
+    mirror(main, spare, "--accept-erased")
     assert values(spare, "cases", KEYS) == ["", "real", "real"]
 
 
@@ -96,7 +97,7 @@ def test_a_restore_in_the_source_does_not_let_the_erasure_of_the_target_return(n
     back_up(main)
     erase_only_in_the_target(main, spare, "p1")
     fill(main, "cases", "real", ["p1"])
-    mirror(main, spare)
+    mirror(main, spare, "--accept-erased")
 
     say("the restored record has its old version, and the old copy stays")
     main.restore("cases", "--point", "1", "--take-over")
@@ -105,7 +106,7 @@ def test_a_restore_in_the_source_does_not_let_the_erasure_of_the_target_return(n
     assert values(spare, "cases", KEYS) == ["real", "", "real"]
 
     fill(main, "cases", "again", ["p1"])
-    mirror(main, spare)
+    mirror(main, spare, "--accept-erased")
     assert values(spare, "cases", KEYS) == ["again", "", "real"]
 
 
@@ -135,8 +136,8 @@ def test_a_refused_job_mirrors_the_other_collections_and_resumes_by_itself(new):
     wait_for("the other copy", lambda: values(spare, "cars") == ["car", "car"])
     assert "cases" not in collections(spare)
 
-    fill(main, "cases", "real", ["p1"])
-    wait_for("the refused copy", lambda: values(spare, "cases") == ["real", "real"])
+    main.kho("erase", "cases", "p1", "--receipt", "receipts-main")
+    wait_for("the refused copy", lambda: values(spare, "cases") == ["", "real"])
     job.stop()
 
 
@@ -150,10 +151,10 @@ def test_an_object_that_the_target_has_erased_is_mirrored_once_it_is_written_aga
     promote(spare, main, "--accept-grants", "--yes")
     spare.kho("erase", "cases", "p1", "--receipt", "receipts")
     spare.kho("collection", "drop", "cases", "--yes")
-    assert "would lack 1 object " in refused_mirror(main, spare)
+    assert "would lack or revive 1 object " in refused_mirror(main, spare)
 
     main.kho("put", "cases", "p1", "@scan")
-    mirror(main, spare)
+    mirror(main, spare, "--accept-erased")
     assert spare.kho("get", "cases", "p1").out == bytes(range(256)) * 12000
 
 

@@ -47,11 +47,11 @@ class Single:
     def grant(self, service, collection, rights, purpose="work"):
         self.kho("grant", "add", service, collection, rights, "--purpose", purpose, "--until", "2090-01-01")
 
-    def create(self, name, *settings, count=10):
+    def create(self, name, *settings, count=10, expect=0):
         self.kho("collection", "create", name, *settings)
         self.grant("backup", name, "list", "backup")
         self.grant("tax", name, "read")
-        load(self, name, range(count), "first")
+        load(self, name, range(count), "first", expect=expect)
 
     def back_up(self, *args, **options):
         return self.kho("backup", "create", DIR, *KEY, "--json", *args, who="service/backup", **options)
@@ -391,7 +391,7 @@ def test_repeated_restore_ignores_no_changed_option(old, new):
     say("the other options cannot change either")
     target = new()
     for action in "copy", "exists":
-        assert target.restore("--at", late, "--no-rules") == {"people": action}
+        assert target.restore("--at", late, "--no-rules", expect=8 if action == "copy" else 0) == {"people": action}
     for words in (), ("--at", early):
         assert "--take-over" in refusal(target, *words, "--no-rules")
     assert "kho policy export" in refusal(target, "--at", late)
@@ -399,7 +399,7 @@ def test_repeated_restore_ignores_no_changed_option(old, new):
 
     old.create("younger")
     old.back_up()
-    assert "the options do not apply to people" in target.kho("restore", DIR, *KEY, "--yes").text
+    assert "the options do not apply to people" in target.kho("restore", DIR, *KEY, "--yes", expect=8).text
 
 
 @pytest.mark.parametrize("detour", ("later", "latest", "tampered"))
@@ -497,7 +497,8 @@ def test_one_citizens_recovery_costs_no_read_per_earlier_erasure(old, kind):
     erasures = 300
     old.kho("collection", "create", "citizens", "--separator", "/", *kind)
     old.kho("put", "citizens", "7/name", "An")
-    old.kho("erase", "citizens", *("gone/%d" % number for number in range(erasures)), "--receipt", "receipts", within=120)
+    old.kho("erase", "citizens", *("gone/%d" % number for number in range(erasures)), "--accept-absent",
+            "--receipt", "receipts", within=120)
     moment()
     old.kho("backup", "create", DIR, *KEY)
 
@@ -637,7 +638,7 @@ def test_planted_erasures_need_confirmation(old, new):
     say("the backup service plants the entries that a cluster of its own has made")
     forger = new()
     forger.restore()
-    erase(forger, "k/2", "k/3", "k/unused")
+    erase(forger, "k/2", "k/3", "k/unused", "--accept-absent")
     forger.kho("backup", "create", "forged", *KEY)
     for file in glob.glob(path(DIR, "kho.erased.*")):
         os.remove(file)
@@ -727,7 +728,7 @@ def test_collection_that_leaves_the_trash_under_a_new_name_is_the_copy(old, come
     if comes_back == "restore":
         old.restore("people")
     else:
-        old.create("people")
+        old.create("people", expect=8)  # The import leaves out k/0.
     erase(old, "k/1")
     assert "is a copy of 'people'" in old.kho("erase", "old", "k/2", "--receipt", "receipts", expect=10).text
     assert set(records(old, "people")) == set(records(old, "old")) == {"k/%d" % number for number in range(2, 10)}
@@ -744,7 +745,7 @@ def test_restored_ledger_of_a_dropped_collection_checks_an_import_under_its_name
     old.kho("backup", "create", DIR, *KEY)
     target = new()
     target.restore()
-    target.create("people", count=3)
+    target.create("people", count=3, expect=8)
     assert set(records(target, "people")) == {"k/0", "k/2"}
 
 
@@ -803,14 +804,16 @@ def test_a_restore_is_no_success_if_the_ledger_cannot_be_applied_after_its_switc
     assert collections(cluster)["people"]["replicas"] == 3, "the older entry of the trash does not decide the settings"
 
 
-def test_restore_warns_if_the_files_of_a_ledger_are_missing(old, new):
+def test_a_restore_is_refused_if_the_files_of_a_ledger_are_missing(old, new):
     erase(old, "k/2")
     old.back_up()
     plan = new().words("restore", DIR, *KEY, "--plan")
     assert "may return" not in run(KHO, *plan).text
     for file in glob.glob(path(DIR, "kho.erased.*")):
         os.remove(file)
-    assert "erased records may return" in run(KHO, *plan).text
+    assert "a ledger is incomplete" in run(KHO, *plan, expect=2).text
+    assert "a ledger is incomplete" in run(KHO, *("--yes" if word == "--plan" else word for word in plan), expect=2).text
+    assert "erased records may return" in run(KHO, *plan, "--accept-erased").text
     os.remove(path(DIR, "kho.policy.000001.full"))
     refused(run(KHO, "backup", "verify", DIR, *KEY, "--json", expect=5), "EDAMAGED", "kho.erased.", "kho.policy.")
     old.back_up()
@@ -1180,7 +1183,7 @@ def test_pruning_removes_what_has_long_been_dropped_or_released(old, new):
     actions = third.restore()
     assert {name: action for name, action in actions.items() if action != "ledger"} == {
         "people": "copy", "notes": "dropped", "unrestored": "copy"}
-    third.create("drafts", count=3)
+    third.create("drafts", count=3, expect=8)
     assert set(records(third, "drafts")) == {"k/0", "k/2"} and holds(third) == []
 
 

@@ -67,8 +67,8 @@ def test_the_keys_that_are_dated_just_after_the_time_are_named(old):
     old.node.start()
     load(old, "people", (20, 21), "acknowledged, but dated ahead")
     delete(old, "people", [1])
-    erase(old, "k/21")
     at = moment()
+    erase(old, "k/21")
     old.back_up()
     assert undated("--as", "copy", "--at", at, "--plan", expect=8)[0] == ["k/1", "k/20"]
     assert undated("k/2", "--at", at, expect=0) == ([], [])
@@ -91,7 +91,7 @@ def test_the_writes_between_the_last_point_and_the_time_survive(old, form):
     load(old, "people", [2], "bad")
     words, damaged, saved = ("restore", DIR, "people", *KEY, "--at", at, "--yes"), records(old, "people"), points()
     assert "first takes another point" in old.kho(*words, *form, "--plan").text
-    assert "writes in between are not restored" in old.kho(*words, "--as", "copy").text
+    assert "writes in between are not restored" in old.kho(*words, "--as", "copy", expect=8).text
     assert points() == saved
 
     say("if no point can be taken, nothing is discarded")

@@ -65,8 +65,8 @@ def test_the_saved_header_names_the_key_of_later_files(cluster):
 
 def test_no_form_of_an_erased_key_brings_the_person_back(cluster):
     cluster.kho("collection", "create", "erased")
-    cluster.kho("erase", "erased", "001090012345", "--receipt", "receipts")
-    for cell, code in (("001090012345 ", 0), ("\u00a0001090012345", 0), ("'001090012345", FAILED),
+    cluster.kho("erase", "erased", "001090012345", "--accept-absent", "--receipt", "receipts")
+    for cell, code in (("001090012345 ", 8), ("\u00a0001090012345", 8), ("'001090012345", FAILED),
                        ('="001090012345"', FAILED), ("1.00109E+11", FAILED), ("\\N", FAILED)):
         cluster.kho("import", "erased", sheet("id,name", cell + ",An"), expect=code)
         cluster.kho("import", "erased", write(json.dumps({"id": cell}), "in.jsonl"), expect=code)

@@ -105,7 +105,7 @@ def test_a_verification_covers_holds_ledgers_and_the_trash(clusters):
     cluster.kho("put", "drafts", "key", "value")
     cluster.kho("collection", "drop", "drafts", "--yes", expect=ATTENTION)
     cluster.kho("collection", "create", "erasable")
-    cluster.kho("erase", "erasable", "minh", "--receipt", "receipts", expect=None)
+    cluster.kho("erase", "erasable", "minh", "--accept-absent", "--receipt", "receipts", expect=None)
     cluster.members[2].start()
     cluster.kho("repair", "records")  # This gives the node the map.
     cluster.kho("repair", "erasable")
@@ -124,7 +124,7 @@ def test_the_verification_of_one_backup_covers_what_its_restore_needs(cluster):
     for name in "records", "other":
         cluster.kho("put", name, "lan", "value")
         cluster.kho("hold", "add", name, name)
-    cluster.kho("erase", "records", "minh", "--receipt", "receipts")
+    cluster.kho("erase", "records", "minh", "--accept-absent", "--receipt", "receipts")
     cluster.kho("backup", "create", "backup", *KEY)
 
     for prefix, exit_code in ("kho.policy", DAMAGED), ("kho.erased", DAMAGED), ("kho.hold.records", DAMAGED), ("other", 0):
@@ -304,5 +304,5 @@ def test_a_promotion_names_what_the_mirror_has_not_finished(clusters):
     # That purpose does not reach the hold, and the service cannot read the other collection.
     main.kho("cluster", "fence", "--yes")
     for rules in "--accept-grants", "--no-rules":
-        text = spare.kho("mirror", "promote", rules, "--plan").text
+        text = spare.kho("mirror", "promote", rules, "--plan", expect=ATTENTION).text
         assert "secret has no complete copy" in text and f"the hold {hold} was not copied" in text, rules

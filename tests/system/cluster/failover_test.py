@@ -820,7 +820,7 @@ def test_the_ledger_of_a_collection_that_was_never_mirrored_keeps_its_name(main,
     mirror_once(main, spare, certs)
     promote(spare, main, *FAIL_OVER)
     spare.kho("collection", "create", "people", "--separator", "/")
-    spare.kho("import", "people", "-", "--format", "csv", "--key", "id", stdin=b"id,x\n1/name,a\n2/name,b\n")
+    spare.kho("import", "people", "-", "--format", "csv", "--key", "id", stdin=b"id,x\n1/name,a\n2/name,b\n", expect=8)
     assert set(records(spare, "people")) == {"2/name"}
 
 
@@ -880,7 +880,7 @@ def test_a_hold_that_the_mirror_cannot_read_is_reported(main, spare, certs):
     mirror_once(main, spare, certs)
     main.kho("hold", "add", "unread", "people")
     refused(main.kho("mirror", "sync", *as_mirror(main, spare, certs), "--json", expect=10), "EDENIED", "purpose")
-    assert "was not copied completely" in promote(spare, main, *FAIL_OVER, "--plan").text
+    assert "was not copied completely" in promote(spare, main, *FAIL_OVER, "--plan", expect=8).text
 
 
 def test_the_mirror_erases_its_copy_and_keeps_later_writes(main, spare, certs):

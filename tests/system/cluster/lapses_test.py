@@ -412,7 +412,7 @@ def test_receipts_job_completes_a_receipt_and_reports_an_invalid_one(cluster):
     privacy = issue("service", "privacy")
     cluster.grant("privacy", "records", "erase")
     cluster.kho("grant", "add", "receipts", "kho.health", "write", "--purpose", "receipts", "--until", "1d")
-    cluster.kho("erase", "records", "k", "--receipt", path("receipts"), "--certs", privacy, expect=None)
+    cluster.kho("erase", "records", "k", "--accept-absent", "--receipt", path("receipts"), "--certs", privacy, expect=None)
     check = ("receipt", "verify", path("receipts"))
     cluster.kho(*check, expect=11)
     shutil.copytree(path("receipts"), path("copy"))

@@ -16,11 +16,11 @@ def mark_checked(directory):
     Path(directory, "checked").touch()
 
 
-def load(cluster, name, numbers, tag):
+def load(cluster, name, numbers, tag, **options):
     """Writes one record per number. Its value contains `tag`."""
     lines = "".join(json.dumps({"id": "k/%d" % number, "tag": tag, "text": "x" * (number % 200)}) + "\n"
                     for number in numbers)
-    cluster.kho("import", name, "-", "--format", "jsonl", "--key", "id", "--no-compare", stdin=lines.encode())
+    cluster.kho("import", name, "-", "--format", "jsonl", "--key", "id", "--no-compare", stdin=lines.encode(), **options)
 
 
 def delete(cluster, name, numbers):

@@ -188,10 +188,10 @@ def test_a_list_with_a_mistyped_key_erases_nobody(main):
     assert records(main, "citizens") == before and not glob.glob(path("receipts", "*"))
 
     say("the right keys are erased, also repeatedly, and so is a person who is only in backups")
-    erase("2", "77", group=("--group", decomposed + "-an"))
+    erase("2", "77", group=("--group", "--accept-absent", decomposed + "-an"))
     for _ in range(2):
         erase(composed + "/name", "0042", group=())
-    erase("1099012345", group=("--group", "--literal", decomposed))
+    erase("1099012345", group=("--group", "--accept-absent", "--literal", decomposed))
     assert set(records(main, "citizens")) == {"001099012345/name", "001099012345/tax", "3/name"}
 
 
@@ -204,7 +204,9 @@ def test_import_leaves_out_erased_keys_unless_it_is_told_otherwise(main):
     loader, blind = service(main, "loader", "write,list"), service(main, "blind", "write")
     main.kho("erase", "citizens", "001099012345", "2", "--group", "--receipt", "receipts", *OFFICER)
     assert "the right 'list'" in imported(*blind, expect=10), "an importer without `list` is refused"
-    assert "left out 2 erased records" in imported(*loader), "the importer is told"
+    for flags in ("--plan",), ():
+        assert re.findall(r"(\S+) is left out", imported(*loader, *flags, expect=8)) == ["001099012345/new", "2/name"]
+    assert "left out 2 erased records" in imported(*loader, "--accept-erasures"), "the importer is told"
     assert set(records(main, "citizens")) == {"3/name", "4/name"}, "no erased key is back"
     assert "warning" not in imported("--accept-erased", *loader), "the option is a decision"
     assert len(records(main, "citizens")) == 4, "new records can be imported"
@@ -238,14 +240,22 @@ def test_dropped_collection_is_erased_under_its_name_and_is_unverified_once_it_i
     assert "in 'citizens'" not in text and "cannot be verified" in text, "the name is only a claim: " + text
 
 
-def test_erasure_that_matches_nothing_does_not_claim_a_deletion(main):
+def test_an_erasure_of_nothing_gets_a_receipt_only_on_request(main):
     def erase(*args, **options):
         return " ".join(main.kho("erase", *args, "--receipt", "receipts", **options).text.split())
 
-    assert "no record was deleted" in erase("citizens", "001099012354", "--group"), "a mistyped group"
-    assert "If the keys had records" in erase("citizens", "001099012345", "--literal"), "a group without --group"
-    assert len(records(main, "citizens")) == 4, "nothing was deleted"
+    for who in OFFICER, ():
+        assert "absent group: 001099012354" in erase("citizens", "2", "001099012354", "--group", *who, expect=1)
+        assert "absent key: 2/nmae" in erase("citizens", "2/name", "2/nmae", *who, expect=1)
+        assert "add --group" in erase("citizens", "001099012345", "--literal", *who, expect=1)
+    assert len(records(main, "citizens")) == 4 and not glob.glob(path("receipts", "*"))
+
+    assert "no record was deleted" in erase("citizens", "001099012354", "--group", "--accept-absent")
     assert "no record was deleted" not in erase("citizens", "001099012345", "--group"), "a group matches"
+
+    say("a tombstone or an entry suffices")
+    erase("citizens", "001099012345", "--group", *OFFICER)
+    erase("citizens", "001099012354", "--group")
     main.kho("collection", "create", "plain")
     assert "Replace a whole collection" in erase("plain", "1", "--group", expect=2), "the remedy is named"
 
@@ -253,6 +263,6 @@ def test_erasure_that_matches_nothing_does_not_claim_a_deletion(main):
 def test_uuid_that_contains_the_separator_does_not_select_the_group_before_it(main):
     main.kho("put", "citizens", "A/name", "unrelated")
     for uuid, groups in ("412f0000-0000-4000-8000-000000000000", 1), ("41300000-0000-4000-8000-000000000000", 2):
-        receipt, = main.kho("erase", "citizens", uuid, "--group", "--receipt", "x",
+        receipt, = main.kho("erase", "citizens", uuid, "--group", "--accept-absent", "--receipt", "x",
                             "--json").json()["receipts"]
         assert (receipt["group_count"], receipt["key_count"]) == (groups, 0), "no other group: %s" % receipt

@@ -223,7 +223,7 @@ def test_lost_data_directory_keeps_receipts_open_until_it_is_destroyed(clusters,
                         "--json").json()["receipts"]
     assert [part["part"] for part in parts] == [1, 2] and sum(part["key_count"] for part in parts) == 3100, \
         "a large group is erased in two parts: %s" % parts
-    assert cluster.kho("erase", "citizens", *many, "--receipt", "receipts", "--json").json()["open"] == 2, \
+    assert cluster.kho("erase", "citizens", *many, "--accept-absent", "--receipt", "receipts", "--json").json()["open"] == 2, \
         "4,097 keys get two receipts"
     await_replicas(cluster)  # An erasure leaves out a replica that stalls for seconds.
     assert after_recompactions(cluster) == {"e": "lost_directory"}, "only the lost directory is waited for"

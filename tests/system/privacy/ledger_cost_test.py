@@ -27,7 +27,7 @@ ERASED = 1000  # records; twice as many remain
 
 def load(cluster, keys, *options):
     lines = "".join('{"id": "%s"}\n' % key for key in keys).encode()
-    return cluster.kho("import", "people", "-", "--format", "jsonl", "--json", *options, stdin=lines).json()
+    return cluster.kho("import", "people", "-", "--format", "jsonl", "--json", "--accept-erasures", *options, stdin=lines).json()
 
 
 def erase(cluster, *groups):
@@ -332,7 +332,7 @@ def test_a_mirror_and_a_failover_apply_only_new_erasures(cluster, clusters):
         cluster.kho("mirror", "sync", *to)
 
     spare.stop("c")  # The entries stay new while a node has not accepted the recompaction.
-    erase(cluster, 2, "empty")
+    erase(cluster, 2, "empty", "--accept-absent")
     decoy = delete_decoy(cluster, "3")  # A mirror's copy takes no deletion of its own.
     cluster.kho("mirror", "sync", *to)
     spare.start("c")

@@ -36,7 +36,7 @@ def rows(keys):
 
 
 def import_both(cluster):
-    cluster.kho("import", "people", "-", "--format", "jsonl", stdin=rows(("1/name", "2/name")))
+    cluster.kho("import", "people", "-", "--format", "jsonl", "--accept-erasures", stdin=rows(("1/name", "2/name")))
     return set(records(cluster, "people"))
 
 
@@ -56,14 +56,15 @@ def test_an_eraser_cannot_fill_the_index_with_entries_or_tombstones(clusters):
     cluster.grant("application", "orders", "write,erase")
     codes = []
     for first in range(0, 40 * 4096, 4096):  # The index has room for about 120,000 keys.
-        result = erase(cluster, *map(str, range(first, first + 4096)), "--json", "--deadline", "60s", expect=None)
+        result = erase(cluster, *map(str, range(first, first + 4096)), "--accept-absent", "--json", "--deadline", "60s",
+                       expect=None)
         codes.append(result.code)
         if result.code != 0:
             refused(result, "EQUOTA", "ask an admin")
     assert codes[0] == 0 and codes[-1] != 0
     cluster.kho("import", "orders", "-", "--format", "jsonl", stdin=rows(["new", *map(str, range(10000))]))
     erase(cluster, "new", collection="orders")
-    cluster.kho("erase", "people", "more", "--receipt", "receipts")
+    cluster.kho("erase", "people", "more", "--accept-absent", "--receipt", "receipts")
 
 
 @pytest.mark.unsanitized
@@ -75,7 +76,7 @@ def test_an_erasure_works_with_a_full_index(clusters):
     full = cluster.kho("import", "people", "keys", "--format", "lines", "--no-compare", expect=6, within=300)
     assert "memory limit" in full.text
     keys = ["absent-%d" % number for number in range(4000)]
-    receipt, = erase(cluster, "lan", *keys, "--json", "--deadline", "60s").json()["receipts"]
+    receipt, = erase(cluster, "lan", *keys, "--accept-absent", "--json", "--deadline", "60s").json()["receipts"]
     assert receipt["key_count"] == 4001
     cluster.kho("get", "people", "lan", expect=1)
 
@@ -96,11 +97,11 @@ def test_a_name_finds_its_ledger_after_the_trash_was_emptied(cluster):
     cluster.kho("collection", "rename", "older", "people", "--accept-erasures")
     assert import_both(cluster) == {"3/name"}
 
-    say("it follows its collection through a rename, and then leaves the name alone")
+    say("it follows its collection through a rename, and still checks an admin's import under the name")
     cluster.kho("collection", "rename", "people", "citizens")
     cluster.kho("collection", "drop", "citizens", "--yes")
     cluster.kho("collection", "create", "people", "--separator", "/")
-    assert import_both(cluster) == {"1/name", "2/name"}
+    assert import_both(cluster) == set()
 
 
 @pytest.mark.slow
@@ -140,10 +141,10 @@ def test_a_node_that_misses_a_take_over_erases_its_values_later(clusters):
 def test_a_dropped_collection_has_the_same_checks_of_groups(cluster):
     cluster.kho("put", "people", "A/name", "unrelated")
     drop(cluster)
-    receipt, = erase(cluster, "412f0000-0000-4000-8000-000000000000", "--group", "--json").json()["receipts"]
+    receipt, = erase(cluster, "412f0000-0000-4000-8000-000000000000", "--group", "--accept-absent", "--json").json()["receipts"]
     assert (receipt["group_count"], receipt["key_count"]) == (1, 0), "the UUID's bytes begin with 'A/'"
-    assert "add --group" in erase(cluster, "1").text
-    assert "add --group" in erase(cluster, "0/absent", "1/").text, "each key is checked"
+    assert "add --group" in erase(cluster, "1", expect=1).text
+    assert "add --group" in erase(cluster, "0/absent", "1/", "--accept-absent").text, "each key is checked"
 
 
 @pytest.mark.slow
@@ -166,6 +167,10 @@ def test_a_copy_does_not_return_without_room_for_its_ledger(cluster):
 @pytest.mark.slow
 def test_a_hold_in_a_later_batch_says_what_is_already_erased(cluster):
     cluster.kho("hold", "add", "case", "people", "2/name")
-    text = erase(cluster, "--group", "1", *("x%d" % number for number in range(255)), "2", expect=6).text
+    groups = "--group", "1", *("x%d" % number for number in range(255)), "2"
+    erase(cluster, *groups, expect=1)
+    assert set(records(cluster, "people")) == {"1/name", "2/name"}
+
+    text = erase(cluster, *groups, "--accept-absent", expect=6).text
     assert "the first 256 groups are already erased" in text
     assert set(records(cluster, "people")) == {"2/name"}

@@ -154,9 +154,9 @@ def test_an_upload_that_meets_an_erasure_leaves_no_hole(main):
         time.sleep(0.01 * round)
         stop.set()
         if round % 2:
-            officer.erase("scans", ["3/raced"])
+            officer.erase("scans", ["3/raced"], accept_absent=True)
         else:
-            officer.erase_groups("scans", ["3"])
+            officer.erase_groups("scans", ["3"], accept_absent=True)
         writer.join()
         assert found(main)[0].get("3/raced", "raced") == "raced"
     say("%d of %d uploads have failed" % (outcomes.count(False), len(outcomes)))
@@ -209,7 +209,7 @@ def test_erased_chunks_return_with_no_restore_undrop_or_mirror(main, clusters):
     main.kho("trash", "empty", "scans", "--yes")
     main.kho("collection", "create", "scans", "--objects")
     main.grant("dpo", "scans", "erase")
-    erase(main, "1/scan")
+    erase(main, "1/scan", "--accept-absent")
     main.kho("restore", "backups", "scans", "--as", "old", *KEY, "--yes")
     assert found(main, "old") == (OTHERS, set())
     main.kho(*mirror)

@@ -209,7 +209,7 @@ def test_a_retired_root_verifies_an_archive_and_a_receipt_unless_it_was_stolen(c
     cluster = clusters.of([clusters.member("a", certs=ca.issue("node", "a", out="certs-a"))], partitions=16)
     cluster.kho("audit", "collect", "archive", "--certs", ca.issue("auditor", "main", out="auditor"))
     assert "has no root to retire" in run(KHO, "ca", "retire", ca.dir, "--stolen", expect=2).text
-    cluster.kho("erase", "records", "key", "--receipt", "receipts")
+    cluster.kho("erase", "records", "key", "--accept-absent", "--receipt", "receipts")
     ca.rotate()
     if stolen:
         assert "auditor main has" in run(KHO, "ca", "retire", ca.dir, "--stolen").text

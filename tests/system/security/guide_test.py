@@ -43,7 +43,7 @@ def test_guide_works_with_kho_cert(site):
     create_cluster_with(site, create_ca)
     site.follow(settings + blocks("security.md", "Give a service access")[0], certs=None)
     check_secured(site)
-    site.kho("erase", "people", "001099099999", "--group", "--receipt", "receipts")  # It has groups.
+    site.kho("erase", "people", "001099099999", "--group", "--accept-absent", "--receipt", "receipts")  # It has groups.
     site.follow("".join(blocks("security.md", "Keep the key on the service's machine")))
     shutil.copytree(path("for-customs"), path("customs"), dirs_exist_ok=True)
     site.kho("grant", "add", "customs", "people", "read", "--purpose", "test", "--until", "1d")

@@ -248,11 +248,11 @@ class Model(Recovery, Failover):
             return USAGE
 
         # A file has no versions, so each key that was ever erased is left out.
-        stored = [key for key in self.main.never_erased(dataset, keys.split(","))
-                  if mode == "replace" or key not in collection.records]
+        admitted = self.main.never_erased(dataset, keys.split(","))
+        stored = [key for key in admitted if mode == "replace" or key not in collection.records]
         self._store(ADMIN, collection, stored)
         collection.has_header |= bool(stored)
-        return 0
+        return 0 if len(admitted) == len(keys.split(",")) else PARTIAL
 
     def export(self, dataset):
         """The answer has the header, and a (key, value) for each row."""

@@ -1,8 +1,9 @@
-"""Three properties of erasures, which must hold in the real clusters after every step:
+"""Four properties of erasures, which must hold in the real clusters after every step:
 
 1. No erased record is readable in any relative.
 2. No other record is lost.
-3. An officer can erase every person who has no hold.
+3. No person who has a hold is erased.
+4. An officer can erase every person who has no hold.
 
 The oracle shares none of the model's rules, so it also finds a fault on which the model and the product agree. It knows
 only what the admin knows: the steps, which erasures have succeeded, and which data set each collection belongs to. It
@@ -70,6 +71,10 @@ class Oracle:
     # --- What has happened ------------------------------------------------------------------------
 
     def note_erasure(self, cluster, dataset, subjects, is_old):
+        held = [key for one in self.seen[cluster].values() if one.is_hold and reaches(dataset, one.dataset)
+                for key in one.records if covers(subjects, key)]
+        check(not held, "no held person is erased, but a hold has %s" % held)
+
         self.erasures.append(Erasure(dataset if is_old else original(dataset), subjects, self.now + 1))
         self.binding.setdefault(cluster, set()).add(self.erasures[-1])
 
@@ -196,8 +201,11 @@ def erase_family(cluster, relatives, keys):
             cluster.kho("grant", "add", OFFICER, one.name, "erase", "--purpose", "work", "--until", "1y")
         party = OFFICER if any(other.is_in_use for other in relatives) else ADMIN
         cluster.disconnect(party)
-        if cluster.call(party, lambda client: client.erase(one.name, [REAL[key] for key in keys])) == "OK":
-            return
+
+        # The clone has just restarted, so a successful erasure would wait 10 s for the clocks, unless its deadline comes first.
+        for timeout in 1, 30:
+            if cluster.call(party, lambda client: client.erase(one.name, [REAL[key] for key in keys], timeout=timeout)) == "OK":
+                return
 
 
 def check_everybody_can_be_erased(cluster, seen):

@@ -199,7 +199,11 @@ def creations(model):
 
 
 def imports(model):
+    """The model does not know which site has a note on a name that another family has given up."""
     for dataset, collection in model.main.collections.items():
+        if not all(related(dataset, owner) for owner in model.history.owners(collection.name)):
+            continue
+
         for keys in () if has_objects(dataset) else (*combinations(KEYS, 3), *combinations(KEYS, 4)):
             stored = model.main.never_erased(dataset, keys)
             stops = bool(stored) and all(key in collection.records for key in stored)

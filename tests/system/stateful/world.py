@@ -28,6 +28,9 @@ UNTIL = "2090-01-01"
 SUCCESSES = "OK", 0, NOT_FOUND, PARTIAL  # the outcomes of a step that may have changed something
 # These concern the spare site too.
 SPARE_KINDS = "mirror", "promote", "write_copy", "restore_in_spare", "expire", "sweep", "stop", "start", "upgrade"
+# The model does not predict these gaps of a restore or a promotion, but each must cause the exit code 8.
+GAPS = re.compile(r"undated key|are not restored, unless|still has \d+ of the erased|"
+                  r"options do not apply|not copied completely")
 
 
 class Refusal(Exception):
@@ -69,7 +72,8 @@ class World:
     def take(self, step):
         """Returns the outcome, which is None after a refusal."""
         self.admin.begin_step(self.model.now + 1, bool(self.old))
-        self.runner.output, self.may_refuse, self.has_undated = "", self.model.may_refuse(*step), False
+        self.runner.output, self.may_refuse = "", self.model.may_refuse(*step)
+        self.has_gap = self.has_undated = False
         try:
             outcome = getattr(self, step[0])(*step[1:])
         except Refusal:
@@ -79,7 +83,8 @@ class World:
         source_of = properties.requested_point(self.model, taken)
         expected = self.model.take(taken)
         say("%2d %s -> %s" % (self.model.now, " ".join(step), "refused" if outcome is None else outcome))
-        same("the outcome", outcome, PARTIAL if self.has_undated and expected in (0, NOT_FOUND) else expected)
+        same("the outcome", outcome, PARTIAL if self.has_gap and expected == 0 or self.has_undated and expected == NOT_FOUND
+             else expected)
 
         # The properties come first, because their failure says more than a difference from the model.
         roles = ["main", *["spare"] * bool(self.spare and step[0] in SPARE_KINDS)]
@@ -133,7 +138,10 @@ class World:
 
     def run(self, command, site=None, party=ADMIN):
         site = site or self.main
-        return self.runner.run(command, site, party, [site, self.spare] if command.verb.startswith("mirror") else [site])
+        result = self.runner.run(command, site, party, [site, self.spare] if command.verb.startswith("mirror") else [site])
+        if command.verb in ("restore", "mirror promote") and not self.old:
+            self.has_gap = bool(GAPS.search(" ".join(result.text.split())))
+        return result
 
     def command(self, verb, arguments=(), *options, **where):
         return self.run(Command(verb, list(arguments), list(options)), **where).code
@@ -142,6 +150,10 @@ class World:
         """Runs the command that the model may call ambiguous."""
         self.outwait_cursors()
         result = self.run(command)
+
+        # The admin consents, and the oracle then checks that no erased record has returned.
+        if result.code == USAGE and command.verb == "restore" and b"--accept-erased" in result.out + result.err:
+            result = self.run(command.plus("--accept-erased"))
         if self.may_refuse and result.code in (USAGE, NO_COLLECTION):
             raise Refusal
 
@@ -210,12 +222,23 @@ class World:
         return outcome
 
     def _erase(self, party, dataset, subjects):
+        """The model has no tombstones. If a subject has no record in the family, the erasure may need consent."""
+        outcome = self._try_erasure(party, dataset, subjects, False)
+        if outcome != "ENOTFOUND":
+            return outcome
+
+        keys = [key for one in self.oracle.seen[self.main].values() if reaches(original(dataset), one.dataset) and not one.is_hold
+                for key in one.records]
+        check(not all(any(covers(subject, key) for key in keys) for subject in subjects.split(",")), "a subject is absent")
+        return self._try_erasure(party, dataset, subjects, True)
+
+    def _try_erasure(self, party, dataset, subjects, accept_absent):
         name, named = self.name(dataset), subjects.split(",")
         if not self.old and (self.admin.seed is None or self.admin.random.random() < 0.25):
             return self.main.call(party, lambda client: (client.erase_groups if named[0] in GROUPS else client.erase)(
-                name, [REAL[subject] for subject in named]))
+                name, [REAL[subject] for subject in named], accept_absent=accept_absent))
 
-        command = Command("erase", [name], [("--receipt", "receipts"), "--json"])
+        command = Command("erase", [name], [("--receipt", "receipts"), "--json", *["--accept-absent"] * accept_absent])
         result = self.run(self.admin.with_keys(command, subjects, takes_list=True), party=party)
         return "OK" if result.code == 0 else re.findall(r'"code": ?"(\w+)"', result.text)[-1]
 
@@ -484,6 +507,10 @@ class World:
             for kind, *words in repairs:
                 same("the repair", getattr(self, kind)(*words), "OK")
             command, party = replace(command, slips=[]), ADMIN
+
+        # The main site's later writes to those keys are new registrations, which only the admin can know.
+        if self.model.spare.ledger - self.model.main.ledger and not self.old:
+            command = command.plus("--accept-erased")
         code = self.run(command, party=party).code
         if code != 0 or not fenced:
             return code

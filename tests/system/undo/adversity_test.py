@@ -272,7 +272,7 @@ def test_an_erasure_prevails_at_any_moment_of_a_writer(office, command):
         present = {key for key, record in zip(keys, office.civil.stat_batch("people", keys)) if record}
         assert not present & erased
         if present and step < 10:
-            office.civil.erase_groups("people", [key[:-2] for key in keys[step::20]])
+            office.civil.erase_groups("people", [key[:-2] for key in keys[step::20]], accept_absent=True)
             erased.update(keys[step::20])
             step += 1
         writer.process.send_signal(signal.SIGCONT)
@@ -284,7 +284,8 @@ def test_an_import_takes_back_a_new_key_that_was_in_flight_during_its_erasure(of
     """The import is paused ever later after each piece of input, until an erasure has overtaken a put."""
     expected = set()
     with open(path("errors"), "wb") as errors, subprocess.Popen(
-            [KHO, "--dir", office.cluster.dir, "import", "people", "-", "--format", "jsonl", "--deadline", "2m"],
+            [KHO, "--dir", office.cluster.dir, "import", "people", "-", "--format", "jsonl", "--deadline", "2m",
+             "--accept-erasures"],
             stdin=subprocess.PIPE, stderr=errors, bufsize=0) as process:
         for piece in range(200):
             keys = ["%d-%d/a" % (piece, number) for number in range(300)]
@@ -292,7 +293,7 @@ def test_an_import_takes_back_a_new_key_that_was_in_flight_during_its_erasure(of
             time.sleep(0.001 * 1.3 ** (piece % 25))
             process.send_signal(signal.SIGSTOP)
             try:
-                office.civil.erase_groups("people", [key[:-2] for key in keys[::100]])
+                office.civil.erase_groups("people", [key[:-2] for key in keys[::100]], accept_absent=True)
             finally:
                 process.send_signal(signal.SIGCONT)
             expected |= set(keys) - set(keys[::100])
@@ -306,7 +307,7 @@ def test_an_import_takes_back_a_new_key_that_was_in_flight_during_its_erasure(of
 
 def test_a_repeated_import_reports_what_a_killed_one_has_stored_after_an_erasure(office):
     words = "import", "people", "-", "--format", "jsonl"
-    office.civil.erase_groups("people", ["1", "2", "3"])
+    office.civil.erase_groups("people", ["1", "2", "3"], accept_absent=True)
     office.kho(*words, "--accept-erased", stdin=b'{"id": "1/a"}\n{"id": "2/a", "registered": "again"}\n')
     text = office.kho(*words, stdin=b"".join(b'{"id": "%d/a"}\n' % n for n in (1, 2, 3, 4)), expect=PARTIAL).text
     assert re.findall(r"\S+(?= was erased, but)", text) == ["1/a"] and "left out 3" in text
@@ -317,7 +318,7 @@ def test_a_repeated_import_reports_what_a_killed_one_has_stored_after_an_erasure
 def test_no_other_failure_of_an_import_hides_a_record_that_has_survived_its_erasure(office):
     words, keys = ("import", "people", "-", "--format", "jsonl"), [f"1/{n}" for n in range(25)]
     records = "".join(f'{{"id": "{key}"}}\n' for key in keys).encode()
-    office.civil.erase_groups("people", ["1"])
+    office.civil.erase_groups("people", ["1"], accept_absent=True)
     office.kho(*words, "--accept-erased", stdin=records)
     text = office.kho(*words, stdin=b'{"no": "id"}\n' * 25 + records, expect=6).text
     assert sorted(re.findall(r"\S+(?= was erased, but)", text)) == sorted(keys) and "not listed" in text

@@ -47,7 +47,7 @@ def revives(office, writer, is_new, stop, mutation):
                       environment={"KHO_STOP": stop, "KHO_MUTATION": mutation})
     event = os.waitid(os.P_PID, program.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
     assert event.si_code == os.CLD_STOPPED, program.wait(expect=None)
-    office.civil.erase_groups("people", [citizen])
+    office.civil.erase_groups("people", [citizen], accept_absent=True)
     program.process.send_signal(signal.SIGCONT)
     assert program.wait(expect=None).code in (0, 1, 8)
     return citizen + "/a" in office.people()

@@ -384,7 +384,7 @@ def test_purged_deletions_return_if_a_point_has_them(clusters, new_chain):
     if new_chain:
         office.back_up()
     # The recompaction removes the deleted values, which would keep their tombstones (R7).
-    office.kho("erase", "people", "other", "--now", "--receipt", "receipts")
+    office.kho("erase", "people", "other", "--accept-absent", "--now", "--receipt", "receipts")
     await_replicas(office)
     wait_for("the receipt", lambda: office.kho("receipt", "advance", "receipts", "--now", expect=None).code == 0)
     office.cluster.stop(*"abc")

@@ -7,6 +7,7 @@
 #define KHO_CLIENT_OPS_BACKUP_REPOSITORY_INVENTORY_H
 
 #include "client/ops/backup/repository/catalog.h"
+#include "client/ops/base/escape.h"
 #include "client/ops/erasure/ledger.h"
 #include "client/ops/policy/trust.h"
 
@@ -30,6 +31,7 @@ struct inventory {
     struct policy_source *sources;  /* the distinct maps, whose bytes the inventory owns */
     size_t source_count;
     struct catalog later; /* the points that inventory_init_until() has taken out of `catalog` */
+    bool accepts_erased;  /* the caller may set this, to make a missing ledger a mere warning */
     /* inventory_judge() sets the rest. */
     struct inventory_head
         *heads; /* the target, and then the others from the newest to the oldest */
@@ -76,8 +78,9 @@ const struct catalog_entry *inventory_latest(const struct inventory *inventory, 
 const struct catalog_entry *inventory_latest_before(const struct inventory *inventory,
                                                     uint64_t dataset, uint64_t before_ms);
 /* Adds the entries of all points of the data set's ledgers, unless an admin has distrusted those.
- * The cluster's own ledger is no substitute, because an admin can remove entries from it. Returns 0
- * or an error of the catalog. */
+ * The cluster's own ledger is no substitute, because an admin can remove entries from it. Returns
+ * 0, an error of the catalog, or OPS_EUSAGE if both the directory and the target lack all or a part
+ * of a ledger. */
 int inventory_load_ledger(const struct inventory *inventory, uint64_t dataset,
                           struct ledger *ledger, struct ops_error *error);
 /* A moment in the backups of a cluster, by the clock of their machine and by that of the nodes. */
@@ -98,6 +101,21 @@ int inventory_load_ledger_until(const struct inventory *inventory, uint64_t data
 int inventory_count_suppressed(const struct inventory *inventory, const struct point_chain *chain,
                                const struct ledger *ledger, bool objects, unsigned lanes,
                                uint64_t *ret_count, struct ops_error *error);
+/* Adds the entries that a cluster has saved of any ledger. It skips a point that cannot be read. */
+void inventory_load_known(const struct inventory *inventory, const uint8_t cluster[16],
+                          struct ledger *known);
+
+enum { INVENTORY_NAMED_MAX = 10 };
+struct inventory_unproven {
+    uint64_t count;
+    struct key_text keys[INVENTORY_NAMED_MAX]; /* the first ones */
+};
+/* Works like inventory_count_suppressed() for the records that are newer than an erasure in
+ * `ledger` which `known` lacks. Nothing proves that those are new registrations (R14.19). */
+int inventory_find_unproven(const struct inventory *inventory, const struct point_chain *chain,
+                            const struct ledger *ledger, const struct ledger *known, bool objects,
+                            unsigned lanes, struct inventory_unproven *ret,
+                            struct ops_error *error);
 /* Counts the records that the data set's latest point has, although entries that suppress them were
  * saved before it. A genuine erasure would have deleted them. It reads the point's chain if there
  * are any entries, and returns 0 if that fails. `lanes` is 0 for the default. */

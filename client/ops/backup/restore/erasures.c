@@ -229,10 +229,11 @@ static int load_ledgers(struct restore_plan *plan, struct restore_item *item, st
         item->action == RESTORE_LEDGER || restore_lacks_backup(item))
         inventory_name_ledger(inventory, item->settings.dataset, ledger);
     if (ledger->refused > 0)
-        ops_warn(plan->options->observer,
-                 "warning: %zu entries in the ledger of %s are invalid or dated in the future, and "
-                 "are ignored; check the clocks",
-                 ledger->refused, item->name);
+        ops_incomplete(
+            plan->options->observer,
+            "warning: %zu entries in the ledger of %s are invalid or dated in the future, and "
+            "are ignored; check the clocks",
+            ledger->refused, item->name);
     free(datasets);
     return rc;
 }
@@ -287,6 +288,53 @@ static int check_successor(const struct restore_plan *plan, const struct restore
     return OPS_EUSAGE;
 }
 
+/* Returns true if the target or a saved ledger is of another cluster than this one. */
+static bool meets_other_cluster(const struct inventory *inventory, const uint8_t cluster[16])
+{
+    bool meets = memcmp(inventory->heads[0].cluster, cluster, 16) != 0;
+    for (size_t i = 0; i < inventory->catalog.count; i++)
+        meets |= inventory->points[i].header.kind == KHO_COLLECTION_LEDGER &&
+                 memcmp(inventory->points[i].header.cluster, cluster, 16) != 0;
+    return meets;
+}
+
+/* Fails if the point's cluster has stored a key again without knowing of its erasure, as after a
+ * failover that has lost that. The record may then be the erased one (R14.19). */
+static int check_proof(struct restore_plan *plan, const struct restore_item *item,
+                       struct ops_error *error)
+{
+    const struct inventory *inventory = &plan->inventory;
+    const struct point *point = &item->chain.point;
+    struct connection *connection = plan->remote.connection;
+    if (item->action != RESTORE_COPY || plan->options->accept_erased || item->ledger.count == 0 ||
+        !meets_other_cluster(inventory, point->cluster))
+        return 0;
+
+    struct ledger known = {.date_ms = item->ledger.date_ms};
+    struct inventory_unproven found = {.count = 0};
+    int rc = 0;
+    inventory_load_known(inventory, point->cluster, &known);
+    if (memcmp(inventory->heads[0].cluster, point->cluster, sizeof point->cluster) == 0)
+        rc = ledger_load(&known, connection, inventory_current(inventory, point->dataset), error);
+    if (rc == 0 && ledger_count_beyond(&item->ledger, &known) > 0)
+        rc = inventory_find_unproven(inventory, &item->chain, &item->ledger, &known,
+                                     item->settings.objects, connection->target.lanes, &found,
+                                     error);
+    ledger_fini(&known);
+    if (rc != 0 || found.count == 0)
+        return rc;
+
+    ops_fail(
+        error, OPS_EUSAGE,
+        "nothing was restored, because point %u of %s has %" PRIu64 " erased key%s that its "
+        "cluster has stored again without knowing of the erasure; restore an earlier point, or "
+        "add --accept-erased, and then erase each person who has not registered again",
+        point->number, point->collection, found.count, plural(found.count));
+    for (size_t i = 0; i < kho_min(found.count, INVENTORY_NAMED_MAX); i++)
+        ops_detail(error, "erased key: %s", found.keys[i].text);
+    return OPS_EUSAGE;
+}
+
 int erasures_plan(struct restore_plan *plan, struct ops_error *error)
 {
     int rc = 0;
@@ -295,9 +343,15 @@ int erasures_plan(struct restore_plan *plan, struct ops_error *error)
         if (item->settings.kind != KHO_COLLECTION_ORDINARY)
             continue;
 
+        /* A missing ledger must not stop the whole restore if its collection gets no records. */
+        plan->inventory.accepts_erased = plan->options->accept_erased || !restore_creates(item);
         rc = check_successor(plan, item, error);
         if (rc == 0)
             rc = load_ledgers(plan, item, &item->ledger, error);
+        plan->inventory.accepts_erased = plan->options->accept_erased;
+
+        if (rc == 0)
+            rc = check_proof(plan, item, error);
         if (rc == 0)
             rc = judge_ledger(plan, item, error);
     }

@@ -226,10 +226,11 @@ static void warn_of_kept(const struct restore_plan *plan)
     for (size_t i = 0; i < plan->item_count; i++) {
         const struct restore_item *item = &plan->items[i];
         if (is_kept(item) && item->settings.kind == KHO_COLLECTION_ORDINARY)
-            ops_warn(plan->options->observer,
-                     "warning: the options do not apply to %s, which the cluster already has; to "
-                     "replace its records, name it and add --take-over",
-                     item->name);
+            ops_incomplete(
+                plan->options->observer,
+                "warning: the options do not apply to %s, which the cluster already has; to "
+                "replace its records, name it and add --take-over",
+                item->name);
     }
 }
 

@@ -330,8 +330,8 @@ static void save_replaced(struct restore_plan *plan, const struct restore_item *
     if (backup_for_recovery(&plan->remote.connection->target, options->dir,
                             (const char *const[]){item->name, NULL}, &options->keyring,
                             options->observer, &failure) != 0)
-        ops_warn(options->observer, "warning: the latest writes to %s will be only in %s: %s",
-                 item->name, item->replaced, failure.message);
+        ops_incomplete(options->observer, "warning: the latest writes to %s will be only in %s: %s",
+                       item->name, item->replaced, failure.message);
 }
 
 /* Gives a single collection its name. Only a take-over also makes it LIVE, so the check that the

@@ -416,10 +416,11 @@ static int warn_of_unerased(struct restore_keys *keys, struct ops_error *error)
     }
 
     if (count > 0)
-        ops_warn(keys->plan->options->observer,
-                 "warning: %s still has %zu of the erased records; repeat each genuine erasure in "
-                 "this cluster; " LEDGER_ADVICE,
-                 item_of(keys)->name, count);
+        ops_incomplete(
+            keys->plan->options->observer,
+            "warning: %s still has %zu of the erased records; repeat each genuine erasure in "
+            "this cluster; " LEDGER_ADVICE,
+            item_of(keys)->name, count);
     return 0;
 }
 

@@ -974,6 +974,7 @@ static int plan_open(struct restore_plan *plan, const struct target *target,
         return rc;
 
     connection_refresh(plan->remote.connection);
+    plan->inventory.accepts_erased = options->accept_erased;
     rc = inventory_judge(&plan->inventory, plan->remote.connection, options->without_rules, error);
     if (rc == 0 && !whole)
         rc = find_chain(plan, error);
@@ -1066,14 +1067,20 @@ static void warn_of_unsaved(const struct restore_plan *plan, const struct restor
                      "warning: no point of %s has the deletions between the points %u and %u, so "
                      "those records return",
                      entry->collection, entry->number, entry[1].number);
-    if (item->unsaved_since_ms != 0)
+    if (item->unsaved_since_ms == 0)
+        return;
+
+    const char *name = chain->point.collection, *end = zoned_time(item->unsaved_since_ms, &time);
+    if (needs_point(plan))
         ops_warn(plan->options->observer,
-                 "warning: the points of %s end at %s, which is before --at; %s",
-                 item->chain.point.collection, zoned_time(item->unsaved_since_ms, &time),
-                 needs_point(plan)
-                     ? "the restore first takes another point, which can change this plan"
-                     : "any writes in between are not restored, unless you can still back them up "
-                       "first");
+                 "warning: the points of %s end at %s, which is before --at; the restore first "
+                 "takes another point, which can change this plan",
+                 name, end);
+    else
+        ops_incomplete(plan->options->observer,
+                       "warning: the points of %s end at %s, which is before --at; any writes in "
+                       "between are not restored, unless you can still back them up first",
+                       name, end);
 }
 
 /* Returns true if the restore brings back what the cluster lacks, and so adds no second copy. */

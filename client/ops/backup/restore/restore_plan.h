@@ -28,6 +28,7 @@ struct restore_options {
     uint64_t trust_until_ms;
     bool plan_only;       /* the plan will not be carried out, so it takes no backup point */
     bool accept_erasures; /* the caller goes on whatever the items' `at_stake` is */
+    bool accept_erased;   /* it goes on although erased records may return */
     /* For one collection. */
     uint32_t point;   /* 0 for the latest */
     const char *name; /* the name that it gets; see remote_check_name() */

@@ -509,9 +509,12 @@ class Erase(_ReceiptCall):
         keys: Iterable[Data],
         part: int,
         parts: int,
+        accept_absent: bool,
         timeout: float | None,
     ) -> None:
         super().__init__(operation, timeout)
+        if accept_absent:
+            self.request.flags |= native.REQUEST_ACCEPT_ABSENT
         self._set_collection(collection)
         self._set_rows([_row(key, b"") for key in _checked_batch(keys)])
         self.request.part = unsigned(part, "part", 16)

@@ -392,6 +392,7 @@ class Client:
         *,
         part: int = 0,
         parts: int = 1,
+        accept_absent: bool = False,
         timeout: float | None = None,
     ) -> Receipt:
         """Delete 1 to 4,096 keys, and have the nodes erase them from disk.
@@ -403,11 +404,16 @@ class Client:
         uploads. After E2BIG, erase it in parts, as for erase_groups().
 
         Raises:
-            Error: Records may have been deleted without a receipt, so repeat
+            Error: After ENOTFOUND, nothing was deleted, because the cluster
+                has no record or tombstone of the key that `detail` names. Set
+                `accept_absent` if the person may be only in backups. Otherwise
+                records may have been deleted without a receipt, so repeat
                 the call. After EHELD, `detail` names the legal hold's case.
         """
         operation = native.OP_ERASE
-        call = calls.Erase(operation, collection, keys, part, parts, timeout)
+        call = calls.Erase(
+            operation, collection, keys, part, parts, accept_absent, timeout
+        )
         return self._run(call)
 
     def erase_groups(
@@ -417,6 +423,7 @@ class Client:
         *,
         part: int = 0,
         parts: int = 1,
+        accept_absent: bool = False,
         timeout: float | None = None,
     ) -> Receipt:
         """Work like erase() for 1 to 256 groups, such as "42" for "42/name".
@@ -426,7 +433,9 @@ class Client:
         erase each `part`, counted from 0.
         """
         operation = native.OP_ERASE_GROUPS
-        call = calls.Erase(operation, collection, groups, part, parts, timeout)
+        call = calls.Erase(
+            operation, collection, groups, part, parts, accept_absent, timeout
+        )
         return self._run(call)
 
     def advance_receipt(

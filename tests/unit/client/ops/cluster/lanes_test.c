@@ -42,7 +42,7 @@ static int work(struct lane *lane, void *arg, struct ops_error *error)
 
 static int run_with(int status, struct ops_error *error)
 {
-    const struct ops_observer observer = {warning_cb, progress_cb, NULL};
+    const struct ops_observer observer = {.warning = warning_cb, .progress = progress_cb};
     struct lanes lanes = {.count = COUNT,
                           .threads = 2,
                           .work = work,

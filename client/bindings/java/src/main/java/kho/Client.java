@@ -413,8 +413,9 @@ public final class Client implements AutoCloseable {
      * until it is complete. In a collection of objects, a key stands for the object with all of its
      * uploads. After {@code E2BIG}, erase it in parts.
      *
-     * @throws KhoException after which records may have been deleted without a receipt, so repeat
-     *     the call. The message of {@code EHELD} names the legal hold's case.
+     * @throws KhoException with {@code ENOTFOUND} if the cluster has no record or tombstone of a key.
+     *     Nothing was deleted then. Otherwise records may have been deleted without a receipt, so
+     *     repeat the call. The message of {@code EHELD} names the legal hold's case.
      */
     public Receipt erase(String collection, List<byte[]> keys) {
         return erase(collection, keys, 0, 1);
@@ -422,7 +423,17 @@ public final class Client implements AutoCloseable {
 
     /** Works like {@link #erase(String, List)}, with parts as for groups. */
     public Receipt erase(String collection, List<byte[]> keys, int part, int parts) {
-        return erasePart(byKeys(Op.ERASE, collection, keys), part, parts);
+        return erase(collection, keys, part, parts, false);
+    }
+
+    /**
+     * Works like {@link #erase(String, List, int, int)}.
+     *
+     * @param acceptAbsent whether to erase keys without a record too, because backups may have one
+     */
+    public Receipt erase(
+            String collection, List<byte[]> keys, int part, int parts, boolean acceptAbsent) {
+        return erasePart(byKeys(Op.ERASE, collection, keys), part, parts, acceptAbsent);
     }
 
     /**
@@ -441,16 +452,27 @@ public final class Client implements AutoCloseable {
      * @throws IllegalArgumentException if a number is out of range
      */
     public Receipt eraseGroups(String collection, List<byte[]> groups, int part, int parts) {
-        return erasePart(byKeys(Op.ERASE_GROUPS, collection, groups), part, parts);
+        return eraseGroups(collection, groups, part, parts, false);
     }
 
-    private Receipt erasePart(Request request, int part, int parts) {
+    /**
+     * Works like {@link #eraseGroups(String, List, int, int)}.
+     *
+     * @param acceptAbsent whether to erase empty groups too, because backups may have records
+     */
+    public Receipt eraseGroups(
+            String collection, List<byte[]> groups, int part, int parts, boolean acceptAbsent) {
+        return erasePart(byKeys(Op.ERASE_GROUPS, collection, groups), part, parts, acceptAbsent);
+    }
+
+    private Receipt erasePart(Request request, int part, int parts, boolean acceptAbsent) {
         if (part < 0 || part >= parts || parts > 32_768) {
             throw new IllegalArgumentException("invalid part " + part + " of " + parts
                     + ": use up to 32,768 parts, and count them from 0");
         }
         request.part = part;
         request.parts = parts;
+        request.flags |= acceptAbsent ? Libkho.CRequest.FLAG_ACCEPT_ABSENT : 0;
         return run(request, Completion::receipt);
     }
 
