@@ -381,6 +381,27 @@ static void print_repair_job(const struct snapshot *snapshot)
                   job->seconds_left > 0 ? human_seconds((double)job->seconds_left, &left) : "");
 }
 
+/* Names the nodes whose votes make calls wait for another replica (R16.8), and what ends that. */
+static void print_unconfirmed(const struct snapshot *snapshot)
+{
+    const char *first = NULL;
+    size_t count = 0;
+    LIST_EACH (node, snapshot->nodes)
+        if (node->status == 0 && node->stats[STAT_unconfirmed] != 0 && count++ == 0)
+            first = node->name;
+
+    struct small_text others = {""};
+    if (count > 1)
+        snprintf(others.text, sizeof others.text, " and %zu more", count - 1);
+    if (count > 0)
+        PRINT_ROW("Restart",
+                  "node %s%s %s unconfirmed, so a silent node can delay calls by 2 s; %s", first,
+                  others.text, count > 1 ? "are" : "is",
+                  snapshot_nodes_responding(snapshot) == snapshot->nodes.count
+                      ? "the repair daemon or 'kho repair' ends that"
+                      : "a repair ends that once each missing node is back or replaced");
+}
+
 static void print_rotations(const struct snapshot *snapshot)
 {
     struct small_text time;
@@ -684,6 +705,7 @@ void snapshot_print(const struct snapshot *snapshot, bool details)
     print_live(&snapshot->probe);
 
     print_repair_job(snapshot);
+    print_unconfirmed(snapshot);
     print_backups(snapshot);
     print_offsite(snapshot);
     print_mirrors(snapshot, details);
