@@ -311,7 +311,8 @@ static uint64_t replicas_fence(const struct replicas *replicas)
 }
 
 /* Returns true if the quorum needs the vote of an unconfirmed replica, and a request is in flight
- * that is worth waiting for (R16.8). */
+ * that is worth waiting for (R16.8). A short deadline does not shorten the wait, because a feed
+ * never returns to a change that it has passed. */
 static bool replicas_await_peer(struct client *client, struct changes *changes,
                                 const struct replicas *replicas, struct kho_now now)
 {
@@ -327,7 +328,7 @@ static bool replicas_await_peer(struct client *client, struct changes *changes,
         const struct changes_source *source = replicas->sources[k];
         const struct session *session = routing_session(client, source->node, source->shard, now);
         if ((replicas->requested & replica_bit(k)) != 0 && session != NULL &&
-            session_may_know_more(session, source->requested_ns, now)) {
+            session_may_know_more(session, source->requested_ns, CLIENT_NEVER, now)) {
             changes->due_ns = kho_min(changes->due_ns, now.mono_ns + UNCONFIRMED_POLL_NS);
             return true;
         }

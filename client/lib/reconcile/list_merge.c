@@ -421,7 +421,8 @@ static bool merge_awaits_peer(struct client *client, struct merge *merge,
     for (uint32_t k = 0; k < run->replicas; k++) {
         const struct merge_replica *replica = &merge->per_replica[run->shards[k]];
         const struct session *session = routing_session(client, replica->node, replica->shard, now);
-        if (session == NULL || !session_may_know_more(session, merge->awaited_since_ns, now))
+        if (session == NULL ||
+            !session_may_know_more(session, merge->awaited_since_ns, merge->call_timeout_ns, now))
             continue;
         if (!replica->requested)
             merge_send(client, merge, run->shards[k], now);

@@ -100,6 +100,7 @@ struct merge {
      * For a repair, the merge queries all replicas, waits for all, and fails only if memory runs
      * out. */
     bool by_quorum;
+    uint64_t call_timeout_ns; /* with `by_quorum`: limits the wait for more than a quorum (R16.8) */
     /* If set, one replica per run sends its records along with its index entries. That is the first
      * one queried that is not joining, or replica `source` without `by_quorum`. */
     bool with_records;

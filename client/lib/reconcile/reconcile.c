@@ -300,7 +300,7 @@ static bool reconcile_has_source(const struct reconcile *reconcile,
 }
 
 /* Returns true if a quorum may need the vote of an unconfirmed replica, and a probe is in flight
- * that is worth waiting for (R16.8). Its timeout limits the wait. */
+ * that is worth waiting for (R16.8). */
 static bool reconcile_awaits_peer(const struct reconcile *reconcile, struct kho_now now)
 {
     bool unconfirmed = false, awaited = false;
@@ -309,7 +309,8 @@ static bool reconcile_awaits_peer(const struct reconcile *reconcile, struct kho_
         if (!replica->requested)
             unconfirmed |= replica->unconfirmed;
         else if (replica->request.session != NULL)
-            awaited |= session_may_know_more(replica->request.session, now.mono_ns, now);
+            awaited |= session_may_know_more(replica->request.session, replica->probed_ns,
+                                             reconcile->call_timeout_ns, now);
     }
     return unconfirmed && awaited && !KHO_MUTATION(probe_trusts_unconfirmed);
 }
@@ -332,6 +333,15 @@ static void reconcile_end_probe_if_done(struct client *client, struct reconcile 
 
     if (!waiting || (enough && !reconcile_awaits_peer(reconcile, now)))
         reconcile_probe_done(client, reconcile, now);
+}
+
+void reconcile_poll(struct client *client, struct reconcile *reconcile, struct kho_now now)
+{
+    bool unconfirmed = false;
+    for (uint32_t k = 0; k < reconcile->replicas; k++)
+        unconfirmed |= reconcile->per_replica[k].unconfirmed;
+    if (unconfirmed && reconcile->phase == RECONCILE_PROBE)
+        reconcile_end_probe_if_done(client, reconcile, now);
 }
 
 static void reconcile_probe_frame(struct client *client, struct request *request,
@@ -415,6 +425,7 @@ static int reconcile_probe_send(struct client *client, struct reconcile *reconci
     }
 
     replica->next = replica->count = 0;
+    replica->probed_ns = now.mono_ns;
     replica->suspect = replica->unconfirmed = false;
     replica->request = (struct request){
         .type = WIRE_PROBE,

@@ -79,7 +79,8 @@ struct reconcile_replica {
     /* The first slot of the write in flight, and the number of its records that are not yet
      * acknowledged. During a probe, `count` is the number of entries received. */
     uint32_t first, count;
-    uint32_t next; /* the slot at which the next write begins */
+    uint32_t next;      /* the slot at which the next write begins */
+    uint64_t probed_ns; /* when its latest probe was sent */
     bool suspect, unconfirmed;
     int status;  /* why the replica failed, if its bit is set in reconcile.failed */
     int refusal; /* the first error with which the replica refused a copy */
@@ -96,7 +97,8 @@ struct reconcile {
     /* A listing sets this: a quorum must respond and have the version. A repair instead updates all
      * responding replicas. */
     bool by_quorum;
-    bool headers_only; /* the owner does not need the values; only for a listing */
+    uint64_t call_timeout_ns; /* with `by_quorum`: limits the wait for more than a quorum (R16.8) */
+    bool headers_only;        /* the owner does not need the values; only for a listing */
     /* Only for a repair: an admin has accepted a loss of data, so the newest version is copied even
      * if no quorum has it. */
     bool loss_accepted;
@@ -141,6 +143,9 @@ struct reconcile {
 
 /* Starts to reconcile the entries. Returns 0, or -ENOMEM with no request in flight. */
 int reconcile_start(struct client *client, struct reconcile *reconcile, struct kho_now now);
+/* Ends a wait for more than a quorum if that has lasted long enough (R16.8). A listing calls this
+ * now and then. The reconciliation may end within the call. */
+void reconcile_poll(struct client *client, struct reconcile *reconcile, struct kho_now now);
 /* Cancels the requests in flight and frees the private memory. A zeroed struct is allowed. */
 void reconcile_stop(struct client *client, struct reconcile *reconcile);
 

@@ -126,7 +126,8 @@ static bool attempt_accepted(const struct session *session)
            (session->state == SESSION_CONNECTING && session->connect_op.accepted);
 }
 
-bool session_may_know_more(const struct session *session, uint64_t since_ns, struct kho_now now)
+bool session_may_know_more(const struct session *session, uint64_t since_ns, uint64_t timeout_ns,
+                           struct kho_now now)
 {
     int error = session->state == SESSION_UP || attempt_accepted(session) ? 0 : session->error;
     bool absent = error == -ECONNREFUSED || error == -EHOSTUNREACH || error == -ENETUNREACH;
@@ -137,7 +138,8 @@ bool session_may_know_more(const struct session *session, uint64_t since_ns, str
     /* An overloaded node has closed the connection itself, so that silence says nothing. */
     if (!session_overloaded(session))
         since_ns = kho_min(since_ns, session_not_serving_since(session));
-    return now.mono_ns < since_ns + UNCONFIRMED_WAIT_NS || KHO_MUTATION(hung_replica_awaited);
+    uint64_t wait_ns = kho_min(UNCONFIRMED_WAIT_NS, timeout_ns / 2);
+    return now.mono_ns < since_ns + wait_ns || KHO_MUTATION(hung_replica_awaited);
 }
 
 /* Returns true if calls may need this failing node: the session is an ad hoc connection, there is

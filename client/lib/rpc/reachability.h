@@ -55,8 +55,10 @@ bool session_unavailable(const struct client *client, const struct session *sess
 bool session_lost(const struct client *client, const struct session *session, struct kho_now now);
 /* Returns true if a quorum that relies on an unconfirmed replica must wait for this node (R16.8).
  * It need not if the node is unavailable or refuses connections. Nor does it once the call's wait,
- * which began at `since_ns`, or the node's silence has lasted for UNCONFIRMED_WAIT_NS. */
-bool session_may_know_more(const struct session *session, uint64_t since_ns, struct kho_now now);
+ * which began at `since_ns`, or the node's silence has lasted for UNCONFIRMED_WAIT_NS or for half
+ * of `timeout_ns`. That is the call's timeout, or CLIENT_NEVER if the call should rather expire. */
+bool session_may_know_more(const struct session *session, uint64_t since_ns, uint64_t timeout_ns,
+                           struct kho_now now);
 /* Returns the error for an unavailable session: KHO_EUNAVAILABLE, or why the node at the address is
  * not the node that the map names. */
 int session_unavailable_error(const struct session *session);

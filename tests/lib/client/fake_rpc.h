@@ -46,9 +46,11 @@ uint64_t session_not_serving_since(const struct session *session)
     return CLIENT_NEVER;
 }
 
-bool session_may_know_more(const struct session *session, uint64_t since_ns, struct kho_now at)
+bool session_may_know_more(const struct session *session, uint64_t since_ns, uint64_t timeout_ns,
+                           struct kho_now at)
 {
     (void)session;
+    (void)timeout_ns;
     return at.mono_ns < since_ns + UNCONFIRMED_WAIT_NS;
 }
 

@@ -54,6 +54,7 @@ static void test_corrupt_block_with_footer(void **state)
     struct wire_probe_response before = story_probe(s, 1, "r17"), probe = before;
     assert_int_equal(before.state, WIRE_PRESENT);
     assert_int_equal(node_stat(&s->nodes[1], STAT_damage_markers), 0);
+    assert_int_equal(story_repair(s, NULL), 0); /* reads avoid an unconfirmed replica */
     for (unsigned round = 0; round < 50 && probe.state == WIRE_PRESENT; round++) {
         story_expect_filled(s, s->client, "r", 40);
         probe = story_probe(s, 1, "r17");

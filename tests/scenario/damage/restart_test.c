@@ -237,6 +237,145 @@ static void test_wait_is_limited(void **state)
     story_end(s);
 }
 
+/* Returns a cluster with the record "k", in which only node 1 is unconfirmed. */
+static struct story *begin_restarted(void)
+{
+    struct story *s = begin();
+    restart(s, 1);
+    story_run_ms(s, 15000);
+    story_put(s, "k", "value");
+    story_flush(s);
+    return s;
+}
+
+/* Returns how often the first client has sent something to the node. */
+static uint64_t count_sends(struct story *s, unsigned node)
+{
+    const struct endpoint *endpoint = s->client->client->endpoints[node];
+    uint64_t count = 0;
+    for (uint32_t shard = 0; shard < endpoint->shards; shard++)
+        count += endpoint->sessions[shard] != NULL ? endpoint->sessions[shard]->send_serial : 0;
+    return count;
+}
+
+/* Gets ask only the two confirmed replicas, and return to the third after its confirmation. */
+static void test_confirmed_quorum_suffices(void **state)
+{
+    (void)state;
+    enum { GETS = 200 };
+    struct story *s = begin_restarted();
+    uint64_t before = count_sends(s, 1);
+    for (unsigned i = 0; i < GETS; i++)
+        story_expect(s, "k", "value");
+    assert_in_range(count_sends(s, 1) - before, 0, GETS / 10);
+
+    assert_int_equal(story_repair(s, NULL), 0);
+    story_run_ms(s, 6000);
+    before = count_sends(s, 1);
+    for (unsigned i = 0; i < GETS; i++)
+        story_expect(s, "k", "value");
+    assert_in_range(count_sends(s, 1) - before, GETS / 4, GETS);
+    story_end(s);
+}
+
+/* Lists all records in calls with this deadline, and returns their number. */
+static size_t count_listed(struct story *s, uint32_t deadline_ms)
+{
+    struct kho_cursor cursor = {0};
+    size_t count = 0;
+    for (bool done = false; !done;) {
+        struct call_result call = {0};
+        story_await(s, &call,
+                    submit_list(&call, s->client, "records", &cursor, 100, KHO_LIST_WITH_VALUES,
+                                deadline_ms));
+        assert_int_equal(call.status, 0);
+        count += call.count;
+        cursor = call.next_cursor;
+        done = call.list_done != 0;
+        call_result_fini(&call);
+    }
+    return count;
+}
+
+/* A replica that stalls makes no get, put or listing miss a short deadline. */
+static void test_short_deadline_is_met(void **state)
+{
+    (void)state;
+    enum { GET, PUT, LIST, VERBS };
+    for (int verb = GET; verb < VERBS; verb++) {
+        struct story *s = begin_restarted();
+        size_t records = count_listed(s, 0);
+        node_pause(&s->nodes[2], 100 * SIM_S);
+        if (verb == GET)
+            assert_int_equal(story_read(s, s->client, CLIENT_GET, "k", QUICK_MS).status, 0);
+        else if (verb == PUT)
+            assert_int_equal(
+                story_write(s, s->client, CLIENT_PUT, "k", "next", NULL, QUICK_MS).status, 0);
+        else
+            assert_int_equal(count_listed(s, QUICK_MS), records);
+        story_end(s);
+    }
+}
+
+/* A conditional write rather misses its deadline than replaces a write that it has not seen. */
+static void test_short_deadline_loses_nothing(void **state)
+{
+    (void)state;
+    struct story *s = begin();
+    struct call_result call;
+    struct kho_version old = lose_update(s, "old");
+    write_begin(s, 0, item_if("wrong", KHO_IF_VERSION, old), QUICK_MS, &call);
+    expect_result(result_of(s, 0, &call), KHO_EDEADLINE, KHO_NOT_APPLIED);
+    story_expect(s, "k", "new");
+    story_end(s);
+}
+
+/* A client that has found a node silent does not wait for it again, however long it stays away. */
+static void test_silent_node_is_awaited_once(void **state)
+{
+    (void)state;
+    for (int hung = 0; hung < 2; hung++) {
+        struct story *s = begin_restarted();
+        if (hung)
+            node_pause(&s->nodes[2], 1000 * SIM_S);
+        else
+            node_power_cut(&s->nodes[2]);
+        story_expect(s, "k", "value");
+        for (unsigned i = 0; i < 200; i++) {
+            struct outcome got = story_call(s, i % 2 == 0 ? CLIENT_GET : CLIENT_PUT, "k",
+                                            i % 2 == 0 ? NULL : "value");
+            assert_int_equal(got.status, 0);
+            assert_in_range(got.took_ms, 0, QUICK_MS);
+            story_run_ms(s, 700);
+        }
+        story_end(s);
+    }
+}
+
+/* A replica stalls at any moment of a listing that must settle a record. The wait stays limited. */
+static void test_listing_survives_stall(void **state)
+{
+    (void)state;
+    for (uint64_t after_us = 0; after_us < 3000; after_us += 100) {
+        struct story *s = begin();
+        struct call_result call = {0};
+        node_kill(&s->nodes[1]);
+        story_put(s, "k", "value");
+        restart_clients(s);
+        story_start(s, 1);
+        story_run_ms(s, 15000);
+        story_put(s, "other", "value");
+        story_flush(s);
+
+        int submitted = submit_list(&call, s->client, "records", &(struct kho_cursor){0}, 100,
+                                    KHO_LIST_WITH_VALUES, 2900);
+        cluster_run(s->cluster, after_us * SIM_US);
+        node_pause(&s->nodes[2], 100 * SIM_S);
+        assert_int_equal(story_finish(s, &call, submitted), 0);
+        story_end(s);
+    }
+}
+
 /* Only a repair that reaches every node, and covers every collection, confirms a shard. */
 static void test_partial_repair_confirms_nothing(void **state)
 {
@@ -327,6 +466,11 @@ int main(void)
         cmocka_unit_test(test_blank_copy),
         cmocka_unit_test(test_quorum_serves),
         cmocka_unit_test(test_wait_is_limited),
+        cmocka_unit_test(test_confirmed_quorum_suffices),
+        cmocka_unit_test(test_short_deadline_is_met),
+        cmocka_unit_test(test_short_deadline_loses_nothing),
+        cmocka_unit_test(test_silent_node_is_awaited_once),
+        cmocka_unit_test(test_listing_survives_stall),
         cmocka_unit_test(test_partial_repair_confirms_nothing),
         cmocka_unit_test(test_restart_voids_confirmation),
         cmocka_unit_test(test_late_write),

@@ -12,6 +12,18 @@ bool unconfirmed_unneeded(const struct key_op *key_op, replica_mask_t votes)
     return placements_have_quorum(key_op->placements, votes);
 }
 
+/* Returns the timeout that limits the wait. A conditional write or a rewrite would make an older
+ * value permanent, so it rather expires. */
+static uint64_t limiting_timeout_ns(const struct key_op *key_op)
+{
+    bool conditional =
+        kv_call_is_write(key_op->call) && key_op_requirement(key_op).kind != KHO_ALWAYS;
+    bool rewrites =
+        key_op->state == KEY_OP_READING_TO_REWRITE ||
+        (key_op->state == KEY_OP_PREPARING && ballot_of(key_op)->kind == BALLOT_REWRITE);
+    return conditional || rewrites ? CLIENT_NEVER : call_timeout_ns(&key_op->call->call);
+}
+
 bool unconfirmed_must_wait(struct key_op *key_op, replica_mask_t votes, replica_mask_t missing,
                            struct kho_now now)
 {
@@ -25,8 +37,10 @@ bool unconfirmed_must_wait(struct key_op *key_op, replica_mask_t votes, replica_
     /* A wait that has timed out keeps its start, so that later rounds do not wait in vain too. */
     if (proposer->awaited_since_ns == 0)
         proposer->awaited_since_ns = now.mono_ns;
+    uint64_t timeout_ns = limiting_timeout_ns(key_op);
     REPLICA_FOREACH (r, key_op)
-        proposer->awaits_peer |= (missing & replica_op_bit(r)) != 0 &&
-                                 session_may_know_more(r->session, proposer->awaited_since_ns, now);
+        proposer->awaits_peer |=
+            (missing & replica_op_bit(r)) != 0 &&
+            session_may_know_more(r->session, proposer->awaited_since_ns, timeout_ns, now);
     return proposer->awaits_peer;
 }
