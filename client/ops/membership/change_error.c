@@ -91,8 +91,7 @@ static int describe_status(struct rebalance *rebalance, const struct kho_node_ch
                 error, rc,
                 "node %s still responds at its old address, and the node at %s is empty; move "
                 "its records there under a new name with 'kho node replace %s%s NEW %s', or stop "
-                "it "
-                "first if they are lost",
+                "it first if they are lost",
                 name, wanted->address, shell_dashes(name), name, wanted->address);
         return ops_fail(error, rc,
                         "node %s still holds partitions; run 'kho node drain %s%s' first", name,

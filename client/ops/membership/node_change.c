@@ -120,8 +120,7 @@ static int check_repeated_add(const struct connection *connection,
     if (other_weight)
         ops_detail(&differences,
                    "node %s is already in the map, but its weight is %u, not %u; 'kho node "
-                   "set-weight %s%s "
-                   "%u' changes it",
+                   "set-weight %s%s %u' changes it",
                    name, node.weight, wanted->weight, shell_dashes(name), name, wanted->weight);
 
     /* Unless the old node is missing, the first difference becomes the error's message. */

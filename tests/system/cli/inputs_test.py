@@ -217,6 +217,16 @@ def test_advised_commands_work_for_names_that_begin_with_a_dash(cluster):
     assert follow(unlisted, r"'kho (auditor add .*)'") == "auditor add -- -main"
 
 
+def test_advised_commands_work_for_a_node_whose_name_begins_with_a_dash(clusters):
+    single, node = clusters.loopback("a", secure=False), clusters.member("dashed", secure=False)
+    node.start()
+    single.kho("node", "add", "--", "-b", node.address)
+    refusal = single.kho("node", "add", "--weight", "2", "--", "-b", node.address, expect=None)
+    advice = re.search(r"'kho (node set-weight .*)'", refusal.text)
+    assert advice[1] == "node set-weight -- -b 2"
+    single.kho(*advice[1].split())
+
+
 def test_the_dir_of_a_job_overrides_the_cluster_of_its_file():
     write("job.conf", b"cluster = 127.0.0.1:1\n")
     refused("trial holds no local cluster", AGENT, "repair", "--config", "job.conf", "--dir", "trial")
