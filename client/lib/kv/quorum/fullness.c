@@ -35,6 +35,10 @@ bool fullness_forbids_proposal(struct client *client, struct key_op *key_op)
     if (full == 0 || !proposes_put(key_op))
         return false;
 
+    /* The nodes take an admin's word that KHO_IF_VERSION_KEEP_AGE repeats the stored value. */
+    if (!version_is_zero(key_op_condition(key_op).previous) && !client_is_restricted(client))
+        return false;
+
     key_op->error = ballot->disk_full != 0 ? KHO_ENOSPACE : KHO_EFULL;
     REPLICA_FOREACH (r, key_op)
         if ((full & replica_op_bit(r)) != 0)
