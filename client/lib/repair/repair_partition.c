@@ -218,7 +218,8 @@ static int unit_prove_complete(struct client *client, struct repair_unit *unit)
  * Q old replicas must have been listed, and the following new replicas must have every record that
  * was listed:
  * - a majority of the new placement;
- * - every reachable new replica, because the old ones are released afterwards;
+ * - every reachable new replica, because the old ones are released afterwards, except that one
+ *   without room for copies counts as unreachable (R4);
  * - every joining replica, because finishing the rebalance would otherwise lose one copy. */
 static void unit_prove_moved(struct repair_unit *unit)
 {
@@ -227,7 +228,7 @@ static void unit_prove_moved(struct repair_unit *unit)
     if (!unit_enough_listed(unit, placements.previous, 0, placement_quorum(placements.previous)) ||
         !placement_has_quorum(placements.current, complete) ||
         (placements_joining(placements) & (replica_mask_t)~complete) != 0 ||
-        (unit->listed & placements.current & (replica_mask_t)~complete) != 0)
+        (unit->listed & placements.current & (replica_mask_t) ~(complete | unit->exhausted)) != 0)
         unit->moved = false;
 }
 
@@ -292,8 +293,12 @@ int repair_unit_reconciled(struct client *client, struct repair_unit *unit, int 
     for (uint32_t k = 0; k < reconcile->replicas; k++) {
         if ((reconcile->failed & replica_bit(k)) != 0)
             repair_exclude_node(repair, reconcile->nodes[k], reconcile->per_replica[k].status);
-        if (reconcile->per_replica[k].refusal != 0 && repair->refusal == 0)
-            repair->refusal = reconcile->per_replica[k].refusal;
+
+        int refusal = reconcile->per_replica[k].refusal;
+        if (refusal == KHO_ENOSPACE || refusal == KHO_EFULL)
+            unit->exhausted |= replica_bit(k);
+        if (repair->refusal == 0)
+            repair->refusal = refusal;
     }
     if (reconcile->settle_error != 0)
         repair_note_error(repair, reconcile->settle_error);
@@ -568,7 +573,7 @@ static void unit_collection_begin(struct client *client, struct repair_unit *uni
 
     /* Every replica counts as listed until it misses a page. */
     unit->listed = placements_all(merge->placements);
-    unit->damaged = unit->suspects = unit->incomplete = 0;
+    unit->damaged = unit->suspects = unit->incomplete = unit->exhausted = 0;
     unit->lost_before = unit->lost;
     unit->lost_first = unit->lost_last = (struct version){0};
     unit->records = 0;

@@ -105,6 +105,7 @@ struct repair_unit {
     replica_mask_t damaged; /* replicas that reported a damage marker in some page */
     replica_mask_t suspects;
     replica_mask_t incomplete; /* replicas that still lack a record */
+    replica_mask_t exhausted;  /* replicas that have had no room for a copy */
     uint32_t lost;
     struct version lost_first, lost_last; /* lowest and highest lost version in the collection */
     uint32_t lost_before;                 /* the value of `lost` when the collection was started */

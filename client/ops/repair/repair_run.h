@@ -9,7 +9,7 @@ struct repair_run {
     int status;
     bool done;                       /* false if the repair could not start */
     struct kho_repair_result result; /* `losses` is a copy, freed by repair_run_fini() */
-    struct remedy_text remedy;       /* advice about a node that was refused; may be empty */
+    struct remedy_text remedy;       /* advice about a refused or full node; may be empty */
     const struct ops_observer *observer;
     struct waited_status waited;
 };

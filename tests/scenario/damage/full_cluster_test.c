@@ -228,6 +228,47 @@ static void an_exhausted_disk_stops_no_put(void **state)
     story_end(s);
 }
 
+/* No repair can complete such a node, so a rebalance does not wait for that. */
+static void an_exhausted_disk_stops_no_rebalance(void **state)
+{
+    (void)state;
+    struct story *s = begin_with_full_disks();
+    struct vdisk *disk = s->nodes[1].disk;
+    vdisk_faults(disk)->space_max = vdisk_space_used(disk) + RESERVE_BYTES / 2 - MIB;
+    story_run_ms(s, 1100);
+    uint32_t first = RECORDS_MAX / 2, end = first + 2 * SEGMENT_BYTES / VALUE_BYTES_MAX;
+    for (uint32_t i = first; i < end; i += BATCH)
+        assert_int_equal(call_batch(s, CLIENT_PUT, large, i, 1, RECORDS_MAX), 0);
+    assert_int_equal(story_repair(s, NULL), KHO_ENOSPACE);
+
+    expect_node_joins(s, KHO_NODE_ADD);
+    for (uint32_t i = first; i < end; i += BATCH)
+        assert_int_equal(call_batch(s, CLIENT_GET, large, i, 1, RECORDS_MAX), 0);
+    story_end(s);
+}
+
+/* The sweep writes an object's head back before it deletes the chunks of its predecessors. */
+static void only_an_admin_writes_a_value_back(void **state)
+{
+    (void)state;
+    struct story *s = begin_with_full_disks();
+    node_kill(&s->nodes[0]); /* so that the quorum needs the full node */
+    for (unsigned i = 0; i < 3; i++) {
+        const struct kho_item item = {.key = "kept",
+                                      .key_len = 4,
+                                      .value = "1",
+                                      .value_len = 1,
+                                      .condition = KHO_IF_VERSION_KEEP_AGE,
+                                      .version = story_call(s, CLIENT_GET, "kept", NULL).version};
+        struct sim_client *writer = i == 0 ? s->client : s->admin;
+        struct call_result call = {0};
+        story_await(s, &call, submit_records(&call, writer, CLIENT_PUT, "records", &item, 1, 0));
+        assert_int_equal(call.results[0].status, i == 0 ? KHO_ENOSPACE : 0);
+        call_result_fini(&call);
+    }
+    story_end(s);
+}
+
 static void a_dead_node_is_replaced(void **state)
 {
     (void)state;
@@ -380,6 +421,8 @@ int main(void)
         cmocka_unit_test(full_disks),
         cmocka_unit_test(replicas_stay_equal),
         cmocka_unit_test(an_exhausted_disk_stops_no_put),
+        cmocka_unit_test(an_exhausted_disk_stops_no_rebalance),
+        cmocka_unit_test(only_an_admin_writes_a_value_back),
         cmocka_unit_test(a_dead_node_is_replaced),
         cmocka_unit_test(full_indexes),
         cmocka_unit_test(full_quota),
