@@ -18,7 +18,8 @@ struct replica_set {
     uint32_t replicas;
     /* One mask per bit of enum ability: the replicas that have that ability. */
     replica_mask_t respond, vote, supply, write, promise, intact, restart;
-    replica_mask_t working; /* the replicas that have all abilities */
+    /* The replicas that have all abilities, or are merely full, in which case they miss no put. */
+    replica_mask_t working;
     replica_mask_t full, stopping;
 };
 
@@ -57,7 +58,8 @@ static void replica_set_init(struct replica_set *set, const struct map *map,
     for (uint32_t k = 0; k < set->count; k++) {
         const struct availability_node *node = &nodes[set->nodes[k]];
         unsigned abilities = abilities_in(node, partition);
-        set->full |= bit_if(node->shards[partition % node->shard_count].full, k);
+        bool full = node->shards[partition % node->shard_count].full;
+        set->full |= bit_if(full, k);
         set->respond |= bit_if(has_all(abilities, ABILITY_RESPOND), k);
         set->vote |= bit_if(has_all(abilities, ABILITY_RESPOND | ABILITY_VOTE), k);
         set->supply |= bit_if(has_all(abilities, ABILITY_RESPOND | ABILITY_SUPPLY), k);
@@ -65,7 +67,7 @@ static void replica_set_init(struct replica_set *set, const struct map *map,
         set->promise |= bit_if(has_all(abilities, ABILITY_PROMISE), k);
         set->intact |= bit_if(has_all(abilities, ABILITY_INTACT), k);
         set->restart |= bit_if(has_all(abilities, ABILITY_RESTART), k);
-        set->working |= bit_if(abilities == ABILITY_ALL, k);
+        set->working |= bit_if((abilities | (full ? ABILITY_WRITE : 0)) == ABILITY_ALL, k);
         set->stopping |= bit_if(node->stopping, k);
     }
 }
