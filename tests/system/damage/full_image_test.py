@@ -70,6 +70,9 @@ def kill_on_full_disk(story, member):
 
 def refused(members, load, audited):
     assert load.process.poll() is None, "the load is still running"
+    if not audited:  # The load overwrites its keys, so only new ones take the space that compaction frees.
+        members.kho("--deadline", "1s", "put", "probes", os.urandom(8).hex(), "-", stdin=os.urandom(2 * MIB),
+                    expect=None, within=30)
     result = put(members)
     return "cannot write to its audit log" in result.text if audited else result.code == 6
 
