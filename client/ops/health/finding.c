@@ -73,7 +73,9 @@ static char *render_command(const struct snapshot *snapshot, const struct findin
     const int len = (int)(options - template) - words_len;
     char *arguments = ops_format(" %.*s", len > 0 ? len : 0, template + words_len);
     char *filled = render(snapshot, finding, facts, arguments);
-    char *chosen = filled != NULL && strstr(filled, " -") != NULL
+
+    /* The option --all stands in place of the arguments. */
+    char *chosen = filled != NULL && strstr(filled, " -") != NULL && strcmp(filled, " --all") != 0
                        ? ops_format("%.*s%s --%s", words_len - 1, template, options, arguments)
                        : ops_format("%s", template);
 

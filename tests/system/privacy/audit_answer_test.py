@@ -54,7 +54,8 @@ def test_each_call_is_one_line(site):
         assert lines(answer["accesses"]) == [
             ("civil", "civil-work", LAN, "wrote"), ("civil", "", "Minh", "wrote"), ("civil", "", "", "wrote"),
             ("reader", "", "", "read"), ("reader", "", "", "read"), ("reader", "", "", "refused_change"),
-            ("outsider", "", "", "refused_read"), ("civil", "", "Hoa", "erased")]
+            ("outsider", "", "", "refused_read"),
+            ("civil", "", "Hoa", "listed"), ("civil", "", "Hoa", "erased")]  # The first checks that the group exists.
         assert lines(answer["bulk"]) == [("civil", "", "export", "scanned"), ("civil", "", "ls", "listed"),
                                          ("civil", "", "backup", "read"), ("lan", "", "kho expiry", "read"),
                                          ("lan", "", "", "scanned")]
@@ -72,7 +73,7 @@ def test_the_lanes_of_a_job_are_one_bulk_read(site):
     service(site, "civil", "backup", "create", path("backups"), "people", "--unencrypted", "--lanes", "4",
             "--actor", "backup")
     collect(site)
-    answer = who("7/id")
+    answer = who("7/id", expect=8)  # The archive lacks the period of the import.
     assert [row["actor"] for row in answer["bulk"] if "scanned" in row["actions"]] == ["export", "export", "backup"]
     assert "export" not in [row["actor"] for row in answer["accesses"]]
 
