@@ -50,7 +50,10 @@ static const char *cut_comment(char *value, enum setting_kind kind)
     for (char *at = value; (at = strpbrk(at, kind == SETTING_COMMAND ? ";" : "#;")) != NULL; at++) {
         const bool before = at == value || is_blank(at[-1]);
         const bool after = at[1] == '\0' || is_blank(at[1]);
-        if (!before && (!after || kind >= SETTING_TEXT))
+
+        /* One that ends a word is part of it if entries follow, as in "purpose=c# rights=read". */
+        const bool has_entries = kind == SETTING_LIST && strchr(at, '=') != NULL;
+        if (!before && (!after || has_entries || kind >= SETTING_TEXT))
             continue;
 
         if (kind == SETTING_COMMAND)

@@ -113,7 +113,7 @@ def prepare_entries():
     WIRE.says("{ collection 4, partition 4, hash_low 8, hash_high 8, counter 8, writer 4, "
               "release 1, insist 1, reserved 2, bound 8 } x count")
     WIRE.says("{ counter 8, writer 4, state 1, reserved 3, watermark 8, purge_generation 8 }")
-    WIRE.says("{ the entry of a PROBE response 32, promise 8, refusal 1, position 1, reserved 6 } x count")
+    WIRE.says("{ the entry of a PROBE response 32, promise 8, refusal 1, position 1, fullness 1, reserved 5 } x count")
     return {
         "prepare_request": numbers((4, 2), (4, 3), (8, 4), (8, 5), (8, 6), (4, 7), (1, 0), (1, 1),
                                    (2, 0), (8, 8)),
