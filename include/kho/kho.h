@@ -471,8 +471,8 @@ KHO_API int kho_cluster(struct kho *client, struct kho_cluster_info *ret_info);
  * The call can fail with KHO_ECOLLECTIONNAME, KHO_ECOLLECTIONEXISTS, or KHO_EETCD if etcd is the
  * map authority and the option etcd is not set. After KHO_EUNAVAILABLE, KHO_EDEADLINE,
  * KHO_EAUTHORITYUNREACHABLE or KHO_EETCDUNREACHABLE, the change may have been committed. In that
- * case a retry reports KHO_ECOLLECTIONEXISTS. -ENOTUNIQ means that a dropped copy of another
- * collection has had the name, which keeps that family's erasures. */
+ * case a retry reports KHO_ECOLLECTIONEXISTS. -ENOTUNIQ means that a copy or a renamed collection
+ * has had the name, which keeps that family's erasures. */
 KHO_API int kho_collection_create(struct kho *client, const struct kho_collection_info *settings,
                                   uint32_t deadline_ms, kho_done_cb cb, void *arg);
 

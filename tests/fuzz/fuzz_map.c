@@ -79,10 +79,11 @@ static void encode_again(const struct map *map)
                               .previous = map->previous,
                               .previous_count = map->previous_count,
                               .feature_level = map->feature_level,
+                              .names = map->names,
                               .security = map->security};
     struct map again;
     const size_t length = map_size(&parts);
-    KHO_ASSERT(length - features_size(map->feature_level) ==
+    KHO_ASSERT(length - features_size(map->feature_level, map->names) ==
                map->length - kho_load16(map->bytes + 6));
     if (length > KHO_MAP_SIZE_MAX)
         return;

@@ -46,9 +46,9 @@ static const struct wording item_wordings[] = {
                            "it had replaced another collection, and had not been backed up since; "
                            "to get the records of the replaced one, name it",
                            OPS_EUNHEALTHY},
-    [RESTORE_TAKEN] = {"taken",
-                       "another collection has its name; drop that, or name it and add --take-over",
-                       OPS_EUNHEALTHY}};
+    [RESTORE_TAKEN] = {
+        "taken", "its name belongs to another collection; name it, and add --take-over or --as",
+        OPS_EUNHEALTHY}};
 
 static const struct wording key_wordings[] = {
     [KEY_ADD] = {"add", "the collection has no such record", 0},
@@ -241,18 +241,21 @@ void restore_print_plan(FILE *out, const struct restore_plan *plan, const struct
     if (trusts_robbed_ca(plan))
         fprintf(out, "%s\n", stolen_key_warning(plan));
 
-    for (size_t i = 0; i < plan->item_count; i++)
-        if (plan->items[i].at_stake > 0)
+    for (const struct restore_item *item = plan->items; item < plan->items + plan->item_count;
+         item++) {
+        if (item->at_stake > 0)
             fprintf(
                 out,
-                "Erasures cover %s record%s in %s, its trash or its latest backup, but have not "
-                "deleted them.\n"
+                "Erasures cover %s record%s in %s, its relatives or its latest backup, but have "
+                "not deleted them.\n"
                 "This or a later restore or undrop would erase those records permanently.\n"
                 "The erasures ran on another cluster, or somebody has tampered with the ledger.\n"
-                "To keep the records, use --distrust-erasures-after, or restore a copy with "
-                "--as.\n",
-                human_count(plan->items[i].at_stake, &count), plural(plan->items[i].at_stake),
-                plan->items[i].name);
+                "To keep the records, use --distrust-erasures-after.\n",
+                human_count(item->at_stake, &count), plural(item->at_stake), item->name);
+        for (size_t i = 0; i < item->lost.named_count; i++)
+            fprintf(out, "Only the backup has the erasure of %s in %s.\n", item->lost.named[i].text,
+                    item->name);
+    }
 }
 
 void restore_print_result(const struct restore_plan *plan, const struct restore_keys *keys)

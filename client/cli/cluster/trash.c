@@ -15,6 +15,7 @@
 #include "client/cli/output/table.h"
 #include "client/ops/base/escape.h"
 #include "client/ops/cluster/collection.h"
+#include "client/ops/cluster/names.h"
 #include "client/ops/cluster/trash.h"
 #include "client/ops/collection/rename.h"
 #include "client/ops/policy/harm.h"
@@ -81,16 +82,11 @@ static int rename_collection(const struct args *args, struct connection *connect
                                   .observer = &terminal_observer};
     struct ops_error error;
 
-    /* A positive result means that a copy would join an unrelated data set, where the erasures of
-     * its own would not reach it. */
     int rc = rename_check(connection, &rename, &error);
-    if (rc > 0 &&
-        !confirm(args, "'%s' would become part of the unrelated collection '%s'", from, to))
-        return EXIT_USAGE;
 
     /* The replaced collection's id is noted before the rename, because it names the entry in the
      * trash. */
-    bool changes = rc >= 0 && strcmp(from, to) != 0;
+    bool changes = rc == 0 && strcmp(from, to) != 0;
     uint32_t replaced = changes ? connection_collection_id(connection, to) : 0;
     if (replaced != 0 && !args_flag(args, "yes") && !confirm_take_over(args, connection, &rename))
         return EXIT_USAGE;
@@ -115,6 +111,8 @@ static int rename_collection(const struct args *args, struct connection *connect
                        to, replaced);
     else if (changes && rename.take_over)
         report_message("no collection had the name '%s', so nothing was replaced", to);
+    if (changes)
+        names_note_copy(connection, to, &terminal_observer);
     print_json_result(json_pack("{s:s, s:b}", "collection", to, "changed", changes), false);
 
     /* A node without the new map would still serve the replaced collection. */
@@ -390,11 +388,11 @@ const struct command command_collection_rename = {
     .details =
         "The rename is atomic: a service that reads NEW switches in one step to the records of "
         "OLD. Writes in flight are rejected or end in doubt, and can be retried. Without "
-        "--take-over, the collection keeps its grants.\n\n"
+        "--take-over, the collection keeps its grants. OLD keeps the collection's erasures, so "
+        "no unrelated collection can get that name again.\n\n"
         "The replica count and the separator of a collection cannot be changed. Instead, create "
-        "another collection, stop the writers, copy the records with 'kho export --format records' "
-        "and 'kho import', and rename the copy with --take-over. If records were erased meanwhile, "
-        "that needs --accept-erasures, which erases their copies too.",
+        "another collection with --copy-of, stop the writers, copy the records with 'kho export "
+        "--format records' and 'kho import', and rename the copy with --take-over.",
     .examples = "kho collection rename drafts notes\n"
                 "kho collection rename notes-v2 notes --take-over",
     .options = undrop_options + 1, /* all but --as */

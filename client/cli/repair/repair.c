@@ -5,8 +5,10 @@
 #include "client/cli/common/commands.h"
 #include "client/cli/common/input.h"
 #include "client/cli/output/print.h"
+#include "client/cli/output/progress.h"
 #include "client/cli/repair/accept_loss.h"
 #include "client/cli/repair/repair_report.h"
+#include "client/ops/collection/vacancies.h"
 #include "client/ops/copy/collection_name.h"
 #include "client/ops/repair/expiry.h"
 #include "client/program/jobs/repair_common.h"
@@ -37,8 +39,13 @@ static int repair_command(const struct args *args)
     repair_run_wait(connection, &options, &terminal_observer, &run);
     repair_run_show(args, &run);
     repair_run_fini(&run);
+
+    code = exit_code_for_status(run.status);
+    if (run.status == 0 && options.collection == NULL &&
+        vacancies_adopt(connection, &terminal_observer, &error) != 0)
+        code = report_failure(&error);
     connection_close(connection);
-    return exit_code_for_status(run.status);
+    return code;
 }
 
 static const struct option_spec repair_options[] = {MAX_RATE_OPTION, {NULL, NULL, NULL}};

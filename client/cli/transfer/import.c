@@ -17,10 +17,10 @@
 #include "client/cli/transfer/common.h"
 #include "client/ops/base/escape.h"
 #include "client/ops/cluster/collection.h"
+#include "client/ops/cluster/names.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/cluster/rules.h"
 #include "client/ops/cluster/topology.h"
-#include "client/ops/collection/rename.h"
 #include "client/ops/copy/collection_name.h"
 #include "client/ops/format/format_reader.h"
 #include "client/ops/identity/identity.h"
@@ -214,12 +214,12 @@ static void print_result(const struct args *args, const struct import_result *re
 static int consider_renamed(struct guard *guard, struct ops_error *error)
 {
     struct connection *connection = guard->connection;
-    struct rename_vacancy vacancy;
-    int rc = rename_find_vacancy(connection, guard->collection, &vacancy, error);
-    if (rc != 0 || vacancy.dataset == 0 ||
-        family_same_line(vacancy.dataset, ledger_dataset_of(connection, guard->collection)))
+    uint64_t vacated = 0;
+    int rc = names_find_vacancy(connection, guard->collection, &vacated, error);
+    if (rc != 0 || vacated == 0 ||
+        family_akin(vacated, ledger_dataset_of(connection, guard->collection)))
         return rc;
-    return ledger_load(&guard->view.found, connection, vacancy.dataset, error);
+    return ledger_load(&guard->view.found, connection, vacated, error);
 }
 
 /* Reads the ledgers of the collection. Returns 0 or an error. */
@@ -267,13 +267,12 @@ static int check_writable(const struct args *args, struct connection *connection
     int rc =
         collection_name_valid(name, strlen(name)) ? connection->refresh_error : KHO_ECOLLECTIONNAME;
 
-    /* A plan creates nothing, so it must predict this refusal. */
-    struct kho_map map;
-    if (rc == 0 && topology_map(connection->client, &map) && identity_is_name_of_copy(&map, name))
-        rc = -ENOTUNIQ;
     if (rc != 0)
         return ops_fail(error, rc, "collection %s: %s", name, ops_strerror(rc));
-    return role_check(args, "certs", ROLES_ADMIN, error);
+
+    /* A plan creates nothing, so it must predict the refusal of the name. */
+    rc = role_check(args, "certs", ROLES_ADMIN, error);
+    return rc != 0 ? rc : names_choose_dataset(connection, name, NULL, &(uint64_t){0}, error);
 }
 
 /* Lets the saved header of a CSV collection name the key's column, unless the options do. The name

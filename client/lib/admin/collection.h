@@ -2,6 +2,8 @@
 #ifndef KHO_CLIENT_LIB_ADMIN_COLLECTION_H
 #define KHO_CLIENT_LIB_ADMIN_COLLECTION_H
 
+#include <internal/api/names.h>
+
 #include "client/lib/base/result.h"
 #include "client/lib/map/map_update.h"
 
@@ -26,5 +28,8 @@ int client_collection_delete(struct client *client, const char *name, uint32_t d
 int client_collection_rename(struct client *client, const char *name, const char *to, int take_over,
                              uint32_t deadline_ms, void *context, struct kho_now now,
                              kho_call_id *ret_call);
+int client_names_adopt(struct client *client, const struct name_row *rows, size_t count,
+                       uint32_t deadline_ms, void *context, struct kho_now now,
+                       kho_call_id *ret_call);
 
 #endif

@@ -7,11 +7,13 @@
 
 #include <stdlib.h>
 
-#include <internal/base/family_name.h>
+#include <internal/base/family.h>
 #include <internal/base/name_marker.h>
 #include <internal/proto/erasure.h>
 
 #include "client/lib/map/map_draft.h"
+#include "client/lib/map/name_draft.h"
+#include "client/lib/map/names.h"
 #include "client/lib/rpc/clock_skew.h"
 
 bool dataset_has_other_current(const struct map_update_parts *parts,
@@ -26,64 +28,57 @@ bool dataset_has_other_current(const struct map_update_parts *parts,
     return false;
 }
 
-static struct family_presence presence_of(const struct map_update_parts *parts, uint64_t dataset)
-{
-    struct family_presence presence = {.dataset = dataset};
-    for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
-        const struct map_collection *one = &parts->collections[i];
-        family_presence_add(&presence, one->dataset, one->kind, one->state);
-    }
-    return presence;
-}
-
-/* Returns true if the data set has no complete ordinary collection, not even in the trash. */
-static bool dataset_is_orphaned(const struct map_update_parts *parts, uint64_t dataset)
-{
-    const struct family_presence presence = presence_of(parts, dataset);
-    return !presence.in_use && !presence.in_trash;
-}
-
-/* Returns the collection that was last dropped under this name, or else a ledger that has outlived
- * it, or NULL. It does not count if its data set continues under another name, or is a spare copy.
- * `incoming` is the data set for family_continues(), or 0 if that rule does not apply. */
+/* Returns the collection of the data set that was last dropped under this name, or NULL. */
 static const struct map_collection *predecessor_find(const struct map_update_parts *parts,
-                                                     const char *name, uint64_t incoming)
+                                                     const char *name, uint64_t dataset)
 {
-    const struct map_collection *newest = NULL, *ledger = NULL;
+    const struct map_collection *newest = NULL;
     for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
         const struct map_collection *other = &parts->collections[i];
-        if (strcmp(other->former_name, name) == 0 &&
+        if (other->dataset == dataset && strcmp(other->former_name, name) == 0 &&
             (newest == NULL || other->trashed_s >= newest->trashed_s))
             newest = other;
-        if (ledger_is_orphan_of(other->name, name) && dataset_is_orphaned(parts, other->dataset) &&
-            (ledger == NULL || !family_outranks(ledger->dataset, other->dataset)))
-            ledger = other;
     }
+    return newest;
+}
 
-    if (newest == NULL || dataset_has_other_current(parts, newest) ||
-        (ledger != NULL && family_outranks(ledger->dataset, newest->dataset)))
-        newest = ledger;
-    if (newest == NULL || presence_of(parts, newest->dataset).is_spare)
-        return NULL;
-    return incoming == 0 || family_continues(incoming, newest->dataset) ? newest : NULL;
+/* Returns true if the data set, or one of its originals, is in quarantine. */
+static bool dataset_is_quarantined(const struct map_update_parts *parts, uint64_t dataset)
+{
+    for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
+        const struct map_collection *one = &parts->collections[i];
+        if (one->quarantined && (one->dataset == dataset || family_is_copy(dataset, one->dataset)))
+            return true;
+    }
+    return false;
 }
 
 /* Merges the data set `from` into `to`. The copies of `from` become copies of `to`. */
 static void dataset_relabel(struct map_update_parts *parts, uint64_t from, uint64_t to)
 {
     for (uint32_t i = 0; from != to && i < parts->parts.collection_count; i++) {
-        uint64_t *dataset = &parts->collections[i].dataset;
+        struct map_collection *one = &parts->collections[i];
 
         /* The ledger of an original reaches its copy anyway, and must still reach its restores. */
-        if (*dataset == from && parts->collections[i].kind == KHO_COLLECTION_LEDGER &&
-            family_is_copy(to, from))
-            continue;
-
-        if (*dataset == from)
-            *dataset = to;
-        else if (*dataset != to && family_is_copy(*dataset, from))
-            *dataset = family_copy_id(to, *dataset);
+        if (one->dataset != from || one->kind != KHO_COLLECTION_LEDGER || !family_is_copy(to, from))
+            one->dataset = family_relabel(one->dataset, from, to);
     }
+    if (!family_same(from, to))
+        name_draft_relabel(parts, from, to);
+}
+
+/* Asks for a name for a collection of this data set. Returns 0 or -ENOTUNIQ. *ret_named becomes the
+ * data set that the name continues for it, or 0. */
+static int name_request(const struct map_update_parts *parts, const char *name, uint64_t dataset,
+                        unsigned reasons, uint64_t *ret_named)
+{
+    const struct name_owner owner = names_owner(parts->before, name_hash(name));
+    const enum name_verdict verdict =
+        name_is_internal(name) ? NAME_RELATED
+                               : names_judge(parts->before, owner.row.hash, dataset, reasons);
+    const bool continues = owner.in_use || (owner.is_vacant && !name_is_internal(name));
+    *ret_named = verdict != NAME_FREE && continues ? owner.row.dataset : 0;
+    return verdict == NAME_REFUSED ? -ENOTUNIQ : 0;
 }
 
 /* Returns the number of holds that have not been released. */
@@ -100,8 +95,7 @@ static uint32_t holds_count(const struct map_update_parts *parts)
 static bool collection_needs_fence(const struct map_collection *collection)
 {
     return collection->kind == KHO_COLLECTION_ORDINARY &&
-           collection->state == KHO_COLLECTION_LIVE &&
-           strncmp(collection->name, "kho.", strlen("kho.")) != 0;
+           collection->state == KHO_COLLECTION_LIVE && !name_is_internal(collection->name);
 }
 
 void dataset_extend_fence(const struct map_update_parts *parts, struct map_collection *collection)
@@ -117,15 +111,35 @@ void dataset_extend_fence(const struct map_update_parts *parts, struct map_colle
     collection->fenced |= collection_needs_fence(collection) && count > 0 && fenced == count;
 }
 
+/* Decides the data set of a new ordinary collection, like name_request(). */
+static int dataset_choose(const struct map_update_parts *parts, struct map_collection *settings,
+                          uint64_t *ret_named)
+{
+    if (settings->dataset != 0 || name_is_internal(settings->name))
+        return name_request(parts, settings->name, settings->dataset,
+                            settings->state == KHO_COLLECTION_FILLING ? NAME_ARRIVES : 0,
+                            ret_named);
+
+    /* Under any other name than the main one, a new collection may be meant for unrelated records,
+     * which the family's erasures would delete. */
+    const struct name_owner owner = names_owner(parts->before, name_hash(settings->name));
+    *ret_named = settings->dataset = owner.row.dataset;
+    return owner.is_vacant && family_is_root(owner.row.dataset) ? 0 : -ENOTUNIQ;
+}
+
 int dataset_add(struct map_update_parts *parts, const struct map_collection *settings)
 {
-    int status = map_draft_add_collection(parts, settings);
+    /* Holds and ledgers keep the data set that the caller has given. */
+    struct map_collection wanted = *settings;
+    uint64_t named = 0;
+    int status =
+        wanted.kind == KHO_COLLECTION_ORDINARY ? dataset_choose(parts, &wanted, &named) : 0;
+    if (status == 0)
+        status = map_draft_add_collection(parts, &wanted);
     if (status != 0)
         return status;
 
     struct map_collection *collection = &parts->collections[parts->parts.collection_count - 1];
-    const struct map_collection *predecessor =
-        predecessor_find(parts, collection->name, settings->dataset);
     dataset_extend_fence(parts, collection);
 
     /* A collection that does not begin as LIVE is filled with copied records. The flag lets it
@@ -137,31 +151,11 @@ int dataset_add(struct map_update_parts *parts, const struct map_collection *set
     if (collection->kind == KHO_COLLECTION_HOLD && holds_count(parts) > KHO_HOLDS_MAX)
         return KHO_ETOOLARGE;
 
-    /* Holds and ledgers keep the data set that the caller has given. */
-    if (collection->kind != KHO_COLLECTION_ORDINARY)
-        return 0;
-
-    /* A copy depends on the ledgers of its original, so it shares their quarantine. */
-    for (const struct map_collection *other = parts->collections; other < collection; other++)
-        if (family_is_copy(collection->dataset, other->dataset))
-            collection->quarantined |= other->quarantined;
-
-    /* The name continues its data set, so that earlier erasures and holds still apply. */
-    if (predecessor == NULL)
-        return 0;
-    collection->quarantined |= predecessor->quarantined;
-
-    /* Nothing says whether a new collection under a copy's name is for the same people. In the
-     * family, its erasures could delete unrelated records, and outside it, erased ones could
-     * return. */
-    if (settings->dataset == 0 && !family_is_root(predecessor->dataset))
-        return -ENOTUNIQ;
-
-    /* If the caller has chosen a data set, as a restore does, the predecessor's is merged into
-     * it. */
-    if (settings->dataset == 0)
-        collection->dataset = predecessor->dataset;
-    dataset_relabel(parts, predecessor->dataset, collection->dataset);
+    /* Backups and mirrors identify a restored collection by its data set, so that id survives. */
+    if (named != 0 && collection->inherited)
+        dataset_relabel(parts, named, collection->dataset);
+    if (collection->kind == KHO_COLLECTION_ORDINARY)
+        collection->quarantined |= dataset_is_quarantined(parts, collection->dataset);
     return 0;
 }
 
@@ -198,6 +192,7 @@ static void rules_inherit(struct map_update_parts *parts, struct map_collection 
     /* The flag lets the collection continue the holder's backups, although its id differs. */
     collection->inherited = true;
     collection->quarantined |= own.quarantined;
+    collection->withdrawn |= own.withdrawn;
     if (holder->state != KHO_COLLECTION_MIRRORED)
         collection->state = own.state;
     else
@@ -225,165 +220,98 @@ static uint64_t dataset_copy_id(const struct map_update_parts *parts, uint64_t o
 static void quarantine_preserve(struct map_update_parts *parts,
                                 const struct map_collection *leaving)
 {
-    if (leaving->quarantined && leaving->state != KHO_COLLECTION_FILLING)
-        (void)map_draft_add_ledger(parts, leaving->id);
-}
-
-/* Call this before a collection is dropped. If it is a copy whose originals are not in use, its
- * name must keep the family's erasures, for which it needs a ledger of its own. A full map has no
- * room for one, but must still allow a drop. */
-static void erasures_preserve(struct map_update_parts *parts, const struct map_collection *leaving)
-{
-    if (family_is_root(leaving->dataset) || !map_collection_is_current(leaving) ||
-        dataset_has_other_current(parts, leaving) || presence_of(parts, leaving->dataset).is_spare)
+    if (!leaving->quarantined || leaving->state == KHO_COLLECTION_FILLING)
         return;
 
-    bool obeys_ledger = false;
+    (void)map_draft_add_ledger(parts, leaving->id);
     for (uint32_t i = 0; i < parts->parts.collection_count; i++)
-        obeys_ledger |= parts->collections[i].kind == KHO_COLLECTION_LEDGER &&
-                        family_reaches(parts->collections[i].dataset, leaving->dataset);
-    if (obeys_ledger)
-        (void)map_draft_add_ledger(parts, leaving->id);
+        parts->collections[i].quarantined |= parts->collections[i].dataset == leaving->dataset &&
+                                             parts->collections[i].kind == KHO_COLLECTION_LEDGER;
 }
 
-/* Returns true if the ledger is named after a collection. Only such names have a third dot. */
-static bool ledger_records_name(const struct map_collection *ledger)
+/* Call this before a copy gives up its name. A stored ledger of its own may have erasures from the
+ * time when it had its original's name, and the earlier points of that name must still get those
+ * (R14.13). The ledger is therefore named after the copy, unless it has such a name already. */
+static void ledger_keep_name(struct map_update_parts *parts, const struct map_collection *copy)
 {
-    const char *last_dot = strrchr(ledger->name, '.');
-    return last_dot != NULL && last_dot > ledger->name + strlen("kho.erased");
-}
-
-/* If the collection `deleted` was the last of its data set, this names the ledgers after it.
- * They keep its quarantine for its successor. The ledgers of a copy with an original keep the
- * name from ledger_keep_name() instead, because earlier erasures depend on it. */
-static void ledgers_mark(struct map_update_parts *parts, const struct map_collection *deleted)
-{
-    if (deleted->kind != KHO_COLLECTION_ORDINARY || deleted->state == KHO_COLLECTION_FILLING ||
-        !dataset_is_orphaned(parts, deleted->dataset))
+    const char *name = names_name_of(copy);
+    if (copy->kind != KHO_COLLECTION_ORDINARY || family_is_root(copy->dataset) ||
+        name_is_internal(name))
         return;
-    const char *name = deleted->former_name[0] != '\0' ? deleted->former_name : deleted->name;
+
     for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
         struct map_collection *ledger = &parts->collections[i];
-        if (ledger->kind != KHO_COLLECTION_LEDGER || ledger->dataset != deleted->dataset)
-            continue;
-
-        bool keeps_name =
-            ledger_records_name(ledger) && presence_of(parts, ledger->dataset).has_original;
-        if (!keeps_name && !name_marker_is(ledger->name))
+        if (ledger->kind == KHO_COLLECTION_LEDGER && ledger->dataset == copy->dataset &&
+            !name_marker_is(ledger->name) && ledger_orphan_hash(ledger->name) == 0)
             ledger_orphan_name(ledger->id, name, ledger->name);
-        ledger->quarantined = deleted->quarantined;
     }
 }
 
-/* Call this before a copy gives up its name. Its own ledger may have erasures from the time when it
- * had its original's name, and the earlier points of that name must still get those erasures
- * (R14.13). A map keeps no former names, so the copy's ledger is named as after a drop. Returns
- * that ledger, or NULL if there is none. */
-static struct map_collection *ledger_keep_name(struct map_update_parts *parts,
-                                               const struct map_collection *copy)
+/* Returns the flags of enum name_reason for a collection that is about to be renamed. A mirror
+ * finishes its copy under an internal name. */
+static unsigned rename_reasons(const struct map_collection *collection, bool has_holder)
 {
-    if (!map_collection_is_current(copy) || !presence_of(parts, copy->dataset).has_original ||
-        strncmp(copy->name, "kho.", strlen("kho.")) == 0)
-        return NULL;
-
-    for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
-        struct map_collection *ledger = &parts->collections[i];
-        if (ledger->kind != KHO_COLLECTION_LEDGER || ledger->dataset != copy->dataset ||
-            name_marker_is(ledger->name))
-            continue;
-
-        if (!ledger_records_name(ledger))
-            ledger_orphan_name(ledger->id, copy->name, ledger->name);
-        return ledger;
-    }
-    return NULL;
+    if (collection->state == KHO_COLLECTION_MIRRORED && !has_holder)
+        return NAME_FOLLOWS | (name_is_internal(collection->name) ? NAME_ARRIVES : 0u);
+    return collection->state == KHO_COLLECTION_FILLING ? NAME_ARRIVES : 0;
 }
 
-/* The circumstances of a rename. */
-struct renaming {
-    const char *name;                      /* the new name */
-    const struct map_collection *holder;   /* the collection that has it now, or NULL */
-    const struct map_collection *previous; /* the holder, or else the name's predecessor, or NULL */
-    bool comes_into_use; /* the collection leaves the trash, or ends its filling */
-    bool is_restored;    /* of collection_is_restored() */
-};
-
-/* A collection that is being loaded has its source's data set, unless the id is its own default.
- * Backups and mirrors identify the data set by that id, so it must survive a merge. */
-static bool collection_is_restored(const struct map_update_parts *parts,
-                                   const struct map_collection *collection, bool has_holder)
-{
-    bool is_loaded = collection->state == KHO_COLLECTION_FILLING ||
-                     (collection->state == KHO_COLLECTION_MIRRORED && !has_holder);
-    return is_loaded &&
-           collection->dataset != map_default_dataset(&parts->parts.cluster, collection->id);
-}
-
-/* Decides the data set of an ordinary collection that is about to be renamed. */
+/* Decides the data set of an ordinary collection that gets a name. `named` is the data set that the
+ * name continues, or 0. Only a namesake's is of another family. */
 static void dataset_follow_name(struct map_update_parts *parts, struct map_collection *collection,
-                                const struct renaming *renaming)
+                                const char *name, uint64_t named, unsigned reasons, bool take_over)
 {
-    const struct map_collection *previous = renaming->previous;
+    const uint64_t own = collection->dataset;
+    const bool is_trashed = collection->state == KHO_COLLECTION_TRASHED;
+    const bool returns_renamed = is_trashed && strcmp(collection->former_name, name) != 0;
+    const bool comes_into_use =
+        is_trashed || (collection->state == KHO_COLLECTION_FILLING && take_over);
+    const bool is_beside = dataset_has_other_current(parts, collection);
 
-    /* If the data set stays in use under another name, it keeps its holds and its ledgers. */
-    bool is_copy = dataset_has_other_current(parts, collection);
-
-    /* The former name keeps the data set, because a restore may bring the original back. */
-    const struct map_collection before = *collection;
-    bool returns_renamed =
-        before.state == KHO_COLLECTION_TRASHED && strcmp(before.former_name, renaming->name) != 0;
+    /* The main name moves with its collection. */
+    if (family_is_root(own) && map_collection_is_current(collection) &&
+        (reasons & NAME_ARRIVES) == 0)
+        return;
     if (returns_renamed)
         quarantine_preserve(parts, collection);
 
-    /* A name with a history continues its data set, so that its erasures and holds still apply.
-     * Under a fresh name, a collection that cannot keep its data set begins a copy of it (R14.13).
-     * In a merge, the name's id survives unless the collection is restored. A data set that stays
-     * in use is not merged, and the collection only leaves it. */
-    if (previous != NULL && is_copy)
-        collection->dataset = previous->dataset;
-    else if (previous != NULL && renaming->is_restored)
-        dataset_relabel(parts, previous->dataset, collection->dataset);
-    else if (previous != NULL)
-        dataset_relabel(parts, collection->dataset, previous->dataset);
-    else if ((is_copy && renaming->comes_into_use) || returns_renamed)
-        collection->dataset = dataset_copy_id(parts, collection->dataset);
-
-    /* The collection has left its data set. If it was the last one, the ledgers must record its
-     * former name, so that predecessor_find() finds them. */
-    if (previous == NULL && returns_renamed)
-        ledgers_mark(parts, &before);
+    /* The name's data set continues, with its holds and its backups. The collection brings its own
+     * along, unless that stays in use or is the original's. A collection that is being loaded keeps
+     * its id, by which backups and mirrors know it. */
+    if (named != 0 && (is_beside || (is_trashed && family_is_root(own))))
+        collection->dataset = named;
+    else if (named != 0 && reasons != 0)
+        dataset_relabel(parts, named, own);
+    else if (named != 0)
+        dataset_relabel(parts, own, named);
+    else if ((is_beside && comes_into_use) || returns_renamed)
+        collection->dataset = dataset_copy_id(parts, own);
 
     /* The fence of the former name does not bind a copy that returns beside the collection in use.
      * dataset_rename() decides whether the new name is fenced. */
-    if (returns_renamed && is_copy)
+    if (returns_renamed && is_beside)
         collection->fenced = false;
-    collection->quarantined |= previous != NULL && previous->quarantined;
+    collection->quarantined |= named != 0 && dataset_is_quarantined(parts, collection->dataset);
 }
 
-void dataset_rename(struct map_update_parts *parts, struct map_collection *collection,
-                    const char *name, const struct map_collection *holder, bool take_over)
+int dataset_rename(struct map_update_parts *parts, struct map_collection *collection,
+                   const char *name, const struct map_collection *holder, bool take_over)
 {
-    const uint64_t dataset = collection->dataset;
-    const bool is_restored = collection_is_restored(parts, collection, holder != NULL);
-    const uint64_t incoming = is_restored || !family_is_root(dataset) ? dataset : 0;
-    const struct map_collection *previous =
-        holder != NULL ? holder : predecessor_find(parts, name, incoming);
-    struct map_collection *named_ledger = ledger_keep_name(parts, collection);
+    const unsigned reasons = rename_reasons(collection, holder != NULL);
+    const bool comes_into_use = collection->state == KHO_COLLECTION_TRASHED ||
+                                (collection->state == KHO_COLLECTION_FILLING && take_over);
+    const bool is_original =
+        family_is_root(collection->dataset) && map_collection_is_current(collection);
+    uint64_t named;
+    if (name_request(parts, name, collection->dataset, reasons, &named) != 0 ||
+        (is_original && holder != NULL))
+        return -ENOTUNIQ;
 
-    bool comes_into_use = collection->state == KHO_COLLECTION_TRASHED ||
-                          (collection->state == KHO_COLLECTION_FILLING && take_over);
-    const struct renaming renaming = {.name = name,
-                                      .holder = holder,
-                                      .previous = previous,
-                                      .comes_into_use = comes_into_use,
-                                      .is_restored = is_restored};
+    const struct map_collection *previous = predecessor_find(parts, name, named);
+    if (strcmp(names_name_of(collection), name) != 0)
+        ledger_keep_name(parts, collection);
     if (collection->kind == KHO_COLLECTION_ORDINARY)
-        dataset_follow_name(parts, collection, &renaming);
-
-    /* That name means something only in the copy's family. If the copy leaves that, the ledger
-     * stays, and the caller stores its entries for the new data set too. */
-    if (named_ledger != NULL && !family_same(named_ledger->dataset, dataset))
-        named_ledger->dataset = dataset;
+        dataset_follow_name(parts, collection, name, named, reasons, take_over);
 
     /* Only a promotion opens a mirror's copy to writers, unless it returns under another name. */
     bool is_mirrored =
@@ -409,6 +337,7 @@ void dataset_rename(struct map_update_parts *parts, struct map_collection *colle
         collection->fenced |= previous != NULL && previous->fenced;
         dataset_extend_fence(parts, collection);
     }
+    return 0;
 }
 
 int dataset_quarantine(struct map_update_parts *parts, uint64_t dataset, bool quarantined)
@@ -478,16 +407,13 @@ void dataset_end_mirroring(struct map_update_parts *parts)
 void dataset_drop(struct client *client, struct map_update *change, struct map_update_parts *parts,
                   struct map_collection *collection, bool permanently)
 {
-    erasures_preserve(parts, collection);
-
     /* A filling collection is an incomplete copy, so it is not kept in the trash. */
     if (permanently || collection->state == KHO_COLLECTION_FILLING ||
         collection->state == KHO_COLLECTION_TRASHED) {
         quarantine_preserve(parts, collection);
-        const struct map_collection deleted = *collection;
+        ledger_keep_name(parts, collection);
         const struct map_collection *last = &parts->collections[--parts->parts.collection_count];
         memmove(collection, collection + 1, (size_t)(last - collection) * sizeof *collection);
-        ledgers_mark(parts, &deleted);
 
         /* Nodes delete the records when they get this map, so it must be committed first. */
         change->discards_records = true;

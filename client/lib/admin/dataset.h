@@ -14,15 +14,16 @@ bool dataset_has_other_current(const struct map_update_parts *parts,
 /* Fences a collection that has just become LIVE, if the site has other live collections and all of
  * them are fenced (R12.6). */
 void dataset_extend_fence(const struct map_update_parts *parts, struct map_collection *collection);
-/* Creates a collection, which continues the data set of its name's predecessors and their ledgers.
- * Returns 0, an error of map_draft_add_collection(), KHO_ETOOLARGE if the map would have too many
- * holds, KHO_ECOLLECTIONEXISTS if the data set would have two current collections, or -ENOTUNIQ if
- * the name keeps the data set of a copy, and `settings` chooses none. */
+/* Creates a collection. Unless `settings` chooses a data set, it gets that of its name. Returns 0,
+ * an error of map_draft_add_collection(), KHO_ETOOLARGE if the map would have too many holds,
+ * KHO_ECOLLECTIONEXISTS if the data set would have two current collections, or -ENOTUNIQ if the
+ * name is of another family, or if it is no main name and `settings` chooses no data set. */
 int dataset_add(struct map_update_parts *parts, const struct map_collection *settings);
 /* Gives a collection the name `name`, and what belongs to that name. `holder` is the collection
- * that has the name now, or NULL. The caller drops it afterwards. */
-void dataset_rename(struct map_update_parts *parts, struct map_collection *collection,
-                    const char *name, const struct map_collection *holder, bool take_over);
+ * that has the name now, or NULL. The caller drops it afterwards. Returns 0, or -ENOTUNIQ if the
+ * name is of another family, or if an original would replace its copy. */
+int dataset_rename(struct map_update_parts *parts, struct map_collection *collection,
+                   const char *name, const struct map_collection *holder, bool take_over);
 /* Sets or lifts the quarantine of a data set's collections and ledgers, and of its copies, which
  * depend on the same ledgers. Returns 0 or -EALREADY. */
 int dataset_quarantine(struct map_update_parts *parts, uint64_t dataset, bool quarantined);

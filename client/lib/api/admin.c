@@ -157,6 +157,17 @@ int kho_collection_rename(struct kho *client, const char *name, const char *to, 
     return submission_end(client, &s, NULL);
 }
 
+int kho_names_adopt(struct kho *client, const struct name_row *rows, size_t count,
+                    uint32_t deadline_ms, kho_done_cb cb, void *arg)
+{
+    struct submission s =
+        submission_begin(client, rows != NULL, (struct callback){.done = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_names_adopt(client->core, rows, count, deadline_ms, s.callback, os_now(),
+                                     &s.call);
+    return submission_end(client, &s, NULL);
+}
+
 int kho_collection_set(struct kho *client, const struct kho_collection_info *settings,
                        unsigned which, uint32_t deadline_ms, kho_done_cb cb, void *arg)
 {

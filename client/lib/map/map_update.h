@@ -12,13 +12,15 @@ struct map_update;
 /* An editable copy of a map. It has room for one more collection, and for the previous replicas of
  * every partition, which a rebalance records. */
 struct map_update_parts {
-    struct map_parts parts; /* points into the members below */
+    struct map_parts parts;   /* points into the members below */
+    const struct map *before; /* the client's map, which is valid during the edit */
     uint16_t *table;
     uint32_t *since;
     uint8_t *previous;
     struct signing_entries entries; /* the editable security entries; all NULL for a non-admin */
     struct map_node nodes[KHO_MAP_NODES_MAX];
     struct map_collection collections[KHO_MAP_COLLECTIONS_MAX + 1];
+    uint8_t name_rows[NAME_ROWS_MAX * NAME_ROW_SIZE];
 };
 
 /* Edits `parts`, a copy of the current map whose epoch is already raised. Returns 0, or why the

@@ -14,10 +14,8 @@ const char *ops_strerror(int status)
         return "the cluster has no such collection; 'kho ls' lists the collections, and 'kho "
                "trash ls' the dropped ones";
     if (status == -ENOTUNIQ)
-        return "a dropped copy has had this name, which keeps its family's erasures; choose "
-               "another "
-               "name, and if the records are of the same people, rename the collection afterwards "
-               "with --accept-erasures";
+        return "this name keeps the erasures of a renamed collection or of a copy; choose another "
+               "name, or, for the same people, use 'kho collection create --copy-of'";
     if (status == -EMEDIUMTYPE)
         return "objects cannot replace records, and records cannot replace objects; drop or "
                "rename the collection that has the name";

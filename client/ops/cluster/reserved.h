@@ -44,7 +44,6 @@
 #define HEALTH_PREFIX_BACKUP    "backup/"
 #define HEALTH_PREFIX_EXPIRY    "expiry/"
 #define HEALTH_PREFIX_RESTORE   "restore/"
-#define HEALTH_PREFIX_RENAMED   "renamed/"
 #define HEALTH_PREFIX_VACATED   "vacated/"
 #define HEALTH_PREFIX_REMOVED   "removed/"
 #define HEALTH_PREFIX_MIRROR    "mirror/"

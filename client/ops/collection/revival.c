@@ -5,8 +5,6 @@
  * that cannot be read fails the check. */
 #include "client/ops/collection/revival.h"
 
-#include <internal/base/family.h>
-
 #include "client/object/key.h"
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
@@ -205,24 +203,12 @@ static int check_consent(const struct search *search, const struct rename *renam
     return 0;
 }
 
-static void suppress(struct ledger *ledger, const struct candidate *candidate, bool is_object)
-{
-    const struct version above = {candidate->version.counter + 1, candidate->version.writer};
-    const uint16_t separator = is_object ? LEDGER_OBJECT : KHO_NO_SEPARATOR;
-    (void)ledger_add_entry(ledger,
-                           ledger_entry_of(separator, candidate->key, candidate->key_len, above));
-}
-
 int revival_check(struct connection *connection, const struct rename *rename, uint64_t owner,
                   struct ledger *ledger, struct ops_error *error)
 {
     const struct kho_collection_info *from = connection_collection(connection, rename->from);
     if (from == NULL)
         return ops_no_collection(error, rename->from);
-
-    /* A relative has kept the versions of its records, so the ledgers suffice. */
-    if (owner == 0 || family_same(from->dataset, owner))
-        return 0;
 
     struct search search = {.objects = from->objects};
     find_owner(&search, connection, owner, rename->to);
@@ -233,9 +219,10 @@ int revival_check(struct connection *connection, const struct rename *rename, ui
         rc = check_consent(&search, rename, error);
 
     for (size_t i = 0; i < search.count; i++) {
-        if (rc == 0 && search.candidates[i].own == OWN_NONE)
-            suppress(ledger, &search.candidates[i], search.objects);
-        free((void *)search.candidates[i].key);
+        const struct candidate *one = &search.candidates[i];
+        if (rc == 0 && one->own == OWN_NONE)
+            ledger_add_above(ledger, one->key, one->key_len, one->version, search.objects);
+        free((void *)one->key);
     }
 
     free(search.candidates);

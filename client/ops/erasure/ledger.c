@@ -14,7 +14,7 @@
 
 #include <internal/api/feed_cursor.h>
 #include <internal/base/clock.h>
-#include <internal/base/family_name.h>
+#include <internal/base/family.h>
 #include <internal/base/name_marker.h>
 
 #include "client/ops/base/memory.h"
@@ -127,7 +127,17 @@ static bool add_up_to(struct ledger *ledger, const void *key, size_t key_len, ui
 
     if (ledger->filter != NULL && !ledger_filter_accepts(ledger->filter, &entry))
         return false;
+    if (ledger->is_known != NULL && ledger->is_known(ledger->known_arg, &entry))
+        return false;
     return ledger_add_entry(ledger, entry);
+}
+
+void ledger_add_above(struct ledger *ledger, const void *key, size_t key_len,
+                      struct kho_version version, bool is_object)
+{
+    const struct version above = {version.counter + 1, version.writer};
+    const uint16_t separator = is_object ? LEDGER_OBJECT : KHO_NO_SEPARATOR;
+    (void)ledger_add_entry(ledger, ledger_entry_of(separator, key, key_len, above));
 }
 
 void ledger_add_object(struct ledger *ledger, const void *name, size_t name_len,
@@ -254,6 +264,16 @@ const struct kho_collection_info *ledger_find(const struct connection *connectio
     return find(connection, dataset, true, index);
 }
 
+uint64_t ledger_root_of(const struct kho_policy *policy, uint64_t dataset)
+{
+    for (size_t i = 0; i < policy->collection_count; i++) {
+        const uint64_t other = policy->collections[i].dataset;
+        if (family_is_root(other) && family_has_original(dataset, other))
+            return other;
+    }
+    return family_is_root(dataset) ? dataset : family_default_root(dataset);
+}
+
 uint64_t ledger_dataset_of(const struct connection *connection, const char *name)
 {
     struct kho_map map;
@@ -263,30 +283,13 @@ uint64_t ledger_dataset_of(const struct connection *connection, const char *name
 uint64_t ledger_dataset_for(const struct connection *connection, const char *name,
                             uint64_t incoming)
 {
-    const uint64_t named = ledger_dataset_of(connection, name);
-    return connection_collection(connection, name) != NULL || family_continues(incoming, named)
-               ? named
-               : 0;
-}
-
-int ledger_check_name(const struct connection *connection, uint64_t dataset, const char *name,
-                      const struct ops_observer *observer, struct ops_error *error)
-{
-    uint64_t named = ledger_dataset_for(connection, name, dataset);
-    if (named == 0 || family_same(named, dataset))
+    struct kho_map map;
+    if (!topology_map(connection->client, &map))
         return 0;
-    if (connection_collection(connection, name) == NULL)
-        return ops_fail(error, OPS_EUSAGE,
-                        "a copy cannot get the name of the dropped collection '%s', because its "
-                        "original's erasures would no longer reach it; choose another name, or "
-                        "create '%s' and add --take-over",
-                        name, name);
 
-    ops_warn(observer,
-             "warning: under the name '%s', the records no longer get the erasures of "
-             "the collection that they come from",
-             name);
-    return 1;
+    const enum name_verdict verdict = kho_map_judge_name(&map, name, incoming, NAME_ARRIVES);
+    return verdict == NAME_RELATED || verdict == NAME_NAMESAKE ? identity_dataset_of(&map, name)
+                                                               : 0;
 }
 
 /* Adds an entry from a cluster. Its nodes have already bounded the version by their own clocks. */
@@ -372,7 +375,7 @@ int ledger_put_placeholders(struct connection *connection, const char *name, str
 void ledger_name_after(struct ledger *ledger, const void *map, size_t len, uint64_t dataset)
 {
     struct kho_map view;
-    if (kho_map_decode(map, len, &view) != 0)
+    if (family_is_root(dataset) || kho_map_decode(map, len, &view) != 0)
         return;
     for (uint32_t i = 0; i < view.collection_count; i++) {
         struct kho_map_collection one;

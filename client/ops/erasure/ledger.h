@@ -43,6 +43,9 @@ struct ledger {
     /* If this is set, ledger_add() and the loads skip the entries that it rejects. It is borrowed.
      */
     struct ledger_filter *filter;
+    /* If this is set, they also skip the entries for which it returns true. */
+    bool (*is_known)(void *known_arg, const struct ledger_entry *entry);
+    void *known_arg;
     /* If this is set, it is called between pages, and returns false to cancel. */
     bool (*proceed)(void *arg);
     void *arg;
@@ -74,6 +77,9 @@ void ledger_add_all(struct ledger *ledger, const struct ledger *other);
 /* Makes the ledger suppress the head and the uploads of an object below `version`. */
 void ledger_add_object(struct ledger *ledger, const void *name, size_t name_len,
                        struct kho_version version);
+/* Makes the ledger suppress the record with this version, or the object of which it is the head. */
+void ledger_add_above(struct ledger *ledger, const void *key, size_t key_len,
+                      struct kho_version version, bool is_object);
 /* Returns true if the value with this key and version is erased. The version zero matches every
  * erasure of the key. Never ask this about the records of a hold. */
 bool ledger_suppresses(const struct ledger *ledger, const void *key, size_t key_len,
@@ -92,17 +98,15 @@ size_t ledger_count_beyond(const struct ledger *ledger, const struct ledger *oth
  * kho_cluster(). */
 const struct kho_collection_info *ledger_find(const struct connection *connection, uint64_t dataset,
                                               size_t index);
+/* Returns the data set whose ledger has the erasures of the whole family in a cluster with this
+ * policy. */
+uint64_t ledger_root_of(const struct kho_policy *policy, uint64_t dataset);
 /* Returns identity_dataset_of() for the client's map, or 0 if it has none. */
 uint64_t ledger_dataset_of(const struct connection *connection, const char *name);
-/* Works like ledger_dataset_of() for a copy, or for a collection that a restore or a mirror brings,
- * whose records are those of `incoming`. The result is 0 if the name would start afresh for it. */
+/* Works like ledger_dataset_of() for a collection of the data set `incoming` that a restore or a
+ * mirror brings. The result is 0 unless the name is a relative's or a namesake's. */
 uint64_t ledger_dataset_for(const struct connection *connection, const char *name,
                             uint64_t incoming);
-/* Checks whether a copy of the data set's records would stay within reach of its erasures under
- * this name. Returns 0 if so. Otherwise the name has an unrelated data set, which the copy would
- * join. If a collection has the name, it then warns and returns 1, and else it fails. */
-int ledger_check_name(const struct connection *connection, uint64_t dataset, const char *name,
-                      const struct ops_observer *observer, struct ops_error *error);
 /* Adds the entries of all ledgers of the data set in the newest map. There may be none. It needs
  * the right `list` on the data set's collection. */
 int ledger_load(struct ledger *ledger, struct connection *connection, uint64_t dataset,
@@ -120,8 +124,8 @@ int ledger_load_since(struct ledger *ledger, struct connection *connection, uint
 /* Performs the deletes that store placeholders. Returns 0 or a status, and fills in no error. */
 int ledger_put_placeholders(struct connection *connection, const char *name, struct kho_item *items,
                             size_t count);
-/* For a data set that has no collection in the cluster. If ledger_store() creates its ledger, that
- * will pass to the next collection with the name that the data set has in another cluster's map. */
+/* For a copy that has no collection in the cluster. If ledger_store() creates a ledger of its own,
+ * that is named after the collection that it has in another cluster's map (former_names.h). */
 void ledger_name_after(struct ledger *ledger, const void *map, size_t len, uint64_t dataset);
 /* Writes the entries that the data set's ledgers lack, and creates a ledger if one is needed. It
  * erases nothing. It needs an admin. */

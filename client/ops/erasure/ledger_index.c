@@ -224,6 +224,17 @@ static void index_open(struct ledger_index *index, const struct connection *conn
     expect(index, sqlite3_prepare_v2(index->db, REPLACE, -1, &index->replace, NULL), SQLITE_OK);
 }
 
+bool ledger_index_implies(struct ledger_index *index, const struct ledger_entry *entry)
+{
+    uint8_t wanted[LEDGER_ENTRY_SIZE];
+    struct ledger_entry found;
+    struct row row;
+    ledger_entry_encode(entry, wanted);
+    return index->summary.count > 0 && row_find(index, wanted, &row) &&
+           ledger_entry_decode(row.entry, LEDGER_ENTRY_SIZE, &found) &&
+           version_compare(found.version, entry->version) >= 0;
+}
+
 void ledger_index_close(struct ledger_index *index)
 {
     sqlite3_finalize(index->select);

@@ -41,6 +41,8 @@ int ledger_index_update(struct ledger_index *index, const struct ledger *owner,
 /* Adds the entries of a key, of its group and of its object to `ledger`. */
 void ledger_index_fetch(struct ledger_index *index, const void *key, size_t key_len,
                         struct ledger *ledger);
+/* Returns true if the index has the entry, or one with a higher version for its key or group. */
+bool ledger_index_implies(struct ledger_index *index, const struct ledger_entry *entry);
 /* Closes the index. It removes a file that has failed, so that its next user rebuilds it, unless
  * the cause was another process's lock. */
 void ledger_index_close(struct ledger_index *index);

@@ -44,6 +44,12 @@ bool ledger_view_suppresses(struct ledger_view *view, const void *key, size_t ke
     return ledger_suppresses(&view->found, key, key_len, version);
 }
 
+bool ledger_view_implies(void *arg, const struct ledger_entry *entry)
+{
+    struct ledger_view *view = arg;
+    return ledger_implies(&view->found, entry) || ledger_index_implies(&view->index, entry);
+}
+
 bool ledger_view_has_failed(const struct ledger_view *view)
 {
     return view->index.failed;

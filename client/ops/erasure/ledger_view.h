@@ -28,6 +28,8 @@ int ledger_view_update(struct ledger_view *view, struct connection *connection, 
 /* Works like ledger_suppresses(). It contacts no node, so a callback may call it. */
 bool ledger_view_suppresses(struct ledger_view *view, const void *key, size_t key_len,
                             struct kho_version version);
+/* Works like ledger_implies(), in the form of the member `is_known` of struct ledger. */
+bool ledger_view_implies(void *view, const struct ledger_entry *entry);
 /* Returns true if an answer since the last update may have missed an entry. The caller must then
  * update the view, and ask again. That happens at most once. */
 bool ledger_view_has_failed(const struct ledger_view *view);

@@ -22,7 +22,7 @@ static bool had_name(const struct kho_map *map, const struct kho_map_collection 
         if (one.dataset == ledger->dataset && strcmp(one.former_name, name) == 0)
             return true;
     }
-    return ledger_is_orphan_of(ledger->name, name) ||
+    return ledger_orphan_hash(ledger->name) == name_hash(name) ||
            name_marker_records(ledger->name, name, ledger->dataset);
 }
 
@@ -97,7 +97,7 @@ static bool got_name(const struct timeline *timeline, const struct sighting *one
     if (one->kind != KHO_COLLECTION_LEDGER)
         return false;
 
-    const bool was_dropped = is_copy && ledger_is_orphan_of(one->name, earlier->name);
+    const bool was_dropped = is_copy && ledger_orphan_hash(one->name) == name_hash(earlier->name);
     const bool was_renamed = name_marker_records(one->name, earlier->name, earlier->dataset);
     return (was_dropped || was_renamed) && named_after(timeline, one, earlier);
 }

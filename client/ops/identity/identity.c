@@ -9,9 +9,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include <internal/base/family_name.h>
+#include <internal/base/family.h>
 #include <internal/base/name_marker.h>
-#include <internal/proto/erasure.h>
 
 #include "client/ops/base/memory.h"
 #include "client/ops/identity/sightings.h"
@@ -60,47 +59,10 @@ bool identity_last_dropped(const struct kho_map *map, uint64_t dataset,
     return found;
 }
 
-static struct family_presence presence_of(const struct kho_map *map, uint64_t dataset)
-{
-    struct family_presence presence = {.dataset = dataset};
-    for (uint32_t i = 0; i < map->collection_count; i++) {
-        struct kho_map_collection one;
-        kho_map_collection(map, i, &one);
-        family_presence_add(&presence, one.dataset, one.kind, one.state);
-    }
-    return presence;
-}
-
 uint64_t identity_dataset_of(const struct kho_map *map, const char *name)
 {
-    struct kho_map_collection one, dropped = {.id = 0};
-    uint64_t orphan = 0;
-    for (uint32_t i = 0; i < map->collection_count; i++) {
-        kho_map_collection(map, i, &one);
-        if (strcmp(one.name, name) == 0)
-            return one.dataset;
-        if (strcmp(one.former_name, name) == 0 && one.trashed_s >= dropped.trashed_s)
-            dropped = one;
-
-        /* Once a collection has left the trash, only its ledger has the name. */
-        if (!ledger_is_orphan_of(one.name, name) || family_outranks(orphan, one.dataset))
-            continue;
-        const struct family_presence presence = presence_of(map, one.dataset);
-        if (!presence.in_use && !presence.in_trash)
-            orphan = one.dataset;
-    }
-
-    /* A dropped collection passes its data set on with its name, unless another continues it. */
-    uint64_t dataset = dropped.dataset;
-    if (dropped.id == 0 || presence_of(map, dataset).in_use || family_outranks(orphan, dataset))
-        dataset = orphan;
-    return dataset == 0 || presence_of(map, dataset).is_spare ? 0 : dataset;
-}
-
-bool identity_is_name_of_copy(const struct kho_map *map, const char *name)
-{
-    const uint64_t dataset = identity_dataset_of(map, name);
-    return dataset != 0 && !family_is_root(dataset);
+    const struct name_owner owner = kho_map_name(map, name);
+    return owner.in_use || (owner.is_known && owner.is_vacant) ? owner.row.dataset : 0;
 }
 
 /* --- Collecting sightings --------------------------------------------------------------------- */
@@ -152,6 +114,7 @@ void timeline_add_map(struct timeline *timeline, const struct kho_map *map, bool
                                     .from_ms = map->configured_ms,
                                     .until_ms = seen_ms,
                                     .trashed_s = one.trashed_s};
+        sighting.was_renamed = kho_map_has_role(map, one.dataset, NAME_FORMER);
         if (is_trashed(&sighting))
             sighting.from_ms = sighting.until_ms = trashed_ms(map, &one);
 
@@ -198,9 +161,30 @@ const struct sighting *timeline_last_of(const struct timeline *timeline, uint64_
     return last;
 }
 
-/* Returns the first sighting of the data set that directly continues `dataset`, or NULL. `last` is
- * the latest sighting of `dataset`, or NULL. */
-static const struct sighting *successor_find(const struct timeline *timeline, uint64_t dataset,
+/* Returns true if `one` shows a collection that was created for the people of `last`, which had
+ * vanished before. A copy neither passes its name on nor gets one. */
+static bool renews(const struct timeline *timeline, const struct sighting *last,
+                   const struct sighting *one)
+{
+    if (strcmp(one->name, last->name) != 0 || !family_is_root(last->dataset) ||
+        !family_is_root(one->dataset))
+        return false;
+
+    /* Any cluster may have a collection with the name, so another's counts only if it was saved. */
+    const uint64_t created = name_default_dataset(last->collection.cluster, name_hash(last->name));
+    if (!one->saved)
+        return one->dataset == created;
+
+    SIGHTING_FOREACH (other, timeline)
+        if (other->dataset == one->dataset && other->was_renamed &&
+            same_cluster(other->collection, one->collection) && !seen_later(other, one))
+            return false;
+    return true;
+}
+
+/* Returns the first sighting of the data set that directly continues another, or NULL. `last` is
+ * the latest sighting of that other one, or NULL. */
+static const struct sighting *successor_find(const struct timeline *timeline,
                                              const struct sighting *last)
 {
     const struct sighting *merged = NULL, *renewed = NULL;
@@ -213,9 +197,7 @@ static const struct sighting *successor_find(const struct timeline *timeline, ui
             (merged == NULL || seen_later(merged, one)))
             merged = one;
 
-        /* The name of a copy starts afresh, so a copy neither passes its name on nor gets one. */
-        if (one->saved && strcmp(one->name, last->name) == 0 && family_is_root(dataset) &&
-            family_is_root(one->dataset) && (renewed == NULL || seen_later(renewed, one)))
+        if ((renewed == NULL || seen_later(renewed, one)) && renews(timeline, last, one))
             renewed = one;
     }
 
@@ -225,7 +207,7 @@ static const struct sighting *successor_find(const struct timeline *timeline, ui
 uint64_t timeline_successor(const struct timeline *timeline, uint64_t dataset)
 {
     const struct sighting *successor =
-        successor_find(timeline, dataset, timeline_last_of(timeline, dataset));
+        successor_find(timeline, timeline_last_of(timeline, dataset));
     return successor != NULL ? successor->dataset : 0;
 }
 
@@ -254,7 +236,7 @@ const struct sighting *timeline_doubtful_successor(const struct timeline *timeli
 {
     for (unsigned i = 0; i < SUCCESSORS_MAX; i++) {
         const struct sighting *last = timeline_last_of(timeline, dataset);
-        const struct sighting *successor = successor_find(timeline, dataset, last);
+        const struct sighting *successor = successor_find(timeline, last);
         if (successor == NULL || is_lost(timeline, last))
             return successor;
         dataset = successor->dataset;

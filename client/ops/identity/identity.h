@@ -3,7 +3,8 @@
  *
  * A name can pass from one collection to another, so it identifies neither. The *identity* of a
  * collection is its cluster and its id. Its data set (base/family.h) links it to its predecessors,
- * successors and copies, but changes if the collection takes over another name.
+ * successors and copies, and changes only within its family, or if it meets a namesake
+ * (api/names.h).
  *
  * A map says what is true now. What was true earlier is known only from *sightings*: the entries of
  * saved maps, and the headers of backup points. A *timeline* collects those. It has gaps, so a
@@ -13,7 +14,7 @@
 
 #include <stdbool.h>
 
-#include <internal/api/admin.h>
+#include <internal/api/names.h>
 
 struct identity {
     uint8_t cluster[16];
@@ -33,11 +34,8 @@ const struct kho_collection_info *identity_current(const struct kho_collection_i
  * latest settings and grants of a dropped data set. Returns false if the trash has none. */
 bool identity_last_dropped(const struct kho_map *map, uint64_t dataset,
                            struct kho_map_collection *ret_entry);
-/* Returns the data set that has the name, or that a collection would continue under it, or 0. */
+/* Returns the data set that has the name, or that a relative would continue under it, or 0. */
 uint64_t identity_dataset_of(const struct kho_map *map, const char *name);
-/* Returns true if the name belongs to the data set of a copy. If no collection has that name, a new
- * one cannot get it (R14.13). */
-bool identity_is_name_of_copy(const struct kho_map *map, const char *name);
 
 struct datasets {
     uint64_t *ids; /* distinct; the caller frees them */
@@ -53,6 +51,7 @@ struct sighting {
     char name[IDENTITY_NAME_SIZE]; /* in the trash, the name that it had before */
     uint8_t kind, state;           /* as in struct kho_collection_info */
     bool saved;                    /* the sighting is a backup point of the collection */
+    bool was_renamed;              /* its map shows that its data set has had another main name */
     uint64_t dataset;
     /* When it was seen. Epochs order the sightings of one cluster, and times all others. */
     uint64_t epoch, seen_ms;
@@ -85,7 +84,7 @@ const struct sighting *timeline_last_of(const struct timeline *timeline, uint64_
 uint64_t timeline_successor(const struct timeline *timeline, uint64_t dataset);
 /* Returns the data set that continues `dataset` today, which is usually that one itself. A data set
  * is continued by one into which a take-over has merged it. If it has vanished, it is continued by
- * the next one that was backed up under its last name. A rename passes nothing on. */
+ * the next one that was created or backed up under its last name. A rename passes nothing on. */
 uint64_t timeline_last_successor(const struct timeline *timeline, uint64_t dataset);
 
 /* A data set is *lost* if it was still in use when its cluster was last seen, as after a failover

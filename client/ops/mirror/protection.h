@@ -5,6 +5,8 @@
 
 #include "client/ops/mirror/session.h"
 
+/* Gives the target the other names of the track's family (R14.13). */
+int protection_match_names(struct track *track);
 /* Gives the copy the source's settings, repeats the source's withdrawals of grants and releases of
  * holds, and then stores the source's map. It adds no grant, and warns of each that it narrows. */
 int protection_match_policy(struct track *track);

@@ -459,6 +459,20 @@ static int publish(struct track *track, const struct view *view)
     return rc;
 }
 
+/* Fails if a new copy could not get its name in the target (R14.13). */
+static int check_family(const struct track *track, const struct view *view)
+{
+    const struct kho_map map = policy_map(session_target(track->mirror));
+    const unsigned reasons = NAME_ARRIVES | (view->named == NULL ? NAME_FOLLOWS : 0u);
+    if (kho_map_judge_name(&map, track->name, view->source->dataset, reasons) != NAME_REFUSED)
+        return 0;
+
+    return ops_fail(track->mirror->error, KHO_ECOLLECTIONEXISTS,
+                    "in the target, this name belongs to an unrelated collection; %s",
+                    view->named != NULL ? "drop or rename that one"
+                                        : "its erasures keep the name, so rename the source's");
+}
+
 /* Begins a new copy, unless that would be incomplete. The first round of a feed omits old
  * deletions, so it needs an empty one. */
 static int restart(struct track *track, const struct view *view)
@@ -471,7 +485,9 @@ static int restart(struct track *track, const struct view *view)
     if (view->staging != NULL)
         return session_delete(mirror, view->staging_name);
 
-    int rc = unshared_check(track, view->source);
+    int rc = check_family(track, view);
+    if (rc == 0)
+        rc = unshared_check(track, view->source);
     if (rc != 0)
         return rc;
     track->incomplete = track->unshared.count > 0;
@@ -590,7 +606,9 @@ static int match_once(struct track *track)
      * complete. */
     if (!view.owned)
         state->copy_id = 0;
-    rc = protection_match_policy(track);
+    rc = protection_match_names(track);
+    if (rc == 0)
+        rc = protection_match_policy(track);
     if (rc == 0)
         rc = view.source != NULL ? match_copy(track, &view) : match_drop(track, &view);
     return rc == 0 ? protection_match_holds(track) : rc;

@@ -6,6 +6,8 @@
 
 #include <inttypes.h>
 
+#include <internal/base/family.h>
+
 #include "client/object/key.h"
 #include "client/ops/base/escape.h"
 #include "client/ops/base/text.h"
@@ -19,6 +21,7 @@ enum { NAMED_MAX = 10 };
 struct search {
     struct ledger known;              /* the source's entries */
     struct ledger entries;            /* those that only the target has */
+    struct ledger shared;             /* those of them that concern the whole family */
     bool objects;                     /* the collection holds objects */
     bool accept_erased;               /* a record that is newer than its entry does not count */
     uint64_t count;                   /* of the records or objects under `entries` */
@@ -42,7 +45,7 @@ static int find_entries(const struct track *track, struct search *search)
     const struct walk walk = {
         .visit = entry_visit, .arg = search, .proceed = session_proceeds, .proceed_arg = mirror};
 
-    /* The new copy also gets the erasures of an unrelated collection that it succeeds. */
+    /* The new copy also gets the erasures of a namesake that it succeeds. */
     const uint64_t own = track->claim.dataset, named = ledger_dataset_for(target, track->name, own);
     if (ledger_find(target, own, 0) == NULL && ledger_find(target, named, 0) == NULL)
         return 0;
@@ -50,10 +53,17 @@ static int find_entries(const struct track *track, struct search *search)
     search->known = (struct ledger){.proceed = session_proceeds, .arg = mirror};
     int rc = session_fail(mirror, &mirror->source,
                           ledger_load(&search->known, mirror->source.remote.connection, own, NULL));
-    if (rc == 0)
-        rc = ledger_walk_since(walk, target, own, &(struct ledger_mark){0}, mirror->error);
-    if (rc == 0 && named != own)
-        rc = ledger_walk_since(walk, target, named, &(struct ledger_mark){0}, mirror->error);
+
+    /* The entries of a copy alone stay where they are, so the roots' are read first. */
+    const uint64_t datasets[] = {ledger_root_of(&mirror->target.policy, own),
+                                 family_is_root(named) ? named : 0, own, named};
+    for (size_t i = 0; rc == 0 && i < KHO_COUNT_OF(datasets); i++) {
+        if (i == 2)
+            ledger_add_all(&search->shared, &search->entries);
+        if (datasets[i] != 0 && (i == 0 || datasets[i] != datasets[0]))
+            rc = ledger_walk_since(walk, target, datasets[i], &(struct ledger_mark){0},
+                                   mirror->error);
+    }
     return rc;
 }
 
@@ -78,7 +88,7 @@ static void record_visit(void *arg, const struct kho_result *record)
 }
 
 /* Counts the source's records that search->entries suppresses. */
-static int find_records(const struct track *track, struct search *search)
+static int find_records(const struct track *track, const char *name, struct search *search)
 {
     struct mirror *mirror = track->mirror;
     struct connection *connection = mirror->source.remote.connection;
@@ -91,7 +101,32 @@ static int find_records(const struct track *track, struct search *search)
 
     /* libuv caches the time while its loop is idle, and new timers would count from that. */
     uv_update_time(&connection->loop);
-    return session_fail(mirror, &mirror->source, walk_list_in_lanes(walk, connection, track->name));
+    return session_fail(mirror, &mirror->source, walk_list_in_lanes(walk, connection, name));
+}
+
+/* Stores search->entries in the source, where an import could otherwise bring those people back
+ * (R14.20). They go to the ledger of the family's root, and no relative may have such a record. */
+static int share_entries(const struct track *track, struct search *search)
+{
+    struct mirror *mirror = track->mirror;
+    const struct kho_policy *policy = &mirror->source.policy;
+    const uint64_t own = track->claim.dataset;
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < policy->collection_count; i++) {
+        const struct kho_collection_info *one = &policy->collections[i];
+        if (one->kind == KHO_COLLECTION_ORDINARY && family_same(one->dataset, own) &&
+            collection_in_use(one) && one->dataset != own)
+            rc = find_records(track, one->name, search);
+    }
+
+    if (rc == 0 && search->count == 0)
+        rc = ledger_store(&search->shared, mirror->source.remote.connection,
+                          ledger_root_of(policy, own), mirror->error);
+    if (rc != KHO_EDENIED)
+        return rc;
+    return ops_fail(mirror->error, OPS_EFAILED,
+                    "the source lacks erasures that the target has, and only an admin can store "
+                    "them there; run 'kho mirror sync' once with an admin's --certs");
 }
 
 int unshared_check(struct track *track, const struct kho_collection_info *source)
@@ -107,9 +142,12 @@ int unshared_check(struct track *track, const struct kho_collection_info *source
                             .accept_erased = mirror->options->accept_erased};
     int rc = find_entries(track, &search);
     if (rc == 0 && search.entries.count > 0)
-        rc = find_records(track, &search);
+        rc = find_records(track, track->name, &search);
+    if (rc == 0 && search.shared.count > 0 && search.count == 0)
+        rc = share_entries(track, &search);
     ledger_fini(&search.known);
     ledger_fini(&search.entries);
+    ledger_fini(&search.shared);
     if (rc != 0)
         return rc;
 

@@ -10,6 +10,7 @@
 
 /* Counts those records of the track's collection `source` in track->unshared. It may have to list
  * all keys, so it keeps a recent result. In a mirror with `once`, warnings name the first keys.
+ * If there are none, the source gets the entries that it lacks, which needs an admin there.
  * Returns 0 or an error. */
 int unshared_check(struct track *track, const struct kho_collection_info *source);
 /* Describes the refusal of a copy that would lack those records, and returns OPS_EFAILED. */

@@ -9,9 +9,11 @@
 
 #include <internal/proto/map_signature.h>
 
+#include <internal/api/names.h>
+#include <internal/base/family.h>
+
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/reserved.h"
-#include "client/ops/identity/identity.h"
 #include "client/ops/policy/fit.h"
 #include "client/ops/policy/revocation.h"
 
@@ -22,6 +24,13 @@ static int refuse_setting(struct policy_plan *plan, const char *collection, cons
     plan->refused = (struct policy_entry){.subject = POLICY_SETTING, .word = word};
     snprintf(plan->refused.collection, sizeof plan->refused.collection, "%s", collection);
     return OPS_EUSAGE;
+}
+
+/* Returns true if a new collection may get the name without becoming a copy (R14.13). */
+static bool is_main_name(const struct kho_map *map, const char *name)
+{
+    const struct name_owner owner = kho_map_name(map, name);
+    return name_is_internal(name) || (owner.is_vacant && family_is_root(owner.row.dataset));
 }
 
 static int merge_collection(struct policy_plan *plan, struct kho_collection_info wanted,
@@ -46,7 +55,7 @@ static int merge_collection(struct policy_plan *plan, struct kho_collection_info
     if (wanted.replicas == default_replicas)
         wanted.replicas = 0;
 
-    if (existing == NULL && wanted.dataset == 0 && identity_is_name_of_copy(map, wanted.name))
+    if (existing == NULL && wanted.dataset == 0 && !is_main_name(map, wanted.name))
         return ops_fail(error, -ENOTUNIQ, "%s: %s", wanted.name, ops_strerror(-ENOTUNIQ));
     if (existing == NULL) {
         policy_add_collection(&plan->result, &wanted);

@@ -49,7 +49,8 @@ enum s3_error call_error(int status, const char **ret_message)
         {KHO_ECOLLECTIONNAME, S3_INVALID_BUCKET_NAME, NULL},
         {KHO_ECOLLECTIONEXISTS, S3_BUCKET_ALREADY_EXISTS, NULL},
         {-ENOTUNIQ, S3_BUCKET_ALREADY_EXISTS,
-         "A dropped copy has had this name, which keeps its erasures. Choose another name."},
+         "A copy or a renamed collection has had this name, which keeps its erasures. "
+         " Choose another name."},
         {KHO_ECHANGED, S3_CONDITIONAL_REQUEST_CONFLICT, NULL},
         {KHO_EDENIED, S3_ACCESS_DENIED,
          "The gateway lacks a grant. Only an admin's gateway can create or delete buckets."},

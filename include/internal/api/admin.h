@@ -305,7 +305,7 @@ KHO_API int kho_health(struct kho *client, const struct kho_health_options *opti
  * trash is deleted instead, as by kho_collection_delete. The call ends when a majority of the nodes
  * has the new map. From then on, reads and writes of the name fail with KHO_ENOCOLLECTION. A
  * collection that is created later with the same name continues the data set, but has no grants.
- * The name of a copy starts afresh instead, or is refused for a new collection (R14.13).
+ * Under the name of a copy, only a relative can be created (names.h).
  *
  * Ends with KHO_ENOCOLLECTION if no collection has this name, and with -EPERM if it is a hold or a
  * ledger that is not FILLING. After KHO_EUNAVAILABLE, KHO_EDEADLINE, KHO_EAUTHORITYUNREACHABLE or
@@ -323,21 +323,22 @@ KHO_API int kho_collection_delete(struct kho *client, const char *name, uint32_t
  * becomes LIVE, or MIRRORED if it was that under the same name. The caller must then have applied
  * the erasure ledgers to it.
  *
+ * The call ends with -ENOTUNIQ if `to` belongs to another family (names.h), or if an original in
+ * use would replace its copy.
+ *
  * If a collection named `to` exists, the call ends with KHO_ECOLLECTIONEXISTS, unless take_over is
  * set. With take_over, the existing collection is dropped in the same change, so readers of `to`
  * switch from the old records to the new ones at one instant. The name keeps its grants, its
  * settings other than `replicas` and `separator`, its data set, and the state MIRRORED. The
  * incoming collection loses its own grants, and its holds, ledgers and predecessors join the name's
  * data set. With take_over, a FILLING collection also becomes LIVE, whether or not `to` exists.
- * If it was created with the id of a data set, the joined data set has that id. That also holds
- * for a MIRRORED collection that gets a free name. A take-over ends with -EMEDIUMTYPE if only one
- * of the two collections holds objects.
+ * The joined data set then has its id. That also holds for a MIRRORED collection that gets a free
+ * name. A take-over ends with -EMEDIUMTYPE if only one of the two collections holds objects.
  *
- * If the name `to` is in the trash or has left a ledger, the collection continues that data set.
- * If it was FILLING or in the trash and has no grants, it also gets the dropped name's grants. A
- * collection begins a new data set, as a copy of its own, if it comes into use beside the current
- * one of that, or if it leaves the trash under a new name. The caller must have made the checks of
- * R14.13, as client/ops/collection/rename.h does.
+ * If `to` is vacant (names.h), the collection continues that name's data set, unless it is an
+ * original in use. If it was FILLING or in the trash and has no grants, it also gets the dropped
+ * name's grants. A collection begins a new data set, as a copy of its own, if it comes into use
+ * beside the current one of that, or if it leaves the trash under a new name.
  *
  * Writes in flight to a name that passes to another collection end with KHO_ECOLLECTIONGONE, and
  * may be retried. Those that a replica may have stored end in doubt instead. The call can fail like

@@ -6,7 +6,7 @@
  *   bits 31-16  parent  bits 15-0 of the original's id
  *   bits 15-0   tag     an even number that distinguishes the copies of one family
  *
- * Every other data set has a random odd id (map_default_dataset()), and is the root of a family.
+ * Every other data set has an odd id that looks random, and is the root of a family.
  * Two roots share a family with a probability of 2^-32.
  *
  * A restore that distrusts erasures begins a data set that *supersedes* the present one (R14.15).
@@ -80,6 +80,23 @@ static inline bool family_same_line(uint64_t a, uint64_t b)
 static inline bool family_supersedes(uint64_t later, uint64_t earlier)
 {
     return family_same_line(later, earlier) && later != earlier && later - earlier <= INT64_MAX;
+}
+
+/* Returns true if two data sets are of one family, even if only one is from before a distrust. */
+static inline bool family_akin(uint64_t a, uint64_t b)
+{
+    const uint16_t a_root = (uint16_t)(family_is_root(a) ? a : a >> 16);
+    const uint16_t b_root = (uint16_t)(family_is_root(b) ? b : b >> 16);
+    return family_same(a, b) || (family_same(family_line(a), family_line(b)) && a_root == b_root);
+}
+
+/* Returns the id that `dataset` gets if `to` replaces `from`, whose copies become copies of `to`.
+ */
+static inline uint64_t family_relabel(uint64_t dataset, uint64_t from, uint64_t to)
+{
+    if (dataset == from || dataset == to)
+        return to;
+    return family_is_copy(dataset, from) ? family_copy_id(to, dataset) : dataset;
 }
 
 #endif

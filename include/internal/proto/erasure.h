@@ -63,11 +63,13 @@
 #ifndef KHO_INTERNAL_PROTO_ERASURE_H
 #define KHO_INTERNAL_PROTO_ERASURE_H
 
+#include <internal/base/name_rows.h>
 #include <internal/proto/crypto.h>
 #include <internal/proto/key.h>
 #include <internal/proto/version.h>
 #include <kho/error.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 /* A shard should recompact its old segments within this time after it signs a BOUNDARY statement.
  */
@@ -236,21 +238,24 @@ static inline int erasure_statement_verify(const struct crypto *crypto,
  * (R11.7), and by 10 s more after a restart (R8.3). */
 #define LEDGER_AHEAD_MS 45000u
 
-/* Writes the name that a ledger gets once its last collection is gone. It has a hash of that
- * collection's name, so that the next collection of that name finds it. `id` makes it unique. */
+/* Writes the name that a copy's own ledger gets when that copy gives up its name (R14.13). It has
+ * name_hash() of that. `id` makes it unique. A stored map may name any ledger in this way. */
 static inline const char *ledger_orphan_name(uint32_t id, const char *collection,
                                              char ret_name[KHO_NAME_MAX + 1])
 {
     snprintf(ret_name, KHO_NAME_MAX + 1, LEDGER_NAME_FORMAT ".%u",
-             (unsigned long long)XXH3_64bits(collection, strlen(collection)), id);
+             (unsigned long long)name_hash(collection), id);
     return ret_name;
 }
 
-/* Returns true if ledger_orphan_name() gives `name` for this collection and some id. */
-static inline bool ledger_is_orphan_of(const char *name, const char *collection)
+/* Returns the hash in a name of ledger_orphan_name(), or 0 for any other name. */
+static inline uint64_t ledger_orphan_hash(const char *name)
 {
-    char orphan[KHO_NAME_MAX + 1];
-    return strncmp(name, orphan, strlen(ledger_orphan_name(0, collection, orphan)) - 1) == 0;
+    const size_t start = strlen("kho.erased.");
+    char *end = NULL;
+    const uint64_t hash =
+        strncmp(name, "kho.erased.", start) == 0 ? strtoull(name + start, &end, 16) : 0;
+    return hash != 0 && end == name + start + 16 && *end == '.' ? hash : 0;
 }
 
 struct ledger_entry {

@@ -76,7 +76,7 @@ static const struct field collection_fields[] = {
     {64, "stored name"}, {68, NULL}, {69, "replica count"}, {70, "object flag"}, {72, "separator"},
     {80, "first epoch"}, {84, "retention in seconds"}, {88, "keep-deletes in seconds"},
     {92, "epoch of accepted loss"}, {93, "expiry flag"}, {94, "unaudited flag"},
-    {95, "reserved byte"}, {96, "zstd flag"}, {104, "quota in bytes"}, {112, "data set"},
+    {95, "withdrawn flag"}, {96, "zstd flag"}, {104, "quota in bytes"}, {112, "data set"},
     {120, "time of the drop"}, {121, "kind"}, {122, NULL}, {123, "inherited flag"},
     {124, "mirrored flag"}, {125, "fenced flag"}, {126, "quarantined flag"},
     {KHO_MAP_COLLECTION, "reserved bytes"}, {0, NULL}};
@@ -483,7 +483,8 @@ static void features_compare(struct changes *changes)
 {
     const struct map *before = changes->before, *after = changes->after;
     if (before->feature_level != after->feature_level ||
-        kho_load16(before->bytes + 6) != kho_load16(after->bytes + 6))
+        kho_load16(before->bytes + 6) - features_size(0, before->names) !=
+            kho_load16(after->bytes + 6) - features_size(0, after->names))
         add(changes, "features changed to the level %u", after->feature_level);
 }
 
@@ -554,6 +555,8 @@ static void details_compare(struct changes *changes, const int16_t *indexes)
         fields_compare(changes, security_fields, old->grants - MAP_SECURITY_HEADER,
                        s->grants - MAP_SECURITY_HEADER, "the", "policy");
 
+    list_compare(changes, "former names", NAME_ROW_SIZE, before->names.bytes, before->names.count,
+                 after->names.bytes, after->names.count);
     list_compare(changes, "grants", MAP_GRANT, old->grants, old->grant_count, s->grants,
                  s->grant_count);
     list_compare(changes, "limits", MAP_LIMIT, old->limits, old->limit_count, s->limits,

@@ -50,14 +50,10 @@ static void note_successors(const struct restore_plan *plan, const struct restor
         note_all(inventory, timeline_former_holders(timeline, saved.dataset), datasets, count);
 }
 
-/* Returns the data set that the item's name has for it in the target, or 0. An item has no data set
- * of its own if the plan has already decided that it joins that one. */
+/* Returns the data set that the item's name has for it in the target, or 0. */
 static uint64_t dataset_joined(const struct restore_plan *plan, const struct restore_item *item)
 {
-    const struct connection *connection = plan->remote.connection;
-    const uint64_t own = item->settings.dataset;
-    return own != 0 ? ledger_dataset_for(connection, item->name, own)
-                    : ledger_dataset_of(connection, item->name);
+    return ledger_dataset_for(plan->remote.connection, item->name, item->settings.dataset);
 }
 
 /* Returns true if the item's ledger omits those that the target has for this data set. */
@@ -223,8 +219,7 @@ static int load_ledgers(struct restore_plan *plan, struct restore_item *item, st
         }
     }
 
-    /* No collection is created for these. The ledger's name lets it pass to the next collection
-     * that gets the old name. */
+    /* No collection is created for these, so only its ledger can show the name of a copy. */
     if (item->action == RESTORE_DROPPED || item->action == RESTORE_OMITTED ||
         item->action == RESTORE_LEDGER || restore_lacks_backup(item))
         inventory_name_ledger(inventory, item->settings.dataset, ledger);
@@ -354,7 +349,56 @@ int erasures_plan(struct restore_plan *plan, struct ops_error *error)
             rc = check_proof(plan, item, error);
         if (rc == 0)
             rc = judge_ledger(plan, item, error);
+        item->at_stake = kho_max(item->at_stake, item->lost.older);
     }
+    return rc;
+}
+
+static int refuse_newer(const struct restore_item *item, struct ops_error *error)
+{
+    const struct lost_erasures *lost = &item->lost;
+    ops_fail(error, OPS_EUSAGE,
+             "nothing was restored, because the backup has erasures of %s that this cluster has "
+             "missed, and it has stored %" PRIu64 " record%s under their keys since; add "
+             "--accept-erasures to erase all these keys, or --accept-erased to keep the newer "
+             "records as new registrations",
+             item->name, lost->newer, plural(lost->newer));
+    for (size_t i = 0; i < lost->named_count; i++)
+        ops_detail(error, "erased key: %s", lost->named[i].text);
+    return OPS_EUSAGE;
+}
+
+int erasures_plan_lost(struct restore_plan *plan, struct ops_error *error)
+{
+    const struct restore_options *options = plan->options;
+    int rc = 0;
+
+    /* The plan of the item's own ledger refuses a missing one, if that matters. */
+    plan->inventory.accepts_erased = true;
+    for (struct restore_item *item = plan->items; rc == 0 && item < plan->items + plan->item_count;
+         item++) {
+        const uint64_t dataset = item->settings.dataset;
+        bool is_first = item->settings.kind == KHO_COLLECTION_ORDINARY && dataset != 0;
+        for (const struct restore_item *earlier = plan->items; earlier < item; earlier++)
+            is_first &= !family_same(earlier->lost.dataset, dataset);
+        if (!is_first)
+            continue;
+
+        uint64_t restored = options->keys_only ? 0 : dataset;
+        for (const struct restore_item *other = item; other < plan->items + plan->item_count;
+             other++)
+            if (family_is_root(other->settings.dataset) &&
+                family_is_copy(dataset, other->settings.dataset))
+                restored = other->settings.dataset;
+
+        rc = lost_erasures_find(&item->lost, &plan->inventory, plan->remote.connection, dataset,
+                                restored, options->accept_erased, error);
+        if (rc == 0 && item->lost.newer > 0 && !options->accept_erasures && !options->accept_erased)
+            rc = refuse_newer(item, error);
+        if (options->keys_only)
+            item->at_stake = item->lost.older;
+    }
+    plan->inventory.accepts_erased = options->accept_erased;
     return rc;
 }
 

@@ -17,6 +17,7 @@
 #include "client/ops/backup/restore/distrust.h"
 #include "client/ops/backup/restore/load.h"
 #include "client/ops/backup/restore/repetition.h"
+#include "client/ops/cluster/names.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/transfer/csv_layout.h"
@@ -127,6 +128,30 @@ static int commit_policy(struct restore_plan *plan, struct ops_error *error)
     remote_refresh(&plan->remote);
     return changed ? policy_apply(connection, &plan->wanted, plan->policy.flags, error)
                    : policy_plan_apply(&plan->policy, connection, error);
+}
+
+static int learn_erasures(struct restore_plan *plan, struct restore_item *item,
+                          struct ops_error *error)
+{
+    return lost_erasures_apply(&item->lost, plan->remote.connection, plan->options->observer,
+                               error);
+}
+
+/* Gives the target the names that the restored families have had, from the newest cluster to the
+ * oldest. A single collection that keeps its name brings that itself. */
+static int carry_names(struct restore_plan *plan, struct ops_error *error)
+{
+    const struct restore_options *options = plan->options;
+    const uint64_t dataset = is_whole(plan) ? 0 : plan->items[0].settings.dataset;
+    const bool arrives = !is_whole(plan) && strcmp(options->name, options->collection) == 0;
+    int rc = 0;
+    for (size_t h = 1; rc == 0 && h < plan->inventory.head_count; h++) {
+        const struct policy_source *saved = plan->inventory.heads[h].source;
+        if (saved != NULL)
+            rc = names_carry(plan->remote.connection, saved->bytes, saved->len, dataset, arrives,
+                             error);
+    }
+    return rc;
 }
 
 /* Finds the id and the data set that the item's collection has got, and stores its ledger. The
@@ -392,7 +417,11 @@ int restore_run(struct restore_plan *plan, struct ops_error *error)
     if (rc == 0)
         rc = for_each_item(plan, distrust_supersede, error);
     if (rc == 0)
+        rc = for_each_item(plan, learn_erasures, error);
+    if (rc == 0)
         rc = for_each_item(plan, adopt, error);
+    if (rc == 0)
+        rc = carry_names(plan, error);
     if (rc == 0)
         rc = for_each_item(plan, repetition_store_origin, error);
     if (rc == 0)

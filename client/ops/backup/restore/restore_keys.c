@@ -379,8 +379,8 @@ static int list_kept(struct restore_keys *keys, const struct kho_item *group,
     return rc == 0 ? 0 : ops_fail(error, rc, "cannot list a group: %s", ops_strerror(rc));
 }
 
-/* Gives the guard the saved erasures of the keys. They are not stored in the cluster, because
- * finding out which ones it lacks would cost an audited read for each. */
+/* Gives the guard the saved erasures of the keys. The cluster lacks those of a namesake, and
+ * those of a copy alone. */
 static int load_erasures(struct restore_keys *keys, struct ops_error *error)
 {
     struct ledger_filter filter = {0};

@@ -27,11 +27,11 @@
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
+#include "client/ops/cluster/names.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/cluster/rules.h"
 #include "client/ops/cluster/trash.h"
 #include "client/ops/cluster/unused_copy.h"
-#include "client/ops/collection/rename.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/policy/policy.h"
 
@@ -270,10 +270,16 @@ static void want_grants(struct restore_plan *plan, const struct restore_item *it
     const struct kho_policy *target = &target_head(plan)->policy;
     const struct kho_map map = policy_map(plan->remote.connection);
     const bool has_rules = plan->inventory.signed_by != NULL && !plan->options->without_rules;
+    const bool is_ordinary = item->settings.kind == KHO_COLLECTION_ORDINARY;
     struct kho_map_collection dropped;
-    if (item->settings.kind != KHO_COLLECTION_ORDINARY ||
-        !identity_last_dropped(&map, item->settings.dataset, &dropped)) {
-        if (listed != NULL && collection_in_use(listed))
+    if (!is_ordinary || !identity_last_dropped(&map, item->settings.dataset, &dropped)) {
+        if (has_rules && is_ordinary &&
+            kho_map_has_role(&map, item->settings.dataset, NAME_WITHDRAWN))
+            ops_incomplete(plan->options->observer,
+                           "warning: %s gets no grants, because this cluster had withdrawn some "
+                           "before it dropped the collection; add them with 'kho grant add'",
+                           item->name);
+        else if (listed != NULL && collection_in_use(listed))
             policy_copy_grants(&plan->wanted, item->filled, &head->policy, listed->name);
         return;
     }
@@ -300,6 +306,31 @@ static void want_grants(struct restore_plan *plan, const struct restore_item *it
                  item->name, dropped.name);
 }
 
+/* Returns true if a data set may arrive in the target under the name that it has in the backup. The
+ * target's map does not show yet whether it has been renamed there. */
+static bool may_arrive(const struct restore_plan *plan, const char *name, uint64_t dataset)
+{
+    const struct kho_map target = policy_map(plan->remote.connection);
+    const enum name_verdict verdict = kho_map_judge_name(&target, name, dataset, NAME_ARRIVES);
+    for (size_t h = 1; verdict == NAME_NAMESAKE && h < plan->inventory.head_count; h++) {
+        const struct policy_source *source = plan->inventory.heads[h].source;
+        struct kho_map saved;
+        if (source != NULL && kho_map_decode(source->bytes, source->len, &saved) == 0 &&
+            kho_map_has_role(&saved, dataset, NAME_FORMER))
+            return false;
+    }
+    return verdict != NAME_REFUSED;
+}
+
+/* Returns true if the target has released the hold. Its trash may have been emptied since. */
+static bool is_released(const struct restore_plan *plan, const char *hold)
+{
+    const struct kho_map map = policy_map(plan->remote.connection);
+    struct kho_map_collection entry;
+    return kho_map_name(&map, hold).row.role == NAME_RELEASED ||
+           trash_find(plan->remote.connection, hold, &entry);
+}
+
 /* Plans a collection or a hold of a policy in the backup, under its own name. */
 static int plan_listed(struct restore_plan *plan, const struct inventory_head *head,
                        const struct kho_collection_info *listed, struct ops_error *error)
@@ -310,7 +341,8 @@ static int plan_listed(struct restore_plan *plan, const struct inventory_head *h
 
     /* Of two clusters that have used the name, the newer one counts if it has backed it up. */
     struct restore_item *item = item_find(plan, listed->name);
-    if (item != NULL && !restore_lacks_backup(item))
+    if ((item != NULL && !restore_lacks_backup(item)) ||
+        (is_hold && existing == NULL && is_released(plan, listed->name)))
         return 0;
     item = item != NULL ? item : item_add(plan, listed->name);
     item->settings = *listed;
@@ -326,6 +358,10 @@ static int plan_listed(struct restore_plan *plan, const struct inventory_head *h
      * the restore that this one continues. */
     if (existing != NULL && (collection_in_use(existing) || !(resumes || is_hold))) {
         item->action = is_hold ? RESTORE_EXISTS : RESTORE_TAKEN;
+        return 0;
+    }
+    if (!is_hold && !may_arrive(plan, listed->name, item->settings.dataset)) {
+        item->action = RESTORE_TAKEN;
         return 0;
     }
 
@@ -384,7 +420,7 @@ static int hold_revives(struct restore_plan *plan, const struct inventory_head *
     return rc != 0 ? rc : all > saved;
 }
 
-/* Plans a hold that the target lacks. It may have released it, and emptied the trash since. */
+/* Plans a hold that the target lacks. A stored map may have no trace of its release. */
 static int plan_missed_hold(struct restore_plan *plan, const struct inventory_head *head,
                             const struct kho_collection_info *hold, struct ops_error *error)
 {
@@ -399,7 +435,7 @@ static int plan_missed_hold(struct restore_plan *plan, const struct inventory_he
 }
 
 /* Plans the holds that a head's policy has on the data set. A target that has had the data set gets
- * only those that it has missed, and none that its trash shows as released. */
+ * only those that it has missed, and none that it has released. */
 static int plan_holds(struct restore_plan *plan, const struct inventory_head *head,
                       uint64_t dataset, struct ops_error *error)
 {
@@ -412,10 +448,7 @@ static int plan_holds(struct restore_plan *plan, const struct inventory_head *he
             continue;
 
         const struct kho_collection_info *own = in_target(plan, one->name);
-        struct kho_map_collection released;
-        const bool is_known = own != NULL
-                                  ? collection_in_use(own)
-                                  : trash_find(plan->remote.connection, one->name, &released);
+        const bool is_known = own != NULL ? collection_in_use(own) : is_released(plan, one->name);
         if (!has_had)
             rc = plan_listed(plan, head, one, error);
         else if (!is_known && !KHO_MUTATION(missed_holds_omitted))
@@ -737,18 +770,32 @@ static int check_namesake(const struct restore_plan *plan, struct ops_error *err
     return OPS_EUSAGE;
 }
 
-/* Fails if the restore would make a copy under the name that its original has given up. */
-static int check_copy_name(const struct restore_plan *plan, struct ops_error *error)
+/* Fails if the name is of another family, or if the collection has been renamed since the point. */
+static int check_family(const struct restore_plan *plan, struct ops_error *error)
 {
     const struct restore_options *options = plan->options;
+    struct connection *connection = plan->remote.connection;
     const uint64_t dataset = dataset_meant(plan);
+    const struct kho_collection_info *current = policy_current(&target_head(plan)->policy, dataset);
     const bool keeps_name = strcmp(options->name, options->collection) == 0;
-    if (keeps_name && policy_current(&target_head(plan)->policy, dataset) == NULL)
-        return 0;
+    if (keeps_name && current != NULL && in_target(plan, options->name) == NULL)
+        return ops_fail(error, OPS_EUSAGE,
+                        "nothing was restored, because %s was renamed to %s; restore %s, or give "
+                        "the name of a copy with --as",
+                        options->name, current->name, current->name);
 
-    bool had_name = strcmp(options->name, plan->items[0].chain.point.collection) == 0;
-    return rename_check_copy_name(plan->remote.connection, dataset, 0, options->name, had_name,
-                                  error);
+    const struct kho_map map = policy_map(connection);
+    if (keeps_name ? may_arrive(plan, options->name, dataset)
+                   : kho_map_judge_name(&map, options->name, dataset, 0) != NAME_REFUSED)
+        return 0;
+    if (!keeps_name)
+        return names_refuse(connection, options->name, options->collection, error);
+
+    return ops_fail(error, OPS_EUSAGE,
+                    "nothing was restored, because in this cluster the name %s belongs to another "
+                    "collection than the saved one; choose another name with --as, or, if that one "
+                    "is unused, drop it with --permanent",
+                    options->name);
 }
 
 /* Checks that the name can be given to the restored collection, or can take single records. */
@@ -762,25 +809,14 @@ static int check_name(const struct restore_plan *plan, struct ops_error *error)
                         "finish that, or choose another name with --as",
                         options->name);
 
-    if (check_displaced(plan, error) != 0 || check_namesake(plan, error) != 0)
+    if (check_displaced(plan, error) != 0 || check_namesake(plan, error) != 0 ||
+        check_family(plan, error) != 0)
         return error->status;
 
     /* Objects cannot go into a collection of records, or the reverse. */
     const struct kho_collection_info *saved = &plan->items[0].saved;
     if (existing != NULL && saved->id != 0 && existing->objects != saved->objects)
         return ops_fail(error, -EMEDIUMTYPE, "%s: %s", options->name, ops_strerror(-EMEDIUMTYPE));
-
-    /* Under another name, the records may escape their original's erasures. For a take-over,
-     * ledger_check_name() only warns and returns 1. That is enough, because the admin confirms
-     * every take-over. Single records are like an import, and get the same warning. */
-    bool may_proceed =
-        options->keys_only ? existing != NULL : existing == NULL || options->take_over;
-    bool is_copy =
-        strcmp(options->name, options->collection) != 0 || !family_is_root(dataset_meant(plan));
-    if (is_copy && may_proceed &&
-        ledger_check_name(plan->remote.connection, dataset_meant(plan), options->name,
-                          options->observer, error) < 0)
-        return error->status;
 
     if (options->keys_only)
         return existing != NULL ? 0 : ops_no_collection(error, options->name);
@@ -789,7 +825,7 @@ static int check_name(const struct restore_plan *plan, struct ops_error *error)
                         "a collection named %s already exists, so nothing was restored; choose "
                         "another name with --as, or add --take-over to move it to the trash",
                         options->name);
-    return existing == NULL ? check_copy_name(plan, error) : 0;
+    return 0;
 }
 
 /* Takes the settings of a collection that no policy has any more from the map of its own point. */
@@ -934,10 +970,12 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
         item->settings.quarantined |= member->quarantined;
         item->saved.quarantined |= member->quarantined;
     }
-    item->settings.dataset = is_copy ? 0 : dataset;
-    /* A copy stays within reach of its original's erasures, unless its name has a data set. */
-    if (is_copy && ledger_dataset_for(plan->remote.connection, options->name, dataset) == 0)
-        item->settings.dataset = family_copy_id(dataset, remote_random_id());
+
+    /* A copy stays in its original's family, and continues the data set of its name if it can. */
+    const uint64_t named = ledger_dataset_for(plan->remote.connection, options->name, dataset);
+    item->settings.dataset = !is_copy     ? dataset
+                             : named != 0 ? named
+                                          : family_copy_id(dataset, remote_random_id());
 
     if (listed != NULL)
         item_want(plan, item, head == target_head(plan) || inventory->signed_by != NULL);
@@ -952,9 +990,6 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
 
     if (listed != NULL)
         warn_of_replaced(plan, head, listed);
-    if (is_renamed && !has_present_name)
-        ops_warn(options->observer, "warning: %s was renamed to %s, which may have later points",
-                 options->collection, current->name);
     return rc == 0 && !is_copy && decider != NULL ? plan_rules(plan, dataset, error) : rc;
 }
 
@@ -1135,6 +1170,8 @@ int restore_plan_init(struct restore_plan *plan, const struct target *target,
     /* The trusted points decide which entries are loaded, and the review needs those entries. */
     if (rc == 0 && restore_distrusts(plan))
         rc = distrust_plan(plan, error);
+    if (rc == 0 && !restore_distrusts(plan))
+        rc = erasures_plan_lost(plan, error);
     if (rc == 0 && !options->keys_only)
         rc = erasures_plan(plan, error);
     if (rc == 0 && restore_distrusts(plan))
@@ -1163,6 +1200,7 @@ void restore_plan_fini(struct restore_plan *plan)
 {
     for (size_t i = 0; i < plan->item_count; i++) {
         ledger_fini(&plan->items[i].ledger);
+        ledger_fini(&plan->items[i].lost.entries);
         undated_keys_fini(&plan->items[i].undated);
     }
     free(plan->items);

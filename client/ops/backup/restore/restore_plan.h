@@ -10,6 +10,7 @@
 #define KHO_CLIENT_OPS_BACKUP_RESTORE_RESTORE_PLAN_H
 
 #include "client/ops/backup/repository/inventory.h"
+#include "client/ops/backup/restore/lost_erasures.h"
 #include "client/ops/backup/restore/undated.h"
 #include "client/ops/copy/remote.h"
 #include "client/ops/policy/plan.h"
@@ -55,7 +56,7 @@ enum restore_action {
     RESTORE_MISSING,  /* the newest policy has it, but it has no backup */
     RESTORE_UNUSED,   /* the same, but it is an unused copy (unused_copy.h), which needs none */
     RESTORE_SUCCESSOR, /* the same, but it has replaced a collection that has a backup */
-    RESTORE_TAKEN      /* another collection of the target has its name */
+    RESTORE_TAKEN      /* in the target, its name belongs to another collection */
 };
 
 /* A copy has all points before `point`, and the first `blocks` blocks of that. `blocks` is
@@ -82,6 +83,7 @@ struct restore_item {
     bool ledger_partial; /* it omits those in the target, because no collection will be filled */
     uint64_t
         at_stake; /* the records that `ledger` suppresses, although no erasure has deleted them */
+    struct lost_erasures lost; /* empty if an earlier item is of the same family */
     /* If erasures are distrusted: the point whose map lists the ledgers to keep. Else NULL. */
     const struct catalog_entry *trusted;
     uint64_t later_erasures;  /* the keys and groups whose erasures are distrusted */

@@ -233,7 +233,7 @@ static const struct catalog_entry *point_of_replacement(const struct inventory *
 }
 
 /* Returns the latest point of the collection that has the name of `named`, which is the last point
- * under that name. The collection may have got the name later, or have got it back. */
+ * under that name. The collection may have got the name later, or have been renamed since. */
 static const struct catalog_entry *latest_of_name(const struct inventory *inventory,
                                                   const struct catalog_entry *named)
 {
@@ -242,7 +242,7 @@ static const struct catalog_entry *latest_of_name(const struct inventory *invent
     const struct catalog_entry *last = NULL;
     if (relative_named(inventory, dataset, name) != 0)
         last = point_of_holder(inventory, name, 0);
-    else if (strcmp(timeline_last_of(&inventory->timeline, dataset)->name, name) == 0)
+    else
         last = inventory_latest(inventory, dataset);
     if (last == NULL)
         return named;

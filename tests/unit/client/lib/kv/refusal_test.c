@@ -49,11 +49,12 @@ static void test_unknown_error(void **state)
 /* Gives the nodes a map with a feature of a later release. */
 static void require_feature(struct fake_cluster *cluster)
 {
-    const size_t added = features_size(FEATURE_LEVEL + 1);
+    const size_t added = features_size(FEATURE_LEVEL + 1, (struct name_rows){0});
     for (struct fake_node *node = cluster->nodes; node < cluster->nodes + FAKE_NODES; node++) {
         node->map = realloc(node->map, node->map_len + added);
         assert_non_null(node->map);
-        features_encode(FEATURE_LEVEL + 1, memset(node->map + node->map_len, 0, added));
+        features_encode(FEATURE_LEVEL + 1, (struct name_rows){0},
+                        memset(node->map + node->map_len, 0, added));
         node->map_len += added;
         kho_store16(node->map + 6, (uint16_t)added);
         kho_store64(node->map + 24, kho_load64(node->map + 24) + 1);

@@ -95,6 +95,7 @@ static struct encoded apply(char *text)
         fail_msg("%s\n%s", error.message, text);
     fclose(in);
     draft_reset();
+    draft.before = &map;
     struct encoded empty = draft_encode();
     assert_int_equal(map_decode(empty.bytes, empty.len, &map), 0);
     assert_int_equal(policy_edit(&map, &file.policy, &draft), 0);

@@ -1,0 +1,85 @@
+/* name_rows.h: what a map remembers of the names that no collection has any more (R14.13).
+ *
+ * A name that a collection has, in use or in the trash, needs no row. Neither does one that was
+ * only created and dropped, because the data set of a new collection follows from its name. The
+ * rows are in the map's additions (feature.h), from the oldest to the newest.
+ *
+ *   off len field
+ *     0   8 hash     name_hash() of the name, or family_line() for NAME_WITHDRAWN
+ *     8   8 dataset  that of the last collection with the name (family.h)
+ *    16   4 renamed  the id of the collection whose rename has given the name up, or 0
+ *    20   1 role     enum name_role */
+#ifndef KHO_INTERNAL_BASE_NAME_ROWS_H
+#define KHO_INTERNAL_BASE_NAME_ROWS_H
+
+#include <string.h>
+
+#include <internal/base/base.h>
+#include <internal/base/hash.h>
+
+enum { NAME_ROW_SIZE = 21, NAME_ROWS_MAX = 2048 };
+
+enum name_role {
+    NAME_OWN,      /* the data set's own name. That of a root is its family's main name */
+    NAME_FORMER,   /* a former main name */
+    NAME_RELEASED, /* that of a legal hold which has been released */
+    NAME_WITHDRAWN /* no name: this cluster has withdrawn a grant on the data set */
+};
+
+struct name_row {
+    uint64_t hash, dataset;
+    uint32_t renamed;
+    uint8_t role;
+};
+
+/* A view of encoded rows, which borrows its bytes. A zeroed struct has none. */
+struct name_rows {
+    const uint8_t *bytes;
+    uint16_t count;
+};
+
+static inline uint64_t name_hash(const char *name)
+{
+    return XXH3_64bits(name, strlen(name));
+}
+
+/* Returns true for kho's own names, such as those of unfinished copies. They have no family. */
+static inline bool name_is_internal(const char *name)
+{
+    return strncmp(name, "kho.", strlen("kho.")) == 0;
+}
+
+/* Returns the data set of a collection that is created under an unused name. It is not 0. */
+static inline uint64_t name_default_dataset(const uint8_t cluster[16], uint64_t hash)
+{
+    return XXH3_64bits_withSeed(cluster, 16, hash) | 1;
+}
+
+static inline struct name_row name_row_at(struct name_rows rows, size_t index)
+{
+    KHO_ASSERT(index < rows.count);
+    const uint8_t *from = rows.bytes + index * NAME_ROW_SIZE;
+    return (struct name_row){.hash = kho_load64(from),
+                             .dataset = kho_load64(from + 8),
+                             .renamed = kho_load32(from + 16),
+                             .role = from[20]};
+}
+
+static inline void name_row_encode(struct name_row row, uint8_t to[NAME_ROW_SIZE])
+{
+    kho_store64(to, row.hash);
+    kho_store64(to + 8, row.dataset);
+    kho_store32(to + 16, row.renamed);
+    to[20] = row.role;
+}
+
+/* Returns the index of the row with this hash, or rows.count. */
+static inline size_t name_rows_find(struct name_rows rows, uint64_t hash)
+{
+    size_t index = 0;
+    while (index < rows.count && kho_load64(rows.bytes + index * NAME_ROW_SIZE) != hash)
+        index++;
+    return index;
+}
+
+#endif
