@@ -151,7 +151,9 @@ static struct lane *take_lane(struct lanes *lanes)
     if (lanes->started < lanes->count && !lanes->stopping) {
         lane = &lanes->all[lanes->started];
         *lane = (struct lane){
-            .lanes = lanes, .index = lanes->started++, .observer = {warning_cb, progress_cb, lane}};
+            .lanes = lanes,
+            .index = lanes->started++,
+            .observer = {.warning = warning_cb, .progress = progress_cb, .arg = lane}};
     } else if (--lanes->threads_running == 0) {
         pthread_cond_signal(&lanes->thread_ended);
     }
