@@ -55,6 +55,7 @@ struct unshared {
     uint64_t dataset;
     bool objects;   /* that collection holds objects */
     uint64_t count; /* of its records or objects that only the target has erased */
+    bool is_denied; /* the source lacks erasures, which the mirror has no right to store there */
     double until_s; /* how long the result is used */
 };
 

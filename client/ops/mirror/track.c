@@ -176,6 +176,33 @@ static int refuse_foreign(const struct track *track, const struct kho_collection
                     found->state == KHO_COLLECTION_LIVE ? "fence it and " : "");
 }
 
+/* Fails if the copy could not get its name in the target (R14.13). `is_new` is false if it has had
+ * another name there. A rename in the target always frees the name, whereas a drop may not. */
+static int check_family(const struct track *track, const struct view *view, bool is_new)
+{
+    const uint64_t dataset = view->source->dataset;
+    const struct kho_map target = policy_map(session_target(track->mirror));
+    const struct kho_map source = policy_map(track->mirror->source.remote.connection);
+    const unsigned reasons =
+        (is_new ? NAME_ARRIVES : 0u) | (view->named == NULL ? NAME_FOLLOWS : 0u);
+    const enum name_verdict verdict = kho_map_judge_name(&target, track->name, dataset, reasons);
+
+    /* The target may not show yet that the source has renamed the collection. */
+    if (view->named != NULL &&
+        (verdict == NAME_REFUSED ||
+         (verdict == NAME_NAMESAKE && kho_map_has_role(&source, dataset, NAME_FORMER))))
+        return ops_fail(track->mirror->error, KHO_ECOLLECTIONEXISTS,
+                        "the target's collection with this name is unrelated to the source's, so "
+                        "not even a take-over replaces it; rename it in the target");
+    if (verdict != NAME_REFUSED)
+        return 0;
+
+    return ops_fail(track->mirror->error, KHO_ECOLLECTIONEXISTS,
+                    "in the target, this name keeps the erasures of an unrelated, dropped "
+                    "collection; to move them to another name, create %s there and rename it",
+                    track->name);
+}
+
 /* Fails unless the mirror may write to or replace the target's collections in `view`. If the
  * copy was promoted, it tells the source, which cannot find that out by itself. */
 static int check_rights(struct track *track, const struct view *view)
@@ -209,6 +236,8 @@ static int check_rights(struct track *track, const struct view *view)
                         "the target's collection with this name is the one that the source has "
                         "renamed to %s; mirror that too, or rename it in the target",
                         renamed->name);
+    if (view->current == NULL && check_family(track, view, true) != 0)
+        return KHO_ECOLLECTIONEXISTS;
 
     /* The collection is not this mirror's copy. Only a take-over may replace it, and only from a
      * source that is in service. */
@@ -337,9 +366,11 @@ static void name_for_trash(const struct track *track, const char *present,
         return;
 
     if (identity_last_dropped(&map, dataset, &dropped)) {
-        bool is_free =
-            strcmp(dropped.former_name, present) == 0 ||
-            policy_collection(&track->mirror->target.policy, dropped.former_name) == NULL;
+        const struct kho_map target = policy_map(session_target(track->mirror));
+        const char *last = dropped.former_name;
+        bool is_free = strcmp(last, present) == 0 ||
+                       (policy_collection(&track->mirror->target.policy, last) == NULL &&
+                        kho_map_judge_name(&target, last, dataset, NAME_FOLLOWS) != NAME_REFUSED);
         if (is_free)
             snprintf(ret_name, COLLECTION_NAME_SIZE, "%s", dropped.former_name);
         else
@@ -398,10 +429,10 @@ static int check_free_name(struct track *track, const struct view *view)
         return 0;
 
     /* A recent result without records may be for the old name. */
-    if (track->unshared.count == 0)
+    if (!unshared_forbids_copy(track))
         track->unshared.until_s = 0;
     int rc = unshared_check(track, view->source);
-    return rc == 0 && track->unshared.count > 0 ? unshared_refuse(track) : rc;
+    return rc == 0 && unshared_forbids_copy(track) ? unshared_refuse(track) : rc;
 }
 
 /* Repeats a rename in the source. */
@@ -409,7 +440,9 @@ static int match_name(struct track *track, const struct view *view)
 {
     char aside[COLLECTION_NAME_SIZE];
     if (view->named == NULL) {
-        int rc = check_free_name(track, view);
+        int rc = check_family(track, view, name_is_internal(view->current->name));
+        if (rc == 0)
+            rc = check_free_name(track, view);
         return rc != 0 ? rc : rename_to(track->mirror, view->current->name, track->name, false);
     }
 
@@ -459,20 +492,6 @@ static int publish(struct track *track, const struct view *view)
     return rc;
 }
 
-/* Fails if a new copy could not get its name in the target (R14.13). */
-static int check_family(const struct track *track, const struct view *view)
-{
-    const struct kho_map map = policy_map(session_target(track->mirror));
-    const unsigned reasons = NAME_ARRIVES | (view->named == NULL ? NAME_FOLLOWS : 0u);
-    if (kho_map_judge_name(&map, track->name, view->source->dataset, reasons) != NAME_REFUSED)
-        return 0;
-
-    return ops_fail(track->mirror->error, KHO_ECOLLECTIONEXISTS,
-                    "in the target, this name belongs to an unrelated collection; %s",
-                    view->named != NULL ? "drop or rename that one"
-                                        : "its erasures keep the name, so rename the source's");
-}
-
 /* Begins a new copy, unless that would be incomplete. The first round of a feed omits old
  * deletions, so it needs an empty one. */
 static int restart(struct track *track, const struct view *view)
@@ -485,12 +504,12 @@ static int restart(struct track *track, const struct view *view)
     if (view->staging != NULL)
         return session_delete(mirror, view->staging_name);
 
-    int rc = check_family(track, view);
+    int rc = check_family(track, view, true);
     if (rc == 0)
         rc = unshared_check(track, view->source);
     if (rc != 0)
         return rc;
-    track->incomplete = track->unshared.count > 0;
+    track->incomplete = unshared_forbids_copy(track);
     if (track->incomplete) {
         /* The source counts the lag from the last complete copy, or else from the first refusal. */
         if (state->copy_id == 0 && state->copied_until_ms == 0)

@@ -19,13 +19,15 @@ enum { RESULT_S = 10, RESULT_FACTOR = 20 };
 enum { NAMED_MAX = 10 };
 
 struct search {
-    struct ledger known;              /* the source's entries */
-    struct ledger entries;            /* those that only the target has */
-    struct ledger shared;             /* those of them that concern the whole family */
-    bool objects;                     /* the collection holds objects */
-    bool accept_erased;               /* a record that is newer than its entry does not count */
-    uint64_t count;                   /* of the records or objects under `entries` */
-    struct key_text named[NAMED_MAX]; /* the keys of the first ones */
+    struct ledger known;               /* the source's entries */
+    struct ledger entries;             /* those that only the target has */
+    struct ledger shared;              /* those of them that concern the whole family */
+    bool objects;                      /* the collection holds objects */
+    bool accept_erased;                /* a record that is newer than its entry does not count */
+    bool is_denied;                    /* the mirror has no right to store `shared` */
+    uint64_t count;                    /* of the records or objects under `entries` */
+    struct key_text named[NAMED_MAX];  /* the keys of the first ones */
+    char listed[COLLECTION_NAME_SIZE]; /* the source's collection that has them */
 };
 
 static void entry_visit(void *arg, const struct kho_result *record)
@@ -87,8 +89,9 @@ static void record_visit(void *arg, const struct kho_result *record)
     search->count++;
 }
 
-/* Counts the source's records that search->entries suppresses. */
-static int find_records(const struct track *track, const char *name, struct search *search)
+/* Counts the records of a source's collection that search->entries suppresses. */
+static int find_records(const struct track *track, const struct kho_collection_info *collection,
+                        struct search *search)
 {
     struct mirror *mirror = track->mirror;
     struct connection *connection = mirror->source.remote.connection;
@@ -99,34 +102,35 @@ static int find_records(const struct track *track, const char *name, struct sear
                               .proceed = session_proceeds,
                               .proceed_arg = mirror};
 
+    search->objects = collection->objects;
+    snprintf(search->listed, sizeof search->listed, "%s", collection->name);
+
     /* libuv caches the time while its loop is idle, and new timers would count from that. */
     uv_update_time(&connection->loop);
-    return session_fail(mirror, &mirror->source, walk_list_in_lanes(walk, connection, name));
+    return session_fail(mirror, &mirror->source,
+                        walk_list_in_lanes(walk, connection, search->listed));
 }
 
-/* Stores search->entries in the source, where an import could otherwise bring those people back
+/* Stores search->shared in the source, where an import could otherwise bring those people back
  * (R14.20). They go to the ledger of the family's root, and no relative may have such a record. */
-static int share_entries(const struct track *track, struct search *search)
+static int share_entries(const struct track *track, uint32_t source_id, struct search *search)
 {
     struct mirror *mirror = track->mirror;
     const struct kho_policy *policy = &mirror->source.policy;
     const uint64_t own = track->claim.dataset;
     int rc = 0;
-    for (size_t i = 0; rc == 0 && i < policy->collection_count; i++) {
+    for (size_t i = 0; rc == 0 && search->count == 0 && i < policy->collection_count; i++) {
         const struct kho_collection_info *one = &policy->collections[i];
         if (one->kind == KHO_COLLECTION_ORDINARY && family_same(one->dataset, own) &&
-            collection_in_use(one) && one->dataset != own)
-            rc = find_records(track, one->name, search);
+            one->state != KHO_COLLECTION_FILLING && one->id != source_id)
+            rc = find_records(track, one, search);
     }
 
     if (rc == 0 && search->count == 0)
         rc = ledger_store(&search->shared, mirror->source.remote.connection,
                           ledger_root_of(policy, own), mirror->error);
-    if (rc != KHO_EDENIED)
-        return rc;
-    return ops_fail(mirror->error, OPS_EFAILED,
-                    "the source lacks erasures that the target has, and only an admin can store "
-                    "them there; run 'kho mirror sync' once with an admin's --certs");
+    search->is_denied = rc == KHO_EDENIED;
+    return rc == KHO_EDENIED ? 0 : rc;
 }
 
 int unshared_check(struct track *track, const struct kho_collection_info *source)
@@ -138,13 +142,12 @@ int unshared_check(struct track *track, const struct kho_collection_info *source
         began_s < result->until_s)
         return 0;
 
-    struct search search = {.objects = source->objects,
-                            .accept_erased = mirror->options->accept_erased};
+    struct search search = {.accept_erased = mirror->options->accept_erased};
     int rc = find_entries(track, &search);
     if (rc == 0 && search.entries.count > 0)
-        rc = find_records(track, track->name, &search);
+        rc = find_records(track, source, &search);
     if (rc == 0 && search.shared.count > 0 && search.count == 0)
-        rc = share_entries(track, &search);
+        rc = share_entries(track, source->id, &search);
     ledger_fini(&search.known);
     ledger_fini(&search.entries);
     ledger_fini(&search.shared);
@@ -154,21 +157,33 @@ int unshared_check(struct track *track, const struct kho_collection_info *source
     /* Keys are personal data, so they stay out of a daemon's log. */
     for (size_t i = 0; mirror->options->once && i < kho_min(search.count, NAMED_MAX); i++)
         ops_warn(mirror->options->observer, "only the target has erased this key of %s: %s",
-                 track->name, search.named[i].text);
+                 search.listed, search.named[i].text);
 
     const double ended_s = copy_now_s();
     *result =
         (struct unshared){.source_id = source->id,
                           .dataset = source->dataset,
-                          .objects = source->objects,
+                          .objects = search.objects,
                           .count = search.count,
+                          .is_denied = search.is_denied,
                           .until_s = ended_s + RESULT_S + RESULT_FACTOR * (ended_s - began_s)};
     return 0;
+}
+
+bool unshared_forbids_copy(const struct track *track)
+{
+    return track->unshared.count > 0 || track->unshared.is_denied;
 }
 
 int unshared_refuse(const struct track *track)
 {
     const struct unshared *result = &track->unshared;
+    if (result->is_denied)
+        return ops_fail(track->mirror->error, OPS_EFAILED,
+                        "the source lacks erasures that the target has, and only an admin can "
+                        "store them there; %srun 'kho mirror sync' once with an admin's --certs",
+                        track->mirror->options->once ? "" : "stop this job, and ");
+
     return ops_fail(
         track->mirror->error, OPS_EFAILED,
         "a new copy would lack or revive %" PRIu64 " %s%s that only the target has erased; "

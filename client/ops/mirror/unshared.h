@@ -10,10 +10,12 @@
 
 /* Counts those records of the track's collection `source` in track->unshared. It may have to list
  * all keys, so it keeps a recent result. In a mirror with `once`, warnings name the first keys.
- * If there are none, the source gets the entries that it lacks, which needs an admin there.
+ * If there are none, the source gets the entries that it lacks, if the mirror may store them.
  * Returns 0 or an error. */
 int unshared_check(struct track *track, const struct kho_collection_info *source);
-/* Describes the refusal of a copy that would lack those records, and returns OPS_EFAILED. */
+/* Returns true if that check has found such records, or could not store those entries. */
+bool unshared_forbids_copy(const struct track *track);
+/* Describes that refusal, and returns OPS_EFAILED. */
 int unshared_refuse(const struct track *track);
 
 #endif

@@ -103,6 +103,12 @@ def erase(cluster, certs, group):
     cluster.kho("erase", "people", group, "--group", "--receipt", "receipts-" + group, "--certs", certs["dpo"])
 
 
+def create_relative(cluster, name):
+    """Creates an empty copy of people, which the mirror may read."""
+    cluster.kho("collection", "create", name, "--copy-of", "people")
+    cluster.kho("grant", "add", "mirror", name, "list", "--purpose", "mirror", "--until", "1y")
+
+
 class Runbook:
     """Runs the runbook's commands at a terminal, and confirms. It stands in for systemd, and gives each
     mirror a new key that the main site has revoked."""
@@ -195,6 +201,136 @@ def test_the_runbook_fails_over_and_back(main, spare, certs):
     runbook.run(catch_up)
     runbook.run(promotion)
     assert records(spare, "people") == records(main, "people")
+
+
+def import_people(cluster, name, *keys, **options):
+    rows = "id,x\n" + "".join(key + ",imported\n" for key in keys)
+    return cluster.kho("import", name, "-", "--format", "csv", stdin=rows.encode(), **options)
+
+
+def user_collections(cluster):
+    return {name: row["state"] for name, row in collections(cluster).items() if not name.startswith("kho.")}
+
+
+@pytest.fixture
+def small(clusters):
+    """Returns two sites of one node, and the certificate of a mirror that may read `people` in the first."""
+    main, spare = site(clusters, "a"), site(clusters, "b")
+    main.kho("collection", "create", "people", "--separator", "/")
+    main.kho("grant", "add", "mirror", "people", "list", "--purpose", "mirror", "--until", "1y")
+    import_people(main, "people", "1/name", "2/name", "3/name")
+    return main, spare, {"mirror": issue("service", "mirror")}
+
+
+def test_former_names_and_released_holds_survive_a_failover(small):
+    main, spare, certs = small
+    main.kho("hold", "add", "case", "people", "1/name")
+    main.kho("backup", "create", "backup", "--unencrypted")
+    main.kho("hold", "release", "case", "--yes")
+    main.kho("restore", "backup", "people", "--as", "trial", "--yes")
+    main.kho("collection", "drop", "trial", "--yes")
+    main.kho("trash", "empty", "--yes")
+    main.kho("collection", "rename", "people", "citizens")
+    main.kho("erase", "citizens", "2/name", "--receipt", "receipts")
+    fail_over(main, spare, certs)
+
+    for name in "people", "trial":
+        refused(spare.kho("collection", "create", name, "--json", expect=6), "ENOTUNIQ", "--copy-of citizens")
+    spare.kho("collection", "create", "people", "--copy-of", "citizens")
+    import_people(spare, "people", "1/name", "2/name", expect=8)
+    assert set(records(spare, "people")) == {"1/name"}
+
+    say("the backup from before the release does not bring the hold back")
+    spare.kho("restore", "backup", "people", "--point", "1", "--as", "citizens", "--take-over", "--yes")
+    assert (holds(spare), set(records(spare, "citizens"))) == ([], {"1/name", "3/name"})
+
+
+def test_a_mirror_follows_a_source_that_does_not_know_the_past_of_a_name(small):
+    """The failover loses the main site's renames, so the spare site uses their names for unrelated records."""
+    main, spare, certs = small
+    fail_over(main, spare, certs)
+    for old, new in ("people", "cars"), ("cars", "boats"), ("boats", "people"):
+        main.kho("collection", "rename", old, new)
+    spare.kho("collection", "create", "cars")
+    import_people(spare, "cars", "1/name", "2/name")
+    admin = {"mirror": os.environ["KHO_CERTS"]}
+    take_over(spare, main, admin)
+    spare.kho("collection", "rename", "cars", "boats")
+    mirror_once(spare, main, admin)
+    promote(main, spare, "--yes")
+
+    main.kho("erase", "people", "1/name", "--receipt", "receipts")
+    main.kho("erase", "boats", "2/name", "--receipt", "receipts")
+    assert {name: set(records(main, name)) for name in user_collections(main)} == {
+        "people": {"2/name", "3/name"}, "boats": {"1/name"}}
+
+
+def test_a_take_over_replaces_a_namesake_but_no_unrelated_collection(small):
+    def sync(*words, **options):
+        return main.kho("mirror", "sync", "--to", spare.cluster, "--json", *words, **options)
+
+    main, spare, _ = small
+    with open(path("policy"), "w") as file:
+        file.write("".join(f"[collection {name}]\nseparator = /\ngrant = dpo purpose=work rights=erase until=2099-01-01\n"
+                           for name in ("people", "cars", "boats")) + "[end]\n")
+    spare.kho("policy", "apply", "policy", "--yes")
+    refused(sync(expect=6), "ECOLLECTIONEXISTS", "--take-over")
+    sync("--take-over")
+    assert records(spare, "people") == records(main, "people")
+
+    say("a collection that the source has renamed is no namesake")
+    main.kho("collection", "create", "drafts")
+    import_people(main, "drafts", "1/name", "2/name")
+    main.kho("collection", "rename", "drafts", "cars")
+    for words in (), ("--take-over",):
+        refused(sync(*words, expect=6), "ECOLLECTIONEXISTS", "is unrelated", "rename it in the target")
+    spare.kho("collection", "rename", "cars", "local-cars")
+    sync()
+
+    say("nor does a rename give the copy the erasures of a dropped collection")
+    spare.kho("erase", "boats", "1/name", "--accept-absent", "--receipt", "receipts")
+    spare.kho("collection", "drop", "boats", "--permanent", "--yes")
+    main.kho("collection", "rename", "cars", "boats")
+    refused(sync(expect=6), "ECOLLECTIONEXISTS", "create boats there and rename it")
+    spare.kho("collection", "create", "boats")
+    spare.kho("collection", "rename", "boats", "local-boats")
+    sync()
+    assert user_collections(spare) == {"people": "mirrored", "boats": "mirrored", "local-cars": "live", "local-boats": "live"}
+    assert set(records(spare, "boats")) == {"1/name", "2/name"}
+
+    say("the namesake has passed its grant on")
+    promote(spare, main, "--no-rules", "--yes")
+    spare.kho("erase", "people", "1/name", "--receipt", "receipts", "--certs", issue("service", "dpo"))
+    assert set(records(spare, "people")) == {"2/name", "3/name"}
+
+
+def test_a_failback_gives_its_source_the_erasures_that_the_failover_has_lost(small):
+    main, spare, certs = small
+    main.kho("erase", "people", "1/name", "--receipt", "receipts")
+    mirror_once(main, spare, certs)
+
+    say("a service's certificate suffices for a new copy if the source has all erasures")
+    main.kho("backup", "create", "backup", "--unencrypted")
+    main.kho("restore", "backup", "people", "--take-over", "--yes")
+    fail_over(main, spare, certs)
+
+    say("the spare site has neither the record nor its erasure")
+    import_people(main, "people", "lost/name")
+    main.kho("erase", "people", "lost/name", "--receipt", "receipts")
+    spare.kho("erase", "people", "2/name", "--receipt", "receipts")
+    main.kho("cluster", "fence", "--yes")
+    refused(spare.kho("mirror", "sync", *as_mirror(spare, main, certs), "--take-over", "--json", expect=6), "EFAILED",
+            "run 'kho mirror sync' once with an admin's --certs")
+    assert set(records(main, "people")) == {"3/name"}, "the refusal delays no erasure"
+
+    take_over(spare, main, {"mirror": os.environ["KHO_CERTS"]})
+    assert "lost/name" in import_people(spare, "people", "lost/name", "new/name", expect=8).text
+    mirror_once(spare, main, certs)
+    assert set(records(spare, "people")) == set(records(main, "people")) == {"3/name", "new/name"}
+
+    promote(main, spare, "--yes")
+    take_over(main, spare, certs)
+    assert user_collections(spare) == {"people": "mirrored"}
 
 
 @pytest.mark.parametrize("party", ["admin", "service"])
@@ -361,7 +497,7 @@ def test_an_older_entry_of_the_trash_does_not_stand_in_for_the_copy(main, spare,
     mirror_once(spare, main, certs, "people")
     promote(main, spare, *FAIL_OVER, "people")
     replaced = "kho.trash.%d" % collections(main)["people"]["id"]
-    spare.kho("collection", "create", "next", "--separator", "/")
+    spare.kho("collection", "create", "next", "--copy-of", "people")
     spare.kho("put", "next", "1/name", "next")
     spare.kho("collection", "rename", "next", "people", "--take-over")
     main.kho("cluster", "fence", "people", "--yes")
@@ -635,7 +771,7 @@ def test_list_and_write_narrow_each_other_to_read(main, spare, certs):
 @pytest.mark.slow
 def test_the_whole_policy_survives_a_mirror_and_a_promotion(main, spare, certs):
     options = set(re.findall(r"^  --([a-z-]+)", main.kho("help", "collection", "create").text, re.M))
-    assert options - {"if-missing", "yes"} == set(SETTINGS), "SETTINGS has a value for each setting"
+    assert options - {"if-missing", "copy-of", "yes"} == set(SETTINGS), "SETTINGS has a value for each setting"
     arguments = {name: ("--" + name, value) if value else ("--" + name,) for name, value in SETTINGS.items()}
     main.kho("collection", "create", "early", *sum(arguments.values(), ()))
     fixed = arguments.pop("objects") + arguments.pop("replicas") + arguments.pop("separator")
@@ -714,7 +850,7 @@ def test_the_copy_keeps_its_grants_until_the_source_withdraws_them(main, spare, 
     for service in "tax", "customs":
         spare.grant(service, "people", "read,write")
     assert code_of(spare, certs["tax"], "put", "people", "1/name", "new") == "EDENIED"
-    main.kho("collection", "create", "next", "--separator", "/")
+    main.kho("collection", "create", "next", "--copy-of", "people")
     main.kho("put", "next", "1/name", "replaced")
     main.kho("collection", "rename", "next", "people", "--take-over")
     main.kho("grant", "rm", "customs", "people")
@@ -787,15 +923,16 @@ def test_nothing_expires_before_the_promotion(main, spare, certs):
 def test_holds_follow_releases_and_take_overs_but_the_targets_own_stay(main, spare, certs):
     for case in "released", "emptied":
         main.kho("hold", "add", case, "people", "1/name")
-    main.kho("put", "orders", "2/name", "evidence")
-    main.kho("hold", "add", "moved", "orders", "2/name")
+    create_relative(main, "next")
+    main.kho("put", "next", "2/name", "evidence")
+    main.kho("hold", "add", "moved", "next", "2/name")
     mirror_once(main, spare, certs)
     spare.kho("hold", "add", "own", "people", "3/name")
     assert holds(spare) == ["emptied", "moved", "own", "released"]
     main.kho("hold", "release", "emptied", "--yes")
     main.kho("trash", "empty", "--yes")
     main.kho("hold", "release", "released", "--yes")
-    main.kho("collection", "rename", "orders", "people", "--take-over")
+    main.kho("collection", "rename", "next", "people", "--take-over")
     mirror_once(main, spare, certs)
     assert holds(spare) == ["moved", "own"]
     promote(spare, main, *FAIL_OVER)
@@ -841,7 +978,7 @@ def test_a_dropped_copy_returns_as_a_copy(main, spare, certs):
 @pytest.mark.slow
 def test_erasures_reach_a_copy_in_both_sites_and_a_dropped_one_fails_no_mirror(main, spare, certs):
     erase(main, certs, "1")
-    main.kho("collection", "create", "next", "--separator", "/")
+    main.kho("collection", "create", "next", "--copy-of", "people")
     main.kho("put", "next", "7/name", "marker-7")
     main.kho("collection", "rename", "next", "people", "--take-over")
     main.kho("collection", "undrop", "people", "--as", "people-old")
@@ -898,17 +1035,18 @@ def test_the_mirror_erases_its_copy_and_keeps_later_writes(main, spare, certs):
 
 @pytest.mark.slow
 def test_erasures_reach_the_copies_in_the_targets_trash(main, spare, certs):
-    main.kho("put", "orders", "8/name", "marker-8")
-    main.kho("put", "orders", "9/name", "marker-9")
+    create_relative(main, "next")
+    main.kho("put", "next", "8/name", "marker-8")
+    main.kho("put", "next", "9/name", "marker-9")
     mirror_once(main, spare, certs)
-    old = {name: "kho.trash.%d" % collections(spare)[name]["id"] for name in ("people", "orders")}
-    main.kho("collection", "rename", "orders", "people", "--take-over")
+    old = {name: "kho.trash.%d" % collections(spare)[name]["id"] for name in ("people", "next")}
+    main.kho("collection", "rename", "next", "people", "--take-over")
     mirror_once(main, spare, certs)
     erase(main, certs, "1")
     erase(main, certs, "8")
     mirror_once(main, spare, certs)
     assert set(records(spare, old["people"])) == {"%d/name" % number for number in range(2, 7)}
-    assert set(records(spare, old["orders"])) == {"9/name"}
+    assert set(records(spare, old["next"])) == {"9/name"}
 
     main.kho("collection", "drop", "people", "--yes")
     mirror_once(main, spare, certs)

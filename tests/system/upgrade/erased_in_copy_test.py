@@ -44,8 +44,8 @@ class Site:
     def kho(self, *args, who="admin/lan", **options):
         return run(KHO, *args, "--cluster", self.node.address, "--certs", "pki/" + who, **options)
 
-    def mirror_to(self, target, *names):
-        self.kho("mirror", "sync", *names, "--to", target.node.address, "--to-certs", "pki/admin/lan")
+    def mirror_to(self, target, *names, **options):
+        return self.kho("mirror", "sync", *names, "--to", target.node.address, "--to-certs", "pki/admin/lan", **options)
 
     def back_up(self, directory="backup"):
         self.kho("backup", "create", directory, *KEY)
@@ -103,8 +103,8 @@ def test_an_erasure_in_a_copy_alone_never_reaches_the_original(stored, new):
 
     site.restore("cases", "--point", "1", "--take-over")
     assert site.keys("cases") == ["p1", "p3"]
-    for names in ("trial", "cases"), ("cases", "trial"):
-        assert "--accept-erasures" in site.rename(*names, "--take-over", expect=2).text
+    assert "--accept-erasures" in site.rename("trial", "cases", "--take-over", expect=2).text
+    assert "replaces none of its copies" in site.rename("cases", "trial", "--take-over", "--accept-erasures", expect=2).text
     assert site.keys("cases") == ["p1", "p3"]
 
     say("nor does it once the copy is the only one in use")
@@ -145,7 +145,7 @@ FATES = {
     "renamed": ("collection rename cases attempt", "collection rename attempt attempt-2"),
     "dropped": ("collection rename cases attempt", "collection drop attempt --permanent --yes"),
     "undropped": ("collection drop cases --yes", "collection undrop cases --as attempt"),
-    "merged": ("collection create cars", "collection rename cases cars --take-over --yes"),
+    "merged": ("collection create cars --copy-of cases-old", "collection rename cases cars --take-over --yes"),
 }
 
 
@@ -222,11 +222,11 @@ def test_a_copy_in_service_is_restored_as_itself_and_erased_through_its_original
 def test_an_original_gets_its_name_back_only_with_the_erasures_under_that_name(stored, state):
     moved = stored(state)
     if state == "moved":
-        moved.rename("cases-old", "cases", "--take-over")
-    else:
-        assert "--accept-erasures" in moved.rename("cases-old", "cases", expect=2).text
-        assert moved.keys("cases-old") == ["p1", "p2", "p3"]
-        moved.rename("cases-old", "cases", "--accept-erasures")
+        assert "drop 'cases' first" in moved.rename("cases-old", "cases", "--take-over", expect=2).text
+        moved.kho("collection", "drop", "cases", "--yes")
+    assert "--accept-erasures" in moved.rename("cases-old", "cases", expect=2).text
+    assert moved.keys("cases-old") == ["p1", "p2", "p3"]
+    moved.rename("cases-old", "cases", "--accept-erasures")
     assert moved.keys("cases") == ["p2", "p3"]
 
     moved.restore("cases", "--point", "1", "--take-over")
@@ -261,6 +261,8 @@ def test_an_erasure_among_copies_applies_once_their_original_has_arrived(stored,
     other.erase("people", "p2")
     if way == "mirror":
         site.kho("del", "cases", "p2")
+        assert "erased this key of trial: p2" in site.mirror_to(other, "cases", expect=6).text
+        site.kho("del", "trial", "p2")
         site.mirror_to(other, "cases")
         promote(other, site, "--accept-grants", "--yes")
     else:
