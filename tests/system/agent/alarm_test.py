@@ -226,7 +226,7 @@ def test_one_record_that_vanishes_is_noticed(site):
 def test_a_rename_to_a_used_name_hides_no_loss(site):
     site.create("people")
     load(site, "people", range(100, 10000), "first")
-    site.kho("collection", "create", "decoy")
+    site.kho("collection", "create", "decoy", "--copy-of", "people")
     site.grant("decoy", "list")
     for _ in range(2):
         site.back_up("--full", "--lanes", "3")
@@ -350,7 +350,7 @@ def test_an_exemption_does_not_excuse_a_take_over_without_the_records(site):
     assert site.alarms_after_a_point() == set()
 
     site.kho("collection", "rename", "queue-1", "queue-renamed")
-    site.kho("collection", "create", "queue-empty")
+    site.kho("collection", "create", "queue-empty", "--copy-of", "queue-2")
     site.kho("collection", "rename", "queue-empty", "queue-2", "--take-over", "--yes")
     assert site.alarms_after_a_point() == {("queue-2", "vanished")}
 
@@ -393,7 +393,7 @@ def test_a_reused_name_raises_no_alarm_and_both_collections_stay_guarded(site):
 
     for name in "cases", "claims":
         site.kho("collection", "rename", name, name + "-2026")
-        site.kho("collection", "create", name)
+        site.kho("collection", "create", name, "--copy-of", name + "-2026")
         site.grant(name, "list")
         load(site, name, range(200, 300), "second")
     delete(site, "claims-2026", range(50))

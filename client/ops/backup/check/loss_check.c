@@ -349,13 +349,12 @@ static int is_followed_elsewhere(const struct check *check, struct ops_error *er
     return 0;
 }
 
-/* Returns true if the point is of a collection that is unrelated to the one in the census. */
-static bool is_of_stranger(const struct check *check, const struct catalog_entry *entry)
+/* Returns true if the point is of another data set than the one in the census. */
+static bool is_of_other_dataset(const struct check *check, const struct catalog_entry *entry)
 {
     const struct census_position *last = &check->position;
     struct point point;
     return last->number != 0 && entry->full && catalog_header(entry, &point, NULL) == 0 &&
-           !family_same(point.dataset, last->dataset) &&
            !family_same_line(point.dataset, last->dataset);
 }
 
@@ -505,7 +504,7 @@ static int check_collection(struct check *check, const struct catalog_entry *fir
             break;
 
         /* If the earlier collection was renamed, its new name must inherit this census first. */
-        const bool is_reused = is_of_stranger(check, entry);
+        const bool is_reused = is_of_other_dataset(check, entry);
         postponed = is_reused && check->may_postpone;
         if (postponed) {
             *ARRAY_PUSH(check->postponed, check->postponed_count) = first;
