@@ -6,7 +6,7 @@
 #include "client/ops/cluster/connection.h"
 
 /* Gives each noted name a row, unless the map knows it. It warns of each name that two families
- * have had, because only an admin's import obeys the erasures of the first. Returns 0 or an error
+ * have had, as far as the notes, the trash and the ledgers' names show. Returns 0 or an error
  * of the cluster, and may be repeated. It needs an admin. */
 int vacancies_adopt(struct connection *connection, const struct ops_observer *observer,
                     struct ops_error *error);
