@@ -128,7 +128,7 @@ def test_reports_do_not_pass_on_with_a_name(clusters, cluster):
     assert findings(snapshot(cluster)) == ["backup_lapsed backup/old"]
 
     say("a new collection has neither a backup nor a mirror, even after a failed attempt")
-    cluster.kho("collection", "create", "records")
+    cluster.kho("collection", "create", "records", "--copy-of", "old")
     cluster.admit("records")
     cluster.kho("put", "records", "k", "new")
     report = snapshot(cluster)

@@ -125,7 +125,7 @@ def test_a_second_mirror_and_a_promotion_are_refused_while_the_mirror_runs(main,
 @pytest.mark.slow
 def test_the_mirror_follows_when_its_source_or_its_copy_is_replaced(main, spare, mirror):
     say("if the source is replaced, a new copy takes over the name")
-    main.kho("collection", "create", "next", "--separator", "/")
+    main.kho("collection", "create", "next", "--copy-of", "people")
     main.kho("collection", "set", "next", "--expiry", "on", "--retention", "5y")
     load(main, "next", range(100, 400), "replaced")
     main.kho("collection", "rename", "next", "people", "--take-over")
@@ -136,7 +136,7 @@ def test_the_mirror_follows_when_its_source_or_its_copy_is_replaced(main, spare,
     wait_until_equal(main, spare, "the new copy equals the source")
 
     say("a collection that takes over the copy's name is left alone, and the copy misses nothing")
-    spare.kho("collection", "create", "foreign", "--separator", "/")
+    spare.kho("collection", "create", "foreign", "--copy-of", "people")
     load(spare, "foreign", range(390, 400), "foreign")
     foreign, own = records(spare, "foreign"), "kho.trash.%d" % collections(spare)["people"]["id"]
     spare.kho("collection", "rename", "foreign", "people", "--take-over")
@@ -204,7 +204,7 @@ def test_a_replaced_collection_of_the_old_source_cannot_take_over_the_promoted_o
     promote(spare, main, "notes", *PROMOTE)
     spare.kho("put", "notes", "late", "only in the spare site")
 
-    main.kho("collection", "create", "restored")
+    main.kho("collection", "create", "restored", "--copy-of", "notes")
     main.kho("collection", "rename", "restored", "notes", "--take-over", "--yes")
     refused(main.kho("mirror", "sync", "notes", *to(spare), "--take-over", "--json", expect=6),
             "ECOLLECTIONEXISTS", "is not fenced")
@@ -255,12 +255,12 @@ def test_one_mirror_follows_new_renamed_dropped_and_returning_collections(main, 
         wait_for("the copies %s" % (names,), equal, 60)
 
     mirror = main.agent("mirror", *to(spare))
-    main.kho("collection", "create", "orders")
+    main.kho("collection", "create", "orders", "--copy-of", "people")
     load(main, "orders", range(7), "order")
     wait_for_copies("people", "orders")
     ids = {name: row["id"] for name, row in collections(spare).items()}
 
-    say("a rename needs no new copy, even if two names are swapped while the mirror is stopped")
+    say("a rename needs no new copy, even if two relatives swap their names while the mirror is stopped")
     mirror.stop()
     for old, new in ("people", "swapping"), ("orders", "people"), ("swapping", "orders"):
         main.kho("collection", "rename", old, new)

@@ -3,7 +3,7 @@ the committed map."""
 
 import pytest
 
-from harness import KHO, PROBE, path, pause, run, say, wait_for
+from harness import KHO, path, pause, run, say, wait_for
 
 pytestmark = pytest.mark.quick
 
@@ -83,9 +83,8 @@ def test_a_change_whose_result_is_not_in_the_map_names_the_difference(members):
 
 
 def test_a_takeover_can_be_repeated(members):
-    members.kho(*PROBE, expect=None)  # This creates kho.health, which remembers the rename.
     members.kho("collection", "create", "older")
-    members.kho("collection", "create", "newer")
+    members.kho("collection", "create", "newer", "--copy-of", "older")
     for repeated in (False, True):
         result = members.kho("collection", "rename", "newer", "older", "--take-over")
         assert ("nothing to do" in result.text) == repeated, str(result)

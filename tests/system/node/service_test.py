@@ -61,9 +61,9 @@ def members(clusters, node):
 def test_node_logs_its_version_and_each_map_once(clusters, node, manager):
     members = clusters.of([node], collection="drafts")
     assert " info kho-node 0." in node.log().splitlines()[0], "the first line has the version"
-    members.kho("collection", "rename", "drafts", "records")  # It first creates kho.health.
-    await_log(node, manager, "info cluster map updated to epoch 5: collection 'drafts' renamed to 'records'")
-    assert node.log().count("cluster map updated") == 5, "each map is logged once"
+    members.kho("collection", "rename", "drafts", "records")
+    await_log(node, manager, "info cluster map updated to epoch 4: collection 'drafts' renamed to 'records'")
+    assert node.log().count("cluster map updated") == 4, "each map is logged once"
 
 
 def test_node_reloads_its_configuration(members, node, manager):

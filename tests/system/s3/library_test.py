@@ -178,7 +178,7 @@ def test_an_upload_that_loses_its_grant_is_denied(site):
 
 def test_a_reader_follows_a_take_over(site):
     site.kho("collection", "create", "live", "--objects")
-    site.kho("collection", "create", "next", "--objects", "--separator", "/")
+    site.kho("collection", "create", "next", "--copy-of", "live", "--separator", "/")
     site.admit("live")
     with site.raw.create_object("next", "k") as file:
         file.write(DATA)

@@ -280,7 +280,7 @@ def test_replaced_bucket(cluster, gateway):
     assert listed(gateway) == ["backed up", "later"]
     cluster.kho("restore", "backups", "records", "--take-over", "--yes")
     assert listed(gateway) == ["backed up"]
-    create(cluster, "next")
+    create(cluster, "next", "--copy-of", "records")
     cluster.kho("put", "next", "rebuilt", "value")
     cluster.kho("collection", "rename", "next", "records", "--take-over")
     assert listed(gateway) == ["rebuilt"]

@@ -282,8 +282,8 @@ def test_insecure_cluster_takes_only_collections(clusters):
 
 
 def test_withdrawals_name_the_node_that_is_away_and_the_daemon_delivers_them(cluster):
-    for name in "new", "old", "dropped":
-        cluster.kho("collection", "create", name)
+    for words in ("old",), ("new", "--copy-of", "old"), ("dropped",):
+        cluster.kho("collection", "create", *words)
     cluster.kho("auditor", "add", "main")
     away = cluster.members[2]
     away.stop()
