@@ -43,6 +43,11 @@ static json_t *report_revoked(const struct args *args, const struct revocation *
     if (principal->role == KHO_ROLE_AUDITOR)
         report_message("if a collector uses this key, give it a new certificate now, because a "
                        "full audit log stops your services");
+    if (revocation->unmarked != 0)
+        ops_incomplete(&terminal_observer,
+                       "warning: the key could not be marked as a mirror's, so a mirror may revoke "
+                       "it in its target too: %s; run the command again",
+                       ops_strerror(revocation->unmarked));
     return json_pack("{s:s, s:s, s:s, s:I}", "role", role, "name", principal->name, "fingerprint",
                      fingerprint, "until_s", (json_int_t)principal->not_after_s);
 }

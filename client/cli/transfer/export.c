@@ -36,7 +36,8 @@ static void print_totals(const struct args *args, const struct export_counts *co
                        human_count(counts->enveloped, &count),
                        counts->enveloped == 1 ? " was" : "s were");
     if (counts->other_keys > 0)
-        report_message("%s record%s will get another key when this is imported, because the key "
+        ops_incomplete(&terminal_observer,
+                       "%s record%s will get another key when this is imported, because the key "
                        "field (--key) differs from the stored key",
                        human_count(counts->other_keys, &count), plural(counts->other_keys));
     if (counts->multiline > 0)

@@ -201,8 +201,8 @@ static int erase_node(const struct rebalance *rebalance, const struct kho_map_no
         memcpy(change->erased, call.nodes[0].incarnation, sizeof change->erased);
         ops_warn(rebalance->observer, "node %s is erased: its files hold no records", change->name);
     } else if (status == 0) {
-        ops_warn(rebalance->observer, "node %s cannot be erased: %s", change->name,
-                 kho_strerror(call.nodes[0].cause));
+        ops_incomplete(rebalance->observer, "node %s cannot be erased: %s", change->name,
+                       kho_strerror(call.nodes[0].cause));
     }
 
     if (status == 0)

@@ -176,6 +176,15 @@ struct run_record run_record_of(int status, uint64_t valid_ms)
     return record;
 }
 
+void run_record_add_flaw(struct run_record *record, const char *flaw, uint64_t at_ms)
+{
+    if (flaw[0] == '\0' || record->failed_at_ms != 0)
+        return;
+    record->failed_at_ms = at_ms;
+    snprintf(record->code, sizeof record->code, "%s", RUN_INCOMPLETE);
+    snprintf(record->subject, sizeof record->subject, "%s", flaw);
+}
+
 struct run_record run_record_of_new_dataset(uint64_t dataset)
 {
     /* The stamp includes the point, which means nothing else until the first success. */
@@ -305,10 +314,11 @@ struct alarm_report run_record_decode_alarms(const void *bytes, size_t len)
 
 char *mirror_record_encode(const struct mirror_record *record)
 {
-    return encode(json_pack("{s:s, s:b, s:b, s:o*}", "role",
+    return encode(json_pack("{s:s, s:b, s:b, s:o*, s:s*}", "role",
                             record->is_target ? "target" : "source", "filling", record->filling,
                             "promoted", record->promoted, "dataset",
-                            dataset_encode(record->dataset)),
+                            dataset_encode(record->dataset), "flaw",
+                            record->flaw[0] != '\0' ? printable(record->flaw) : NULL),
                   mirror_numbers, record);
 }
 
@@ -324,6 +334,10 @@ bool mirror_record_decode(const void *bytes, size_t len, struct mirror_record *r
         ret_record->filling = filling;
         ret_record->promoted = json_is_true(json_object_get(json, "promoted"));
         ret_record->dataset = dataset_decode(json);
+
+        const char *flaw = json_string_value(json_object_get(json, "flaw"));
+        snprintf(ret_record->flaw, sizeof ret_record->flaw, "%s",
+                 flaw != NULL ? printable(flaw) : "");
     }
     json_decref(json);
     return valid;

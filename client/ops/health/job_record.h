@@ -78,6 +78,10 @@ struct run_record {
  * waiver ends the second, because new files soon make up for the number of the lost ones. */
 #define DIRECTORY_OTHER  "OTHER"
 #define DIRECTORY_SHRUNK "SHRUNK"
+/* The code of a run whose result lacks something, which its subject describes. */
+#define RUN_INCOMPLETE "INCOMPLETE"
+/* Marks a record with RUN_INCOMPLETE, unless `flaw` is "" or the record has a failure. */
+void run_record_add_flaw(struct run_record *record, const char *flaw, uint64_t at_ms);
 /* Returns the record of a run that has just ended with `status`. */
 struct run_record run_record_of(int status, uint64_t valid_ms);
 /* Returns the empty record of a data set whose name has a report about another one. No earlier
@@ -96,6 +100,7 @@ struct mirror_record {
     uint64_t updated_at_ms;
     uint64_t copied_until_ms; /* the copy has every write from before this time; 0 if unknown */
     uint64_t dataset;         /* see job_report_is_of() */
+    char flaw[JOB_TEXT_SIZE]; /* "", or what the target lacks apart from the lag */
 };
 
 /* The key of a collection's report has its name, which may pass to another collection. The report

@@ -164,6 +164,7 @@ static void observe_mirror(struct snapshot *snapshot, struct protection *protect
     protection->report.started_at_ms = copy.mirror.copied_until_ms;
     protection->report.valid_ms = MIRROR_LAG_MS;
     protection->promoted = copy.mirror.promoted;
+    run_record_add_flaw(&protection->report, copy.mirror.flaw, copy.mirror.updated_at_ms);
 
     /* A first copy excuses the lag only while the mirror is alive and keeps reporting. */
     protection->filling =
@@ -341,6 +342,8 @@ static void judge(struct snapshot *snapshot, const struct protection *protection
         state = ops_format("has found live records that a restore would drop; run 'kho verify'");
     else if (report->failed_at_ms != 0 && strcmp(report->code, status_code_name(-ENOENT)) == 0)
         state = ops_format("has failed, because a directory or a file is missing");
+    else if (report->failed_at_ms != 0 && strcmp(report->code, RUN_INCOMPLETE) == 0)
+        state = ops_format("is incomplete");
     else if (report->failed_at_ms != 0)
         state = ops_format("has failed with %.24s", report->code);
     else if (overdue)

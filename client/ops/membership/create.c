@@ -91,9 +91,9 @@ static void init_cb(int status, const char *message, const void *map, size_t map
     }
 
     if (status != 0) /* The map authority has committed the map, so the cluster exists. */
-        ops_warn(creation->observer,
-                 "the cluster was created, but a node did not receive the map: %s",
-                 cause(status, message));
+        ops_incomplete(creation->observer,
+                       "the cluster was created, but a node did not receive the map: %s",
+                       cause(status, message));
 
     int rc = keep_old_map(creation);
     if (rc == 0)
@@ -102,10 +102,11 @@ static void init_cb(int status, const char *message, const void *map, size_t map
     /* The cluster exists, so this is no failure: the result is 1 if the map was saved, else 0. */
     creation->result = rc == 0;
     if (rc != 0)
-        ops_warn(creation->observer,
-                 "the cluster was created, but its map could not be saved to %s: %s; save it with "
-                 "'kho cluster map --out FILE'",
-                 creation->map_file, kho_strerror(rc));
+        ops_incomplete(
+            creation->observer,
+            "the cluster was created, but its map could not be saved to %s: %s; save it with "
+            "'kho cluster map --out FILE'",
+            creation->map_file, kho_strerror(rc));
 }
 
 int cluster_initialise(const struct target *target, struct kho_cluster_plan plan,

@@ -23,6 +23,7 @@ struct first_copy {
     size_t joined_max;
     struct audit_pacer pacer; /* the mirror's thread polls it */
     atomic_uint saves_done;   /* the value of `saves_wanted` that the stored state includes */
+    atomic_bool omits;        /* the ledger has kept a record out of the copy */
 
     /* The lanes' lock guards these members. */
     unsigned saves_wanted;
@@ -88,12 +89,13 @@ static int check_names(struct copy_lane *own, int status)
 
 static int write_page(struct copy_lane *own)
 {
-    const struct first_copy *job = own->job;
+    struct first_copy *job = own->job;
     struct copy copy = {
         .remote = &own->target.remote, .collection = job->to, .read_s = own->page.requested_s};
-    struct kho_result *records = session_filter(&own->page, &job->track->ledger,
-                                                &own->lane->observer, job->from, &copy.count);
+    struct kho_result *records = session_filter(&own->page, &job->track->ledger, &copy.count);
     copy.records = records;
+    if (copy.count < own->page.completion.count)
+        job->omits = true;
 
     own->used = &own->target;
     audit_pacer_count(&own->job->pacer, copy.count);
@@ -299,6 +301,8 @@ static int collect(struct first_copy *job)
     lanes_lock(&job->lanes);
     unsigned saves_wanted = job->saves_wanted;
     memcpy(state->lane_cursors, job->cursors, sizeof job->cursors);
+    if (job->omits)
+        state->omitting_id = job->to_id;
     mirror->progress.records += job->progress.records;
     mirror->progress.bytes += job->progress.bytes;
     job->progress = (struct ops_progress){0};

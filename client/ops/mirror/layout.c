@@ -1,7 +1,7 @@
 /* layout.c: see layout.h. The record is copied as it is, under the id of the copy.
  *
  * Failure: a mirror needs no grant on the layouts. Without one, the copy has no header, and an
- * export in the target says so. An error therefore only causes a warning, and never stops the
+ * export in the target says so. An error therefore makes the mirror incomplete, but never stops the
  * records. */
 #include "client/ops/mirror/layout.h"
 
@@ -48,16 +48,19 @@ static int store(struct track *track, const struct kho_result *layout)
 }
 
 /* The grant covers the headers of all collections, so one warning suffices. */
-static void warn_of_denial(struct mirror *mirror)
+static void note_denial(struct track *track)
 {
-    if (mirror->layout_denial_told ||
-        policy_collection(&mirror->source.policy, LAYOUT_COLLECTION) == NULL)
+    struct mirror *mirror = track->mirror;
+    if (policy_collection(&mirror->source.policy, LAYOUT_COLLECTION) == NULL)
         return;
 
+    track->layout_flaw = CSV_LAYOUT_DENIED;
+    if (mirror->layout_denial_told)
+        return;
     mirror->layout_denial_told = true;
-    ops_warn(mirror->options->observer,
-             "warning: the CSV headers in " LAYOUT_COLLECTION
-             " are not copied: access is denied; ask an admin to grant read on it");
+    ops_incomplete(mirror->options->observer,
+                   "warning: the CSV headers in " LAYOUT_COLLECTION
+                   " are not copied: access is denied; ask an admin to grant read on it");
 }
 
 void layout_copy(struct track *track)
@@ -67,8 +70,9 @@ void layout_copy(struct track *track)
         return;
 
     track->layout_due_s = copy_now_s() + INTERVAL_MIN_S;
+    track->layout_flaw = NULL;
     if (!csv_layout_is_readable(mirror->source.target, &mirror->source.policy)) {
-        warn_of_denial(mirror);
+        note_denial(track);
         return;
     }
 
@@ -83,12 +87,15 @@ void layout_copy(struct track *track)
     }
     kho_completions_release(&got, 1);
 
-    if (status == KHO_EDENIED && side == &mirror->source)
-        warn_of_denial(mirror);
-    else if (status != 0 && status != KHO_ENOTFOUND)
-        ops_warn(mirror->options->observer,
-                 "warning: the CSV header of %s was not copied; in the %s cluster: %s",
-                 track->records.to, side->role, remote_strerror(&side->remote, status));
+    if (status == KHO_EDENIED && side == &mirror->source) {
+        note_denial(track);
+    } else if (status != 0 && status != KHO_ENOTFOUND) {
+        track->layout_flaw = "the CSV header could not be copied";
+        ops_incomplete(mirror->options->observer,
+                       "warning: the CSV header of %s was not copied; in the %s cluster: %s",
+                       track->records.to, side->role, remote_strerror(&side->remote, status));
+        return;
+    }
 
     track->layout_interval_s =
         kho_min(kho_max(2 * track->layout_interval_s, INTERVAL_MIN_S), INTERVAL_MAX_S);

@@ -16,6 +16,7 @@
 #include "client/ops/cluster/unused_copy.h"
 #include "client/ops/copy/copy.h"
 #include "client/ops/mirror/first_copy.h"
+#include "client/ops/mirror/revocations.h"
 #include "client/ops/mirror/revoked.h"
 #include "client/ops/mirror/track.h"
 #include "client/ops/policy/policy.h"
@@ -181,6 +182,9 @@ static int select_tracks(struct mirror *mirror, bool *copies_selected)
                                           "could read the copies, and erased values would stay on "
                                           "its disks; create the target with certificates");
 
+    if (rc == 0 && !*copies_selected && !mirror->options->once)
+        mirror->stopped = rc = revocations_check_confined(mirror);
+
     if (rc == 0 && !*copies_selected)
         *copies_selected = (rc = select_copies(mirror)) == 0;
     if (rc == KHO_EMALFORMED)
@@ -248,7 +252,10 @@ static bool step_tracks(struct mirror *mirror, struct ops_error *result)
         struct track *track = mirror->tracks[i];
         if (!(once && track->ended) && copy_now_s() >= track->failure.retry_s) {
             int rc = track_step(track);
-            bool failed = note_result(mirror, &track->failure, track->name, rc);
+
+            /* A refused track still copies holds, and has not resumed by doing so. */
+            bool failed = (rc != 0 || !track->incomplete) &&
+                          note_result(mirror, &track->failure, track->name, rc);
 
             /* With `once`, each track fails only once, so the result lists all failures. A daemon
              * keeps only the latest. */
@@ -313,8 +320,10 @@ static int follow(struct mirror *mirror)
             uv_sleep(PAUSE_MS);
 
         /* A name that the source lacks must not hold up the other collections. */
-        if (rc == 0 || rc == KHO_ENOCOLLECTION)
+        if (rc == 0 || rc == KHO_ENOCOLLECTION) {
             ended = step_tracks(mirror, &result);
+            revocations_copy(mirror);
+        }
         if (rc == 0 && !mirror->options->once && copy_now_s() >= mirror->target_due_s)
             report_target(mirror);
     }

@@ -1,5 +1,5 @@
 /* mirror.h: keeps copies of collections in another cluster, with their settings, holds and ledgers,
- * and with the signed policy that a promotion needs (promote.h). */
+ * with the revocations, and with the signed policy that a promotion needs (promote.h). */
 #ifndef KHO_CLIENT_OPS_MIRROR_MIRROR_H
 #define KHO_CLIENT_OPS_MIRROR_MIRROR_H
 
@@ -42,9 +42,9 @@ struct mirror_options {
  *
  * It fails with -EBUSY if another process maintains a copy, KHO_ECOLLECTIONEXISTS if the target has
  * other collections in place of all copies, KHO_EMALFORMED for an invalid state, or OPS_EUSAGE if
- * both clusters are the same or seem to be swapped. With `once`, it also returns KHO_ECANCELED,
- * KHO_ENOCOLLECTION if there is nothing to copy, and the error of any collection that has not
- * caught up. */
+ * both clusters are the same or seem to be swapped, or if the source accepts a daemon's key for the
+ * target. With `once`, it also returns KHO_ECANCELED, KHO_ENOCOLLECTION if there is nothing to
+ * copy, and the error of any collection that has not caught up. */
 int mirror_run(const struct mirror_options *options, uint64_t *ret_records,
                struct ops_error *error);
 

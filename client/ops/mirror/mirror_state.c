@@ -66,11 +66,11 @@ static char *state_encode(const struct mirror_state *state, const char *holder)
 
     /* These members are optional, so STATE_MEMBERS does not list them. */
     json_object_set_new(json, "ledgers",
-                        json_pack("[I, I, I, I, I, i]", (json_int_t)state->applied.identity,
+                        json_pack("[I, I, I, I, I, i, I]", (json_int_t)state->applied.identity,
                                   (json_int_t)state->applied.until_ms,
                                   (json_int_t)state->stored.identity,
                                   (json_int_t)state->stored.until_ms, (json_int_t)state->stored_in,
-                                  state->deletions_copied));
+                                  state->deletions_copied, (json_int_t)state->omitting_id));
     lanes_encode(state, json);
 
     char *text = abort_if_null(json_dumps(json, JSON_COMPACT));
@@ -115,6 +115,7 @@ static int state_decode(const struct kho_result *record, struct mirror_state *re
         state.stored = (struct ledger_mark){ledgers_number(json, 2), ledgers_number(json, 3)};
         state.stored_in = ledgers_number(json, 4);
         state.deletions_copied = ledgers_number(json, 5) != 0;
+        state.omitting_id = (uint32_t)ledgers_number(json, 6);
         lanes_decode(json, &state);
         *ret_state = state;
     }

@@ -40,6 +40,7 @@ struct mirror_state {
     struct ledger_mark stored;  /* the target has the source's entries up to here */
     uint64_t stored_in;         /* the ledger_identity() of the target's ledgers that have them */
     bool deletions_copied;      /* for ledger_apply_new(), about the unapplied entries */
+    uint32_t omitting_id; /* the id of a copy from which the ledger may have kept live records */
 };
 
 /* A process that holds states. */

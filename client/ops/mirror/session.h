@@ -28,6 +28,7 @@ struct side {
 
 /* Reads the feed of a collection in the source for a collection in the target. */
 struct stream {
+    struct track *track;
     struct pages pages;
     char from[COLLECTION_NAME_SIZE], to[COLLECTION_NAME_SIZE];
     uint32_t from_id, to_id; /* `from_id` is 0 if the stream is closed */
@@ -89,10 +90,13 @@ struct track {
     double ledger_read_s, erased_s;
     uint64_t denied_serial; /* mirror->maps_serial when the source last refused its ledger */
     struct unshared unshared;
-    bool incomplete; /* a new copy is due, but would lack the records in `unshared` */
+    bool incomplete;      /* a new copy is due, but would lack the records in `unshared` */
+    uint64_t omitted;     /* the latest count of omission_check() */
+    double omitted_due_s; /* when that may count again */
 
     double layout_due_s;        /* when to read the source's CSV layout again (layout.h) */
     uint64_t layout_interval_s; /* between the last read and the next one, or 0 */
+    const char *layout_flaw;    /* NULL, or why the copy may lack the layout */
     uint64_t layout_digest;     /* of the layout that the copy has got, or 0 */
 };
 
@@ -108,6 +112,8 @@ struct mirror {
     double saved_s, reported_s;    /* when the heartbeat last stored the states, and the lag */
     double target_due_s;           /* when to report about the target as a whole */
     double revoked_due_s;          /* when revoked_report_promotions() may try again */
+    uint64_t revocations_serial;   /* source.policy_serial when revocations_copy() last succeeded */
+    double revocations_due_s;      /* when that may try again after a failure; otherwise 0 */
     bool direction_checked;        /* the source and the target do not seem to be swapped */
     bool layout_denial_told;       /* the user knows that the CSV headers are not copied */
     int stopped;                   /* 0, or the error with which the mirror must end */
@@ -116,16 +122,12 @@ struct mirror {
 };
 
 void session_announce(const struct track *track, enum mirror_event_kind kind);
-/* Returns the records of a page of the collection `name` that the ledger allows, for the caller to
- * free, and warns of the others. Any thread may call it. */
+/* Returns the records of a page that the ledger allows, for the caller to free. If there are
+ * others, the caller sets the state's `omitting_id`. Any thread may call it. */
 struct kho_result *session_filter(const struct page *page, const struct ledger *ledger,
-                                  const struct ops_observer *observer, const char *name,
                                   size_t *ret_count);
 /* Adds a page that has been written to `progress`. */
 void session_count(const struct page *page, struct ops_progress *progress);
-/* Warns that the ledger keeps `count` records of the source's collection out of the copy, unless
- * that is 0. */
-void session_warn_suppressed(const struct mirror *mirror, const char *name, uint64_t count);
 /* Returns `status`. If that is an error, it describes it as a failure in the cluster `side`. */
 int session_fail(struct mirror *mirror, const struct side *side, int status);
 
@@ -148,7 +150,8 @@ int session_delete(struct mirror *mirror, const char *name);
 
 /* Stores a track's state, with this process as its holder. */
 int session_save(struct track *track);
-/* Reports a track's lag to both clusters, or else its promotion to the source. */
+/* Reports a track's lag and what else it lacks to both clusters, or else its promotion to the
+ * source. */
 void session_report(const struct track *track, bool wait);
 /* Stores the states and reports the lags, if that is due. It fails if the mirror must stop. It runs
  * before and during every write, so that this process soon notices if another has taken over. */

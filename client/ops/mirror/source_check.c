@@ -139,10 +139,12 @@ static void source_judge(struct source *source, struct promotion *promotion)
                  "warning: the source is not fenced; if it returns, run 'kho cluster fence' there "
                  "at once, or its further writes will be lost");
     } else if (unsynced != NULL) {
-        ops_warn(options->observer,
-                 "warning: the mirror has not run since the source was fenced, so %s may lack the "
-                 "last writes; 'kho mirror sync' copies them",
-                 unsynced);
+        /* An admin who calls the source lost has given up the writes within the lag. */
+        (options->source_is_lost ? ops_warn : ops_incomplete)(
+            options->observer,
+            "warning: the mirror has not run since the source was fenced, so %s may lack the "
+            "last writes; 'kho mirror sync' copies them",
+            unsynced);
     }
 }
 

@@ -25,6 +25,7 @@
 #include "client/ops/identity/identity.h"
 #include "client/ops/mirror/first_copy.h"
 #include "client/ops/mirror/layout.h"
+#include "client/ops/mirror/omission.h"
 #include "client/ops/mirror/protection.h"
 #include "client/ops/mirror/unshared.h"
 #include "client/ops/policy/policy.h"
@@ -556,19 +557,6 @@ static bool can_continue(const struct track *track, const struct kho_collection_
     return track->staging_new || memcmp(&state->cursor, &start, sizeof start) != 0;
 }
 
-/* Returns true if an admin has accepted a loss in this copy. No feed sends those records again. */
-static bool has_lost_records(const struct track *track, const struct kho_collection_info *copy)
-{
-    const struct kho_map map = policy_map(track->mirror->target.remote.connection);
-    for (uint32_t i = 0; i < map.collection_count; i++) {
-        struct kho_map_collection one;
-        kho_map_collection(&map, i, &one);
-        if (one.id == copy->id)
-            return one.lossy;
-    }
-    return false;
-}
-
 /* Opens track->records for the complete copy or for a new one, or sets track->incomplete. */
 static int match_copy(struct track *track, const struct view *view)
 {
@@ -587,7 +575,8 @@ static int match_copy(struct track *track, const struct view *view)
     bool filling = state->staging_id != 0;
     if (filling)
         to = view->staging != NULL && view->staging->id == state->staging_id ? view->staging : NULL;
-    if (to == NULL || !can_continue(track, view->source) || has_lost_records(track, to))
+    if (to == NULL || !can_continue(track, view->source) ||
+        omission_has_loss(track->mirror->target.remote.connection, to->id))
         return restart(track, view);
 
     /* session_report() counts the lag of a first copy from this time. */
@@ -743,9 +732,12 @@ static int follow(struct track *track)
     }
 
     rc = erase(track, track->records.to);
-    if (rc > 0)
-        layout_copy(track);
-    return rc;
+    if (rc < 0)
+        return rc;
+
+    layout_copy(track);
+    rc = omission_check(track);
+    return rc == 0 ? 1 : rc;
 }
 
 /* For a collection that the source has dropped, or whose new copy is refused. Copies its ledgers,

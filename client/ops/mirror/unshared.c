@@ -185,7 +185,7 @@ int unshared_refuse(const struct track *track)
                         track->mirror->options->once ? "" : "stop this job, and ");
 
     return ops_fail(
-        track->mirror->error, OPS_EFAILED,
+        track->mirror->error, KHO_ENOTDELETED,
         "a new copy would lack or revive %" PRIu64 " %s%s that only the target has erased; "
         "repeat those erasures in the source, or write each record that must stay there again, "
         "and run 'kho mirror sync --accept-erased' ('If a new copy is refused' in the mirror's "

@@ -17,6 +17,7 @@
 
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
+#include "client/ops/cluster/reserved.h"
 
 /* --- The map authority ------------------------------------------------------------------------ */
 
@@ -154,6 +155,30 @@ static bool nodes_find_expired(const struct revoker *revoker, const struct princ
            principal->not_after_s < connection_date_ms(revoker->connection) / 1000;
 }
 
+const char *confined_key(const uint8_t fingerprint[KHO_FINGERPRINT_SIZE],
+                         char ret_key[CONFINED_KEY_SIZE])
+{
+    char text[2 * KHO_FINGERPRINT_SIZE + 1];
+    hex_encode(fingerprint, KHO_FINGERPRINT_SIZE, text);
+    snprintf(ret_key, CONFINED_KEY_SIZE, "confined/%s", text);
+    return ret_key;
+}
+
+/* Marks the key as confined if it is a mirror's. Returns 0 or an error of the cluster. */
+static int mark_if_confined(struct connection *connection, const struct principal *principal)
+{
+    char key[CONFINED_KEY_SIZE];
+    if (principal->role != KHO_ROLE_ADMIN ||
+        (strcmp(principal->name, "mirror") != 0 &&
+         strncmp(principal->name, "mirror-", strlen("mirror-")) != 0))
+        return 0;
+
+    int rc = connection_has_collection(connection, HEALTH_COLLECTION)
+                 ? 0
+                 : connection_create_collection(connection, HEALTH_COLLECTION);
+    return rc != 0 ? rc : reserved_store(connection, confined_key(principal->fingerprint, key), "");
+}
+
 int revoker_revoke(const struct revoker *revoker, const char *path,
                    struct revocation *ret_revocation, struct ops_error *error)
 {
@@ -171,6 +196,10 @@ int revoker_revoke(const struct revoker *revoker, const char *path,
     struct kho_security_change change = {.action = KHO_SECURITY_REVOKE,
                                          .revocation.until_s = principal->not_after_s};
     memcpy(change.revocation.fingerprint, principal->fingerprint, KHO_FINGERPRINT_SIZE);
+
+    /* The mark comes first, so that no mirror sees the revocation without it. The key may be
+     * stolen, so a failure must not prevent the revocation. */
+    ret_revocation->unmarked = mark_if_confined(revoker->connection, principal);
     rc = check_not_authority(revoker, path, principal, error);
     return rc != 0 ? rc
                    : policy_commit(revoker->connection, change, &ret_revocation->changed, error);

@@ -7,6 +7,16 @@
 #include "client/ops/pki/ca.h"
 #include "client/ops/policy/policy.h"
 
+/* A mirror's key is an admin of its target, and is *confined* to that by its revocation in the
+ * source. A mirror must not copy such a revocation, but a map has no names for its revoked keys.
+ * An empty record therefore marks them. Only admins can write it. The revocation of an admin whose
+ * name is "mirror", or begins with "mirror-", stores one in kho.health. A mirror stores one for its
+ * own key in the target's kho.mirror. */
+enum { CONFINED_KEY_SIZE = sizeof "confined/" + 2 * KHO_FINGERPRINT_SIZE };
+/* Writes the key of that record to `ret_key`, and returns `ret_key`. */
+const char *confined_key(const uint8_t fingerprint[KHO_FINGERPRINT_SIZE],
+                         char ret_key[CONFINED_KEY_SIZE]);
+
 struct revoker {
     /* The caller sets these, and zeroes the rest. */
     struct connection *connection;
@@ -20,6 +30,7 @@ struct revocation {
     const char *skipped; /* why the certificate needs no revocation, or NULL */
     struct principal principal;
     bool changed; /* false if the map already revoked the key */
+    int unmarked; /* 0, or why a mirror's key could not be marked as confined */
 };
 
 /* Loads the admin's credentials. Returns 0, KHO_EDENIED or an error of credentials_load(). */

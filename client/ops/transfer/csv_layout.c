@@ -279,7 +279,7 @@ int csv_layout_save(struct connection *connection, const struct csv_layout_chang
 
     /* There is no earlier header either, so an export only numbers the columns. */
     if (connection_collection(connection, LAYOUT_COLLECTION) == NULL) {
-        ops_warn(
+        ops_incomplete(
             observer,
             "warning: the CSV header of %s could not be saved in the collection " LAYOUT_COLLECTION
             ": %s; run the import again later, or export with --columns",
@@ -309,10 +309,10 @@ static void pass_on(struct connection *connection, int status, struct csv_layout
 
     /* KHO_ECHANGED means that the collection has its own layout. */
     if (rc != 0 && rc != KHO_ENOTFOUND && rc != KHO_ECHANGED)
-        ops_warn(observer,
-                 "warning: a CSV header in the collection " LAYOUT_COLLECTION
-                 " could not be passed on: %s; a CSV export may need --columns",
-                 kho_strerror(rc));
+        ops_incomplete(observer,
+                       "warning: a CSV header in the collection " LAYOUT_COLLECTION
+                       " could not be passed on: %s; a CSV export may need --columns",
+                       kho_strerror(rc));
 }
 
 void csv_layout_inherit(struct connection *connection, uint32_t from_id, uint32_t to_id,

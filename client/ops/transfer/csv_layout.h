@@ -68,4 +68,7 @@ enum { CSV_LAYOUT_KEY_SIZE = 16 };
 /* Returns the item of a collection's layout in LAYOUT_COLLECTION. It points to `ret_key`. */
 struct kho_item csv_layout_item(uint32_t collection_id, char ret_key[CSV_LAYOUT_KEY_SIZE]);
 
+/* What the report of a job says if it may not read the layouts. */
+#define CSV_LAYOUT_DENIED "the job needs the right 'read' on kho.imports for the CSV headers"
+
 #endif

@@ -45,6 +45,15 @@ static void event_cb(void *arg, const struct mirror_event *event)
                events[event->kind].text, failed ? event->error->message : "");
 }
 
+static void warning_cb(void *arg, const char *message)
+{
+    static const char LEVEL[] = "warning: "; /* the log states the level itself */
+    (void)arg;
+    if (strncmp(message, LEVEL, strlen(LEVEL)) == 0)
+        message += strlen(LEVEL);
+    logger_event(LEVEL_WARNING, "mirror_warning", 0, NULL, "%s", message);
+}
+
 static bool configure(struct job *job, const struct args *args)
 {
     char message[ADDRESS_MESSAGE_SIZE];
@@ -105,6 +114,7 @@ static int run_and_log(struct job *job, const struct mirror_options *options,
 
 static int run(struct job *job, struct ops_error *error)
 {
+    static const struct ops_observer logging = {.warning = warning_cb};
     const struct args *args = &job->started;
     const struct mirror_job_state *state = job->state;
     struct mirror_options options = {.names = mirror_names(args),
@@ -114,7 +124,7 @@ static int run(struct job *job, struct ops_error *error)
                                      .event = event_cb,
                                      .proceed = proceed_cb,
                                      .arg = job,
-                                     .observer = &state->observer};
+                                     .observer = state->once ? &state->observer : &logging};
 
     for (size_t i = 0; i < args->word_count; i++)
         if (remote_check_name(args->words[i], error) != 0)
@@ -144,7 +154,8 @@ const struct job_type mirror_job = {
                     "The mirror stores its position in the target, so it can be killed, and "
                     "started again on any machine. It waits for a cluster that is down. It refuses "
                     "to run beside another mirror of a collection, or to write to one that it did "
-                    "not create or that was promoted. 'kho status' shows its lag, which is the "
+                    "not create or that was promoted. It does not start if the source accepts its "
+                    "key for the target. 'kho status' shows its lag, which is the "
                     "span of writes that a failover would lose.",
                 .examples = "kho-agent mirror --to 10.1.0.1:7700,10.1.0.2:7700",
                 .options = job_options},

@@ -16,7 +16,7 @@ const char *const *mirror_names(const struct args *args);
 
 struct mirror_job_state {
     bool once;                    /* end when the copies have caught up */
-    struct ops_observer observer; /* receives the progress */
+    struct ops_observer observer; /* with `once`, receives the progress and the warnings */
 };
 
 extern const struct job_type mirror_job;

@@ -35,4 +35,8 @@
       delegate_to: localhost
       become: false
       run_once: true
+
+    - name: Start the mirrors, which have refused to run with a key that the source accepted
+      command: systemctl start kho-agent@mirror
+      when: expired | default(false) | bool and 'mirror' in found.jobs
     - import_tasks: tasks/skipped.yml

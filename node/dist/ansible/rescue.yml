@@ -22,6 +22,7 @@
     - meta: end_host
       when: "'backup' not in jobs"
     - import_tasks: tasks/inspect.yml
+    - import_tasks: tasks/backup-keys.yml
     - name: Choose a name that has never been revoked
       set_fact:
         rescuer: "rescue-{{ now(true, '%Y%m%d-%H%M%S') }}"

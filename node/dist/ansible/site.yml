@@ -19,6 +19,8 @@
     - import_tasks: tasks/inspect.yml
     - import_tasks: tasks/installable.yml
     - import_tasks: tasks/compare.yml
+    - import_tasks: tasks/backup-keys.yml
+      when: inventory_hostname in agent_names
     - name: End a run with --check
       meta: end_play
       when: ansible_check_mode

@@ -9,7 +9,7 @@ import signal
 import pytest
 
 from clusters import issue
-from copies import check_equal, records, refused, size
+from copies import check_equal, confined, records, refused, size
 from harness import KHO, PROBE, moment, path, run, wait_for
 from passing_time import HOUR, MINUTE, Clock, Job
 
@@ -234,7 +234,7 @@ def test_mirror_continues_a_hold(clusters, cluster):
     def read():
         return cluster.status()["a"]["stats"]["reads"]
 
-    slow = start(cluster, "slow", "mirror", "--to", spare.cluster, "--max-rate", "1M")
+    slow = start(cluster, "slow", "mirror", "--to", spare.cluster, *confined(cluster), "--max-rate", "1M")
     # A stop cancels the page that is being written. The first two pages have 12.6 MB.
     wait_for("two pages of the hold", lambda: spare.status()["b"]["stats"]["value_bytes"] > 13 * 10 ** 6, PATIENCE)
     slow.stop()

@@ -400,7 +400,7 @@ def test_the_mirror_of_a_copy_passes_an_erasure_on_to_the_whole_family(main, new
     mirror(source, spare, "people")
     assert values(spare, "people") == values(spare, "trial") == ONLY_SECOND
 
-    promote(spare, source, "--accept-grants", "--yes")
+    promote(spare, source, "--accept-grants", "--yes", expect=8 if original == "in use" else 0)
     spare.restore("cases")
     assert values(spare, "cases") == ONLY_SECOND
 

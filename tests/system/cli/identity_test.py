@@ -133,7 +133,7 @@ def test_a_collection_that_a_failover_has_lost_gets_no_erasures_of_a_namesake_by
     source.kho("erase", "cases", "p1", "--receipt", "receipts")
     back_up(source)
     mirror(source, target, "cars")
-    promote(target, source, "--accept-grants", "--yes")
+    promote(target, source, "--accept-grants", "--yes", expect=8)
     fill(target, "cases", "new", keys)
     before = moment()
     back_up(target, "--accept-new")
@@ -221,7 +221,7 @@ def test_a_lost_cluster_gets_the_records_of_a_replaced_collection_only_on_reques
     assert "records of the replaced one, name it" in " ".join(
         target.kho("restore", DIR, *KEY, "--yes", "--accept-empty", expect=8).text.split())
     for name in "people", "cases":
-        assert "no backup since it replaced" in " ".join(target.kho("restore", DIR, name, *KEY, "--yes").text.split())
+        assert "no backup since it replaced" in " ".join(target.kho("restore", DIR, name, *KEY, "--yes", expect=8).text.split())
         assert values(target, name, ["p1"]) == ["damaged"]
     target.restore()
 
@@ -351,7 +351,7 @@ def test_the_csv_header_stays_with_the_records(new, ca):
     say("a backup has the latest header if it may read it, although the policy has not changed")
     for name in "people", "look":
         source.grant("backup", name, "list", "backup")
-    assert "grant read on it" in " ".join(source.back_up().text.split())
+    assert "grant read on it" in " ".join(source.back_up(expect=8).text.split())
     source.grant("backup", "kho.imports", "read", "backup")
     source.back_up()
     other = ROWS.replace(b"name", b"NAME")
@@ -367,7 +367,7 @@ def test_the_csv_header_stays_with_the_records(new, ca):
     ca.issue("service", "mirror")
     for service in "mirror", "tax":
         source.grant(service, "people", "list", service)
-    assert "headers in kho.imports are not copied" in mirror(source, target, "people", who="service/mirror").text
+    assert "headers in kho.imports are not copied" in mirror(source, target, "people", who="service/mirror", expect=8).text
     assert export(target) == (b"column1,column2\nk1,An\n", True)
     for service in "mirror", "tax":
         source.grant(service, "kho.imports", "read", service)

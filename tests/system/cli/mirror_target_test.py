@@ -4,7 +4,7 @@ import glob
 
 import pytest
 
-from copies import collections, promote
+from copies import collections, confined, promote, refused
 from harness import AGENT, Program, path, say, wait_for
 from identity_test import back_up, fill, mirror, refusal, values
 from preloading import clock_ahead
@@ -50,7 +50,7 @@ def test_the_mirror_refuses_a_copy_that_would_lack_what_only_the_target_has_eras
     erase_only_in_the_target(main, spare, "p1", "p2")
     for words in (), (), ("--take-over",):
         assert "would lack or revive 2 records" in refused_mirror(main, spare, *words)
-    assert "this key of cases: p2" in refused_mirror(main, spare)
+    refused(mirror(main, spare, "--json", expect=6), "ENOTDELETED", "this key of cases: p2")
 
     say("one erasure was real")
     main.kho("erase", "cases", "p1", "--receipt", "receipts-main")
@@ -126,19 +126,26 @@ def test_a_failback_waits_for_an_erasure_that_the_mirror_has_missed_even_in_a_re
     assert values(main, "cases") == values(main, "monday") == values(spare, "monday") == ["", "real"]
 
 
-def test_a_refused_job_mirrors_the_other_collections_and_resumes_by_itself(new):
+def test_a_refused_job_mirrors_the_other_collections_and_resumes_by_itself(new, ca):
     main, spare = new(), new()
     fill(main, "cases", "real")
     erase_only_in_the_target(main, spare, "p1")
     fill(main, "cars", "car")
     job = Program(AGENT, "mirror", "--cluster", main.node.address, *main.certs("admin/lan"),
-                  "--to", spare.node.address, "--to-certs", spare.certs("admin/lan")[1])
+                  "--to", spare.node.address, *confined(main, ca.issue("admin", "mirror")))
     wait_for("the other copy", lambda: values(spare, "cars") == ["car", "car"])
     assert "cases" not in collections(spare)
+    wait_for("the status", lambda: "cases is incomplete (the copy is refused" in main.kho("status", "--json", expect=None).text)
 
+    say("the copy of a hold does not end the refusal")
+    main.kho("hold", "add", "appeal", "cases", "p2")
+    wait_for("the hold", lambda: "held" in spare.kho("hold", "ls").text)
+    main.kho("hold", "release", "appeal", "--yes")
     main.kho("erase", "cases", "p1", "--receipt", "receipts-main")
     wait_for("the refused copy", lambda: values(spare, "cases") == ["", "real"])
-    job.stop()
+    log = job.stop().text
+    assert "cases: the mirror has resumed" not in log[:log.rindex("cases: waiting after an error")]
+    assert log.count("cases: waiting after an error") == 1
 
 
 def test_an_object_that_the_target_has_erased_is_mirrored_once_it_is_written_again(new):
@@ -176,17 +183,48 @@ def test_a_restore_in_the_target_does_not_revoke_the_key_of_the_mirror(new, word
 
     say("the source can still try its backup, and so can the target after a failover")
     main.restore("cars", "--as", "trial")
-    promote(spare, main, "--accept-grants", "--yes")
+    promote(spare, main, "cases", "--accept-grants", "--yes")
     spare.restore(*words)
     assert values(spare, "trial" if "trial" in words else "cars") != ["", ""]
 
 
-def test_a_restore_in_a_former_target_warns_of_the_revocations(new):
+def test_a_restore_in_a_target_without_copies_does_not_revoke_the_key_of_the_mirror_either(new):
     main, spare = new(), new()
     fill(main, "cases", "real")
-    main.kho("cert", "revoke", *glob.glob(path("pki/issued/admin.minh.*.pem")))
-    mirror(main, spare)
+    key = spare.certs("admin/minh")[1]
+    main.kho("mirror", "sync", "--to", spare.node.address, *confined(main, key))
     back_up(main)
     spare.kho("collection", "drop", "cases", "--yes")
-    assert "a mirror has written to this cluster" in spare.kho("restore", DIR, "cases", *KEY, "--yes").text
+    assert "would lock the mirror out" in refusal(spare, "cases")
+
+    say("the mirror has ended")
+    spare.kho("cert", "revoke", key)
+    spare.restore("cases")
     assert values(spare, "cases") == ["real", "real"]
+
+
+def test_the_target_gets_all_revocations_but_those_of_the_keys_of_mirrors(new, ca):
+    def is_revoked(who):
+        return "ECERTREVOKED" in spare.kho("collection", "ls", "--json", who=who, expect=None).text
+
+    main, spare = new(), new()
+    fill(main, "cases", "real")
+    main.kho("status")  # This creates kho.health.
+    main.grant("backup", "cases", "list", "mirror")
+    main.grant("backup", "kho.health", "write", "mirror")
+    own, standby = ca.issue("admin", "link"), ca.issue("admin", "mirror-standby")
+    words = "mirror", "--cluster", main.node.address, *main.certs("service/backup"), "--to", spare.node.address, "--to-certs", own
+    assert "the source accepts the key of the admin link too" in Program(AGENT, *words).wait(expect=2).text
+    assert "cases" not in collections(spare)
+
+    main.kho("cert", "revoke", own, standby, path("pki/admin/minh"))
+    job = Program(AGENT, *words)
+    wait_for("the earlier revocation", lambda: is_revoked("admin/minh"))
+    main.kho("cert", "revoke", path("pki/service/tax"))
+    wait_for("the new revocation", lambda: is_revoked("service/tax"))
+    job.stop()
+
+    say("an admin's own run spares those keys too")
+    main.kho("cert", "revoke", ca.issue("service", "police"))
+    mirror(main, spare)
+    assert [is_revoked(who) for who in ("service/police", "admin/link", "admin/mirror-standby")] == [True, False, False]

@@ -33,7 +33,7 @@ def test_a_write_after_a_lost_erasure_returns_only_with_consent(new):
     erase(main)
     back_up(main)
     main.kho("cluster", "fence", "--yes")
-    spare.kho("mirror", "promote", "--accept-grants", "--yes")
+    spare.kho("mirror", "promote", "--accept-grants", "--yes", expect=8)
     fill(spare, "cases", "loaded")
 
     say("a failback")

@@ -17,6 +17,7 @@ from preloading import clock_ahead
 from restore_test import DIR, KEY, ca, erase, holds, new, old, points  # noqa: F401 (fixtures)
 
 UNDATED = 8  # The damage follows the time within 10 s.
+COUNTER_TIME_BITS = 20  # The rest of a version's counter is its date in milliseconds.
 
 
 def moment():
@@ -62,12 +63,19 @@ def test_the_keys_that_are_dated_just_after_the_time_are_named(old):
         result = old.kho("restore", DIR, "people", *KEY, "--json", "--yes", *words, expect=expect)
         return result.json()["collections"][0]["undated"], re.findall(r"its key with --at '(.*?)'", result.err.decode())
 
+    def write_ahead():
+        """Returns a time after the writes and before their dates, or None if they have outlasted the lead of the restart."""
+        load(old, "people", [1], "renews the lead")
+        old.node.kill()
+        old.node.start()
+        written = [old.kho(*words, "--json").json() for words in (
+            ("put", "people", "k/20", "dated ahead"), ("put", "people", "k/21", "dated ahead"), ("del", "people", "k/1"))]
+        first_ms = min(int(result["version"].split("-")[0]) for result in written) >> COUNTER_TIME_BITS
+        now = moment()
+        return now if first_ms > datetime.datetime.fromisoformat(now).timestamp() * 1000 else None
+
     old.back_up()
-    old.node.kill()
-    old.node.start()
-    load(old, "people", (20, 21), "acknowledged, but dated ahead")
-    delete(old, "people", [1])
-    at = moment()
+    at = wait_for("writes that are dated ahead", write_ahead, 120)
     erase(old, "k/21")
     old.back_up()
     assert undated("--as", "copy", "--at", at, "--plan", expect=8)[0] == ["k/1", "k/20"]

@@ -107,7 +107,7 @@ def test_a_collection_that_was_dropped_and_created_again_does_not_count_as_resto
     site.kho("collection", "create", "cases")
     assert site.restore(expect=8)["cases"] == "taken"
 
-    site.restore("cases", "--take-over")
+    site.restore("cases", "--take-over", expect=8 if site is sites[0] else 0)  # The latest point is of a replaced collection.
     assert (site.restore()["cases"], values(site, "cases")) == ("exists", ["real", "real"])
 
 

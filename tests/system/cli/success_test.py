@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from clusters import issue
-from copies import collections, refused
+from copies import collections, confined, refused
 from harness import KHO, PROBE, await_replicas, flip_bit, path, run
 
 USAGE, UNAVAILABLE, DAMAGED, OTHER, MISSING, ATTENTION, DENIED = 2, 3, 5, 6, 7, 8, 10
@@ -267,7 +267,8 @@ def test_a_sync_in_the_wrong_direction_is_refused(clusters):
 
     sync(main, spare)
     assert "may be swapped" in sync(spare, main, expect=USAGE)
-    assert "may be swapped" in run(KHO + "-agent", "mirror", "--cluster", spare.cluster, "--to", main.cluster, expect=USAGE).text
+    assert "may be swapped" in run(KHO + "-agent", "mirror", "--cluster", spare.cluster, "--to", main.cluster, *confined(spare),
+                                   expect=USAGE).text
     assert refused_alike(spare, USAGE, "EUSAGE", "mirror", "promote", "--yes").json()["collections"][0]["name"] == "records"
 
     assert "in the source" in spare.kho("collection", "set", "records", "--retention", "5y", expect=USAGE).text

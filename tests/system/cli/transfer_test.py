@@ -194,10 +194,10 @@ def test_export_that_cannot_write_keeps_the_existing_file(cluster):
     assert read("good.csv") == b"yesterday"
 
 
-def test_first_csv_import_succeeds_while_the_map_authority_is_down(clusters):
+def test_first_csv_import_stores_its_rows_while_the_map_authority_is_down(clusters):
     cluster = clusters.local("rows")
     cluster.kill("a")
-    result = cluster.kho("import", "rows", write("rows.csv", b"id,name\n1,a\n"), "--deadline", "3s")
+    result = cluster.kho("import", "rows", write("rows.csv", b"id,name\n1,a\n"), "--deadline", "3s", expect=8)
     assert "header of rows could not be saved" in result.text, "the lost header is reported: %s" % result
     assert records(cluster, "rows") == {"1": "1,a"}
 

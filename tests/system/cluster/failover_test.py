@@ -10,7 +10,7 @@ import time
 import pytest
 
 from clusters import issue
-from copies import collections, promote, records, refused
+from copies import collections, confined, promote, records, refused
 from decoder import Decoder
 from guide import blocks
 from harness import AGENT, BIN, PROBE, Program, path, say, wait_for
@@ -154,7 +154,7 @@ def test_the_runbook_fails_over_and_back(main, spare, certs):
     main.kho("put", "orders", "last", "mirrored")
     wait_for("the changes", lambda: "last" in (records(spare, "orders") or ()) and holds(spare) == ["case-main"]
              and "2/name" not in records(spare, "people") and
-             "revo" in spare.kho("mirror", "promote", "--plan", expect=6).text, 60)
+             code_of(spare, certs["tax"], "get", "people", "6/name") == "ECERTREVOKED", 60)
     fence, stop, _, promotion = runbook.commands("Failing over to the mirror")
     runbook.run(stop)
     main.kho("put", "people", "lost/name", "never mirrored")
@@ -174,7 +174,7 @@ def test_the_runbook_fails_over_and_back(main, spare, certs):
     say("the main site returns, and its mirror cannot overwrite the promoted copies")
     for node in main:
         node.start()
-    assert "was promoted" in Program(AGENT, *runbook.agent_args).wait(expect=6).text
+    assert "was promoted" in Program(AGENT, *runbook.agent_args[:-2], *confined(main)).wait(expect=6).text
     runbook.run(fence)
     replace, *switch = runbook.commands("Failing back")
     assert "this key of people: 3/name" in spare.kho("mirror", "sync", "--to", main.cluster, "--take-over", expect=6).text
@@ -887,7 +887,7 @@ def test_a_withdrawal_reaches_the_copy_of_a_hold(main, spare, certs):
 @pytest.mark.slow
 def test_a_promotion_names_the_collections_that_have_no_copy(main, spare, certs):
     mirror_once(main, spare, certs, "people")
-    assert "orders has no complete copy" in promote(spare, main, *FAIL_OVER, "--plan").text
+    assert "orders has no complete copy" in promote(spare, main, *FAIL_OVER, "--plan", expect=8).text
     assert "no complete copy" not in promote(spare, main, *FAIL_OVER, "people", "--plan").text
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from advice import PATIENT, findings, follow_status, snapshot
 from clusters import issue
-from copies import collections, promote, records, refused
+from copies import collections, confined, promote, records, refused
 from failover_test import FAIL_OVER, as_mirror, certs, code_of, erase, main, mirror_once, spare  # noqa: F401
 from gateway import Gateway, error_of
 from harness import AGENT, KHO, Program, path, run, say, wait_for
@@ -28,7 +28,7 @@ def test_the_old_site_is_reported_and_fenced_until_the_failback(main, spare, cer
     promote(spare, main, *FAIL_OVER)
     main.kho("put", "people", "lost/name", "lost")
     main.kho("waiver", "add", "mirror")
-    assert "kho cluster fence" in Program(AGENT, "mirror", *as_mirror(main, spare, certs)).wait(expect=6).text
+    assert "kho cluster fence" in Program(AGENT, "mirror", *as_mirror(main, spare, certs)[:-2], *confined(main)).wait(expect=6).text
     assert (findings(snapshot(main)), findings(snapshot(spare))) == (["site_outdated"], [])
 
     follow_status(main, "fence_site", "--yes")
@@ -67,7 +67,7 @@ def test_a_promotion_is_refused_while_the_source_may_take_writes(main, spare, ce
 
     say("the source itself is asked, because the mirror's copy of a fence may be outdated")
     main.kho(*FENCE)
-    assert "the mirror has not run since the source was fenced" in spare.kho(*PROMOTE, "--plan").text
+    assert "the mirror has not run since the source was fenced" in spare.kho(*PROMOTE, "--plan", expect=8).text
     mirror_once(main, spare, certs)
     main.kho("cluster", "unfence", "orders", "--yes")
     check_refused("has not fenced orders")
@@ -101,9 +101,9 @@ def test_a_fence_and_a_promotion_do_what_their_plans_say(main, spare, certs):
         assert len(main.kho(*FENCE, *names, "--json").json()["collections"]) == count
         assert (service_codes(main, certs), service_codes(main, certs, "orders")) == ({"EDENIED"}, {orders})
 
-    planned = spare.kho(*promotion, "--plan", "--json").json()
+    planned = spare.kho(*promotion, "--plan", "--json", expect=8).json()  # The mirror has not run since.
     assert "the mirror of 2 collections" in spare.kho(*promotion, expect=2).text
-    assert spare.kho(*PROMOTE, "--json").json() == planned
+    assert spare.kho(*PROMOTE, "--json", expect=8).json() == planned
     until_ms = {one["name"]: one["copied_until_ms"] for one in planned["collections"]}
     assert until_ms.keys() == {"people", "orders"}
     assert before_ms <= until_ms["people"] <= after_ms and records(spare, "people") == copied
@@ -172,7 +172,7 @@ def test_a_fence_covers_what_an_undrop_or_a_restore_brings_back(main, spare, cer
     main.kho("collection", "undrop", "orders")
     assert service_codes(main, certs, "orders") == {"EDENIED"}
     main.kho("collection", "undrop", "people", "--as", "old")
-    main.kho("restore", "backups", "people", "--as", "copy")
+    main.kho("restore", "backups", "people", "--as", "copy", "--point", "1")
     assert is_fenced(main, "old") and is_fenced(main, "copy")
     main.kho("cluster", "unfence", "--yes")
     assert service_codes(main, certs) == service_codes(main, certs, "orders") == {"OK"}

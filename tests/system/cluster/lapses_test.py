@@ -12,6 +12,7 @@ import pytest
 
 from advice import PATIENT, findings, snapshot
 from clusters import issue
+from copies import confined
 from harness import AGENT, KHO, PROBE, ROOT, Program, path, run, say, wait_for
 from members import free_ports
 from passing_time import Job
@@ -183,7 +184,7 @@ def test_status_page_and_alerts_show_every_dead_job(clusters, cluster):
     os.mkdir(path("receipts"))
     cluster.kho("auditor", "add", "main")
     jobs = [job(cluster, "backup", path("backup"), "--unencrypted", "--verify-every", "1d"),
-            job(cluster, "mirror", "records", "--to", spare.cluster), job(cluster, "repair"),
+            job(cluster, "mirror", "records", "--to", spare.cluster, *confined(cluster)), job(cluster, "repair"),
             job(cluster, "audit", path("audit"), "--verify-every", "1d", "--certs", issue("auditor", "main")),
             job(cluster, "receipts", path("receipts"))]
     lapses = ["backup_lapsed backup/records", "mirror_lapsed mirror/records", "audit_lapsed audit/main",
@@ -345,7 +346,7 @@ def test_working_mirror_does_not_hide_another(clusters, cluster):
     cluster.kho("collection", "create", "permits")  # The first target refuses only the other collection.
     mirrors = []
     for number, target in enumerate(targets, 1):
-        mirrors.append(job(cluster, "mirror", "--to", target.cluster))
+        mirrors.append(job(cluster, "mirror", "--to", target.cluster, *confined(cluster)))
         await_report(cluster, "mirror/to:%d" % number)
     wait_for("the lapse", lambda: findings(snapshot(cluster)) == ["mirror_lapsed mirror/to:1"], 90)
     assert snapshot(cluster)["problems"][0]["message"] == (

@@ -6,7 +6,7 @@ import signal
 
 import pytest
 
-from copies import check_equal, records
+from copies import check_equal, confined, records
 from harness import AGENT, KHO, Program, path, run, say, wait_for
 from passing_time import Job
 
@@ -58,7 +58,7 @@ def test_exports_and_verifications(main, values):
 
 def test_a_killed_first_copy_continues(clusters, main):
     spare = one_node(clusters, "b", "other")
-    mirror = "records", "--cluster", main.cluster, "--certs", main.service, "--to", spare.cluster, "--to-certs", os.environ["KHO_CERTS"]
+    mirror = "records", "--cluster", main.cluster, "--certs", main.service, "--to", spare.cluster, *confined(main)
 
     def finished_lanes():
         cursors = bytes.fromhex("".join(state.get("lane_cursors", "") for _, state in states(spare)))
@@ -84,7 +84,7 @@ def test_erasures_and_expiry_reach_a_first_copy(clusters, main):
     main.kho("collection", "set", "records", "--expiry", "on", "--yes")
     main.kho("put", "records", "brief", "v", "--expires", "5s")
     main.kho("erase", "records", "k0", "--receipt", path("receipts"))  # All lanes read the ledger.
-    mirror = "records", "--cluster", main.cluster, "--to", spare.cluster, "--lanes", "3"
+    mirror = "records", "--cluster", main.cluster, "--to", spare.cluster, *confined(main), "--lanes", "3"
     job = Job("mirror", "mirror", *mirror, "--max-rate", "600K").start()
     wait_for("the lanes", lambda: any("lane_cursors" in state for _, state in states(spare)), 120)
     main.kho("erase", "records", *("k%d" % number for number in range(1, RECORDS, 100)), "--receipt", path("receipts"))
@@ -104,7 +104,7 @@ def test_a_first_copy_of_objects_survives_a_rename_and_an_outage(clusters):
     contents = {"scan%d" % number: os.urandom(3 << 20) for number in range(16)}
     for name, content in contents.items():
         main.kho("put", "scans", name, "-", stdin=content)
-    job = Program(AGENT, "mirror", "--cluster", main.cluster, "--to", spare.cluster, "--lanes", "3", "--max-rate", "4M")
+    job = Program(AGENT, "mirror", "--cluster", main.cluster, "--to", spare.cluster, *confined(main), "--lanes", "3", "--max-rate", "4M")
     wait_for("the lanes", lambda: any("lane_cursors" in state for _, state in states(spare)), 60)
     main.kho("collection", "rename", "scans", "files", "--yes")
     main.kho("put", "records", "key", "value")

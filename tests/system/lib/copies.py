@@ -8,6 +8,7 @@ import struct
 import re
 from pathlib import Path
 
+from clusters import issue
 from harness import check
 
 
@@ -64,6 +65,14 @@ def unfinish(directory, name, lost):
 def collections(cluster):
     """Returns the settings of each collection, by name."""
     return {row.pop("name"): row for row in cluster.kho("collection", "ls", "--json").json()["collections"]}
+
+
+def confined(source, key=None):
+    """Returns the options with which a mirror job gets a key for its target that `source` has revoked.
+    By default, that is a new key from the sandbox's CA."""
+    key = key or issue("admin", "mirror")
+    source.kho("cert", "revoke", key)
+    return "--to-certs", key
 
 
 def promote(target, source, *words, **options):

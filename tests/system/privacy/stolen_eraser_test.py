@@ -77,7 +77,7 @@ def test_no_command_drops_the_records_under_a_forged_entry_silently(kho, cluster
     assert cluster.kho("verify", "--json", expect=5).json()["suppressed"] == {"people": 1}
     assert "1 record in people" in cluster.kho(*RESTORE, "--point", "1", "--take-over", "--yes", expect=2).text
     assert "was erased" in cluster.kho(*RESTORE, "1/name", expect=1).text
-    assert "1 live record" in cluster.kho(*RESTORE, "--as", "copy").text
+    assert "1 live record" in cluster.kho(*RESTORE, "--as", "copy", expect=8).text
     cluster.kho("collection", "rename", "copy", "people", "--take-over", "--yes", expect=2)
     assert "1/name" in records(cluster, "people")
     cluster.kho("collection", "drop", "people", "--yes")
@@ -147,7 +147,7 @@ def test_a_running_mirror_follows_a_recovery_and_a_superseded_source_is_refused(
     to = "--to", spare.seeds(), "--to-certs", spare.admin
     back_up(cluster)
     forge(kho, cluster, "1/name")
-    assert "1 record of people out of the copy" in cluster.kho("mirror", "sync", *to).text
+    assert "1 record of people out of the copy" in cluster.kho("mirror", "sync", *to, expect=8).text
     mirror = Program(AGENT, "mirror", *to, "--cluster", cluster.seeds(), "--certs", cluster.admin)
     cluster.kho("put", "people", "5/name", "value")
     wait_for("the mirror", lambda: spare.kho("get", "people", "5/name", expect=None).code == 0)
@@ -157,7 +157,7 @@ def test_a_running_mirror_follows_a_recovery_and_a_superseded_source_is_refused(
 
     promote(spare, cluster, "--no-rules", "--yes")
     spare.kho(*DISTRUST, "--no-rules")
-    cluster.kho(*RESTORE, "--take-over", "--yes")
+    cluster.kho(*RESTORE, "--take-over", "--yes", expect=8)
     spare.kho("cluster", "fence", "--yes")
     assert "the target has distrusted" in cluster.kho("mirror", "sync", *to, "--take-over", expect=None).text
 
@@ -170,8 +170,8 @@ def test_a_mirror_regains_the_records_of_a_copy(kho, cluster, clusters, first):
     back_up(cluster)
     cluster.kho(*RESTORE, "--as", "copy")
     forge(kho, cluster, "1/name")
-    cluster.kho(*sync, first)
-    cluster.kho(*sync)
+    cluster.kho(*sync, first, expect=8)
+    cluster.kho(*sync, expect=8)
     assert "1/name" not in records(spare, "copy")
     cluster.kho(*DISTRUST)
     cluster.kho(*sync, "people")
@@ -236,13 +236,13 @@ def test_a_quarantine_outlasts_a_permanent_drop(cluster, clusters):
         back_up(cluster)
         if recreate:
             cluster.kho("collection", "create", "people", "--separator", "/")
-        cluster.kho(*RESTORE, "--take-over", "--yes")
+        cluster.kho(*RESTORE, "--take-over", "--yes", expect=8 if recreate else 0)
         assert "collection_quarantined" in problems(cluster)
     spare = clusters.local(None, "spare", service=False)
     spare.kho(*RESTORE, "--no-rules", "--yes")
     assert "collection_quarantined" in problems(spare)
     cluster.kho("collection", "reopen", "people", "--yes")
-    cluster.kho(*RESTORE, "--as", "copy")
+    cluster.kho(*RESTORE, "--as", "copy", expect=8)
     assert "collection_quarantined" not in problems(cluster)
 
 

@@ -27,7 +27,8 @@ def local(certs):
 
 
 def inspect(parties):
-    real = subprocess.check_output([sys.executable, "-c", task["stdin"], json.dumps(
+    script = task["stdin"].replace("/etc/kho/backup.keys", str(local("backup.keys")))
+    real = subprocess.check_output([sys.executable, "-c", script, json.dumps(
         [{**party, "role": "any", "certs": str(local(party["certs"]))} for party in parties])])
     nodes = {party["name"]: {"disk": "mounted", "device": template, "has_data": True, "has_map": template}
              for party in parties if party["role"] == "node"}

@@ -164,7 +164,7 @@ def test_the_targets_policy_locks_no_service_out_after_a_failover(site):
     source.kho("mirror", "sync", "people", "--to", site.main.cluster)
     site.apply("local")
     source.kho("cluster", "fence", "--yes")
-    site.main.kho("mirror", "promote", "people", "--accept-grants", "--yes")
+    site.main.kho("mirror", "promote", "people", "--accept-grants", "--accept-lost-source", "--yes")
     for _ in range(2):
         assert "lacks the collection people" in site.apply("local", expect=1)
     site.apply("people")

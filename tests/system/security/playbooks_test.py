@@ -121,6 +121,23 @@ def test_a_new_ca_reuses_no_secret_of_a_robbed_cluster(site):
     site.play("site.yml", "--check")
 
 
+def test_a_key_that_only_the_machine_of_the_backups_has_is_not_overwritten(site):
+    site.agents["vault"] = {"ansible_host": site.net + "9", "kho_jobs": ["backup"]}
+    site.ca.issue("service", "kho-backup")
+    theirs = site.certs(9, "backup.keys")
+    os.makedirs(os.path.dirname(theirs))
+    run(KHO, "key", "add", "backup.keys")
+    shutil.copy("backup.keys", theirs)
+    run(KHO, "key", "add", theirs)
+    for book in "site.yml", "rescue.yml":
+        assert "backup.keys on vault has a key that" in site.play(book, "--check", expect=2)
+
+    say("the admin's file may have further keys")
+    shutil.copy(theirs, "backup.keys")
+    run(KHO, "key", "add", "backup.keys")
+    site.play("site.yml", "--check")
+
+
 def test_an_off_site_copy_must_have_something_to_copy(site):
     Path("offsite.conf").touch()
     site.agents["vault"] = {"ansible_host": site.net + "9", "kho_jobs": ["backup"]}

@@ -66,9 +66,9 @@ def test_equal_cluster_recovers_a_policy_whose_revocations_have_used_the_reserve
 
     source.kho("backup", "create", "backup", "--unencrypted")
     restored.kho("restore", "backup", "--yes")
-    source.kho("mirror", "sync", "c0", "--to", promoted.cluster, "--to-certs", os.environ["KHO_CERTS"])
     source.kho("cluster", "fence", "c0", "--yes")
-    promoted.kho("mirror", "promote", "--accept-grants", "--yes")
+    source.kho("mirror", "sync", "c0", "--to", promoted.cluster, "--to-certs", os.environ["KHO_CERTS"])
+    promoted.kho("mirror", "promote", "c0", "--accept-grants", "--yes")
     for cluster in restored, promoted:
         policy = cluster.kho("policy", "export").text
         assert (policy.count(" purpose=work "), policy.count("\nrevoke = ")) == (room, 550)

@@ -286,11 +286,14 @@ class Tour:
             kho audit events audit""")
 
     def jobs(self):
+        self.steps("""
+            kho cert issue admin mirror --ca pki
+            kho cert revoke pki/admin/mirror""")
         jobs = [
             (self.start_job("repair", "--interval", "1s"), "started watching expiry_ended"),
             (self.start_job("backup", path("backup"), "people", "--key-file", path("backup.keys")),
              "started policy_backed_up backed_up backups_checked backups_current"),
-            (self.start_job("mirror", "people", "--to", self.nodes["m"].address, "--to-certs", path("pki/admin/lan")),
+            (self.start_job("mirror", "people", "--to", self.nodes["m"].address, "--to-certs", path("pki/admin/mirror")),
              "started mirror_filling mirror_filled"),
             (self.start_job("audit", path("audit"), "--certs", path("pki/auditor/main")), "started archive_verified"),
             (self.start_job("receipts", path("receipts")), "started"),

@@ -25,7 +25,7 @@ import pytest
 
 from alert_history import AlertHistory, scrape
 from certs import CA
-from copies import check_equal, records
+from copies import check_equal, confined, records
 from gateway import ACCESS_KEY, SECRET, Gateway
 from harness import KHO, check, fail, path, run, say
 from members import free_ports
@@ -40,7 +40,7 @@ COLLECTIONS = ("people", "sessions", "scans", *Office.COLLECTIONS)
 GRANTS = [("registry", COLLECTIONS, "list,write"), ("privacy", ("people",), "erase"),
           ("backup", COLLECTIONS, "list"), ("mirror", COLLECTIONS, "list"),
           *((job, ("kho.health",), "write") for job in ("privacy", "backup", "mirror"))]
-PRINCIPALS = {"admin": ["lan"], "auditor": ["main"], "monitor": ["watcher"], "node": "abcm",
+PRINCIPALS = {"admin": ["lan", "mirror"], "auditor": ["main"], "monitor": ["watcher"], "node": "abcm",
               "service": ["registry", "privacy", "backup", "mirror"]}
 PEOPLE, DAILY, SCANS, RETENTION_DAYS = 400, 20, 6, 10
 # The days of each month with an erasure. Its recompaction renews every segment, so the scrub needs the gap.
@@ -92,7 +92,7 @@ class Site:
             ("repair",),
             ("backup", *self.backup, "--alarm-threshold", Office.THRESHOLDS, "--listen", self.backup_metrics,
              *certs("service", "backup")),
-            ("mirror", "--to", self.spare.cluster, "--to-certs", os.environ["KHO_CERTS"], *certs("service", "mirror")),
+            ("mirror", "--to", self.spare.cluster, *confined(self.main, certs("admin", "mirror")[1]), *certs("service", "mirror")),
             ("audit", path("audit"), *certs("auditor", "main")),
             ("receipts", path("receipts"), *certs("service", "privacy")),
             ("monitor", "--listen", self.monitor, "--deadline", "20s", *certs("monitor", "watcher")))}
@@ -123,6 +123,7 @@ class Site:
 
     def renew(self):
         self.issue_certificates("1y")
+        confined(self.main, certs("admin", "mirror")[1])
         self.grant("1y")
         self.expected_warnings = set()
 

@@ -261,8 +261,8 @@ static int skip_point(struct check *check, const struct catalog_entry *entry,
 
     /* Unless the damage is recorded, the census is not stored, so the next check finds it again. */
     if (options->damaged == NULL)
-        ops_warn(options->observer, "warning: a point was not checked for losses: %s",
-                 failure->message);
+        ops_incomplete(options->observer, "warning: a point was not checked for losses: %s",
+                       failure->message);
     if (options->damaged == NULL || !options->damaged(options->arg, catalog, entry, failure))
         check->unrecorded = true;
     return 0;

@@ -161,10 +161,10 @@ static int judge_ledger(struct restore_plan *plan, struct restore_item *item,
     }
 
     if (left_out > 0)
-        ops_warn(plan->options->observer,
-                 "warning: the ledger keeps %" PRIu64
-                 " live record%s out of the copy; " LEDGER_ADVICE,
-                 left_out, plural(left_out));
+        ops_incomplete(plan->options->observer,
+                       "warning: the ledger keeps %" PRIu64
+                       " live record%s out of the copy; " LEDGER_ADVICE,
+                       left_out, plural(left_out));
 
     /* The backup knows a later data set of this line, which an admin has begun by distrusting
      * erasures (R14.15). The target still has the earlier one. */

@@ -258,8 +258,9 @@ static void adopt_saved_layout(struct restore_plan *plan, const struct restore_i
         csv_layout_adopt(plan->remote.connection, saved->value, saved->value_len, item->settings.id,
                          plan->options->observer);
     else if (rc != 0)
-        ops_warn(plan->options->observer, "warning: a CSV export of %s may need --columns: %s",
-                 item->name, failure.message);
+        ops_incomplete(plan->options->observer,
+                       "warning: a CSV export of %s may need --columns: %s", item->name,
+                       failure.message);
     saved_layouts_fini(&layouts);
 }
 

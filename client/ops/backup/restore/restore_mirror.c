@@ -1,8 +1,12 @@
-/* restore_mirror.c: see restore_mirror.h. No map says which key a mirror uses, so any new
- * revocation may be of that key. */
+/* restore_mirror.c: see restore_mirror.h. A key that no mirror has used yet is not marked, so
+ * beside a copy, any new revocation may be of a mirror's key. */
 #include "client/ops/backup/restore/restore_mirror.h"
 
+#include <time.h>
+
+#include "client/ops/base/escape.h"
 #include "client/ops/mirror/mirror_state.h"
+#include "client/ops/mirror/revocations.h"
 
 static bool adds_revocation(const struct policy_plan *policy)
 {
@@ -42,6 +46,34 @@ static int refuse(const char *name, struct ops_error *error)
         name);
 }
 
+/* Fails if the plan revokes a key that is still valid, and with which a mirror has worked here. */
+static int check_keys(struct restore_plan *plan, struct ops_error *error)
+{
+    const struct kho_policy *result = &plan->policy.result;
+    for (size_t i = 0; i < result->revocation_count; i++) {
+        const struct kho_revocation *one = &result->revocations[i];
+        if (one->until_s < (uint64_t)time(NULL) ||
+            policy_revocation(&plan->policy.current, one->fingerprint) != NULL)
+            continue;
+
+        int rc = revocations_find_mark(&plan->remote, MIRROR_COLLECTION, one->fingerprint);
+        if (rc < 0)
+            return ops_fail(error, rc, "cannot read " MIRROR_COLLECTION ": %s", ops_strerror(rc));
+        if (rc == 0)
+            continue;
+
+        char key[2 * KHO_FINGERPRINT_SIZE + 1];
+        hex_encode(one->fingerprint, KHO_FINGERPRINT_SIZE, key);
+        return ops_fail(
+            error, OPS_EUSAGE,
+            "nothing was restored, because the backup revokes the key %.16s, which would lock the "
+            "mirror out of this cluster; try backups in the source or in another cluster; if the "
+            "mirror has ended, first revoke its admin certificates here with 'kho cert revoke'",
+            key);
+    }
+    return 0;
+}
+
 int restore_mirror_check(struct restore_plan *plan, struct ops_error *error)
 {
     const struct kho_policy *target = &plan->policy.current;
@@ -63,10 +95,5 @@ int restore_mirror_check(struct restore_plan *plan, struct ops_error *error)
         if (is_saved(&plan->inventory, claim.state.source))
             return refuse(claim.state.name, error);
     }
-
-    /* Without a copy, the mirror may have been retired, and the restore may be a recovery. */
-    ops_warn(plan->options->observer,
-             "warning: a mirror has written to this cluster, and needs a new key for it if the "
-             "restore revokes its present one");
-    return 0;
+    return check_keys(plan, error);
 }

@@ -8,9 +8,8 @@
 #include "client/ops/backup/restore/restore_plan.h"
 
 /* Fails with OPS_EUSAGE if plan->policy adds a revocation, and the cluster has a complete or
- * incomplete copy from a mirror whose source is in the backup. It only warns if a mirror has
- * written to the cluster, but has no such copy there. It can also return an error of
- * mirror_claim_load(). */
+ * incomplete copy from a mirror whose source is in the backup. Without such a copy, it fails if the
+ * plan revokes a key that a mirror has used here. It can also return an error of the cluster. */
 int restore_mirror_check(struct restore_plan *plan, struct ops_error *error);
 
 #endif

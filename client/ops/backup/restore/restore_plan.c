@@ -891,10 +891,11 @@ static void warn_of_replaced(const struct restore_plan *plan, const struct inven
     bool is_latest = plan->options->at_ms == 0 && plan->options->point == 0;
     if (is_latest && collection_in_use(listed) && point->collection_id != listed->id &&
         memcmp(point->cluster, head->cluster, sizeof point->cluster) == 0)
-        ops_warn(plan->options->observer,
-                 "warning: %s has had no backup since it replaced the collection of point %u; if "
-                 "that one was damaged, choose an earlier state with --at or --point",
-                 listed->name, point->number);
+        ops_incomplete(
+            plan->options->observer,
+            "warning: %s has had no backup since it replaced the collection of point %u; if "
+            "that one was damaged, choose an earlier state with --at or --point",
+            listed->name, point->number);
 }
 
 /* Plans the grants, the holds and the cluster-wide rules that a single collection brings along. */
@@ -1094,14 +1095,17 @@ static void warn_of_unsaved(const struct restore_plan *plan, const struct restor
     struct small_text time;
 
     /* A full point has no start cursor if the previous chain could not be continued up to it. No
-     * point then has the deletions from the time in between. */
+     * point then has the deletions from the time in between, which matter if it is before --at. */
     for (const struct catalog_entry *entry = chain->first; entry != chain->last; entry++)
         if (kho_feed_cursor_time_ms(&inventory_point(&plan->inventory, entry + 1)->header.from) ==
-            0)
-            ops_warn(plan->options->observer,
-                     "warning: no point of %s has the deletions between the points %u and %u, so "
-                     "those records return",
-                     entry->collection, entry->number, entry[1].number);
+                0 &&
+            kho_feed_cursor_time_ms(&inventory_point(&plan->inventory, entry)->header.to) <
+                chain->before_ms)
+            ops_incomplete(
+                plan->options->observer,
+                "warning: no point of %s has the deletions between the points %u and %u, so "
+                "those records return",
+                entry->collection, entry->number, entry[1].number);
     if (item->unsaved_since_ms == 0)
         return;
 

@@ -326,10 +326,11 @@ static int latest_chain(const struct inventory *inventory, const struct inventor
     /* After a failover or a restore, the earlier cluster has the last backup of the same records.
      */
     if (!same_cluster)
-        ops_warn(inventory->observer,
-                 "warning: %s has had no backup since it moved to another cluster, so it gets the "
-                 "records of point %u of %s",
-                 listed->name, last->number, last->collection);
+        ops_incomplete(
+            inventory->observer,
+            "warning: %s has had no backup since it moved to another cluster, so it gets the "
+            "records of point %u of %s",
+            listed->name, last->number, last->collection);
     return catalog_chain(&inventory->catalog, last, ret_chain, error);
 }
 

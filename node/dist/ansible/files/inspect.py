@@ -11,6 +11,7 @@ import shutil
 import subprocess
 import sys
 
+BACKUP_KEYS = "/etc/kho/backup.keys"
 ETCD_SETTINGS = "/etc/systemd/system/etcd.service.d/kho.conf"
 # The playbooks run these programs, which a minimal system may lack.
 PROGRAMS = "cmp", "find", "mkfs.ext4", "openssl", "runuser", "setpriv", "useradd"
@@ -65,6 +66,12 @@ def access_keys(path):
             for line in read(path).splitlines() if line.strip()[:1] not in ("", "#")}
 
 
+def backup_keys():
+    """Returns a hash of each key of the backups."""
+    return [hashlib.sha256(key.lower().encode()).hexdigest()
+            for key in re.findall(r"(?m)^\s*([0-9A-Fa-f]{64})\s*$", read(BACKUP_KEYS))]
+
+
 def deleted_access_keys(party):
     path = party["certs"] + "/access-keys"
     return [party["name"] + " " + key for key in access_keys(path + ".deployed") - access_keys(path)]
@@ -92,6 +99,7 @@ print(json.dumps({
     "has_apt": bool(shutil.which("apt-get")),
     "missing_programs": [name for name in PROGRAMS if not shutil.which(name)],
     "keys": [name for name in ("master-key", "backup.keys") if os.path.exists("/etc/kho/" + name)],
+    "backup_keys": backup_keys(),
     "roots": {os.path.dirname(path): read(path) for path in glob.glob("/etc/kho/certs/*/ca.pem")},
     "valid_certs": [party["certs"] for party in parties
                     if run("kho", "cert", "show", party["certs"]).returncode == 0],

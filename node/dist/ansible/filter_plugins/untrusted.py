@@ -14,7 +14,8 @@ def kho_findings(output, parties):
     """Parses the output of inspect.py. A machine can describe only its own nodes."""
     found = json.loads(output)
     result = {name: [text(value) for value in found.get(name, [])]
-              for name in ("packages", "keys", "valid_certs", "jobs", "gateways", "deleted_access_keys", "missing_programs")}
+              for name in ("packages", "keys", "backup_keys", "valid_certs", "jobs", "gateways", "deleted_access_keys",
+                           "missing_programs")}
     result["certificates"] = [text(value) for value in found.get("certificates", [])[:len(parties)]]
     result["boot_id"] = text(found["boot_id"])
     result["etcd_certificate"] = text(found["etcd_certificate"])
