@@ -86,11 +86,13 @@ int name_draft_adopt(struct map_update_parts *parts, const struct name_row *rows
 
 /* --- What an edit has changed ----------------------------------------------------------------- */
 
-/* Returns true if the name would mean the same without its row. */
+/* Returns true if the name would mean the same without its row. Another cluster derives another
+ * data set from the name, so whatever remains of the family needs one. */
 static bool row_is_implied(const struct map_update_parts *parts, struct name_row row)
 {
     for (uint32_t i = 0; i < parts->parts.collection_count; i++)
-        if (name_hash(parts->collections[i].former_name) == row.hash)
+        if (name_hash(parts->collections[i].former_name) == row.hash ||
+            family_akin(parts->collections[i].dataset, row.dataset))
             return false;
     return row.role == NAME_OWN &&
            row.dataset == name_default_dataset(parts->parts.cluster.bytes, row.hash);
