@@ -2,6 +2,7 @@
 #include "client/ops/cluster/names.h"
 
 #include <errno.h>
+#include <limits.h>
 
 #include <internal/base/family.h>
 
@@ -139,15 +140,38 @@ int names_check(struct connection *connection, const char *name, uint64_t datase
     return refuse_owner(connection, name, &owner, subject, error);
 }
 
-static int refuse_creation(const struct connection *connection, const char *name,
-                           const struct name_owner *owner, struct ops_error *error)
+int names_refuse_creation(const struct connection *connection, const char *name,
+                          const struct name_owner *owner, struct ops_error *error)
 {
     const struct kho_collection_info *head = family_head(connection, owner->row.dataset);
     return ops_fail(error, -ENOTUNIQ,
                     "the name '%s' keeps the erasures of %s that has had it; choose another name "
-                    "for unrelated records, or add '--copy-of %s' if they are of the same people",
-                    name, owner->row.role == NAME_FORMER ? "a renamed collection" : "a copy",
+                    "for unrelated records, or, for the same people, run 'kho collection create %s "
+                    "--copy-of %s'",
+                    name, owner->row.role == NAME_FORMER ? "a renamed collection" : "a copy", name,
                     head != NULL ? head->name : name);
+}
+
+bool names_find_relative(const struct kho_map *map, const char *name,
+                         struct kho_map_collection *ret_relative)
+{
+    const struct name_owner owner = kho_map_name(map, name);
+    unsigned best = 0;
+    for (uint32_t i = 0; i < map->collection_count; i++) {
+        struct kho_map_collection one;
+        kho_map_collection(map, i, &one);
+        if (one.kind != KHO_COLLECTION_ORDINARY || !family_akin(one.dataset, owner.row.dataset))
+            continue;
+
+        const unsigned rank = strcmp(one.name, name) == 0 ? UINT_MAX
+                                                          : 1u + family_is_root(one.dataset) +
+                                                                2u * !name_is_internal(one.name);
+        if (rank >= best) {
+            best = rank;
+            *ret_relative = one;
+        }
+    }
+    return best > 0;
 }
 
 /* Returns an id for a new copy that no collection of the map has. */
@@ -184,7 +208,7 @@ int names_choose_dataset(struct connection *connection, const char *name, const 
 
     const bool is_main = owner.is_vacant && family_is_root(owner.row.dataset);
     if (original == NULL && !is_main && !owner.in_use)
-        return refuse_creation(connection, name, &owner, error);
+        return names_refuse_creation(connection, name, &owner, error);
 
     const bool is_copy =
         original != NULL && !(is_main && owner.is_known) && topology_map(connection->client, &map);

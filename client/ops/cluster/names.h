@@ -17,6 +17,13 @@ int names_check(struct connection *connection, const char *name, uint64_t datase
 /* Describes why the client's map refuses the name to `subject`, and returns OPS_EUSAGE. */
 int names_refuse(const struct connection *connection, const char *name, const char *subject,
                  struct ops_error *error);
+/* Describes why only a copy may get the name, and returns -ENOTUNIQ. */
+int names_refuse_creation(const struct connection *connection, const char *name,
+                          const struct name_owner *owner, struct ops_error *error);
+/* Finds the collection that has the name. Otherwise it takes one of the name's family, preferably
+ * the original, and one in use. Returns false if the map has none. */
+bool names_find_relative(const struct kho_map *map, const char *name,
+                         struct kho_map_collection *ret_relative);
 /* Chooses the data set of a new collection. That is 0 unless it is to be a copy of `original`,
  * which is NULL or any name of a family. Fails with -ENOTUNIQ if only a copy may get the name, with
  * KHO_ENOCOLLECTION, or like names_check(). */

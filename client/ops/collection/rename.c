@@ -289,6 +289,11 @@ static int switch_name(struct connection *connection, const struct rename *renam
     int rc = kho_collection_rename(connection->client, rename->from, rename->to, rename->take_over,
                                    connection->deadline_ms, waited_status_cb, &waited);
     rc = connection_final_status(connection, connection_await(connection, rc, &waited));
+    if (rc == KHO_ETOOLARGE)
+        return ops_fail(error, rc,
+                        "%s: the cluster map has no room for the former name, or for the ledger "
+                        "that a copy needs; first delete a collection with 'kho trash empty ENTRY'",
+                        rename->to);
     return rc == 0
                ? 0
                : ops_fail(error, rc, "%s: %s", rc == KHO_ENOCOLLECTION ? rename->from : rename->to,

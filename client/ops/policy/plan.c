@@ -9,10 +9,10 @@
 
 #include <internal/proto/map_signature.h>
 
-#include <internal/api/names.h>
 #include <internal/base/family.h>
 
 #include "client/ops/base/memory.h"
+#include "client/ops/cluster/names.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/policy/fit.h"
 #include "client/ops/policy/revocation.h"
@@ -26,15 +26,9 @@ static int refuse_setting(struct policy_plan *plan, const char *collection, cons
     return OPS_EUSAGE;
 }
 
-/* Returns true if a new collection may get the name without becoming a copy (R14.13). */
-static bool is_main_name(const struct kho_map *map, const char *name)
-{
-    const struct name_owner owner = kho_map_name(map, name);
-    return name_is_internal(name) || (owner.is_vacant && family_is_root(owner.row.dataset));
-}
-
 static int merge_collection(struct policy_plan *plan, struct kho_collection_info wanted,
-                            const struct kho_map *map, struct ops_error *error)
+                            const struct connection *connection, const struct kho_map *map,
+                            struct ops_error *error)
 {
     const unsigned default_replicas = map->replicas;
     struct kho_collection_info *existing = policy_collection(&plan->result, wanted.name);
@@ -55,8 +49,12 @@ static int merge_collection(struct policy_plan *plan, struct kho_collection_info
     if (wanted.replicas == default_replicas)
         wanted.replicas = 0;
 
-    if (existing == NULL && wanted.dataset == 0 && !is_main_name(map, wanted.name))
-        return ops_fail(error, -ENOTUNIQ, "%s: %s", wanted.name, ops_strerror(-ENOTUNIQ));
+    /* A new collection that is no copy needs a main name, or an unused one (R14.13). */
+    if (existing == NULL && wanted.dataset == 0 && !name_is_internal(wanted.name)) {
+        const struct name_owner owner = kho_map_name(map, wanted.name);
+        if (!owner.is_vacant || !family_is_root(owner.row.dataset))
+            return names_refuse_creation(connection, wanted.name, &owner, error);
+    }
     if (existing == NULL) {
         policy_add_collection(&plan->result, &wanted);
         return 0;
@@ -307,7 +305,7 @@ int policy_plan_init(struct policy_plan *plan, struct connection *connection,
             "the policy has grants, limits, auditors or revocations, but " POLICY_NOT_SECURED);
 
     for (size_t i = 0; rc == 0 && i < wanted->collection_count; i++)
-        rc = merge_collection(plan, wanted->collections[i], &map, error);
+        rc = merge_collection(plan, wanted->collections[i], connection, &map, error);
     if (rc != 0)
         return rc;
     merge_grants(plan);
