@@ -44,7 +44,7 @@ static bool erasures_are_accepted(const struct args *args, const struct restore_
             return args_fail(args,
                              "erasures cover live records of %s; add "
                              "--accept-erasures only if receipts explain them",
-                             plan->items[i].name);
+                             restore_asked_name(plan, &plan->items[i]));
     return true;
 }
 
@@ -271,10 +271,14 @@ static const struct option_spec restore_options[] = {
     {"no-rules", NULL,
      "Restore no grants, limits or auditors. A backup from another CA or security level needs "
      "this."},
-    {"accept-erasures", NULL, "Proceed even if erasures cover records that were never deleted."},
+    {"accept-erasures", NULL,
+     "Erase the records that erasures cover, although this cluster never deleted them. If it has "
+     "missed an erasure, that includes the records that it has stored under those keys since, "
+     "unless you add --accept-erased."},
     {"accept-erased", NULL,
-     "Proceed even if erased records may return, because a ledger is missing, or because the "
-     "point's cluster has stored them again without knowing of their erasure."},
+     "Proceed even if erased records may return, because a ledger is missing, or because a "
+     "cluster has stored them again without knowing of their erasure. A collection that was lost "
+     "with its cluster then gets no erasures of a later one with its name."},
     {"trust-until", "WHEN",
      "After the theft of a key: ignore all points, policies and erasures that were not saved "
      "before this time, by the clock of the backup's machine. Services are locked out until 'kho "

@@ -251,10 +251,11 @@ void restore_print_plan(FILE *out, const struct restore_plan *plan, const struct
                 "This or a later restore or undrop would erase those records permanently.\n"
                 "The erasures ran on another cluster, or somebody has tampered with the ledger.\n"
                 "To keep the records, use --distrust-erasures-after.\n",
-                human_count(item->at_stake, &count), plural(item->at_stake), item->name);
+                human_count(item->at_stake, &count), plural(item->at_stake),
+                restore_asked_name(plan, item));
         for (size_t i = 0; i < item->lost.named_count; i++)
             fprintf(out, "Only the backup has the erasure of %s in %s.\n", item->lost.named[i].text,
-                    item->name);
+                    restore_asked_name(plan, item));
     }
 }
 

@@ -116,9 +116,9 @@ static int dataset_choose(const struct map_update_parts *parts, struct map_colle
                           uint64_t *ret_named)
 {
     if (settings->dataset != 0 || name_is_internal(settings->name))
-        return name_request(parts, settings->name, settings->dataset,
-                            settings->state == KHO_COLLECTION_FILLING ? NAME_ARRIVES : 0,
-                            ret_named);
+        return name_request(
+            parts, settings->name, settings->dataset,
+            settings->state == KHO_COLLECTION_FILLING ? NAME_ARRIVES | NAME_PLANNED : 0, ret_named);
 
     /* Under any other name than the main one, a new collection may be meant for unrelated records,
      * which the family's erasures would delete. */
@@ -253,7 +253,7 @@ static unsigned rename_reasons(const struct map_collection *collection, bool has
 {
     if (collection->state == KHO_COLLECTION_MIRRORED && !has_holder)
         return NAME_FOLLOWS | (name_is_internal(collection->name) ? NAME_ARRIVES : 0u);
-    return collection->state == KHO_COLLECTION_FILLING ? NAME_ARRIVES : 0;
+    return collection->state == KHO_COLLECTION_FILLING ? NAME_ARRIVES | NAME_PLANNED : 0;
 }
 
 /* Decides the data set of an ordinary collection that gets a name. `named` is the data set that the

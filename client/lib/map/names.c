@@ -126,7 +126,8 @@ enum name_verdict names_judge(const struct map *map, uint64_t hash, uint64_t dat
 
     const bool is_main = owner.row.role == NAME_OWN && family_is_root(named);
     if ((reasons & NAME_ARRIVES) != 0 && is_main && family_is_root(dataset) &&
-        !names_has_role(map, named, NAME_FORMER) && !names_has_role(map, dataset, NAME_FORMER) &&
+        !names_has_role(map, named, NAME_FORMER) &&
+        ((reasons & NAME_PLANNED) != 0 || !names_has_role(map, dataset, NAME_FORMER)) &&
         !presence_of(map, dataset).in_use)
         return NAME_NAMESAKE;
     if (owner.in_use || reasons == 0)

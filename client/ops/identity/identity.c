@@ -182,6 +182,15 @@ static bool renews(const struct timeline *timeline, const struct sighting *last,
     return true;
 }
 
+/* Returns true if nothing shows that the data set was dropped after its latest sighting. */
+static bool is_lost(const struct timeline *timeline, const struct sighting *last)
+{
+    SIGHTING_FOREACH (one, timeline)
+        if (same_cluster(one->collection, last->collection) && seen_later(one, last))
+            return false;
+    return !is_trashed(last);
+}
+
 /* Returns the first sighting of the data set that directly continues another, or NULL. `last` is
  * the latest sighting of that other one, or NULL. */
 static const struct sighting *successor_find(const struct timeline *timeline,
@@ -201,6 +210,8 @@ static const struct sighting *successor_find(const struct timeline *timeline,
             renewed = one;
     }
 
+    if (renewed != NULL && timeline->parts_lost && is_lost(timeline, last))
+        renewed = NULL;
     return merged != NULL && !family_is_copy(merged->dataset, last->dataset) ? merged : renewed;
 }
 
@@ -220,15 +231,6 @@ uint64_t timeline_last_successor(const struct timeline *timeline, uint64_t datas
         dataset = successor;
     }
     return dataset;
-}
-
-/* Returns true if nothing shows that the data set was dropped after its latest sighting. */
-static bool is_lost(const struct timeline *timeline, const struct sighting *last)
-{
-    SIGHTING_FOREACH (one, timeline)
-        if (same_cluster(one->collection, last->collection) && seen_later(one, last))
-            return false;
-    return !is_trashed(last);
 }
 
 const struct sighting *timeline_doubtful_successor(const struct timeline *timeline,

@@ -64,6 +64,7 @@ struct sighting {
 struct timeline {
     struct sighting *sightings; /* in the order of their addition */
     size_t count;
+    bool parts_lost; /* the caller may set this, so that no namesake continues a lost data set */
 };
 
 void timeline_add(struct timeline *timeline, const struct sighting *sighting);

@@ -22,7 +22,10 @@ KHO_API struct name_owner kho_map_name(const struct kho_map *map, const char *na
 /* How a collection comes to ask for a name. An admin's own choice has none of these flags. */
 enum name_reason {
     NAME_ARRIVES = 1, /* a restore or a mirror brings it under the name that it has elsewhere */
-    NAME_FOLLOWS = 2  /* it is a mirror's copy, whose source decides what a free name means */
+    NAME_FOLLOWS = 2, /* it is a mirror's copy, whose source decides what a free name means */
+    /* It is being filled. If it has been renamed elsewhere, the tool has checked that a namesake is
+       unused, which no map shows. */
+    NAME_PLANNED = 4
 };
 enum name_verdict {
     NAME_REFUSED,

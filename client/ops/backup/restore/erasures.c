@@ -45,7 +45,7 @@ static void note_successors(const struct restore_plan *plan, const struct restor
     const struct sighting saved = inventory_sighting(inventory, item->chain.last);
     note_all(inventory, timeline_successors(timeline, &saved), datasets, count);
 
-    const char *asked = plan->options->collection != NULL ? plan->options->collection : item->name;
+    const char *asked = restore_asked_name(plan, item);
     if (timeline_former_holders_apply(timeline, saved.dataset, asked, item->name))
         note_all(inventory, timeline_former_holders(timeline, saved.dataset), datasets, count);
 }
@@ -270,16 +270,13 @@ static int check_successor(const struct restore_plan *plan, const struct restore
         (plan->options->keys_only || ledger_find(connection, named, 0) == NULL))
         return 0;
 
-    struct small_text time;
     ops_fail(error, OPS_EUSAGE,
              "nothing was restored, because point %u of %s is of a collection that was lost with "
              "its cluster, and another cluster has since backed up another collection as %s",
              point->number, point->collection, later->name);
     ops_detail(error, "if that one continues it, add --accept-erasures to apply its erasures too");
-    ops_detail(error,
-               "if it is unrelated, rename it, and restore this point without --as and with a "
-               "--trust-until just before %s",
-               zoned_time(later->until_ms, &time));
+    ops_detail(error, "if it is unrelated, add --accept-erased, and restore this point under a new "
+                      "name with --as");
     return OPS_EUSAGE;
 }
 
@@ -354,17 +351,21 @@ int erasures_plan(struct restore_plan *plan, struct ops_error *error)
     return rc;
 }
 
-static int refuse_newer(const struct restore_item *item, struct ops_error *error)
+static int refuse_newer(const struct restore_plan *plan, const struct restore_item *item,
+                        struct ops_error *error)
 {
     const struct lost_erasures *lost = &item->lost;
-    ops_fail(error, OPS_EUSAGE,
-             "nothing was restored, because the backup has erasures of %s that this cluster has "
-             "missed, and it has stored %" PRIu64 " record%s under their keys since; add "
-             "--accept-erasures to erase all these keys, or --accept-erased to keep the newer "
-             "records as new registrations",
-             item->name, lost->newer, plural(lost->newer));
+    ops_fail(
+        error, OPS_EUSAGE,
+        "nothing was restored, because the backup has erasures of %s that this cluster has "
+        "missed, and it has stored %" PRIu64 " record%s under their keys since; add "
+        "--accept-erasures to erase all these keys, or add %s--accept-erased to keep the newer "
+        "records as new registrations",
+        restore_asked_name(plan, item), lost->newer, plural(lost->newer),
+        lost->older > 0 ? "both that and " : "");
     for (size_t i = 0; i < lost->named_count; i++)
-        ops_detail(error, "erased key: %s", lost->named[i].text);
+        ops_detail(error, "erased key%s: %s", lost->is_newer[i] ? ", stored again" : "",
+                   lost->named[i].text);
     return OPS_EUSAGE;
 }
 
@@ -394,7 +395,7 @@ int erasures_plan_lost(struct restore_plan *plan, struct ops_error *error)
         rc = lost_erasures_find(&item->lost, &plan->inventory, plan->remote.connection, dataset,
                                 restored, options->accept_erased, error);
         if (rc == 0 && item->lost.newer > 0 && !options->accept_erasures && !options->accept_erased)
-            rc = refuse_newer(item, error);
+            rc = refuse_newer(plan, item, error);
         if (options->keys_only)
             item->at_stake = item->lost.older;
     }

@@ -71,7 +71,9 @@ static void record_visit(void *arg, const struct kho_result *record)
 {
     struct search *search = arg;
     struct lost_erasures *lost = search->lost;
-    if (ledger_suppresses(&lost->entries, record->key, record->key_len, record->version)) {
+    const bool is_older =
+        ledger_suppresses(&lost->entries, record->key, record->key_len, record->version);
+    if (is_older) {
         lost->older++;
     } else {
         lost->newer++;
@@ -81,12 +83,16 @@ static void record_visit(void *arg, const struct kho_result *record)
 
     /* Several relatives may have the key. */
     struct key_text text;
-    bool is_named = lost->named_count == INVENTORY_NAMED_MAX;
+    size_t index = 0;
     key_escape(record->key, record->key_len, &text);
-    for (size_t i = 0; i < lost->named_count; i++)
-        is_named |= strcmp(lost->named[i].text, text.text) == 0;
-    if (!is_named)
-        lost->named[lost->named_count++] = text;
+    while (index < lost->named_count && strcmp(lost->named[index].text, text.text) != 0)
+        index++;
+    if (index == INVENTORY_NAMED_MAX)
+        return;
+
+    lost->named[index] = text;
+    lost->is_newer[index] |= !is_older;
+    lost->named_count = kho_max(lost->named_count, index + 1);
 }
 
 static bool is_reached(const struct lost_erasures *lost, const struct kho_collection_info *one)

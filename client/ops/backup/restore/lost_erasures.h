@@ -15,6 +15,7 @@ struct lost_erasures {
     uint64_t older;        /* the target's records that they suppress */
     uint64_t newer;        /* those that it has stored under their keys since */
     struct key_text named[INVENTORY_NAMED_MAX]; /* the first keys of both kinds */
+    bool is_newer[INVENTORY_NAMED_MAX];         /* some relative has stored that key since */
     size_t named_count;
 };
 

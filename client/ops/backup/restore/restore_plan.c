@@ -27,6 +27,7 @@
 #include "client/ops/base/escape.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
+#include "client/ops/cluster/collection.h"
 #include "client/ops/cluster/names.h"
 #include "client/ops/cluster/reserved.h"
 #include "client/ops/cluster/rules.h"
@@ -306,20 +307,36 @@ static void want_grants(struct restore_plan *plan, const struct restore_item *it
                  item->name, dropped.name);
 }
 
-/* Returns true if a data set may arrive in the target under the name that it has in the backup. The
- * target's map does not show yet whether it has been renamed there. */
+/* Returns true if the target has no record, tombstone or entry of the data set's family. */
+static bool is_unused(const struct restore_plan *plan, uint64_t dataset)
+{
+    const struct kho_policy *target = &target_head(plan)->policy;
+    struct collection_size size = {.records = 0};
+    for (size_t i = 0; i < target->collection_count && size.records == 0 && !size.partial; i++)
+        if (family_akin(target->collections[i].dataset, dataset))
+            size = collection_measure(plan->remote.connection, target->collections[i].name);
+    return size.records == 0 && !size.partial;
+}
+
+/* Returns true if a data set may arrive in the target under the name that it has in the backup. If
+ * it has ever been renamed, it joins only an unused namesake, such as one that a policy has
+ * created. */
 static bool may_arrive(const struct restore_plan *plan, const char *name, uint64_t dataset)
 {
     const struct kho_map target = policy_map(plan->remote.connection);
-    const enum name_verdict verdict = kho_map_judge_name(&target, name, dataset, NAME_ARRIVES);
-    for (size_t h = 1; verdict == NAME_NAMESAKE && h < plan->inventory.head_count; h++) {
+    const enum name_verdict verdict =
+        kho_map_judge_name(&target, name, dataset, NAME_ARRIVES | NAME_PLANNED);
+    if (verdict != NAME_NAMESAKE)
+        return verdict != NAME_REFUSED;
+
+    bool was_renamed = kho_map_has_role(&target, dataset, NAME_FORMER);
+    for (size_t h = 1; !was_renamed && h < plan->inventory.head_count; h++) {
         const struct policy_source *source = plan->inventory.heads[h].source;
         struct kho_map saved;
-        if (source != NULL && kho_map_decode(source->bytes, source->len, &saved) == 0 &&
-            kho_map_has_role(&saved, dataset, NAME_FORMER))
-            return false;
+        was_renamed = source != NULL && kho_map_decode(source->bytes, source->len, &saved) == 0 &&
+                      kho_map_has_role(&saved, dataset, NAME_FORMER);
     }
-    return verdict != NAME_REFUSED;
+    return !was_renamed || is_unused(plan, kho_map_name(&target, name).row.dataset);
 }
 
 /* Returns true if the target has released the hold. Its trash may have been emptied since. */
@@ -780,9 +797,10 @@ static int check_family(const struct restore_plan *plan, struct ops_error *error
     const bool keeps_name = strcmp(options->name, options->collection) == 0;
     if (keeps_name && current != NULL && in_target(plan, options->name) == NULL)
         return ops_fail(error, OPS_EUSAGE,
-                        "nothing was restored, because %s was renamed to %s; restore %s, or give "
-                        "the name of a copy with --as",
-                        options->name, current->name, current->name);
+                        "nothing was restored, because %s was renamed to %s; add '--as %s%s', or "
+                        "give the name of a copy with --as",
+                        options->name, current->name, current->name,
+                        options->keys_only || options->take_over ? "" : " --take-over");
 
     const struct kho_map map = policy_map(connection);
     if (keeps_name ? may_arrive(plan, options->name, dataset)
@@ -793,9 +811,11 @@ static int check_family(const struct restore_plan *plan, struct ops_error *error
 
     return ops_fail(error, OPS_EUSAGE,
                     "nothing was restored, because in this cluster the name %s belongs to another "
-                    "collection than the saved one; choose another name with --as, or, if that one "
-                    "is unused, drop it with --permanent",
-                    options->name);
+                    "collection than the saved one; choose another name with --as%s",
+                    options->name,
+                    in_target(plan, options->name) != NULL
+                        ? ", or, if that one is unused, drop it with --permanent"
+                        : "");
 }
 
 /* Checks that the name can be given to the restored collection, or can take single records. */
@@ -1012,6 +1032,7 @@ static int plan_open(struct restore_plan *plan, const struct target *target,
     connection_refresh(plan->remote.connection);
     plan->inventory.accepts_erased = options->accept_erased;
     rc = inventory_judge(&plan->inventory, plan->remote.connection, options->without_rules, error);
+    plan->inventory.timeline.parts_lost = options->accept_erased && !options->accept_erasures;
     if (rc == 0 && !whole)
         rc = find_chain(plan, error);
     if (rc == 0 && !whole)

@@ -118,6 +118,13 @@ int restore_plan_init(struct restore_plan *plan, const struct target *target,
                       const struct restore_options *options, struct ops_error *error);
 void restore_plan_fini(struct restore_plan *plan);
 
+/* Returns the name under which the admin knows the item's records. A copy's own may be new. */
+static inline const char *restore_asked_name(const struct restore_plan *plan,
+                                             const struct restore_item *item)
+{
+    return plan->options->collection != NULL ? plan->options->collection : item->name;
+}
+
 static inline bool restore_distrusts(const struct restore_plan *plan)
 {
     return plan->options->trust_until_ms != 0 || plan->options->trusted_point != 0;
