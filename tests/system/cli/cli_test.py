@@ -455,7 +455,7 @@ def test_dropping_a_collection_needs_confirmation(cluster, no_stalls):
 def test_collection_takes_over_the_name_of_another(cluster):
     cluster.kho("collection", "create", "city")
     cluster.kho("put", "city", "k", "old")
-    cluster.kho("collection", "create", "city-2026")
+    cluster.kho("collection", "create", "city-2026", "--copy-of", "city")
     cluster.kho("put", "city-2026", "k", "new")
     assert "--take-over" in cluster.kho("collection", "rename", "city-2026", "city", expect=6).text, \
         "the name is taken"

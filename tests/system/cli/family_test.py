@@ -1,17 +1,18 @@
 """An erasure reaches every relative of its collection or is refused, and no rename revives a record, lifts a hold or erases
 the records of an unrelated collection. tests/system/upgrade/erased_in_copy_test.py has the states that only 0.4.0 could create."""
 
+import re
 import time
 
 import pytest
 
 from copies import collections, promote
-from harness import KHO, path, run, say
-from identity_test import back_up, fill, ledgers, mirror, refusal, values
-from restore_test import KEY, ca, new  # noqa: F401 (fixtures)
+from harness import KHO, PROBE, path, run, say
+from identity_test import back_up, copy_of, fill, ledgers, mirror, refusal, values
+from restore_test import DIR, KEY, ca, new  # noqa: F401 (fixtures)
 
 UNAVAILABLE, DENIED = 3, 10
-KEPT = "a dropped copy has had this name"
+KEPT = "keeps the erasures of"
 BOTH, ONLY_SECOND = ["real", "real"], ["", "real"]
 
 
@@ -76,8 +77,17 @@ def import_people(cluster, name, *flags, **options):
     return " ".join(cluster.kho(*words, stdin=b"id,name\np1,An\np2,Lan\n", **options).text.split())
 
 
+def create(cluster, name, *words, **options):
+    return " ".join(cluster.kho("collection", "create", name, *words, **options).text.split())
+
+
+def follow(cluster, message):
+    """Runs the command that a message advises."""
+    cluster.kho(*re.search(r"'kho (.*?)'", message)[1].split())
+
+
 @pytest.mark.parametrize("flags", ((), ("--permanent",)), ids=("trashed", "deleted"))
-def test_the_name_of_a_copy_without_an_original_goes_to_new_records_only_with_consent(main, new, flags):
+def test_the_name_of_a_copy_without_an_original_goes_only_to_a_relative(main, new, flags):
     other = new()
     other.restore("cases", "--as", "people")
     erase(other, "people")
@@ -85,38 +95,92 @@ def test_the_name_of_a_copy_without_an_original_goes_to_new_records_only_with_co
 
     for plan in (), ("--plan",):
         assert KEPT in import_people(other, "people", *plan, expect=6)
-    assert KEPT in " ".join(other.kho("collection", "create", "people", expect=6).text.split())
-    other.kho("collection", "create", "empty")
-    assert "would reach each other for ever" in rename(other, "empty", "people", expect=2)
+    create(other, "empty")
+    assert KEPT in rename(other, "empty", "people", "--accept-erasures", expect=2)
 
     say("the remedy keeps the erasure, and later ones reach the family")
-    import_people(other, "people-new")
-    rename(other, "people-new", "people", "--accept-erasures")
+    follow(other, create(other, "people", expect=6))
+    import_people(other, "people", expect=8)
     assert values(other, "people") == ["", "p2,Lan"]
     erase(other, "people", "p2")
     other.restore("cases")
     assert values(other, "cases") == ["", ""]
 
 
-def test_a_policy_file_creates_no_collection_under_a_name_that_a_copy_keeps(main, new):
-    other = new()
-    other.restore("cases", "--as", "people")
-    policy = other.kho("policy", "export").out
-    other.kho("collection", "drop", "people", "--yes")
-    assert "people: " + KEPT in " ".join(other.kho("policy", "apply", "-", "--yes", stdin=policy, expect=6).text.split())
-    assert "people" not in collections(other)
+def test_a_policy_file_creates_no_collection_under_a_former_name(main):
+    main.restore("cases", "--as", "trial")
+    policy = main.kho("policy", "export").out
+    main.kho("collection", "drop", "trial", "--yes")
+    rename(main, "cases", "files")
+
+    for name in "cases", "trial":
+        message = " ".join(main.kho("policy", "apply", "-", "--yes", stdin=policy, expect=6).text.split())
+        assert f"the name '{name}' {KEPT}" in message and name not in collections(main)
+        follow(main, message)
+        fill(main, name, "real")
+    main.kho("policy", "apply", "-", "--yes", stdin=policy)
+    erase(main, "files")
+    assert values(main, "cases") == values(main, "trial") == ONLY_SECOND
+
+
+def test_a_new_copy_has_the_layout_of_its_original(clusters):
+    def layout(name):
+        found = collections(cluster)[name]
+        return found["replicas"], found["separator"], found["objects"]
+
+    cluster = clusters.local(None, service=False)
+    create(cluster, "cases", "--replicas", "2", "--separator", "/")
+    create(cluster, "scans", "--objects")
+    assert "'same' is a copy of 'cases'" in copy_of(cluster, "cases", "same")
+    copy_of(cluster, "cases", "other", "--replicas", "3", "--separator", "none")
+    copy_of(cluster, "scans", "scans-2")
+    assert [layout(name) for name in ("same", "other", "scans-2")] == [(2, "/", False), (3, None, False), layout("scans")]
+
+    say("a copy follows the cluster's replica count if its original does")
+    assert cluster.kho("policy", "export").out.count(b"replicas = default") == 3
+
+    say("--if-missing accepts only a relative with the given settings")
+    before = collections(cluster)
+    copy_of(cluster, "cases", "same", expect=6)
+    copy_of(cluster, "cases", "same", "--if-missing")
+    assert "has --separator / instead of none" in copy_of(cluster, "cases", "same", "--if-missing", "--separator", "none", expect=6)
+    assert "'scans' exists, and is unrelated to 'cases'" in copy_of(cluster, "cases", "scans", "--if-missing", expect=6)
+    assert "omit --objects" in copy_of(cluster, "cases", "mixed", "--objects", expect=2)
+    assert "csaes" in copy_of(cluster, "csaes", "typo", expect=7)
+    assert collections(cluster) == before
+
+    say("a former name and a dropped collection stand for their family")
+    rename(cluster, "cases", "files")
+    assert "'third' is a copy of 'files'" in copy_of(cluster, "cases", "third")
+    cluster.kho("collection", "drop", "scans-2", "--permanent", "--yes")
+    cluster.kho("collection", "drop", "scans", "--yes")
+    copy_of(cluster, "scans", "scans-3")
+    assert (layout("third"), layout("scans-3")) == ((2, "/", False), (3, before["scans"]["separator"], True))
 
 
 @pytest.mark.parametrize("flags", ((), ("--permanent",)), ids=("trashed", "deleted"))
-def test_the_name_of_a_dropped_copy_starts_afresh_while_its_original_is_in_use(main, flags):
+def test_the_name_of_a_dropped_copy_stays_in_its_family(main, flags):
     main.restore("cases", "--as", "scratch")
-    main.grant("dpo", "scratch", "erase")
     main.kho("collection", "drop", "scratch", "--yes", *flags)
 
+    follow(main, create(main, "scratch", expect=6))
     fill(main, "scratch", "test")
-    erase(main, "scratch")
+    erase(main, "scratch", expect=DENIED)
     erase(main, "cases", "p2")
-    assert (values(main, "cases"), values(main, "scratch")) == (["real", ""], ["", "test"])
+    assert (values(main, "cases"), values(main, "scratch")) == (["real", ""], ["test", ""])
+
+
+def test_a_collection_that_is_created_again_keeps_its_copies_its_holds_and_its_backups(main):
+    main.restore("cases", "--as", "may")
+    main.kho("hold", "add", "appeal", "cases", "p2")
+    main.kho("collection", "drop", "cases", "--yes")
+    main.kho("trash", "empty", "cases", "--yes")
+    fill(main, "cases", "real")
+
+    assert "case 'appeal'" in erase(main, "cases", "p2", expect=6)
+    erase(main, "cases")
+    main.restore("cases", "--as", "june")
+    assert [values(main, name) for name in ("cases", "may", "june")] == [ONLY_SECOND] * 3
 
 
 @pytest.mark.parametrize("flags", ((), ("--permanent",)), ids=("trashed", "deleted"))
@@ -141,50 +205,58 @@ def test_an_unrelated_collection_that_arrives_under_the_name_of_a_dropped_copy_s
     fill(unrelated, "cars" if way == "copy" else "people", "car")
     unrelated.kho("backup", "create", "unrelated", *KEY)
     if way == "mirror":
-        mirror(unrelated, other, "people")
+        mirror(unrelated, other, "people")  # A mirror must follow its source.
     else:
         words = {"restore": ("people",), "cluster": (), "copy": ("cars", "--as", "people")}[way]
-        other.kho("restore", "unrelated", *words, *KEY, "--yes")
+        other.kho("restore", "unrelated", *words, *KEY, "--yes", expect=2 if words else 8)
+        assert "people" not in collections(other)
+        other.kho("restore", "unrelated", "cars" if way == "copy" else "people", "--as", "apart", *KEY, "--yes")
 
     erase(other, "spare", "p2")
     other.kho("collection", "undrop", entry, "--as", "back")
-    assert (values(other, "people"), values(other, "back")) == (["car", "car"], ["", ""])
+    assert (values(other, "people" if way == "mirror" else "apart"), values(other, "back")) == (["car", "car"], ["", ""])
 
 
 @pytest.mark.parametrize("fate", (None, (), ("--permanent",)), ids=("kept", "trashed", "deleted"))
 def test_a_replacement_by_two_renames_brings_back_no_erased_record(main, fate):
-    for key, old, left in ("p1", "old-1", ONLY_SECOND), ("p2", "old-2", ["", ""]):
-        main.kho("export", "cases", old + ".kho")
-        erase(main, "cases", key)
-        main.kho("import", "new-" + key, old + ".kho", "--create")
-        rename(main, "cases", old)
-        if fate is not None:
-            main.kho("collection", "drop", old, "--yes", *fate)
+    erase(main, "cases")
+    copy_of(main, "cases", "new")
+    fill(main, "new", "real")
+    rename(main, "cases", "old")
+    if fate is not None:
+        main.kho("collection", "drop", "old", "--yes", *fate)
 
-        assert "would bring back 1 record" in rename(main, "new-" + key, "cases", expect=2)
-        rename(main, "new-" + key, "cases", "--accept-erasures")
-        assert values(main, "cases") == left
+    assert "would bring back 1 record" in rename(main, "new", "cases", expect=2)
+    message = rename(main, "new", "cases", "--accept-erasures")
+    assert values(main, "cases") == ONLY_SECOND
+    assert "already renamed" in rename(main, "new", "cases", "--accept-erasures")
+
+    say("erasures begin at the original for as long as that is in use")
+    assert ("'cases' is a copy of 'old', so erase there" in message) == (fate is None)
+    erase(main, "old" if fate is None else "cases", "p2")
+    main.restore("cases", "--point", "1", "--as", "look")
+    assert values(main, "cases") == values(main, "look") == ["", ""]
 
 
-def test_an_export_brings_back_no_erased_record_under_the_name_that_its_collection_has_given_up(main):
-    main.kho("export", "cases", "cases.kho")
+def test_no_file_brings_back_an_erased_record_under_a_former_name(main):
     erase(main, "cases")
     rename(main, "cases", "cases-old")
-    for flags in ("--create",), ():
-        assert "left out 1 erased record" in main.kho("import", "cases", "cases.kho", *flags, expect=8).text
-        assert values(main, "cases") == ONLY_SECOND
+    assert KEPT in create(main, "cases", expect=6)
+    assert KEPT in import_people(main, "cases", "--plan", expect=6)
+    follow(main, import_people(main, "cases", expect=6))
 
+    main.grant("tax", "cases", "list,write")
+    load = "import", "cases", "-", "--format", "csv", "--key", "id"
+    loaded = main.kho(*load, stdin=b"id,name\np1,An\np2,Lan\n", who="service/tax", expect=8)
+    assert "left out 1 erased record" in loaded.text and values(main, "cases") == ["", "p2,Lan"]
 
-def test_no_file_brings_back_a_record_that_was_erased_after_the_rename(main):
-    rename(main, "cases", "cases-old")
-    assert "warning" not in import_people(main, "cases", "--plan")
-
-    erase(main, "cases-old")
+    say("a later erasure counts too")
+    erase(main, "cases-old", "p2")
     for flags in ("--plan",), (), ("--json",):
-        assert ":2: p1 is left out, because it has been erased" in import_people(main, "cases", *flags, expect=8)
-    assert values(main, "cases") == ["", "p2,Lan"]
+        assert ":3: p2 is left out, because it has been erased" in import_people(main, "cases", *flags, expect=8)
+    assert values(main, "cases") == ["", ""]
 
-    say("the admin says that the records are unrelated")
+    say("the admin says that the people have registered again")
     import_people(main, "cases", "--accept-erased")
     assert values(main, "cases") == ["p1,An", "p2,Lan"]
 
@@ -193,8 +265,9 @@ def test_a_take_over_keeps_the_erasures_of_a_given_up_name(main):
     main.kho("export", "cases", "cases.kho")
     erase(main, "cases")
     rename(main, "cases", "cases-old")
-    main.kho("collection", "create", "cases")
+    copy_of(main, "cases-old", "cases")
     rename(main, "cases", "cases-old", "--take-over")
+    follow(main, import_people(main, "cases", expect=6))
     for flags in ("--plan",), ():
         assert "left out 1 erased record" in main.kho("import", "cases", "cases.kho", "--create", *flags, expect=8).text
     assert values(main, "cases") == ONLY_SECOND
@@ -205,14 +278,14 @@ def test_a_rename_on_full_disks_is_recorded(clusters):
     run(KHO, "cluster", "init", node.address, "--out", path("map"))
     kho = KHO, "--cluster", node.address, "collection"
     run(*kho, "create", "cases")
-    assert "the rename cannot be recorded" not in " ".join(run(*kho, "rename", "cases", "cases-old", "--yes").text.split())
-    assert "cases-old" in run(*kho, "ls").text
+    run(*kho, "rename", "cases", "cases-old", "--yes")
+    assert "--copy-of cases-old" in " ".join(run(*kho, "create", "cases", expect=6).text.split())
 
 
 def test_an_import_and_a_rename_fail_if_the_note_on_a_given_up_name_is_out_of_reach(clusters):
-    cluster = clusters.local("cases", service=False)
-    cluster.kho("collection", "create", "cases-new")
-    rename(cluster, "cases", "cases-old")
+    """Until the first repair after an upgrade, only a note in kho.health may show that a name has been used."""
+    cluster = clusters.local("cases-new", service=False)
+    cluster.kho(*PROBE, expect=None)
     cluster.kill("b", "c")
 
     unreadable, failing = "whether a renamed collection has had the name 'cases'", {"expect": UNAVAILABLE}
@@ -220,7 +293,7 @@ def test_an_import_and_a_rename_fail_if_the_note_on_a_given_up_name_is_out_of_re
     assert unreadable in rename(cluster, "cases-new", "cases", "--deadline", "2s", **failing)
 
 
-@pytest.mark.parametrize("way", ("undrop", "take-over"))
+@pytest.mark.parametrize("way", ("undrop", "rename"))
 def test_an_original_that_gets_the_name_of_its_copy_leaves_its_erasures_to_its_backups(main, way):
     main.restore("cases", "--as", "trial")
     erase(main, "cases")
@@ -229,6 +302,10 @@ def test_an_original_that_gets_the_name_of_its_copy_leaves_its_erasures_to_its_b
             main.kho("collection", "drop", name, "--yes")
         main.kho("collection", "undrop", "cases", "--as", "trial")
     else:
+        before = collections(main)
+        assert "replaces none of its copies" in rename(main, "cases", "trial", "--take-over", expect=2)
+        assert collections(main) == before
+        main.kho("collection", "drop", "trial", "--yes")
         rename(main, "cases", "trial", "--take-over")
 
     main.kho("collection", "drop", "trial", "--permanent", "--yes")
@@ -236,57 +313,127 @@ def test_an_original_that_gets_the_name_of_its_copy_leaves_its_erasures_to_its_b
     assert values(main, "cases") == ONLY_SECOND
 
 
-def test_a_copy_in_the_trash_does_not_hide_the_erasures_of_the_names_later_owner(main):
+@pytest.mark.parametrize("words", ((), ("files",), ("trial",), ("files", "--as", "look")), ids=lambda words: " ".join(words))
+def test_a_restore_carries_the_names_of_a_family_into_a_new_cluster(main, new, words):
+    for name in "trial", "gone":
+        main.restore("cases", "--as", name)
+    main.kho("collection", "drop", "gone", "--permanent", "--yes")
+    for names in ("cases", "interim"), ("interim", "files"):
+        rename(main, *names)
+    erase(main, "files")
+    back_up(main)
+
+    other = new()
+    other.restore(*words)
+    for name in "cases", "interim", "gone":
+        message = create(other, name, expect=6)
+    follow(other, message)
+    import_people(other, "gone", expect=8)
+    assert values(other, "gone") == ["", "p2,Lan"]
+
+    say("the main name continues the family too")
+    if "files" not in collections(other):
+        import_people(other, "files", expect=8)
+    erase(other, "files", "p2")
+    assert {tuple(values(other, name)) for name in collections(other)} == {("", "")}
+
+
+@pytest.mark.parametrize("name, used", (("cases", True), ("files", False), ("files", True)))
+def test_a_restore_replaces_the_collection_that_a_policy_has_created(main, new, name, used):
+    main.grant("dpo", "cases", "erase")
+    erase(main, "cases")
+    rename(main, "cases", name)
+    back_up(main)
+    other = new()
+    other.kho("policy", "apply", "-", "--yes", stdin=main.kho("policy", "export").out)
+    assert other.restore(expect=8) == {name: "taken"}
+
+    if used:
+        fill(other, name, "early")
+    if used and name == "files":
+        say("a collection that has been renamed joins no family that has records")
+        assert "drop it with --permanent" in refusal(other, name, "--take-over")
+        other.kho("collection", "drop", name, "--permanent", "--yes")
+    other.restore(name, "--take-over")
+    assert (KEPT in create(other, "cases", expect=6)) == (name == "files")
+    import_people(other, name, "--if-absent", expect=8)
+    assert values(other, name) == ONLY_SECOND
+
+    erase(other, name, "p2", who="service/dpo")
+    other.restore("cases", "--point", "1", "--as", "look")
+    assert values(other, "look") == ["", ""]
+
+
+@pytest.mark.parametrize("words, flags, newer", [
+    (("--as", "look"), ("--accept-erasures",), ""), (("--as", "look"), ("--accept-erasures", "--accept-erased"), "again"),
+    (("p3",), ("--accept-erasures",), ""), (("p3",), ("--accept-erased",), "again")])
+def test_a_restore_gives_the_whole_family_the_erasures_that_the_cluster_has_missed(main, new, words, flags, newer):
+    keys = "p1", "p2", "p3"
+    fill(main, "cases", "real", ["p3"])
+    back_up(main)
+    spare = new()
+    spare.restore()
+    for name in "trial", "dropped":
+        spare.restore("cases", "--as", name)
+    spare.kho("collection", "drop", "dropped", "--yes")
+    for key in "p1", "p2":
+        erase(main, "cases", key)
+    back_up(main)
+
+    fill(spare, "cases", "again", ["p2"])
+    message = refusal(spare, "cases", *words)
+    assert "erased key: p1" in message and "erased key, stored again: p2" in message and "add both" in message
+    assert "--accept-erasures" in refusal(spare, "cases", *words, "--accept-erased")
+    assert (values(spare, "cases"), ledgers(spare)) == (["real", "again"], [])
+
+    if "--accept-erasures" not in flags:
+        spare.kho("del", "cases", "p1")
+        spare.kho("del", "trial", "p1", "p2")
+        spare.kho("trash", "empty", "--yes")
+    spare.restore("cases", *words, *flags)
+    assert (values(spare, "cases", keys), values(spare, "trial", keys)) == (["", newer, "real"], ["", "", "real"])
+    for name in [row["entry"] for row in spare.kho("trash", "ls", "--json").json()["trash"]] + list(words[1:]):
+        assert values(spare, name, keys) == ["", "", "real"]
+
+    say("the cluster now knows the erasures")
+    assert "left out 2 erased records" in import_people(spare, "trial", expect=8)
+    assert spare.restore("cases", "p3") == {"p3": "same"}
+    spare.kho("verify", "--deep")
+
+
+def test_a_restored_copy_does_not_absorb_an_unrelated_collection_that_was_dropped_under_its_name(main, new):
     main.restore("cases", "--as", "people")
-    main.kho("collection", "drop", "people", "--yes")
-    import_people(main, "people")
-    erase(main, "people")
-    main.kho("collection", "drop", "people", "--permanent", "--yes")
-    import_people(main, "people", expect=8)
-    assert values(main, "people") == ["", "p2,Lan"]
-
-
-def test_a_copy_does_not_get_a_name_that_its_original_has_given_up_several_renames_ago(main):
-    main.restore("cases", "--as", "trial")
-    rename(main, "cases", "cases-old")
-    rename(main, "cases-old", "cases-older")
-    assert "a copy cannot get the name 'cases'" in rename(main, "trial", "cases", expect=2)
-
-    say("a name from which the original has returned was only a temporary one")
-    rename(main, "cases-older", "cases-old")
-    rename(main, "trial", "cases-older")
-
-
-def test_a_restored_copy_does_not_absorb_an_unrelated_collection_that_was_dropped_under_its_name(main):
-    main.restore("cases", "--as", "people")
-    main.kho("backup", "create", "later", "people", *KEY)
-    main.kho("collection", "drop", "people", "--permanent", "--yes")
-    fill(main, "people", "unrelated")
-    main.kho("collection", "drop", "people", "--yes")
-    assert "a copy cannot get the name" in " ".join(main.kho("restore", "later", "people", *KEY, "--yes", expect=2).text.split())
+    back_up(main)
+    other = new()
+    fill(other, "people", "unrelated")
+    other.kho("collection", "drop", "people", "--yes")
+    assert "the name people belongs to another collection" in refusal(other, "people")
 
 
 @pytest.mark.parametrize("switch", ("take-over", "two renames"))
-def test_an_erasure_after_the_import_counts_against_a_replacement(main, switch):
+def test_an_erasure_after_the_import_reaches_a_replacement(main, switch):
     main.kho("export", "cases", "cases.kho")
-    main.kho("import", "cases-new", "cases.kho", "--create")
+    copy_of(main, "cases", "cases-new")
+    main.kho("import", "cases-new", "cases.kho")
     for key in "p1", "p2":
         erase(main, "cases", key)
+    assert values(main, "cases-new") == ["", ""]
     main.kho("put", "cases", "p2", "again")
     if switch == "two renames":
         rename(main, "cases", "cases-old")
 
     words = "cases-new", "cases", "--take-over"
-    assert "erased key: p1" in rename(main, *words, expect=2)
+    main.kho("put", "cases-new", "p2", "real")
     assert "erased key: p2" in rename(main, *words, "--accept-erasures", expect=2)
     main.kho("put", "cases-new", "p2", "again")
-    rename(main, *words, "--accept-erasures")
+    rename(main, *words)
     assert values(main, "cases") == ["", "again"]
 
 
 def test_only_the_last_holder_of_a_name_counts_against_a_rename(main):
     erase(main, "cases")
     rename(main, "cases", "cases-2026")
+    copy_of(main, "cases-2026", "cases")
     fill(main, "cases", "new")
     for names in ("cases", "slip"), ("slip", "cases"):
         rename(main, *names)
@@ -355,16 +502,17 @@ def test_no_rename_gives_a_mirrors_copy_the_erasures_of_another_collection(main,
     fill(spare, "cars", "car")
     erase(spare, "cars")
     words = "cases", "cars", "--take-over", "--accept-erasures"
-    assert "mirror's read-only copy" in rename(spare, *words, expect=DENIED)
+    assert "'cases' is unrelated to 'cars'" in rename(spare, *words, expect=2)
     spare.kho("collection", "drop", "cars", "--yes")
-    assert "mirror's read-only copy" in rename(spare, *words, expect=DENIED)
+    assert KEPT in rename(spare, *words, expect=2)
 
-    say("the mirror does not repeat such a rename either, until the source has stored the record again")
+    say("the mirror does not repeat such a rename either, until the erasures have moved to another name")
     rename(main, "cases", "cars")
-    assert "only the target has erased this key of cars: p1" in mirror(main, spare, expect=6).text
+    assert "create cars there and rename it" in " ".join(mirror(main, spare, expect=6).text.split())
     assert values(spare, "cases") == BOTH
-    main.kho("put", "cars", "p1", "real")
-    mirror(main, spare, "--accept-erased")
+    create(spare, "cars")
+    rename(spare, "cars", "vehicles")
+    mirror(main, spare)
     assert values(spare, "cars") == BOTH
     spare.kho("verify", "--deep")
 
@@ -433,9 +581,11 @@ def test_an_erasure_reaches_a_mirrored_relative_that_the_mirror_no_longer_follow
 
 def test_a_mirror_advises_only_the_steps_that_clear_its_way(main, new):
     spare = new()
-    fill(spare, "cases", "other")
-    assert "; rename it, or fence it and replace it with" in " ".join(mirror(main, spare, expect=6).text.split())
-    rename(spare, "cases", "others")
+    for site in main, spare:
+        fill(site, "cars", "own")
+    assert "; rename it, or fence it and replace it with" in " ".join(mirror(main, spare, "cars", expect=6).text.split())
+    rename(spare, "cars", "others")
+    mirror(main, spare, "cars")
 
     say("a rename does not help if the collection is the source's own")
     spare.restore("cases")
@@ -514,23 +664,21 @@ def test_the_mirror_of_a_copy_does_not_begin_to_erase_in_an_original_that_may_be
     assert values(main, "cases") == ONLY_SECOND
 
 
-def test_a_copy_gets_the_name_of_its_original_only_by_a_take_over(main):
+def test_a_copy_under_the_former_name_of_its_original_stays_a_copy(main):
     main.restore("cases", "--as", "trial")
     main.restore("cases", "--take-over")
     rename(main, "cases", "cases-old")
-
-    advice = "rename 'cases-old' back and add --take-over"
-    assert advice in refusal(main, "cases")
-    assert advice in rename(main, "trial", "cases", expect=2)
-    assert advice in " ".join(main.kho("collection", "undrop", "cases", expect=2).text.split())
     back_up(main)
-    assert advice in refusal(main, "cases-old", "--as", "cases")
 
-    say("a temporary name is free for the next copy")
-    rename(main, "cases-old", "cases")
-    rename(main, "trial", "cases", "--take-over")
-    for name in "trial", "cases-old":
-        main.restore("cases", "--point", "1", "--as", name)
+    for words in (("collection", "undrop", "cases"), ("collection", "rename", "trial", "cases"),
+                  ("restore", DIR, "cases-old", "--as", "cases", *KEY)):
+        main.kho(*words, "--yes")
+        assert "erase in 'cases-old'" in erase(main, "cases", expect=DENIED)
+        assert values(main, "cases") == BOTH
+        main.kho("collection", "drop", "cases", "--yes")
+
+    erase(main, "cases-old")
+    assert [values(main, row["entry"]) for row in main.kho("trash", "ls", "--json").json()["trash"]] == [ONLY_SECOND] * 3
 
 
 def test_an_erasure_that_a_hold_refuses_adds_no_ledger(main):
@@ -557,42 +705,40 @@ def test_the_rename_of_a_copy_adds_no_ledger(main):
 
 
 @pytest.mark.parametrize("holder", ("in use", "dropped"))
-def test_the_erasures_of_an_unrelated_name_need_consent(main, holder):
-    fill(main, "permits", "real")
+def test_no_collection_gets_the_name_of_an_unrelated_one(main, holder):
+    fill(main, "cars", "real")
     back_up(main)
-    main.restore("permits", "--as", "permits-may")
-    erase(main, "cases")
+    main.restore("cars", "--as", "cars-may")
     if holder == "dropped":
         main.kho("collection", "drop", "cases", "--yes")
 
-    words = "permits", "cases", "--take-over"
-    assert "1 record that was erased under the name 'cases'" in rename(main, *words, expect=2)
-    main.kho("hold", "add", "appeal", "permits", "p1")
-    assert "case 'appeal'" in rename(main, *words, "--accept-erasures", expect=6)
-    assert values(main, "permits") == values(main, "permits-may") == BOTH
+    before = collections(main)
+    for name in "cars", "cars-may":
+        message = rename(main, name, "cases", "--take-over", "--accept-erasures", expect=2)
+        assert (KEPT if holder == "dropped" else f"'{name}' is unrelated to 'cases'") in message
+    assert collections(main) == before
 
-    main.kho("hold", "release", "appeal", "--yes")
-    rename(main, *words, "--accept-erasures")
-    assert values(main, "cases") == values(main, "permits-may") == ONLY_SECOND
+    erase(main, "cases")
+    main.restore("cars", "--as", "cars-again")
+    assert [values(main, name) for name in ("cars", "cars-may", "cars-again")] == [BOTH] * 3
 
-
-def test_taking_back_the_take_over_of_a_wrong_name_warns_that_the_two_stay_related(main):
-    fill(main, "permits", "permit")
-    rename(main, "permits", "cases", "--take-over")
-    assert "warning" not in main.kho("collection", "undrop", "cases", "--take-over", "--yes").text
-    assert "'permits' stays a relative of 'cases'" in main.kho("collection", "undrop", "cases", "--as", "permits").text
+    say("the remedy for records of the same people")
+    main.kho(*re.search(r"'kho (.*?)'", message)[1].replace("NEW", "new").split())
+    import_people(main, "new", "--accept-erasures")
+    rename(main, "new", "cases", "--take-over")
+    assert values(main, "cases") == ["", "p2,Lan"]
 
 
 @pytest.mark.parametrize("held", ("cases", "trial"))
-def test_a_copy_does_not_leave_a_family_that_has_a_hold(main, held):
+def test_no_rename_lifts_a_hold(main, held):
     main.restore("cases", "--as", "trial")
-    main.kho("collection", "create", "cars")
+    create(main, "cars")
     main.kho("hold", "add", "appeal", held, "p1")
-    assert "case 'appeal'" in rename(main, "trial", "cars", "--take-over", expect=6)
+    rename(main, "trial", "cars", "--take-over", expect=2)
 
-    say("the whole family may move")
-    rename(main, "cases", "cars", "--take-over")
-    assert "case 'appeal'" in erase(main, "cars", expect=6)
+    rename(main, "trial", "cases", "--take-over")
+    rename(main, "cases", "files")
+    assert "case 'appeal'" in erase(main, "files", expect=6)
 
 
 @pytest.mark.parametrize("related", (True, False), ids=("successor", "unrelated"))

@@ -54,11 +54,12 @@ def test_a_count_that_lacks_a_node_says_so(clusters):
         kho("collection", "create", name, "--replicas", "1")
         load(cluster, name, range(90), "only")
     kho("collection", "drop", "old", "--yes")
+    kho("collection", "create", "next", "--copy-of", "cache", "--replicas", "3")
     assert not kho("collection", "drop", "cache", "--plan", "--json").json()["partial"]
     cluster.stop("c")
     assert kho("collection", "drop", "cache", "--plan", "--json").json()["partial"]
     for words in (("collection", "drop", "cache", "--permanent"), ("trash", "empty"),
-                  ("collection", "rename", "records", "cache", "--take-over")):
+                  ("collection", "rename", "next", "cache", "--take-over")):
         assert figures("at least # records", kho(*words, expect=USAGE))[0] < 90
 
 

@@ -1,6 +1,8 @@
 """A name can pass from one collection to another. Restores, undos, pruning, holds, mirrors and exports keep the two
 apart, or refuse and list the choices."""
 
+import re
+
 import pytest
 
 from copies import collections, promote
@@ -16,6 +18,10 @@ def fill(cluster, name, value, keys=("p1", "p2")):
         cluster.kho("collection", "create", name)
     for key in keys:
         cluster.kho("put", name, key, value)
+
+
+def copy_of(cluster, original, name, *words, **options):
+    return " ".join(cluster.kho("collection", "create", name, "--copy-of", original, *words, **options).text.split())
 
 
 def values(cluster, name, keys=("p1", "p2")):
@@ -51,45 +57,41 @@ def mirror(source, target, *words, who="admin/lan", **options):
                       target.certs("admin/lan")[1], who=who, **options)
 
 
-def test_a_reused_name_keeps_the_records_and_erasures_of_two_collections_apart(new):
+def test_a_reused_name_keeps_the_records_of_two_relatives_apart(new):
     cluster = new()
     fill(cluster, "cases", "old")
     back_up(cluster)
     cluster.kho("collection", "rename", "cases", "cases-2026")
-    fill(cluster, "cases", "new")
 
-    say("the latest point of the name is still of the renamed collection")
-    for words in ("--take-over",), ("p1",), ("--as", "look"):
-        assert "restore 'cases-2026', or 'cases --point 1'" in refusal(cluster, "cases", *words)
-    for words in ("--take-over",), ("p1",):
-        assert "add '--as cases-2026'" in refusal(cluster, "cases", *words, "--point", "1")
-    assert "restore 'cases --point 1 --as cases-2026'" in refusal(cluster, "cases-2026", "p1", "--at", moment())
+    say("a restore by the former name leads to the renamed collection")
+    fill(cluster, "cases-2026", "damaged")
+    for words, left in (("p1", "--point", "1"), ["old", "damaged"]), ((), ["old", "old"]):
+        advice = re.search(r"cases was renamed to cases-2026; add '(.*?)'", refusal(cluster, "cases", *words))[1]
+        cluster.restore("cases", *words, *advice.split())
+        assert values(cluster, "cases-2026") == left
+
+    say("the name's new collection has no point of its own yet")
+    copy_of(cluster, "cases-2026", "cases")
+    fill(cluster, "cases", "new")
+    assert "cases has had no backup since" in cluster.kho("restore", DIR, "cases", "--take-over", *KEY, expect=2).text
     assert cluster.restore("cases-2026", "p1") == {"p1": "same"}
 
     say("a time selects each collection's own points")
-    back_up(cluster, "cases", "--accept-new")
+    back_up(cluster, "--accept-new")
     at = moment()
     back_up(cluster, "cases")
     target = new()
     assert target.restore("--at", at, expect=8) == {"cases": "copy", "cases-2026": "copy"}
     assert (values(target, "cases"), values(target, "cases-2026")) == (["new", "new"], ["old", "old"])
 
-    assert "is of another collection" in refusal(cluster, "cases", "--point", "2", "--take-over",
-                                                 "--distrust-erasures-after", "1")
-
-    say("the new collection's points do not replace the last chain of the renamed one")
-    assert "cases.000001.full" in prune(cluster)
-
-    say("each collection and its copy get only their own erasures")
+    say("an erasure reaches both, and their copies")
     cluster.restore("cases", "--point", "1", "--as", "look")
     cluster.kho("erase", "cases-2026", "p1", "--receipt", "receipts")
-    cluster.kho("erase", "cases", "p2", "--receipt", "receipts")
     assert values(cluster, "look") == ["", "old"]
     back_up(cluster)
     target = new()
     target.restore()
-    assert (values(target, "cases"), values(target, "cases-2026")) == (["new", ""], ["", "old"])
-    assert "cases.000001.full" not in prune(cluster)
+    assert (values(target, "cases"), values(target, "cases-2026")) == (["", "new"], ["", "old"])
 
 
 def test_the_erasures_of_another_site_do_not_reach_a_restored_copy_that_is_in_service(new):
@@ -135,14 +137,13 @@ def test_a_collection_that_a_failover_has_lost_gets_no_erasures_of_a_namesake_by
     mirror(source, target, "cars")
     promote(target, source, "--accept-grants", "--yes", expect=8)
     fill(target, "cases", "new", keys)
-    before = moment()
     back_up(target, "--accept-new")
     target.kho("restore", DIR, "cases", "--point", "1", "--take-over", "--plan", *KEY)
     target.kho("erase", "cases", "p2", "--receipt", "receipts-2")
 
     for options in ("--as", "lost"), ("--take-over",):
         text = refusal(target, "cases", "--point", "1", *options)
-        assert "--accept-erasures" in text and "--trust-until" in text
+        assert "--accept-erasures" in text and "add --accept-erased, and restore this point under a new name" in text
 
     say("the admin says that the two have the same people")
     target.restore("cases", "--point", "1", "--as", "same", "--accept-erasures")
@@ -154,16 +155,16 @@ def test_a_collection_that_a_failover_has_lost_gets_no_erasures_of_a_namesake_by
     assert "lost with its cluster" in refusal(new())
 
     say("the admin says that they are unrelated, and the backups then keep them apart")
-    target.restore("cases", "--point", "1", "--trust-until", before)
-    target.kho("collection", "reopen", "cases", "--yes")
+    assert "choose another name with --as" in refusal(target, "cases", "--point", "1", "--accept-erased")
+    target.restore("cases", "--point", "1", "--as", "lost", "--accept-erased")
     target.kho("erase", "claims", "p3", "--receipt", "receipts-2")
     back_up(target)
     rebuilt = new()
-    rebuilt.restore()
+    rebuilt.restore("--accept-erased")
     for cluster in target, rebuilt:
-        cluster.restore("cases", "--point", "1", "--as", "look")
+        cluster.restore("lost", "--as", "look")
         assert values(cluster, "claims", keys) == ["new", "", ""]
-        assert values(cluster, "cases", keys) == values(cluster, "look", keys) == ["", "lost", "lost"]
+        assert values(cluster, "lost", keys) == values(cluster, "look", keys) == ["", "lost", "lost"]
 
 
 def test_a_take_over_replaces_only_a_fenced_collection_or_an_empty_namesake(new):
@@ -225,9 +226,8 @@ def test_a_lost_cluster_gets_the_records_of_a_replaced_collection_only_on_reques
         assert values(target, name, ["p1"]) == ["damaged"]
     target.restore()
 
-    say("single records leave their erasures behind in another collection")
-    assert "no longer get the erasures" in " ".join(
-        target.kho("restore", DIR, "people", "p1", "--as", "cars", *KEY, "--plan").text.split())
+    say("single records would leave their erasures behind in an unrelated collection")
+    assert "'people' is unrelated to 'cars'" in refusal(target, "people", "p1", "--as", "cars")
 
     say("a backup with a wrong key leaves no policy that would stop the next restore")
     saved = points()
@@ -270,6 +270,7 @@ def test_a_time_between_a_take_over_or_a_rename_and_the_next_point_is_refused(ne
 def test_a_collection_that_has_taken_over_a_name_keeps_its_own_points_and_settings(new):
     cluster = new()
     fill(cluster, "people", "replaced")
+    copy_of(cluster, "people", "next")
     fill(cluster, "next", "own")
     fill(cluster, "cars", "car", ["p1"])
     back_up(cluster)
@@ -297,6 +298,7 @@ def test_a_collection_that_has_taken_over_a_name_keeps_its_own_points_and_settin
 def test_an_undo_does_not_overlook_the_collection_that_had_the_name(new):
     cluster = new()
     fill(cluster, "live", "good", ["p1"])
+    copy_of(cluster, "live", "spare")
     fill(cluster, "spare", "spare", ["p1"])
     back_up(cluster)
     since = moment()
@@ -316,8 +318,9 @@ def test_a_mirror_that_has_missed_a_rename_keeps_two_collections_apart(new, drop
     fill(source, "cases", "old")
     mirror(source, target)
     source.kho("collection", "rename", "cases", "cases-2026")
-    fill(source, "cases", "new")
     source.kho("erase", "cases-2026", "p1", "--receipt", "receipts")
+    copy_of(source, "cases-2026", "cases")
+    fill(source, "cases", "new")
     source.kho("collection", "drop", "cases-2026", *drop, "--yes")
     mirror(source, target)
     assert values(target, "cases") == ["new", "new"]
@@ -325,6 +328,7 @@ def test_a_mirror_that_has_missed_a_rename_keeps_two_collections_apart(new, drop
     say("nor does a take-over merge a renamed collection with the new one")
     promote(target, source, "--accept-grants", "--yes")
     target.kho("collection", "rename", "cases", "cases-2027")
+    copy_of(target, "cases-2027", "cases")
     fill(target, "cases", "newest", ["p1"])
     assert "cases-2027" in mirror(target, source, "cases", "--take-over", expect=6).text
     assert values(source, "cases") == ["new", "new"]
@@ -341,7 +345,8 @@ def test_the_csv_header_stays_with_the_records(new, ca):
     source.restore("people", "--as", "look")
     source.restore("people", "--take-over")
     source.kho("export", "people", "people.kho")
-    source.kho("import", "next", "people.kho", "--create")
+    copy_of(source, "people", "next")
+    source.kho("import", "next", "people.kho")
     source.kho("collection", "rename", "next", "people", "--take-over", "--yes")
     source.kho("hold", "add", "case", "people")
     hold, = source.kho("hold", "ls", "--json").json()["holds"]

@@ -440,7 +440,7 @@ def test_an_import_stops_if_its_name_passes_to_another_collection(cluster):
     cluster.kho("collection", "create", "passed")
     running = start_import(cluster, "passed", b"id,v", b"first,x")
     cluster.kho("collection", "rename", "passed", "passed-2026")
-    cluster.kho("collection", "create", "passed")
+    cluster.kho("collection", "create", "passed", "--copy-of", "passed-2026")
 
     rest = b"".join(b"k%d,x\n" % n for n in range(3))
     assert "dropped or renamed" in running.wait(stdin=rest, expect=6).text

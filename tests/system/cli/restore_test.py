@@ -605,7 +605,7 @@ def test_erasure_reaches_the_points_from_before_a_collection_took_over_a_name(ol
         cluster.restore("next", "--as", name)
         assert records(cluster, name).keys() == {"k/0", "k/1"}
 
-    old.create("next", count=3)
+    old.create("next", "--copy-of", "people", count=3)
     old.back_up()
     old.kho("collection", "rename", "next", "people", "--take-over")
     erase(old, "k/2")
@@ -624,7 +624,7 @@ def test_planted_erasures_need_confirmation(old, new):
     def check_refused(*words):
         before = old.kho("cluster", "map", "--json").json()["epoch"]
         text = old.kho("restore", DIR, *KEY, *words, "--yes", expect=2).text
-        for part in "2 records in people", "another cluster", "tampered", "--as", "--accept-erasures":
+        for part in "2 records in people", "another cluster", "tampered", "k/2", "k/3", "--accept-erasures":
             assert part in text
         assert old.kho("cluster", "map", "--json").json()["epoch"] == before
         assert at_stake(old, *words) == [2], "the entries were not stored"
@@ -644,21 +644,14 @@ def test_planted_erasures_need_confirmation(old, new):
         os.remove(file)
     for file in glob.glob(path("forged", "kho.erased.*")):
         shutil.copy(file, path(DIR))
-    for words in ("people", "--take-over"), ():
+    for words in ("people", "--take-over"), (), ("people", "--as", "copy"), ("people", "k/2", "k/4"):
         check_refused(*words)
-    assert old.restore("people", "k/2", "k/4", expect=1) == {"k/2": "erased", "k/4": "same"}
-    old.kho("verify", "--deep")  # A restore of keys obeys the entries, but stores none.
-    assert "people still has 1 of the erased" in old.kho("restore", DIR, "people", "k/1", "k/2", *KEY, expect=1).text
+    old.kho("verify", "--deep")
     assert at_stake(new()) == [0], "an empty cluster has nothing to lose"
 
-    say("a copy beside the original leaves the original and its ledger alone")
-    old.kho("restore", DIR, "people", "--as", "copy", *KEY)
-    assert records(old, "copy").keys() == expected.keys() - {"k/2", "k/3"}
-    text = old.kho("collection", "rename", "copy", "people", "--take-over", "--yes", expect=2).text
-    assert "2 records of 'people'" in text and "--accept-erasures" in text
+    say("the trash counts too")
     old.kho("collection", "drop", "people", "--yes")
     check_refused("people")
-    assert "--accept-erasures" in old.kho("collection", "rename", "copy", "people", expect=2).text
     old.kho("collection", "undrop", "people")
     check_equal(records(old, "people"), expected, "nothing was erased")
 
@@ -682,21 +675,19 @@ def test_take_over_states_its_effect_and_asks(old):
 
 
 def test_a_long_reply_does_not_answer_the_next_question(old):
-    """An empty copy would replace an unrelated collection, which raises two questions."""
-    old.kho("collection", "create", "blank")
-    old.grant("backup", "blank", "list", "backup")
+    """A restore that distrusts erasures and replaces a collection raises two questions."""
     old.back_up()
-    old.restore("blank", "--as", "copy")
+    before = collections(old)
 
     keyboard, terminal = pty.openpty()
     os.write(keyboard, b"y" * 200 + b"\nno\n")
-    result = subprocess.run([KHO, *old.words("collection", "rename", "copy", "people", "--take-over")],
-                            stdin=terminal, capture_output=True, text=True)
+    words = old.words("restore", DIR, "people", *KEY, "--take-over", "--distrust-erasures-after", "1")
+    result = subprocess.run([KHO, *words], cwd=path(), stdin=terminal, capture_output=True, text=True)
     os.close(keyboard)
     os.close(terminal)
 
     assert result.stderr.count("Proceed?") == 2, result
-    assert result.returncode == 2 and "copy" in collections(old), result
+    assert result.returncode == 2 and collections(old) == before, result
 
 
 def test_copy_does_not_escape_its_originals_erasures_under_an_unrelated_name(old):
@@ -705,17 +696,17 @@ def test_copy_does_not_escape_its_originals_erasures_under_an_unrelated_name(old
     old.kho("collection", "drop", "drafts", "--yes")
     old.restore("people", "--as", "copy")
     for words in ("restore", DIR, "people", "--as", "drafts", *KEY), ("collection", "rename", "copy", "drafts"):
-        assert "erasures would no longer reach it" in old.kho(*words, "--yes", expect=2).text
+        assert "cannot get the name 'drafts'" in old.kho(*words, "--yes", expect=2).text
     old.kho("collection", "drop", "copy", "--yes")
-    assert "erasures would no longer" in old.kho("collection", "undrop", "copy", "--as", "drafts", expect=2).text
+    assert "cannot get the name 'drafts'" in old.kho("collection", "undrop", "copy", "--as", "drafts", expect=2).text
     assert "drafts" not in collections(old)
 
-    say("a take-over of an unrelated collection warns and asks")
+    say("a take-over of an unrelated collection is refused too")
     old.kho("collection", "undrop", "drafts")
+    before = collections(old)
     for words in ("restore", DIR, "people", *KEY), ("collection", "undrop", "copy"):
-        text = old.kho(*words, "--as", "drafts", "--take-over", expect=2).text
-        assert "no longer get the erasures" in text and "--yes" in text
-    old.kho("collection", "undrop", "copy", "--as", "drafts", "--take-over", "--yes")
+        assert "is unrelated to 'drafts'" in old.kho(*words, "--as", "drafts", "--take-over", "--yes", expect=2).text
+    assert collections(old) == before
 
 
 @pytest.mark.parametrize("comes_back", ["restore", "create"])
@@ -885,9 +876,8 @@ def test_rules_are_not_dropped_silently(old, new):
 
 
 def test_single_records_are_restored_and_nothing_else_changes(old):
-    old.kho("collection", "create", "citizens", "--separator", "/")
     old.kho("collection", "drop", "people", "--yes", "--permanent")
-    old.kho("collection", "rename", "citizens", "people")
+    old.kho("collection", "create", "people", "--separator", "/")
     old.grant("backup", "people", "list", "backup")
     for key in "1/name", "1/home", "1/job", "1/secret", "12/name", "2/name":
         old.kho("put", "people", key, "saved")

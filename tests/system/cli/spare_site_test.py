@@ -95,9 +95,16 @@ def test_a_released_hold_does_not_return_with_records_that_were_erased_since(sit
     _, spare = sites
     spare.kho("erase", "cases", "p2", "--receipt", "receipts")
     spare.kho("trash", "empty", "--yes")
-    actions = spare.restore(*words, expect=8)
-    assert {name.split(".")[2]: actions[name] for name in actions if ".hold." in name} == {"appeal": "copy", "closed": "erased"}
+    assert [name.split(".")[2] for name in spare.restore(*words) if ".hold." in name] == ["appeal"]
     assert (cases(spare), values(spare, "cases")) == (["appeal"], ["real", ""])
+
+
+def test_a_hold_that_was_added_meanwhile_brings_back_no_record_that_this_site_has_erased(sites):
+    _, spare = sites
+    spare.kho("erase", "cases", "p1", "--receipt", "receipts")
+    actions = spare.restore(expect=8)
+    assert {name.split(".")[2]: actions[name] for name in actions if ".hold." in name} == {"appeal": "erased"}
+    assert (cases(spare), values(spare, "cases")) == ([], ["", "real"])
 
 
 @pytest.mark.parametrize("site", (0, 1), ids=("main", "spare"))
@@ -111,15 +118,37 @@ def test_a_collection_that_was_dropped_and_created_again_does_not_count_as_resto
     assert (site.restore()["cases"], values(site, "cases")) == ("exists", ["real", "real"])
 
 
-def test_the_newest_policy_applies_once_the_trash_has_lost_the_collection(sites):
+def test_a_withdrawn_grant_does_not_return_once_the_trash_has_lost_the_collection(sites):
     main, spare = sites
     back_up(spare)
     drop(spare, "--permanent")
     main.grant("tax", "cars", "read")
     back_up(main, "--accept-new")
 
-    spare.restore("cases")
-    assert (readers(spare), retention(spare)) == (["tax", "court"], TEN_YEARS)
+    assert "cases gets no grants" in spare.kho("restore", DIR, "cases", *KEY, "--yes", expect=8).text
+    assert (readers(spare), retention(spare), values(spare, "cases")) == ([], TEN_YEARS, ["real", "real"])
+
+
+def test_a_nightly_restore_gets_its_grants_but_no_hold_that_the_site_has_released(new, ca):
+    main, spare = new(), new()
+    ca.issue("service", "court")
+    fill(main, "cases", "real")
+    main.grant("tax", "cases", "read")
+    hold = main.kho("hold", "add", "closed", "cases", "p1", "--json").json()["copy"]
+    main.grant("court", hold, "list")
+    back_up(main)
+    spare.restore()
+    assert spare.reads(hold, "p1", "service/court") == 0
+
+    spare.kho("hold", "release", "closed", "--yes")
+    spare.kho("trash", "empty", "--yes")
+    assert spare.restore("cases", "--take-over") == {"cases": "copy"}
+    for words in ("cases",), ():
+        drop(spare)
+        spare.kho("trash", "empty", "--yes")
+        assert spare.restore(*words) == {"cases": "copy"}
+        grants = spare.kho("grant", "ls", "--json").json()["grants"]
+        assert ([one["service"] for one in grants], spare.reads("cases", "p1"), cases(spare)) == (["tax"], 0, [])
 
 
 def test_the_collection_that_a_failback_has_replaced_does_not_decide_the_settings(sites):

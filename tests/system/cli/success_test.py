@@ -51,13 +51,13 @@ def test_only_the_same_rename_or_drop_counts_as_done(cluster):
     cluster.kho(*rename, "people", "records", expect=MISSING)  # The arguments are swapped.
     assert [cluster.kho(*rename, "records", "people", "--json").json()["changed"] for _ in range(2)] == [True, False]
 
-    cluster.kho("collection", "create", "next")
+    cluster.kho("collection", "create", "next", "--copy-of", "people")
     cluster.kho(*rename, "next", "people", "--take-over", "--yes")
     cluster.kho(*rename, "next", "people", "--take-over", "--yes")
     for mistaken in "nxet", "records":
         cluster.kho(*rename, mistaken, "people", "--take-over", "--yes", expect=MISSING)
 
-    cluster.kho("collection", "create", "next")
+    cluster.kho("collection", "create", "next", "--copy-of", "people")
     assert "nothing was replaced" in cluster.kho(*rename, "next", "poeple", "--take-over").text
 
     drop = "collection", "drop", "people", "--yes"

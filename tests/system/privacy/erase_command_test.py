@@ -62,7 +62,7 @@ def main(clusters):
 
 
 def test_one_receipt_covers_the_collection_and_its_predecessor(main):
-    main.kho("collection", "create", "next", "--separator", "/")
+    main.kho("collection", "create", "next", "--copy-of", "citizens")
     main.kho("put", "next", "001099012345/name", "marker-e")
     main.kho("collection", "rename", "next", "citizens", "--take-over", "--yes")
 
@@ -85,8 +85,8 @@ def test_one_receipt_covers_the_collection_and_its_predecessor(main):
             assert b"erasure-requests" not in file.read(), "a receipt contains no grant"
 
 
-def test_take_over_erases_older_values_and_keeps_a_new_registration(main):
-    main.kho("collection", "create", "old", "--separator", "/")
+def test_take_over_brings_back_no_older_value_and_keeps_a_new_registration(main):
+    main.kho("collection", "create", "old", "--copy-of", "citizens")
     for key in "001099012345/other", "2/name", "3/name":
         main.kho("put", "old", key, "marker-old" + key[0])
     main.kho("erase", "citizens", "001099012345", "--group", "--receipt", "receipts", *OFFICER)
@@ -96,22 +96,22 @@ def test_take_over_erases_older_values_and_keeps_a_new_registration(main):
 
     say("the ledger outlives a rename")
     main.kho("collection", "rename", "citizens", "people")
-    text = main.kho("collection", "rename", "old", "people", "--take-over", "--accept-erasures", "--yes").text
-    assert "removed 2 records" in text, "the admin is told: " + text
+    main.kho("collection", "rename", "old", "people", "--take-over")
     assert set(records(main, "people")) == {"001099012345/name", "3/name"}, "only the older values are gone"
     complete(main, "receipts")
-    wait_for("the take-over's own erasure has ended",
+    wait_for("the end of the recompactions",
              lambda: not any(node["stats"]["erasure_pending_bytes"] for node in main.status().values()))
     assert on_disk(main) == {b"marker-d", b"marker-old3", b"marker-new"}, "the nodes have recompacted their files"
 
 
 def copy_with_erasures(main):
-    """Copies `citizens` to `next`. One person and one record are erased between the export and the import."""
+    """Copies `citizens` to `next`. One person and one record are erased between the export and the import,
+    which ignores that, as another tool would."""
     main.kho("export", "citizens", "citizens.kho")
-    main.kho("collection", "create", "next", "--separator", "/")
+    main.kho("collection", "create", "next", "--copy-of", "citizens")
     main.kho("erase", "citizens", "001099012345", "--group", "--receipt", "receipts", *OFFICER)
     main.kho("erase", "citizens", "2/name", "--receipt", "receipts", *OFFICER)
-    main.kho("import", "next", "citizens.kho")
+    main.kho("import", "next", "citizens.kho", "--accept-erased")
 
 
 @pytest.mark.parametrize("drops", [0, 1, 2], ids=["in use", "in the trash", "deleted"])

@@ -89,10 +89,10 @@ def test_a_name_finds_its_ledger_after_the_trash_was_emptied(cluster):
     assert import_both(cluster) == {"2/name"}
 
     say("the ledger also applies to a collection that is renamed to the name")
-    cluster.kho("collection", "create", "older", "--separator", "/")
+    cluster.kho("collection", "create", "older", "--copy-of", "people")
+    cluster.kho("erase", "people", "2/name", "--receipt", "receipts")
     for key in "2/name", "3/name":
         cluster.kho("put", "older", key, "old")
-    cluster.kho("erase", "people", "2/name", "--receipt", "receipts")
     drop(cluster, "--permanent")
     cluster.kho("collection", "rename", "older", "people", "--accept-erasures")
     assert import_both(cluster) == {"3/name"}
@@ -100,7 +100,7 @@ def test_a_name_finds_its_ledger_after_the_trash_was_emptied(cluster):
     say("it follows its collection through a rename, and still checks an admin's import under the name")
     cluster.kho("collection", "rename", "people", "citizens")
     cluster.kho("collection", "drop", "citizens", "--yes")
-    cluster.kho("collection", "create", "people", "--separator", "/")
+    cluster.kho("collection", "create", "people", "--copy-of", "citizens")
     assert import_both(cluster) == set()
 
 
@@ -115,12 +115,13 @@ def test_a_node_that_misses_a_take_over_erases_its_values_later(clusters):
         except (AssertionError, FileNotFoundError):  # A recompaction has changed the files meanwhile.
             return None
 
-    cluster.kho("collection", "create", "older")
-    for key in "1", "2":
-        cluster.kho("put", "older", key, "marker-" + key)
-    cluster.kho("erase", "people", "1", "--receipt", "receipts")
+    cluster.kho("erase", "people", "1", "--receipt", "receipts", "--accept-absent")
     await_replicas(cluster)
     wait_for("the receipt", lambda: cluster.kho("receipt", "advance", "receipts", "--now", expect=None).code == 0)
+    cluster.kho("collection", "create", "older", "--copy-of", "people")
+    for key in "1", "2":
+        cluster.kho("put", "older", key, "marker-" + key)
+    await_replicas(cluster)
     # The later request names no collection of the data set, but must not skip this sealed segment.
     cluster.kho("collection", "create", "filler")
     for key in "12345":

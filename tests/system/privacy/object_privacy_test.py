@@ -230,7 +230,7 @@ def test_an_erasure_reaches_the_trash_and_a_mirror(main, clusters):
     assert found(spare) == (OTHERS, set())
 
     say("the trash has another separator than the collection")
-    main.kho("collection", "create", "next", "--objects")
+    main.kho("collection", "create", "next", "--copy-of", "scans", "--separator", "none")
     main.kho("collection", "rename", "next", "scans", "--take-over", "--yes")
     erase(main, "2/scan")
     complete(main)
@@ -240,7 +240,7 @@ def test_an_erasure_reaches_the_trash_and_a_mirror(main, clusters):
 
 
 def test_a_copy_of_objects_brings_back_none_that_was_erased_meanwhile(main):
-    main.kho("collection", "create", "next", "--objects", "--separator", "/")
+    main.kho("collection", "create", "next", "--copy-of", "scans")
     main.admit("next")
     erase(main, "1/scan", "2/scan")
     store(main.s3, "next", "1/scan", "copied", CHUNKED)

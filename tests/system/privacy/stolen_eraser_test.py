@@ -264,7 +264,7 @@ def test_a_data_set_without_a_ledger_keeps_its_quarantine(cluster, departure):
 
 @pytest.mark.slow
 def test_erasures_are_repeated_since_the_backup_of_the_ledger_that_is_furthest_behind(cluster):
-    cluster.kho("collection", "create", "new", "--separator", "/")
+    cluster.kho("collection", "create", "new", "--copy-of", "people")
     cluster.grant("dpo", "new", "erase")
     cluster.kho("collection", "rename", "new", "people", "--take-over", "--yes")
     back_up(cluster)
@@ -309,15 +309,16 @@ def test_a_copy_shares_the_quarantine_of_its_original(cluster):
 
 
 @pytest.mark.slow
-def test_distrusted_entries_stay_void_after_the_take_over_of_another_name(kho, cluster, clusters):
+def test_distrusted_entries_stay_void_after_a_rename_to_the_name_of_a_copy(kho, cluster, clusters):
     back_up(cluster)
     forge(kho, cluster, "1/name")
     back_up(cluster)
     cluster.kho(*DISTRUST)
     cluster.kho("collection", "reopen", "people", "--yes")
     back_up(cluster)
-    cluster.kho("collection", "create", "citizens", "--separator", "/")
-    cluster.kho("collection", "rename", "people", "citizens", "--take-over", "--yes")
+    cluster.kho("collection", "create", "citizens", "--copy-of", "people")
+    cluster.kho("collection", "drop", "citizens", "--yes")
+    cluster.kho("collection", "rename", "people", "citizens")
     back_up(cluster)
     restore = "restore", "backup", "citizens", *KEY, "--yes"
     spare = clusters.local(None, "spare", service=False)

@@ -70,7 +70,7 @@ def test_a_grant_that_is_withdrawn_or_narrowed_on_a_successor_does_not_return(cl
 @pytest.mark.slow
 def test_a_name_keeps_its_grants_and_settings_in_a_take_over_and_in_its_reversal(cluster):
     cluster.kho("collection", "set", "records", "--retention", "5y", "--quota", "1G")
-    cluster.kho("collection", "create", "fresh", "--separator", "/")
+    cluster.kho("collection", "create", "fresh", "--copy-of", "records", "--separator", "/")
     refusal = cluster.kho("collection", "rename", "fresh", "records", "--take-over", expect=USAGE)
     assert "'fresh' is empty, and would replace 'records', which has 1 record" in refusal.text
     cluster.kho("put", "fresh", "lan", "new")
@@ -92,11 +92,11 @@ def test_a_name_keeps_its_grants_and_settings_in_a_take_over_and_in_its_reversal
 
 def test_an_erased_record_does_not_return(cluster):
     cluster.kho("put", "records", "minh", "kept")
-    cluster.kho("collection", "create", "copy")
-    for key in "lan", "minh":
-        cluster.kho("put", "copy", key, "copied")
+    cluster.kho("collection", "create", "copy", "--copy-of", "records")
     cluster.grant("application", "records", "list,write,erase")
     cluster.kho("erase", "records", "lan", "--receipt", "receipts", "--certs", cluster.service)
+    for key in "lan", "minh":
+        cluster.kho("put", "copy", key, "copied")
     cluster.kho("collection", "rename", "copy", "records", "--take-over", expect=USAGE)
     cluster.kho("collection", "rename", "copy", "records", "--take-over", "--accept-erasures")
     assert [cluster.kho("get", "records", key, expect=None).out for key in ("lan", "minh")] == [b"", b"copied"]
@@ -107,7 +107,7 @@ def test_an_erased_record_does_not_return(cluster):
 
 
 @pytest.mark.slow
-def test_an_erasure_reaches_a_copy_but_not_the_next_owner_of_its_name(cluster):
+def test_an_erasure_reaches_a_copy_and_the_next_owner_of_its_name(cluster):
     def erase(name, key, *options):
         cluster.kho("erase", name, key, "--receipt", "receipts", *options)
 
@@ -131,11 +131,12 @@ def test_an_erasure_reaches_a_copy_but_not_the_next_owner_of_its_name(cluster):
     cluster.kho("get", "old", "an", "--certs", cluster.service, expect=DENIED)
 
     drop(cluster, "old")
-    cluster.kho("collection", "create", "old")
+    assert "--copy-of records" in cluster.kho("collection", "create", "old", expect=6).text
+    cluster.kho("collection", "create", "old", "--copy-of", "records")
     fill("old")
     erase("records", "an", "--certs", cluster.service)
     cluster.kho("collection", "undrop", "old", "--as", "older")
-    assert (found("old"), found("older")) == (["an", "lan", "minh"], [])
+    assert (found("old"), found("older")) == (["lan", "minh"], [])
 
 
 def test_the_trash_can_be_bypassed_and_emptied(cluster):

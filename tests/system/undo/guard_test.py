@@ -20,7 +20,7 @@ citizens = itertools.count()
 def office(clusters):
     office = Office(clusters)
     office.keys = KEY_FILE[0], path(KEY_FILE[1])
-    office.kho("collection", "create", "elsewhere", "--separator", "/")
+    office.kho("collection", "create", "elsewhere", "--copy-of", "people")
     return office
 
 
