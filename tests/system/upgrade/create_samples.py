@@ -256,7 +256,7 @@ def create_guarded(clusters, target):
     # takes over from that one, which raises the alarm `vanished`.
     kho("collection", "rename", "people", "queue-1", "--yes")
     for name in "people", "empty":
-        kho("collection", "create", name)
+        kho("collection", "create", name, "--copy-of", "queue-1")
     kho("import", "people", "rows.csv", "--key", "id")
     kho("backup", "create", str(directory), "people", *key, "--accept-new")
     kho("collection", "rename", "empty", "people", "--take-over", "--yes")
