@@ -15,12 +15,15 @@
 /* A principal is refused once its use of the log exceeds this multiple of the remaining space. */
 enum { SHARE_FACTOR = 8 };
 
+/* Writers of objects and repairs count all the time, so a connection logs that once per hour. */
+static const uint64_t COUNT_INTERVAL_NS = UINT64_C(3600) * 1000 * 1000 * 1000;
+
 /* AS_EVENT is 0, so a request type that is missing from the table is logged as an event. */
-enum treatment { AS_EVENT = 0, EXEMPT, BY_KEY, BY_RANGE };
+enum treatment { AS_EVENT = 0, EXEMPT, BY_KEY, BY_RANGE, AS_COUNT };
 
 static const struct request_type {
     enum treatment treatment;
-    const char *name; /* the request's name in the log; only for AS_EVENT */
+    const char *name; /* the name of an AS_EVENT request, or what an AS_COUNT one counts */
 } TYPES[WIRE_TYPE_END] = {
     [WIRE_PROBE] = {BY_KEY, NULL},
     [WIRE_PREPARE] = {BY_KEY, NULL},
@@ -40,6 +43,9 @@ static const struct request_type {
     [WIRE_DISCARD] = {AS_EVENT, "DISCARD"},
     [WIRE_PURGE] = {AS_EVENT, "PURGE"},
 
+    [WIRE_DIGEST] = {AS_COUNT, "records"},
+    [WIRE_TOMBSTONES] = {AS_COUNT, "deleted keys"},
+
     /* These neither return nor change a record. A map is logged when it takes effect. */
     [WIRE_MAP] = {EXEMPT, NULL},
     [WIRE_MAP_PUSH] = {EXEMPT, NULL},
@@ -48,8 +54,6 @@ static const struct request_type {
     [WIRE_CLOCK] = {EXEMPT, NULL},
     [WIRE_STAMP] = {EXEMPT, NULL},
     [WIRE_LEASE] = {EXEMPT, NULL},
-    [WIRE_DIGEST] = {EXEMPT, NULL},
-    [WIRE_TOMBSTONES] = {EXEMPT, NULL},
     [WIRE_PRINCIPALS] = {EXEMPT, NULL},
     [WIRE_DAMAGE_MARKERS] = {EXEMPT, NULL},
     [WIRE_AUDIT] = {EXEMPT, NULL},
@@ -138,6 +142,79 @@ static bool is_audited(const struct server *server, uint32_t collection)
     return access_policy_load(server, &policy, collection) != 0 || policy.audited;
 }
 
+static struct audit_client client_of(const struct principal *peer)
+{
+    struct audit_client client = {.role = peer->role};
+    memcpy(client.name, peer->name, sizeof client.name);
+    memcpy(client.fingerprint, peer->fingerprint, sizeof client.fingerprint);
+    return client;
+}
+
+/* Logs an event, and charges it to the account. Returns false if the log has not taken it. */
+static bool event_add(struct server *server, struct account *account, const struct principal *peer,
+                      enum audit_action action, uint32_t collection, const char *text)
+{
+    struct audit_log *log = server->auditing.log;
+    struct audit_client client = client_of(peer);
+    uint32_t before = log->buffer.batch.len;
+    bool added = audit_log_event(log, action, &client, collection, text, server->shared.now);
+    account->audit_bytes += log->buffer.batch.len - before;
+    return added;
+}
+
+/* Returns the connection's entry for this kind of count, or else the one that ends first. */
+static struct conn_count *count_find(struct conn *conn, uint8_t type, uint32_t collection)
+{
+    struct conn_count *oldest = conn->counts;
+    for (struct conn_count *one = conn->counts; one < conn->counts + CONN_COUNTS; one++) {
+        if (one->type == type && one->collection == collection)
+            return one;
+        if (one->until_ns < oldest->until_ns)
+            oldest = one;
+    }
+    *oldest = (struct conn_count){.collection = collection, .type = type};
+    return oldest;
+}
+
+/* A drained node has nothing to count. Its removal asks for digests, and then for a collected log.
+ */
+static bool has_partitions(const struct server *server)
+{
+    const struct map *map = store_map(server->store);
+    for (uint32_t partition = 0; partition < map->partitions; partition++)
+        if (access_is_replica(server, partition, map->width))
+            return true;
+    return false;
+}
+
+/* Logs a request that counts records, if that is due. Returns like admit(). The status and the
+ * repairs must work without the log, so only a service waits or is refused. */
+static int count_log(struct conn *conn, uint8_t type, uint32_t collection)
+{
+    struct server *server = server_of(conn);
+    struct conn_count *count = count_find(conn, type, collection);
+    uint64_t now_ns = server->shared.now.mono_ns;
+    if (now_ns < count->until_ns || !is_audited(server, collection) || !has_partitions(server))
+        return 0;
+
+    conn->wait_records = 1;
+    int status = admit(conn, conn->wait_records);
+    if (status != 0 && conn->peer.role != KHO_ROLE_SERVICE)
+        return 0;
+    server->auditing.refusals += status == KHO_EAUDIT;
+    if (status != 0)
+        return status;
+
+    char text[80 + KHO_NAME_MAX];
+    struct map_collection named;
+    bool is_named = map_find_collection(store_map(server->store), collection, &named);
+    snprintf(text, sizeof text, AUDIT_COUNT_PREFIX "the %s in the partitions of %s",
+             TYPES[type].name, is_named ? named.name : "any collection");
+    if (event_add(server, conn->account, &conn->peer, AUDIT_ACTION_ADMIN, 0, text))
+        count->until_ns = now_ns + COUNT_INTERVAL_NS;
+    return 0;
+}
+
 int auditing_frame_begin(struct conn *conn, const struct wire_header *header, const uint8_t *body,
                          uint32_t len)
 {
@@ -151,6 +228,9 @@ int auditing_frame_begin(struct conn *conn, const struct wire_header *header, co
     /* A PROBE without keys accesses no record. */
     if (treatment == EXEMPT || (header->type == WIRE_PROBE && header->count == 0))
         return 0;
+    if (treatment == AS_COUNT)
+        return count_log(conn, header->type,
+                         access_request_collection(server, header->type, body, len));
     if (treatment == BY_RANGE &&
         !is_audited(server, access_request_collection(server, header->type, body, len)))
         return 0;
@@ -207,14 +287,6 @@ void auditing_stats(const struct server *server, uint64_t *stats)
 }
 
 /* --- Entries ---------------------------------------------------------------------------------- */
-
-static struct audit_client client_of(const struct principal *peer)
-{
-    struct audit_client client = {.role = peer->role};
-    memcpy(client.name, peer->name, sizeof client.name);
-    memcpy(client.fingerprint, peer->fingerprint, sizeof client.fingerprint);
-    return client;
-}
 
 /* Adds the connection's CLIENT entry. A client states only the hash of its purpose, so the text
  * comes from one of its grants in the current map. */
@@ -317,18 +389,6 @@ void auditing_writes(struct conn *conn, struct access_policy *policy, enum acces
         return;
     for (uint32_t i = 0; i < count; i++)
         write_add(conn, policy, kind, &entries[i], first + i, statuses[i]);
-}
-
-/* Logs an event, and charges it to the account. Returns false if the log has not taken it. */
-static bool event_add(struct server *server, struct account *account, const struct principal *peer,
-                      enum audit_action action, uint32_t collection, const char *text)
-{
-    struct audit_log *log = server->auditing.log;
-    struct audit_client client = client_of(peer);
-    uint32_t before = log->buffer.batch.len;
-    bool added = audit_log_event(log, action, &client, collection, text, server->shared.now);
-    account->audit_bytes += log->buffer.batch.len - before;
-    return added;
 }
 
 void auditing_event(struct conn *conn, enum audit_action action, uint32_t collection,
@@ -441,7 +501,7 @@ int auditing_coroutine_begin(struct request *request)
 {
     struct server *server = server_of(request->conn);
     enum treatment treatment = TYPES[request->type].treatment;
-    if (!is_auditing(server) || treatment == EXEMPT ||
+    if (!is_auditing(server) || treatment == EXEMPT || treatment == AS_COUNT ||
         (treatment == BY_KEY ? !request->audited : !is_audited(server, request->query.collection)))
         return 0;
 

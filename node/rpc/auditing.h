@@ -9,6 +9,7 @@
  *   each key that it serves or denies to auditing_key().
  * - A coroutine that moves request->query through a range needs no call, because the dispatcher
  *   logs the range that the coroutine has listed.
+ * - A request that counts records is logged as an event, once per hour and connection.
  * - A request of any other type is logged as an event, unless auditing.c lists it as exempt. */
 #ifndef KHO_NODE_RPC_AUDITING_H
 #define KHO_NODE_RPC_AUDITING_H

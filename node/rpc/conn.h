@@ -84,6 +84,14 @@ struct conn_audit {
     uint16_t client;
 };
 
+/* A kind of count that the connection need not log again yet (R13.1). */
+struct conn_count {
+    uint64_t until_ns;
+    uint32_t collection;
+    uint8_t type;
+};
+enum { CONN_COUNTS = 4 };
+
 struct request;
 struct read_slot;
 
@@ -116,6 +124,7 @@ struct conn {
     uint32_t release;      /* the version of the client's library; see release_number() */
     struct account *account;
     struct conn_rights rights;
+    struct conn_count counts[CONN_COUNTS];
     struct conn_audit audit;
     bool map_served;       /* the first MAP request, which is exempt from rate limits, was served */
     struct queue lru_link; /* in shared->lru */

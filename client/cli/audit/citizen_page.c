@@ -61,13 +61,14 @@ static void period_print(const struct page *page, uint64_t from_ms, uint64_t unt
 
 /* --- The accesses ----------------------------------------------------------------------------- */
 
-/* Prints a cell with a text from the archive, unless it is `secret` or has the id of a case. */
+/* Prints a cell with a text from the archive, unless it is `secret`. The id of a case looks like no
+ * text at all, because a mark would reveal the hold. */
 static void cell_print(const struct page *page, const char *text, bool secret)
 {
     fputs("<td>", stdout);
-    if (text[0] == '\0')
+    if (text[0] == '\0' || search_reveals_case(page->search, text))
         printf("<i>%s</i>", SAY(page, "not stated", "không nêu"));
-    else if (secret || search_reveals_case(page->search, text))
+    else if (secret)
         printf("<i>%s</i>", SAY(page, "withheld", "không công bố"));
     else
         escaped_print(text);
@@ -132,14 +133,11 @@ static void row_print(const struct page *page, const struct access *access)
     printf("<tr><td>%s", time_text(page, access->time_ms, &time));
     size_t collections = collections_print(page, access);
 
-    if (strcmp(sender.role, kho_role_name(KHO_ROLE_ADMIN)) == 0) {
-        /* Admins choose the ids of cases, so those must not hide an admin's name. */
-        fputs("<td>", stdout);
-        escaped_print(sender.name.text);
+    /* Admins choose the ids of cases, so those must hide no name. */
+    fputs("<td>", stdout);
+    escaped_print(sender.name.text);
+    if (strcmp(sender.role, kho_role_name(KHO_ROLE_ADMIN)) == 0)
         printf(" (%s)", SAY(page, "administrator", "quản trị viên"));
-    } else {
-        cell_print(page, sender.name.text, false);
-    }
 
     /* A purpose that no grant has is known only by its hash, which tells the reader nothing. */
     cell_print(page, sender.purpose.text, sender.purpose.text[0] == '#');
@@ -282,7 +280,8 @@ static void limits_print(const struct page *page, uint64_t complete_ms)
 
     puts(SAY(page,
              "<li>The purpose, the official and the case are as the service has stated them. The "
-             "system has not verified the official or the case.\n"
+             "system has not verified the official or the case. “Not stated” can also mean that "
+             "the text may not be disclosed.\n"
              "<li>Consecutive direct accesses of the same service, purpose and official share one "
              "line, and so do repeated bulk reads or maintenance. An operation counts each time "
              "that it was served, for example again after a network fault. An “uncertain” line may "
@@ -294,7 +293,8 @@ static void limits_print(const struct page *page, uint64_t complete_ms)
              "or backed up. This page never shows whether a copy is kept for legal proceedings, or "
              "who has used it.",
              "<li>Mục đích, tên cán bộ và hồ sơ do bên truy cập tự khai báo. Hệ thống không xác "
-             "minh tên cán bộ và hồ sơ.\n"
+             "minh tên cán bộ và hồ sơ. “Không nêu” cũng có thể có nghĩa là nội dung không được "
+             "công bố.\n"
              "<li>Các lượt truy cập trực tiếp liền nhau của cùng bên truy cập, mục đích và cán bộ "
              "được gộp thành một dòng; các lượt đọc hàng loạt hoặc bảo trì lặp lại cũng vậy. Một "
              "thao tác có thể được tính nhiều lần, chẳng hạn khi mạng gặp sự cố. Dòng ghi “chưa "

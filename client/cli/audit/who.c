@@ -545,6 +545,7 @@ const struct command command_audit_events = {
         "nor a certificate. The kinds are:\n"
         "map\tThe cluster map has changed, for example by a new grant.\n"
         "admin\tAn admin has sent another request that changes something.\n"
+        "count\tA client has asked for the numbers and sizes of records or of deleted keys.\n"
         "denied\tA connection or a request was refused. Nodes log a sample, and count the "
         "rest.\n"
         "note\tSomething has happened to the log itself, such as a restart.",

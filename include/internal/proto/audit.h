@@ -67,6 +67,8 @@
 
 #define AUDIT_MAGIC     0x416F686Bu /* "khoA" */
 #define AUDIT_NO_CLIENT 0xFFFFu
+/* The start of an ADMIN event's text if any client has asked for the digests of partitions. */
+#define AUDIT_COUNT_PREFIX "counted "
 /* A crash loses at most the audit entries of this many milliseconds (R13). */
 #define AUDIT_WINDOW_MS 100u
 

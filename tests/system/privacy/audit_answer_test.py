@@ -226,6 +226,40 @@ def test_the_page_merges_adjacent_lines_and_says_what_was_seen(site):
         "a hold neither splits a line nor hides an admin's name"
 
 
+@pytest.mark.parametrize("keys", ((KEY,), ("--group", CITIZEN), ()), ids=["key", "group", "all"])
+def test_a_hold_does_not_change_the_page(site, keys):
+    def sections():
+        collect(site)
+        page = run(KHO, "audit", "who", "audit", "people", "--group", CITIZEN, "--html", "--lang", "en").text
+        return page.split("<section>")[1:4]
+
+    service(site, "civil", "put", "people", KEY, VALUE)
+    settle(site)
+    site.kho("get", "people", KEY)
+    service(site, "reader", "get", "people", KEY)
+    before = sections()
+    site.kho("hold", "add", "reader", "people", *keys)
+    assert sections() == before and "<td>reader<td>" in before[0] and "lan (administrator)" in before[0]
+
+    service(site, "civil", "get", "people", KEY, "--actor", "Hoa, case reader")
+    assert re.search("<td>civil<td><i>not stated</i><td><i>not stated</i><td>read", sections()[0])
+
+
+def test_counts_are_events_and_placeholders_are_no_deletions(site):
+    site.kho("collection", "create", "scans", "--objects", "--quota", "1G")
+    site.kho("grant", "add", "civil", "scans", "write", "--purpose", "civil-work", "--until", "1d")
+    service(site, "civil", "put", "scans", "a", "x" * 20000)
+    service(site, "civil", "import", "people", "-", "--format", "jsonl", stdin=b'{"id": "%s"}' % KEY.encode())
+    service(site, "civil", "del", "people", KEY)
+    site.kho("repair")
+    collect(site)
+    events = run(KHO, "audit", "events", "audit", "--json").json()["events"]
+    assert {(event["service"], event["text"]) for event in events if event["action"] == "count"} >= {
+        ("civil", "counted the records in the partitions of scans"),
+        ("lan", "counted the deleted keys in the partitions of any collection")}
+    assert [row["action"] for row in who()["accesses"] if row["action"] in ("wrote", "deleted")] == ["wrote", "deleted"]
+
+
 def test_blocking_calls_keep_their_actors_and_their_order(site):
     """The calls follow each other within a millisecond, and reach different replicas."""
     record = "%s %s" % (b"people".hex(), KEY.encode().hex())
@@ -299,7 +333,8 @@ def test_page_for_the_citizen(site, settings):
             assert phrase in text
         assert browser.evaluate("document.querySelectorAll('tbody tr').length") == len(list(itertools.groupby(
             (section, row["service"], row["purpose"], row["actor"]) for section in SECTIONS
-            for row in who("--group", CITIZEN)[section] if row["collection"] == "people")))
+            for row in who("--group", CITIZEN)[section]
+            if row["collection"] == "people" and row["role"] != "admin")))  # The admin has only filled the holds.
         for secret in "9917", "Binh", "kho.hold":
             assert secret not in browser.evaluate("document.documentElement.outerHTML")
         assert browser.evaluate("[document.documentElement.lang, document.scripts.length]") == [language, 0]

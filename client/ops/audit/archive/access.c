@@ -33,6 +33,9 @@ enum {
     STEPS_HIDDEN_MAX = 16 /* a step that is repeated more often is shown although a verb hides it */
 };
 
+/* How many calls a process may make between the reading and the copying of a record. */
+enum { DIRECT_CALLS_MAX = 1 << 16, BULK_CALLS_MAX = 1 << 22, GROUP_CALLS_MAX = 256 };
+
 #define VERB(name)   (1u << VERB_##name)
 #define LOOKUPS      (VERB(LOOKED_UP) | VERB(FAILED))
 #define STEPS        (LOOKUPS | VERB(FOUND_NOTHING) | VERB(FAILED_CHANGE))
@@ -119,6 +122,55 @@ static bool is_by_admin(const struct access *access)
     if (access->client != NULL)
         audit_client_decode(access->client->data, &client);
     return client.role == KHO_ROLE_ADMIN;
+}
+
+/* Returns true if the same client and actor have put the key of a deletion soon afterwards. */
+static bool is_replaced(const struct access *all, size_t count, size_t index)
+{
+    const struct access *deletion = &all[index];
+    for (const struct access *put = deletion + 1;
+         put < all + count && put->collection == deletion->collection &&
+         key_fingerprint_compare(put->fingerprint, deletion->fingerprint) == 0;
+         put++)
+        if (put->action == AUDIT_ACTION_PUT && put->outcome == AUDIT_OK &&
+            put->client == deletion->client && put->actor == deletion->actor &&
+            put->version.counter > deletion->version.counter &&
+            put->time_ms <= deletion->time_ms + KEYS_SPAN_MS)
+            return true;
+    return false;
+}
+
+size_t accesses_drop_placeholders(struct access *accesses, size_t count)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < count; i++) {
+        const struct access *entry = &accesses[i];
+        bool keeps_origin = entry->kind == AUDIT_KEYS && entry->action == AUDIT_ACTION_DELETE &&
+                            entry->outcome == AUDIT_OK && (entry->flags & AUDIT_ENTRY_AGAIN) != 0;
+        if (!keeps_origin || !is_replaced(accesses, count, i))
+            accesses[kept++] = *entry;
+    }
+    return kept;
+}
+
+/* Returns true if the call `write` follows `access` in one process, which numbers its calls from a
+ * random start. A feed keeps its number for all pages. */
+static bool precedes_in_process(const struct access *access, const struct access *write)
+{
+    /* The listing of a group has only the remainder of its number (client/lib/scan/list.c). */
+    if (access->section == SECTION_DIRECT && access->call <= UINT16_MAX)
+        return (write->call - (access->call - 1)) % UINT16_MAX < GROUP_CALLS_MAX;
+    return write->call - access->call <
+           (access->section == SECTION_BULK ? BULK_CALLS_MAX : DIRECT_CALLS_MAX);
+}
+
+bool access_is_read_for(const struct access *access, const struct access *write)
+{
+    return access->client == write->client && is_by_admin(access) && access->call != 0 &&
+           precedes_in_process(access, write) &&
+           write->time_ms <= access->until_ms + PASS_PAUSE_MS &&
+           access->time_ms <= write->until_ms + KEYS_SPAN_MS &&
+           ((access->verbs & CHANGES) == 0 || access->claims_rewrite);
 }
 
 /* --- The entries of one call ------------------------------------------------------------------ */
@@ -671,7 +723,11 @@ const char *access_action_name(const struct access *access)
 #define ACTION_NAME(name, text) [AUDIT_ACTION_##name] = text,
     static const char *const names[AUDIT_ACTION_END] = {AUDIT_ACTIONS(ACTION_NAME)};
 #undef ACTION_NAME
-    return names[access->action];
+    const size_t len = strlen(AUDIT_COUNT_PREFIX);
+    bool counts = access->action == AUDIT_ACTION_ADMIN && access->text != NULL &&
+                  access->text->len >= len &&
+                  memcmp(access->text->data, AUDIT_COUNT_PREFIX, len) == 0;
+    return counts ? "count" : names[access->action];
 }
 
 struct access_nodes access_nodes(const struct access *access, const struct checkpoint *head)

@@ -109,12 +109,21 @@ size_t accesses_take_routines(struct access *accesses, size_t count, uint64_t no
                               struct routines *routines);
 void accesses_sort_by_time(struct access *accesses, size_t count);
 
+/* Removes the entries of placeholders (R14.11) that their client has then replaced by a put. Such
+ * an entry would appear as a deletion. The entries must be sorted by fingerprint. Returns the new
+ * count. */
+size_t accesses_drop_placeholders(struct access *accesses, size_t count);
+
 /* Merges single entries in place, and sorts the result by time. Returns the new count. */
 size_t accesses_merge(struct access *accesses, size_t count);
 /* Combines merged accesses of the same service, purpose and official, in place. Direct accesses are
  * combined if they are adjacent, and others if they have the same verbs. Different collections and
  * remarks stay apart; see `continues`. There must be no events. Returns the new count. */
 size_t accesses_summarise(struct access *accesses, size_t count);
+
+/* Returns true if a merged access has changed nothing, and an admin's process has made it shortly
+ * before `write`, or in the same listing. */
+bool access_is_read_for(const struct access *access, const struct access *write);
 
 struct sender {
     struct key_text name, purpose, actor; /* printable UTF-8; empty if there is none */

@@ -672,6 +672,7 @@ void search_run(struct search *search)
         entries_fold(search);
 
     entries_filter(search);
+    search->access_count = accesses_drop_placeholders(search->accesses, search->access_count);
     search->access_count = accesses_merge(search->accesses, search->access_count);
     for (size_t i = 0; i < search->routines.count; i++)
         *ARRAY_PUSH(search->accesses, search->access_count) = search->routines.accesses[i];

@@ -264,11 +264,28 @@ static bool is_hold(const struct search *search, uint32_t id)
 
 void search_omit_holds(struct search *search)
 {
-    size_t kept = 0;
-    for (size_t i = 0; i < search->access_count; i++)
-        if (!is_hold(search, search->accesses[i].collection))
-            search->accesses[kept++] = search->accesses[i];
+    struct access *fills = NULL;
+    size_t fill_count = 0, kept = 0;
+    for (size_t i = 0; i < search->access_count; i++) {
+        const struct access *access = &search->accesses[i];
+        if ((access->verbs & 1u << VERB_WROTE) != 0 && is_hold(search, access->collection))
+            *ARRAY_PUSH(fills, fill_count) = *access;
+    }
+
+    for (size_t i = 0; i < search->access_count; i++) {
+        struct access access = search->accesses[i];
+        bool omitted = is_hold(search, access.collection);
+        for (size_t k = 0; k < fill_count && !omitted; k++)
+            omitted = access_is_read_for(&access, &fills[k]);
+        if (omitted)
+            continue;
+
+        if (access.actor != NULL && search_reveals_case(search, access_sender(&access).actor.text))
+            access.actor = NULL;
+        search->accesses[kept++] = access;
+    }
     search->access_count = kept;
+    free(fills);
 
     kept = 0;
     for (size_t i = 0; i < search->ungrouped_count; i++)

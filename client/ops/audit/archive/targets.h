@@ -27,7 +27,8 @@ int search_separator(const struct search *search, const char *collection);
 const struct known_collection *search_collection(const struct search *search, uint32_t id);
 /* Returns the one of `names` through which a collection is searched, or NULL for KHO_ALL. */
 const char *search_given_name(const struct search *search, uint32_t id);
-/* Removes the legal holds and their accesses from the results. */
+/* Removes the legal holds from the results, with their accesses, the reads that have filled them,
+ * and the actors that name their cases. */
 void search_omit_holds(struct search *search);
 /* Returns true if a whole word or number of the text is the case id of a hold in the archive. */
 bool search_reveals_case(const struct search *search, const char *text);
