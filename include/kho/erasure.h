@@ -168,8 +168,9 @@ typedef void (*kho_receipt_cb)(struct kho *client, int status, const struct kho_
  * maintains a relative. kho_denial then gives the remedy.
  *
  * If a legal hold of the family has one of the keys, or a record of one of the groups, the call
- * ends with KHO_EHELD, and kho_denial names the case. None of this is checked for items with
- * KHO_IF_NEWER, which repeat an earlier erasure. No erasure ever changes a hold.
+ * ends with KHO_EHELD, and kho_denial names the case. It has then deleted nothing, unless the hold
+ * was added during the call. None of this is checked for items with KHO_IF_NEWER, which repeat an
+ * earlier erasure. No erasure ever changes a hold.
  *
  * The call itself can return KHO_EKEYSIZE or KHO_ECOLLECTIONNAME. `cb` can receive:
  * - before anything is deleted: KHO_EUNSIGNED (the cluster is not secured), KHO_EHELD, KHO_EDENIED,

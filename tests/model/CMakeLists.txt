@@ -6,8 +6,8 @@ target_compile_options(kho-models PRIVATE -O2)
 target_link_libraries(kho-models PRIVATE kho_flags_plain PkgConfig::XXHASH)
 
 # A model must hold with all its clauses, and must be violated if any one of them is disabled.
-foreach(model limits damage authority erasure erasure-groups erasure-ledger erasure-writer clocks
-    map-time dates objects snapshots restarts)
+foreach(model limits damage authority erasure erasure-groups erasure-ledger erasure-writer erasure-hold
+    clocks map-time dates objects snapshots restarts)
   kho_cpu_limited_test(model.${model} model 600 kho-models --model ${model})
 endforeach()
 foreach(model commits watermarks mapchange ballots ballots-large disk-order rewrites

@@ -4,9 +4,8 @@
  * The group has one key, which starts with a value, a tombstone or nothing. The writer stores the
  * old value under a new version. The rule is checked in every state, so it also holds for a writer
  * that is paused or killed at any step. Each write is one step, because ballots.c covers the
- * replicas. No tombstone is purged meanwhile. An import stores no placeholders, so the scenario
- * "absent" does not apply to it. One delete may be in doubt, and is then repeated (R8). A catch-up
- * is no step, because it keeps the tombstone's origin, which is the version here.
+ * replicas. No tombstone is purged meanwhile. One delete may be in doubt, and is then repeated
+ * (R8). A catch-up is no step, because it keeps the tombstone's origin, which is the version here.
  *
  * The implementation is in client/lib/erasure/, and in client/ops/erasure/guard.c. */
 #include "tests/model/engine/models.h"

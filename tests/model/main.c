@@ -21,13 +21,29 @@
 /* The limit of one search. This many states need 1 GiB of memory or more. */
 #define STATES_MAX 30000000u
 
-static const struct model *const models[] = {
-    &model_commits,          &model_limits,         &model_damage,           &model_watermarks,
-    &model_mapchange,        &model_authority,      &model_ballots,          &model_ballots_large,
-    &model_attested_rewrite, &model_erasure,        &model_erasure_segments, &model_erasure_groups,
-    &model_erasure_ledger,   &model_erasure_writer, &model_clocks,           &model_dates,
-    &model_map_time,         &model_objects,        &model_rollback,         &model_snapshots,
-    &model_disk_order,       &model_restarts};
+static const struct model *const models[] = {&model_commits,
+                                             &model_limits,
+                                             &model_damage,
+                                             &model_watermarks,
+                                             &model_mapchange,
+                                             &model_authority,
+                                             &model_ballots,
+                                             &model_ballots_large,
+                                             &model_attested_rewrite,
+                                             &model_erasure,
+                                             &model_erasure_segments,
+                                             &model_erasure_groups,
+                                             &model_erasure_ledger,
+                                             &model_erasure_writer,
+                                             &model_erasure_hold,
+                                             &model_clocks,
+                                             &model_dates,
+                                             &model_map_time,
+                                             &model_objects,
+                                             &model_rollback,
+                                             &model_snapshots,
+                                             &model_disk_order,
+                                             &model_restarts};
 
 static struct {
     const char *model, *disabled, *json;

@@ -47,7 +47,7 @@ add_executable(kho-mutated ${PROJECT_SOURCE_DIR}/client/cli/main.c
   ${PROJECT_SOURCE_DIR}/client/ops/erasure/guard.c ${PROJECT_SOURCE_DIR}/client/ops/cluster/audit_pacer.c
   ${PROJECT_SOURCE_DIR}/client/ops/membership/stop_check.c ${PROJECT_SOURCE_DIR}/client/ops/backup/restore/restore_plan.c
   ${PROJECT_SOURCE_DIR}/client/ops/repair/room.c ${PROJECT_SOURCE_DIR}/client/ops/health/warnings.c
-  ../mutation/command_bugs.c)
+  ${PROJECT_SOURCE_DIR}/client/ops/hold/hold.c ../mutation/command_bugs.c)
 target_compile_options(kho-mutated PRIVATE "SHELL:-include tests/mutation/command_bugs.h")
 target_link_libraries(kho-mutated PRIVATE kho_flags kho_commands)
 # Tests load these into a program with LD_PRELOAD. They are built without sanitizers, whose runtime

@@ -26,7 +26,8 @@ struct hold_result {
  * It fails before it changes anything with OPS_EUSAGE, KHO_ENOCOLLECTION, KHO_ENOTFOUND (a key or a
  * group has no record) or KHO_ETOOLARGE (the map has too many holds or collections). It also
  * refuses a whole collection that would not fit, with KHO_EFULL or KHO_ENOSPACE. After an error
- * during the copying, an incomplete copy may remain, and the caller should repeat the call. */
+ * during the copying, an incomplete copy may remain, and the caller should repeat the call. If a
+ * copied record is erased before the seal, it deletes the copy, and fails with OPS_EFAILED. */
 int hold_add(struct remote *remote, const struct hold_options *options,
              struct hold_result *ret_result, struct ops_error *error);
 

@@ -20,6 +20,7 @@ extern const struct model model_erasure_segments;
 extern const struct model model_erasure_groups;
 extern const struct model model_erasure_ledger;
 extern const struct model model_erasure_writer;
+extern const struct model model_erasure_hold;
 extern const struct model model_clocks;
 extern const struct model model_dates;
 extern const struct model model_map_time;

@@ -207,6 +207,42 @@ static void an_erasure_stops_at_a_held_record(void **state)
     hold_end();
 }
 
+/* Seals the hold `delay_ms` after the start of an erasure. Returns the erasure's status. */
+static int erase_beside_seal(uint64_t delay_ms)
+{
+    struct call_result call = {0};
+    const struct kho_item item = {.key = "42/name", .key_len = strlen("42/name")};
+    const struct kho_erasure erasure = {"records", &item, 1, .flags = 0};
+    assert_int_equal(submit_erase(&call, tax, &erasure, 100000), 0);
+    story_run_ms(s, delay_ms);
+    assert_int_equal(state_set(KHO_COLLECTION_LIVE), 0);
+    assert_true(call_result_wait(&call, tax, 120 * SIM_S));
+    int status = call.status;
+    call_result_fini(&call);
+    return status;
+}
+
+/* A hold that is sealed during the deletes would find no entry, so the erasure must not succeed. */
+static void a_hold_that_is_sealed_after_the_search_fails_the_erasure(void **state)
+{
+    unsigned refused_late = 0;
+    (void)state;
+    for (int delay_ms = 0, status = KHO_EHELD; status == KHO_EHELD; delay_ms += 2) {
+        hold_begin(CLUSTER_SEPARATOR);
+        story_grant(s, "tax", RECORDS, KHO_RIGHT_ERASE);
+        story_run_ms(s, 20000);
+        assert_int_equal(erase("421/name", 0), 0);
+
+        status = erase_beside_seal((uint64_t)delay_ms);
+        assert_true(status == 0 || status == KHO_EHELD);
+        refused_late += status == KHO_EHELD &&
+                        story_read(s, s->client, CLIENT_STAT, "42/name", 0).status == KHO_ENOTFOUND;
+        assert_int_equal(hold_call(s->client, CLIENT_GET, "42/name"), 0);
+        hold_end();
+    }
+    assert_true(refused_late > 0);
+}
+
 /* The erasure of the original reaches a restored copy, so a hold of that stops it too. */
 static void a_hold_of_a_copy_stops_the_erasure_of_its_original(void **state)
 {
@@ -331,6 +367,7 @@ int main(void)
         cmocka_unit_test(no_grant_lets_a_service_write),
         cmocka_unit_test(an_admin_only_repairs_a_sealed_hold),
         cmocka_unit_test(an_erasure_stops_at_a_held_record),
+        cmocka_unit_test(a_hold_that_is_sealed_after_the_search_fails_the_erasure),
         cmocka_unit_test(a_hold_of_a_copy_stops_the_erasure_of_its_original),
         cmocka_unit_test(a_hold_without_groups_stops_the_erasure_of_a_group),
         cmocka_unit_test(a_suspect_does_not_prove_that_a_key_is_not_held),
