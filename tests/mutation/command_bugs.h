@@ -6,7 +6,6 @@
  *   ledger_read_once         the ledger is not read again after a key was observed
  *   placeholder_omitted      a new key gets no placeholder
  *   any_tombstone_accepted   a write's condition also accepts the tombstone of an erasure
- *   nothing_taken_back       a new key that an erasure has overtaken stays
  *
  * tests/system/cli/spare_site_test.py must detect those of a restore from another site's backup:
  *

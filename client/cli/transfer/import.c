@@ -162,6 +162,7 @@ static void print_result_json(const struct import_result *result, bool dry_run)
                   "repeated", (json_int_t)counts->repeated, "failed", (json_int_t)counts->failed,
                   "bytes", (json_int_t)counts->bytes, "seconds", counts->seconds));
     json_object_set_new(json, "erased", json_integer((json_int_t)counts->erased));
+    json_object_set_new(json, "registered", json_integer((json_int_t)counts->registered));
     json_object_set_new(json, "kept_earlier", json_integer((json_int_t)counts->kept_earlier));
 
     /* Only a CSV file has columns. */
@@ -223,8 +224,10 @@ static int consider_renamed(struct guard *guard, struct ops_error *error)
 }
 
 /* Reads the ledgers of the collection. Returns 0 or an error. */
-static int load_ledger(const struct args *args, struct guard *guard, struct ops_error *error)
+static int load_ledger(const struct args *args, struct import_options *options,
+                       struct ops_error *error)
 {
+    struct guard *guard = options->guard;
     connection_refresh(guard->connection);
 
     /* Only an admin can read the notes on renames. */
@@ -233,6 +236,13 @@ static int load_ledger(const struct args *args, struct guard *guard, struct ops_
         rc = consider_renamed(guard, error);
     if (rc == 0)
         rc = guard_check(guard, NULL, 0, error);
+
+    /* Without the right `list`, the import is a series of a service's puts. */
+    if (rc == KHO_EDENIED && options->accept_erased) {
+        options->guard = NULL;
+        return 0;
+    }
+
     if (rc == KHO_EDENIED)
         ops_detail(error,
                    "nothing was imported, because erased records could return; ask an admin for "
@@ -314,7 +324,8 @@ static int import_into_cluster(const struct args *args, struct import_options *o
     struct guard guard = {
         .connection = connection, .collection = name, .view.observer = &terminal_observer};
     char saved_key[KEY_TEMPLATE_SIZE];
-    options->guard = args_flag(args, "accept-erased") ? NULL : &guard;
+    options->guard = &guard;
+    options->accept_erased = args_flag(args, "accept-erased");
     options->accept_erasures = args_flag(args, "accept-erasures");
     options->create = connection_collection_id(connection, name) == 0;
     if (options->create && !args_flag(args, "create")) {
@@ -328,7 +339,7 @@ static int import_into_cluster(const struct args *args, struct import_options *o
                             "tool such as 'aws s3 sync'",
                             name);
     } else if (check_writable(args, connection, name, &error) != 0 ||
-               (options->guard != NULL && load_ledger(args, &guard, &error) != 0) ||
+               load_ledger(args, options, &error) != 0 ||
                adopt_saved_key(connection, options, saved_key, &error) != 0) {
         code = report_failure(&error);
     } else {
@@ -427,7 +438,8 @@ static const struct option_spec import_options_table[] = {
      "Store every record, and replace any existing one, without comparing them."},
     {"accept-erasures", NULL,
      "Leave out the records whose keys have been erased, and exit with 0."},
-    {"accept-erased", NULL, "Also store records whose keys have been erased from the collection."},
+    {"accept-erased", NULL,
+     "Store the records whose keys were erased before the import, as new registrations."},
     KEY_OPTIONS("Decrypt an encrypted export with"),
     {NULL, NULL, NULL},
 };
@@ -454,7 +466,9 @@ const struct command command_import = {
         "run resumes an interrupted one. A record with a different value is replaced only with "
         "--yes. The import uses up to 48 bytes of memory per key.\n\n"
         "Erased keys are left out, and the first 100 are named. Each one that nevertheless has the "
-        "file's value is reported. In both cases the exit code is 8, unless a record has failed.",
+        "file's value is reported. In both cases the exit code is 8, unless a record has failed. "
+        "A .kho file shows which records were written after their key's last erasure, and those "
+        "are imported.",
     .examples = "kho import people people.csv --key id --create --plan\n"
                 "kho import people people.csv --key id --create\n"
                 "kho import notes notes.kho",

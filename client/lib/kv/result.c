@@ -6,6 +6,7 @@
 #include "client/lib/rpc/cause.h"
 
 #include <internal/base/object_summary.h>
+#include <internal/base/placeholder.h>
 
 void result_set_version(struct key_op *key_op, struct version version)
 {
@@ -22,7 +23,14 @@ void result_set_applied(struct key_op *key_op)
     result->outcome = KHO_APPLIED;
     result->value_len = own->raw_len;
     memcpy(result->hash, own->hash.bytes, sizeof result->hash);
-    result_set_version(key_op, record_origin(own));
+
+    /* A placeholder reports its ballot. The promises can prove a condition on that, which spares
+     * the following put a read. The sweep of objects raises only the origin, which such a put would
+     * miss. */
+    const bool is_placeholder = record_is_tombstone(own) && !writer->own_saved &&
+                                record_origin(own).counter == PLACEHOLDER_COUNTER &&
+                                !key_op->call->in_objects && !key_op->call->is_erasure;
+    result_set_version(key_op, is_placeholder ? own->version : record_origin(own));
 }
 
 void result_set_not_applied(struct client *client, struct key_op *key_op, int status)

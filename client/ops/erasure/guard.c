@@ -47,19 +47,27 @@ int guard_check(struct guard *guard, struct guard_key *const *keys, size_t count
     return rc;
 }
 
+static bool needs_placeholder(const struct guard_key *key)
+{
+    return key->reserve && is_new(key) && !KHO_MUTATION(placeholder_omitted);
+}
+
 static int reserve(struct guard *guard, struct guard_key *const *keys, size_t count,
                    struct ops_error *error)
 {
     struct kho_item *items = NULL;
     size_t item_count = 0;
     for (size_t i = 0; i < count; i++)
-        if (keys[i]->reserve && is_new(keys[i]) && !KHO_MUTATION(placeholder_omitted))
+        if (needs_placeholder(keys[i]))
             *ARRAY_PUSH(items, item_count) = (struct kho_item){.key = keys[i]->key,
                                                                .key_len = keys[i]->key_len,
                                                                .condition = KHO_IF_NEWER,
                                                                .version = placeholder};
 
     int rc = ledger_put_placeholders(guard->connection, guard->collection, items, item_count);
+    for (size_t i = 0, item = 0; i < count && item < item_count; i++)
+        if (needs_placeholder(keys[i]))
+            keys[i]->live = items[item++].version;
     free(items);
     return rc == 0
                ? 0
@@ -86,40 +94,13 @@ int guard_admit(struct guard *guard, struct guard_key *const *keys, size_t count
 
 void guard_condition(const struct guard_key *key, struct kho_item *item)
 {
-    static const enum kho_condition conditions[] = {[GUARD_ABSENT] = KHO_IF_ABSENT,
-                                                    [GUARD_PRESENT] = KHO_IF_VERSION,
-                                                    [GUARD_UNREADABLE] = KHO_ALWAYS};
     /* The ledger was read after the observation, and does not suppress the value. */
     KHO_ASSERT(key->verdict == GUARD_ADMITTED);
-    /* A writer that relies on placeholders takes nothing back, so it needs a condition. */
-    KHO_ASSERT(!key->reserve || key->state != GUARD_UNREADABLE);
-    item->condition = conditions[key->state];
+    KHO_ASSERT(key->state != GUARD_UNREADABLE);
+    item->condition = key->state == GUARD_PRESENT ? KHO_IF_VERSION : KHO_IF_ABSENT;
     item->version = is_new(key) ? placeholder : key->live; /* zero would accept any tombstone */
     if (KHO_MUTATION(any_tombstone_accepted) && key->state == GUARD_ABSENT)
         item->version = (struct kho_version){0};
-}
-
-static void deleted_cb(struct kho *client, const struct kho_result *results, size_t count,
-                       void *waited)
-{
-    (void)count;
-    waited_status_cb(client, results[0].status, waited);
-}
-
-int guard_take_back(struct guard *guard, const struct guard_key *key, struct kho_version stored)
-{
-    KHO_ASSERT(key->verdict == GUARD_ERASED);
-    struct connection *connection = guard->connection;
-    const struct kho_item item = {
-        .key = key->key, .key_len = key->key_len, .condition = KHO_IF_VERSION, .version = stored};
-    struct waited_status waited = {0};
-    int rc;
-    if (KHO_MUTATION(nothing_taken_back))
-        return KHO_ECHANGED;
-    while ((rc = kho_del(connection->client, guard->collection, &item, 1, connection->deadline_ms,
-                         deleted_cb, &waited, NULL)) == KHO_EBUSY)
-        uv_run(&connection->loop, UV_RUN_ONCE);
-    return connection_await(connection, rc, &waited);
 }
 
 void guard_fini(struct guard *guard)

@@ -10,8 +10,8 @@
  * An erasure deletes its keys again after it has written its entries. So either step 2 sees the
  * entries, or the erasure deletes the value or fails its condition.
  *
- * Placeholders would double the writes of a bulk load. Without one, the erasure of a group cannot
- * find a new key, so such a writer repeats step 2 after its writes, and calls guard_take_back().
+ * Without a placeholder, the erasure of a group could not find a new key. A collection without a
+ * separator needs none, because each erasure there names its keys.
  *
  * The functions that return a status block, and fill in `error` if they have one. */
 #ifndef KHO_CLIENT_OPS_ERASURE_GUARD_H
@@ -41,8 +41,7 @@ struct guard_key {
     struct kho_version live;
 };
 
-/* Takes the result of a stat or a get. An unreadable key is like a new one without a placeholder.
- */
+/* Takes the result of a stat or a get. An unreadable key must not be written. */
 void guard_observe(struct guard_key *key, const struct kho_result *live);
 /* Gives each key its verdict. After a failure, none may be written. */
 int guard_admit(struct guard *guard, struct guard_key *const *keys, size_t count,
@@ -56,9 +55,6 @@ int guard_check(struct guard *guard, struct guard_key *const *keys, size_t count
 /* Returns true if the value is known to be erased. It contacts no node, and allows no write. */
 bool guard_knows_erased(struct guard *guard, const void *key, size_t key_len,
                         struct kho_version saved);
-/* Deletes the version `stored` of an erased key. Returns 0, KHO_ECHANGED if it is already gone, or
- * another error of the delete. */
-int guard_take_back(struct guard *guard, const struct guard_key *key, struct kho_version stored);
 void guard_fini(struct guard *guard);
 
 #endif

@@ -24,7 +24,7 @@
 #include "client/ops/identity/former_names.h"
 #include "client/ops/policy/document.h"
 
-enum { BATCH_RECORDS = 1024 };
+enum { BATCH_RECORDS = 1024, BATCHES_IN_FLIGHT_MAX = 8 };
 
 struct ledger_slot {
     struct ledger_entry entry; /* its counter is 0 if the slot is free */
@@ -175,6 +175,12 @@ static struct version erased_below(const struct ledger *ledger, const void *key,
     return below;
 }
 
+struct kho_version ledger_erased_below(const struct ledger *ledger, const void *key, size_t key_len)
+{
+    const struct version below = erased_below(ledger, key, key_len);
+    return (struct kho_version){below.counter, below.writer};
+}
+
 bool ledger_suppresses(const struct ledger *ledger, const void *key, size_t key_len,
                        struct kho_version version)
 {
@@ -218,28 +224,59 @@ static struct walk walk_for(const struct ledger *ledger,
                          .proceed_arg = ledger->arg};
 }
 
+struct writing {
+    unsigned calls; /* in flight */
+    int status;
+};
+
+struct write_call {
+    struct writing *writing;
+    struct kho_item *items;
+};
+
 static void written_cb(struct kho *client, const struct kho_result *results, size_t count,
-                       void *waited)
+                       void *arg)
 {
-    int status = 0;
-    for (size_t i = 0; i < count && status == 0; i++)
-        status = results[i].status == KHO_ECHANGED ? 0 : results[i].status;
-    waited_status_cb(client, status, waited);
+    struct write_call *call = arg;
+    struct writing *writing = call->writing;
+    (void)client;
+    for (size_t i = 0; i < count && writing->status == 0; i++) {
+        writing->status = results[i].status == KHO_ECHANGED ? 0 : results[i].status;
+        if (results[i].status == 0)
+            call->items[i].version = results[i].version;
+    }
+    writing->calls--;
 }
 
-/* Puts or deletes the items in batches. Returns 0, or the first error other than KHO_ECHANGED. */
+/* Puts or deletes the items in batches, and gives the written ones their results' versions. Returns
+ * 0, or the first error other than KHO_ECHANGED. */
 static int items_write(const struct ledger_items *list, struct connection *connection,
                        const char *name, bool deletes)
 {
-    struct waited_status waited = {0};
-    int status = 0;
-    for (size_t at = 0; at < list->count && status == 0; at += BATCH_RECORDS) {
-        status = (deletes ? kho_del : kho_put)(connection->client, name, list->items + at,
-                                               kho_min(list->count - at, BATCH_RECORDS), 0,
-                                               written_cb, &waited, NULL);
-        status = connection_await(connection, status, &waited);
+    struct writing writing = {0};
+    struct write_call *calls =
+        abort_if_null(calloc(list->count / BATCH_RECORDS + 1, sizeof *calls));
+    for (size_t at = 0; writing.calls > 0 || (at < list->count && writing.status == 0);) {
+        struct write_call *call = calls + at / BATCH_RECORDS;
+        int started = KHO_EBUSY;
+        if (at < list->count && writing.status == 0 && writing.calls < BATCHES_IN_FLIGHT_MAX)
+            started =
+                (deletes ? kho_del : kho_put)(connection->client, name, list->items + at,
+                                              kho_min(list->count - at, BATCH_RECORDS),
+                                              connection->deadline_ms, written_cb, call, NULL);
+
+        /* The caller's other calls may have filled the client's buffer. */
+        if (started == KHO_EBUSY) {
+            uv_run(&connection->loop, UV_RUN_ONCE);
+            continue;
+        }
+        *call = (struct write_call){&writing, list->items + at};
+        writing.status = started;
+        writing.calls += started == 0;
+        at += BATCH_RECORDS;
     }
-    return status;
+    free(calls);
+    return writing.status;
 }
 
 /* --- Loading and storing ---------------------------------------------------------------------- */

@@ -84,6 +84,9 @@ void ledger_add_above(struct ledger *ledger, const void *key, size_t key_len,
  * erasure of the key. Never ask this about the records of a hold. */
 bool ledger_suppresses(const struct ledger *ledger, const void *key, size_t key_len,
                        struct kho_version version);
+/* Returns the version below which the key's values are erased, or zero. */
+struct kho_version ledger_erased_below(const struct ledger *ledger, const void *key,
+                                       size_t key_len);
 /* Returns true if the ledger has the entry, or one with a higher version for its key or group. */
 bool ledger_implies(const struct ledger *ledger, const struct ledger_entry *entry);
 /* Returns true if `ledger` has a later erasure of the key than `other`. Where only `other` was
@@ -121,7 +124,8 @@ int ledger_walk_since(struct walk walk, struct connection *connection, uint64_t 
 /* Does the same, and adds those entries to the ledger. */
 int ledger_load_since(struct ledger *ledger, struct connection *connection, uint64_t dataset,
                       struct ledger_mark *mark, struct ops_error *error);
-/* Performs the deletes that store placeholders. Returns 0 or a status, and fills in no error. */
+/* Performs the deletes that store placeholders, and gives each item that has stored one the version
+ * of its result. Returns 0 or a status, and fills in no error. */
 int ledger_put_placeholders(struct connection *connection, const char *name, struct kho_item *items,
                             size_t count);
 /* For a copy that has no collection in the cluster. If ledger_store() creates a ledger of its own,

@@ -33,14 +33,49 @@ int ledger_view_update(struct ledger_view *view, struct connection *connection, 
     return ledger_load_since(&view->found, connection, dataset, &view->mark, error);
 }
 
+int ledger_view_update_for_bulk(struct ledger_view *view, struct connection *connection,
+                                uint64_t dataset, struct ops_error *error)
+{
+    /* Only the first update shows how many entries there are. */
+    int rc = ledger_view_update(view, connection, dataset, error);
+    view->lookups = LOADED_MAX + 1;
+    return rc == 0 && !ledger_view_is_loaded(view)
+               ? ledger_view_update(view, connection, dataset, error)
+               : rc;
+}
+
+bool ledger_view_is_loaded(const struct ledger_view *view)
+{
+    return view->index.summary.count == 0;
+}
+
+/* Adds the key's entries in the index to view->found. */
+static void fetch(struct ledger_view *view, const void *key, size_t key_len)
+{
+    if (ledger_view_is_loaded(view) || key_len > KHO_KEY_MAX)
+        return;
+    view->lookups++;
+    ledger_index_fetch(&view->index, key, key_len, &view->found);
+}
+
+struct kho_version ledger_view_erased_below(struct ledger_view *view, const void *key,
+                                            size_t key_len)
+{
+    fetch(view, key, key_len);
+    return ledger_erased_below(&view->found, key, key_len);
+}
+
+struct kho_version ledger_view_newest(const struct ledger_view *view)
+{
+    return (struct kho_version){kho_max(view->index.summary.newest, view->found.newest),
+                                UINT32_MAX};
+}
+
 bool ledger_view_suppresses(struct ledger_view *view, const void *key, size_t key_len,
                             struct kho_version version)
 {
-    const struct ledger_index_summary *summary = &view->index.summary;
-    if (summary->count > 0 && version.counter <= summary->newest && key_len <= KHO_KEY_MAX) {
-        view->lookups++;
-        ledger_index_fetch(&view->index, key, key_len, &view->found);
-    }
+    if (version.counter <= view->index.summary.newest)
+        fetch(view, key, key_len);
     return ledger_suppresses(&view->found, key, key_len, version);
 }
 

@@ -25,6 +25,17 @@ struct ledger_view {
  * like ledger_walk_since(). */
 int ledger_view_update(struct ledger_view *view, struct connection *connection, uint64_t dataset,
                        struct ops_error *error);
+/* Does the same before a question about each record of a collection. It loads all entries unless
+ * they are too many. */
+int ledger_view_update_for_bulk(struct ledger_view *view, struct connection *connection,
+                                uint64_t dataset, struct ops_error *error);
+/* Returns true if questions change nothing, so that several threads may ask at the same time. */
+bool ledger_view_is_loaded(const struct ledger_view *view);
+/* Works like ledger_erased_below(). It contacts no node. */
+struct kho_version ledger_view_erased_below(struct ledger_view *view, const void *key,
+                                            size_t key_len);
+/* Returns a version that no entry of the view suppresses. */
+struct kho_version ledger_view_newest(const struct ledger_view *view);
 /* Works like ledger_suppresses(). It contacts no node, so a callback may call it. */
 bool ledger_view_suppresses(struct ledger_view *view, const void *key, size_t key_len,
                             struct kho_version version);

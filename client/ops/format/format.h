@@ -20,6 +20,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include <kho/kho.h>
 #include <kho/limits.h>
 
 #include "client/ops/format/csv_row.h"
@@ -29,7 +30,7 @@
 #define FORMAT_BOM "\xEF\xBB\xBF" /* the byte order mark of UTF-8 */
 
 enum {
-    FORMAT_PREFIX_MAX = KHO_KEY_MAX + 64,
+    FORMAT_PREFIX_MAX = KHO_KEY_MAX + 96,
     FORMAT_MESSAGE_MAX = 900,
     FORMAT_CHUNK = 256 << 10 /* minimum space that splitter_reserve() returns */
 };
@@ -42,7 +43,10 @@ struct format_record {
     const uint8_t *value;
     size_t value_len;
     uint32_t expires_s; /* as in struct kho_item; only the "records" format has it */
-    uint64_t line;      /* the line on which the record starts */
+    /* The version of the key's latest erasure, if the exporting cluster knew that, and the record
+     * is newer (R14.19). Otherwise it is zero. Only the "records" format has it. */
+    struct kho_version after_erasure;
+    uint64_t line; /* the line on which the record starts */
 };
 
 /* The constants and callbacks that define one format. */

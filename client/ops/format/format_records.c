@@ -1,13 +1,15 @@
 /* format_records.c: the format "records". It stores keys and values, which may contain any bytes.
  *
- *      <key length> <value length> [<expiry> ]<32 hex digits>\n    the record's header
+ *      <key length> <value length> [<expiry> ][after <erasure> ]<32 hex digits>\n
  *      <key><value>\n
- *      end <number of records>\n                                   the last line of the file
+ *      end <number of records>\n
  *
- * The numbers are decimal, without leading zeros. A key has 1 to 1,024 bytes, and a value 0 to 16
- * MiB. The expiry is in seconds since 1970, and is omitted if the record has none. The lowercase
- * hex digits are XXH3_128bits_withSeed(value, XXH3_64bits(key) + expiry), high half first. The file
- * contains nothing else.
+ * The first line is a record's header, and the third is the last line of the file. The numbers are
+ * decimal, without leading zeros. A key has 1 to 1,024 bytes, and a value 0 to 16 MiB. The expiry
+ * is in seconds since 1970, and is omitted if the record has none. The erasure is `after_erasure`
+ * in 24 hex digits, 16 for the counter and 8 for the writer, and is omitted if that is zero. The
+ * last hex digits are XXH3_128bits_withSeed(value, XXH3_64bits(key) + expiry + counter + writer *
+ * 2^32), high half first. All hex digits are lowercase. The file contains nothing else.
  *
  * The current record's header is parsed again whenever more bytes arrive. Once the record is
  * complete, its hash is verified, and the key and value are returned without copying.
@@ -18,6 +20,8 @@
 
 #include <assert.h>
 #include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
 #include <internal/base/base.h>
@@ -25,16 +29,20 @@
 
 enum {
     HASH_DIGITS = 32,
-    HEADER_MAX = 4 + 1 + 8 + 1 + 10 + 1 + HASH_DIGITS + 1 /* "1024 16777216 4294967295 …\n" */
+    ERASURE_LEN = 6 + 16 + 8 + 1, /* with its prefix and its space */
+    /* "1024 16777216 4294967295 after …\n" */
+    HEADER_MAX = 4 + 1 + 8 + 1 + 10 + 1 + ERASURE_LEN + HASH_DIGITS + 1
 };
 static_assert(HEADER_MAX + KHO_KEY_MAX <= FORMAT_PREFIX_MAX, "a header and its key must fit");
 
-static const char TRAILER_PREFIX[] = "end ";
+static const char TRAILER_PREFIX[] = "end ", ERASURE_PREFIX[] = "after ",
+                  DIGITS[] = "0123456789abcdef";
 
 /* A parsed header. Offsets are relative to the record's first byte. */
 struct record_offsets {
     size_t key, value, end; /* `end` is the end of the value, where a newline follows */
     size_t expires_s;
+    struct kho_version after_erasure;
     /* If `last` is set, the line is not a header but the file's final "end" line. `key` is then the
      * offset of its end, and `records` is the count that it states. */
     bool last;
@@ -44,12 +52,12 @@ struct record_offsets {
 
 static void hash_text(const struct format_record *record, char to[HASH_DIGITS])
 {
-    uint64_t seed = XXH3_64bits(record->key, record->key_len) + record->expires_s;
+    uint64_t seed = XXH3_64bits(record->key, record->key_len) + record->expires_s +
+                    record->after_erasure.counter + ((uint64_t)record->after_erasure.writer << 32);
     XXH128_hash_t hash = XXH3_128bits_withSeed(record->value, record->value_len, seed);
-    static const char digits[] = "0123456789abcdef";
     for (int i = 0; i < HASH_DIGITS / 2; i++) {
-        to[i] = digits[hash.high64 >> (60 - 4 * i) & 15];
-        to[HASH_DIGITS / 2 + i] = digits[hash.low64 >> (60 - 4 * i) & 15];
+        to[i] = DIGITS[hash.high64 >> (60 - 4 * i) & 15];
+        to[HASH_DIGITS / 2 + i] = DIGITS[hash.low64 >> (60 - 4 * i) & 15];
     }
 }
 
@@ -77,6 +85,24 @@ static const uint8_t *parse_number(const uint8_t *at, size_t *ret_number)
     bool valid = at > first && at - first <= 10 && (*first != '0' || at - first == 1);
     *ret_number = number;
     return valid && *at == ' ' ? at + 1 : NULL;
+}
+
+/* Parses the ERASURE_LEN bytes of an erasure. Returns false if they are something else. */
+static bool parse_erasure(const uint8_t *at, struct kho_version *ret_version)
+{
+    uint64_t numbers[2] = {0};
+    if (memcmp(at, ERASURE_PREFIX, sizeof ERASURE_PREFIX - 1) != 0 || at[ERASURE_LEN - 1] != ' ')
+        return false;
+
+    at += sizeof ERASURE_PREFIX - 1;
+    for (size_t i = 0; i < 16 + 8; i++) {
+        const char *digit = memchr(DIGITS, at[i], sizeof DIGITS - 1);
+        if (digit == NULL)
+            return false;
+        numbers[i / 16] = numbers[i / 16] << 4 | (uint64_t)(digit - DIGITS);
+    }
+    *ret_version = (struct kho_version){numbers[0], (uint32_t)numbers[1]};
+    return numbers[0] != 0;
 }
 
 /* Parses the last line: "end ", a number and a newline. Returns false for any other line. */
@@ -113,15 +139,17 @@ static bool parse_header(const struct splitter *s, struct record_offsets *ret_of
         return true;
     }
 
-    /* The header has the lengths of the key and the value, an optional expiry time, and the hash.
+    /* The header has the lengths of the key and the value, two optional fields, and the hash.
      * Any other line keeps the problem that was set above. */
     if (newline == NULL || (at = parse_number(at, &key_len)) == NULL ||
         (at = parse_number(at, &value_len)) == NULL)
         return true;
-    if (newline - at > HASH_DIGITS &&
+    if (newline - at > HASH_DIGITS && *at != *ERASURE_PREFIX &&
         ((at = parse_number(at, &ret_offsets->expires_s)) == NULL || ret_offsets->expires_s == 0 ||
          ret_offsets->expires_s > UINT32_MAX))
         return true;
+    if (newline - at == ERASURE_LEN + HASH_DIGITS && parse_erasure(at, &ret_offsets->after_erasure))
+        at += ERASURE_LEN;
     if (newline - at != HASH_DIGITS)
         return true;
 
@@ -192,6 +220,7 @@ static int records_key(struct splitter *s, struct format_record *record)
         record->value = bytes + offsets.value;
         record->value_len = offsets.end - offsets.value;
         record->expires_s = (uint32_t)offsets.expires_s;
+        record->after_erasure = offsets.after_erasure;
         hash_text(record, hash);
 
         /* The stored hash ends the header, just before the newline that precedes the key. */
@@ -218,6 +247,10 @@ static size_t records_write_prefix(const struct format_record *record,
     uint8_t *hash = write_number(write_number(to, record->key_len), record->value_len);
     if (record->expires_s != 0)
         hash = write_number(hash, record->expires_s);
+    if (record->after_erasure.counter != 0)
+        hash +=
+            snprintf((char *)hash, ERASURE_LEN + 1, "%s%016" PRIx64 "%08" PRIx32 " ",
+                     ERASURE_PREFIX, record->after_erasure.counter, record->after_erasure.writer);
     hash_text(record, (char *)hash);
     hash[HASH_DIGITS] = '\n';
     size_t len = (size_t)(hash - to) + HASH_DIGITS + 1;

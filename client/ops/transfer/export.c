@@ -2,6 +2,9 @@
  * would parse it before it is written. Each lane formats a page in memory, and appends it to the
  * output under the lock.
  *
+ * The format "records" notes each record that is newer than an erasure of its key. An import can
+ * then tell a new registration from an erased record (R14.19).
+ *
  * Failure: a record that is unreadable or not valid in the format is reported and omitted, and the
  * export continues. */
 #include "client/ops/transfer/export.h"
@@ -18,6 +21,7 @@
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/lanes.h"
 #include "client/ops/cluster/topology.h"
+#include "client/ops/erasure/ledger_view.h"
 #include "client/ops/format/format_json_text.h"
 
 enum { FILE_BUFFER = 256 << 10 /* holds a typical page of records */ };
@@ -30,7 +34,9 @@ struct exporting {
     struct csv_layout layout; /* what to write for csv and tsv */
     int status;               /* the first error of a page */
     uint32_t call_counter;    /* all lanes start with it */
+    bool ledger_is_loaded;    /* `ledger` needs no lock */
     /* While the lanes run, their lock guards these members. */
+    struct ledger_view ledger;
     FILE *out;
     struct export_counts counts;
     uint32_t collection; /* the id of the collection that the lanes read, or 0 */
@@ -215,6 +221,22 @@ static enum format_fit check_record(struct export_lane *own, const struct format
     return fit;
 }
 
+/* Returns the record's `after_erasure` (format.h). */
+static struct kho_version erasure_before(struct export_lane *own, const struct kho_result *result)
+{
+    struct exporting *ex = own->ex;
+    if (!ex->ledger_is_loaded)
+        lanes_lock(own->lanes);
+    const struct kho_version below =
+        ledger_view_erased_below(&ex->ledger, result->key, result->key_len);
+    if (!ex->ledger_is_loaded)
+        lanes_unlock(own->lanes);
+
+    const struct version erasure = {below.counter, below.writer};
+    const struct version written = {result->version.counter, result->version.writer};
+    return version_compare(written, erasure) >= 0 ? below : (struct kho_version){0};
+}
+
 static void export_record(struct export_lane *own, const struct kho_result *result)
 {
     const struct exporting *ex = own->ex;
@@ -228,7 +250,8 @@ static void export_record(struct export_lane *own, const struct kho_result *resu
                                    .key_len = result->key_len,
                                    .value = result->value,
                                    .value_len = result->value_len,
-                                   .expires_s = result->expires_s};
+                                   .expires_s = result->expires_s,
+                                   .after_erasure = erasure_before(own, result)};
     /* A line end after a JSON value is not part of it. */
     while (format_is_json(ex->format) && record.value_len > 0 &&
            format_is_line_end(record.value[record.value_len - 1]))
@@ -617,6 +640,22 @@ static int prepare_csv(struct exporting *ex, struct splitter_options *validator,
     return 0;
 }
 
+/* Reads the collection's ledger, if the export can use it. No ledger applies to a legal hold. */
+static int prepare_ledger(struct exporting *ex, struct ops_error *error)
+{
+    const char *name = ex->options->collection;
+    const struct kho_collection_info *settings = connection_collection(ex->connection, name);
+    int rc = 0;
+    if (ex->format == &format_records && settings != NULL &&
+        settings->kind == KHO_COLLECTION_ORDINARY)
+        rc = ledger_view_update_for_bulk(&ex->ledger, ex->connection,
+                                         ledger_dataset_of(ex->connection, name), error);
+    ex->ledger_is_loaded = ledger_view_is_loaded(&ex->ledger);
+
+    /* The scan needs the same right, and its error names that. */
+    return rc == KHO_EDENIED ? 0 : rc;
+}
+
 int export_run(struct connection *connection, const struct export_options *options,
                struct export_counts *ret_counts, struct ops_error *error)
 {
@@ -637,9 +676,12 @@ int export_run(struct connection *connection, const struct export_options *optio
 
     int rc = format_is_csv(ex.format) ? prepare_csv(&ex, &ex.validation, error) : 0;
     if (rc == 0)
+        rc = prepare_ledger(&ex, error);
+    if (rc == 0)
         rc = export_records(&ex, error);
     if (rc == 0)
         *ret_counts = ex.counts;
     free(ex.layout.header);
+    ledger_view_fini(&ex.ledger);
     return rc;
 }

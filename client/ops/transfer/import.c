@@ -47,6 +47,8 @@ struct import {
     struct import_result *plan;      /* NULL, or the result of a run that writes nothing */
     struct import_forecast forecast; /* only for a plan */
     uint32_t collection_id;          /* what the name meant at the start */
+    bool has_groups;                 /* the collection has a separator */
+    struct kho_version accepted;     /* above the erasures that were known at the start */
     struct import_source source;
     /* Each key has the number of its last record. In input that is read only once, a key whose
      * record this import has stored has that value's fingerprint instead, and one whose
@@ -153,8 +155,7 @@ static void count_erased(struct import *im, const void *key, size_t key_len, uin
                        key_escape(key, key_len, &text));
 }
 
-/* An import that was killed may have stored the record during its erasure. It may also have been
- * stored on purpose, so it is not deleted. */
+/* The record may have been stored again by mistake or on purpose, so it is not deleted. */
 static void report_survivor(struct import *im, const struct batch *batch, const struct slot *slot)
 {
     struct ops_error failure;
@@ -232,6 +233,7 @@ static void batch_finish(struct batch *batch)
             break;
         case SLOT_WAITING:
         case SLOT_SAME_HASH:
+        case SLOT_UNREADABLE:
         case SLOT_FAILED:
             im->counts.failed++;
             report_slot(im, batch, slot);
@@ -253,7 +255,9 @@ static void results_cb(struct kho *client, const struct kho_result *results, siz
     struct batch *batch = arg;
     struct import *im = batch->owner;
     (void)client;
-    if (!batch_writes(batch))
+    if (batch->step == BATCH_DELETE)
+        batch_apply_delete_results(batch, results, count);
+    else if (!batch_writes(batch))
         batch_apply_read_results(batch, results, count);
     else
         batch_apply_put_results(batch, results, count);
@@ -295,6 +299,8 @@ static int batch_call(struct batch *batch)
         return kho_put(client, name, batch->items, count, deadline_ms, results_cb, batch, NULL);
     if (batch->step == BATCH_GET)
         return kho_get(client, name, batch->items, count, deadline_ms, results_cb, batch, NULL);
+    if (batch->step == BATCH_DELETE)
+        return kho_del(client, name, batch->items, count, deadline_ms, results_cb, batch, NULL);
     return kho_stat(client, name, batch->items, count, deadline_ms, results_cb, batch, NULL);
 }
 
@@ -316,20 +322,16 @@ static void batch_continue(struct batch *batch)
     struct import *im = batch->owner;
     if (im->plan != NULL && batch_writes(batch))
         batch_plan_put(im, batch);
-    bool done = batch_collect_waiting(batch) == 0;
-
-    /* The ledger is read before a batch writes, and again after it has stored records (R14.11).
-     * That blocks, so store_records() does it outside the callbacks. */
-    bool ledger_due = done ? batch->has_stored : batch_writes(batch) && !batch->checked;
-    if (batch->guarded && ledger_due) {
-        batch->next = im->unchecked;
-        im->unchecked = batch;
-        uv_stop(&im->connection->loop); /* the loop must return, and not block */
+    if (batch_collect_waiting(batch) == 0) {
+        batch_finish(batch);
         return;
     }
 
-    if (done) {
-        batch_finish(batch);
+    /* The guard blocks, so store_records() calls it outside the callbacks (R14.11). */
+    if (batch->guarded && batch_writes(batch) && !batch->checked) {
+        batch->next = im->unchecked;
+        im->unchecked = batch;
+        uv_stop(&im->connection->loop); /* the loop must return, and not block */
         return;
     }
 
@@ -352,38 +354,14 @@ static void batch_continue(struct batch *batch)
     if (rc == 0)
         return;
 
-    /* The call could not start, so its records fail. The batch still continues, because it must
-     * check what it has stored, and then finish. */
+    /* The call could not start, so its records fail. */
     for (size_t i = 0; i < batch->count; i++) {
         struct slot *slot = &batch->slots[i];
-        if (slot->state != SLOT_WAITING && slot->state != SLOT_SAME_HASH)
+        if (!slot_is_open(slot))
             continue;
         slot->state = SLOT_FAILED;
         slot->status = rc;
     }
-    batch_continue(batch);
-}
-
-/* Deletes and reports a stored record of an erased key, unless the erasure has deleted it. */
-static void take_back(struct import *im, const struct slot *slot)
-{
-    struct ops_error failure;
-    struct key_text key;
-    int rc = guard_take_back(im->options->guard, &slot->guarded, slot->stored);
-    if (rc == KHO_ECHANGED)
-        return;
-    ops_fail(&failure, OPS_EUNHEALTHY, "%s was stored during its erasure, and %s; erase it again",
-             key_escape(slot->guarded.key, slot->guarded.key_len, &key),
-             rc == 0 ? "is now deleted without a receipt" : "could not be deleted");
-    im->options->failed(im->options->arg, &failure);
-}
-
-/* Applies the ledger to a batch whose puts have ended. */
-static void check_stored(struct import *im, struct batch *batch)
-{
-    for (const struct slot *slot = batch->slots; slot < batch->slots + batch->count; slot++)
-        if (slot->state == SLOT_STORED && slot->guarded.verdict == GUARD_ERASED)
-            take_back(im, slot);
     batch_finish(batch);
 }
 
@@ -403,7 +381,7 @@ static void check_waiting(struct batch *batch, int status)
     batch_continue(batch);
 }
 
-/* Gets the guard's verdict on what a list of batches is about to write, or has written. */
+/* Gets the guard's verdict on what a list of batches is about to write. */
 static int ask_guard(struct import *im, struct batch *batches, struct ops_error *error)
 {
     struct guard_key **keys = NULL;
@@ -412,7 +390,8 @@ static int ask_guard(struct import *im, struct batch *batches, struct ops_error 
         for (struct slot *slot = batch->slots; slot < batch->slots + batch->count; slot++) {
             slot->guarded.key = batch->bytes + slot->key;
             slot->guarded.key_len = slot->key_len;
-            if (slot->state == SLOT_WAITING || slot->state == SLOT_STORED)
+            slot->guarded.reserve = im->has_groups;
+            if (slot->state == SLOT_WAITING)
                 *ARRAY_PUSH(keys, count) = &slot->guarded;
         }
     int rc = guard_admit(im->options->guard, keys, count, error);
@@ -428,6 +407,12 @@ static void check_erasures(struct import *im)
     im->unchecked = NULL;
     int rc = ask_guard(im, next, &failure);
     if (rc != 0 && !im->stopping) {
+        if (rc == KHO_EDENIED) {
+            ops_detail(&failure, "%s", kho_denial(im->connection->client));
+            ops_detail(&failure,
+                       "an importing service needs the right 'write', which includes 'read', "
+                       "and the right 'list'");
+        }
         ops_detail(&failure, "the import stops here; run it again to continue");
         fail_import(im, &failure);
         im->stopping = true;
@@ -435,13 +420,7 @@ static void check_erasures(struct import *im)
 
     for (struct batch *batch = next; batch != NULL; batch = next) {
         next = batch->next;
-
-        /* A batch without items has nothing left to write, so this is its check after the
-         * writes. */
-        if (batch->item_count == 0)
-            check_stored(im, batch);
-        else
-            check_waiting(batch, rc);
+        check_waiting(batch, rc);
     }
     advance(im);
 }
@@ -633,13 +612,34 @@ static void preview_key(const struct import *im, struct import_result *plan)
     plan->keys[i].line = im->record.line;
 }
 
-/* Returns true if the current record is erased. A file has no versions, so any erasure of the key
- * counts. */
+/* Returns the version up to which erasures do not concern the current record (R14.19). */
+static struct kho_version record_version(const struct import *im)
+{
+    const struct kho_version proven = im->record.after_erasure;
+    return im->options->accept_erased && proven.counter <= im->accepted.counter ? im->accepted
+                                                                                : proven;
+}
+
 static bool record_is_erased(const struct import *im)
 {
-    return im->options->guard != NULL &&
-           guard_knows_erased(im->options->guard, im->record.key, im->record.key_len,
-                              (struct kho_version){0});
+    return im->options->guard != NULL && guard_knows_erased(im->options->guard, im->record.key,
+                                                            im->record.key_len, record_version(im));
+}
+
+/* Names a record that is not left out, if its key has been erased. A plan names all of them. */
+static void count_registered(struct import *im)
+{
+    const struct format_record *record = &im->record;
+    struct key_text text;
+    if (im->options->guard == NULL || record_version(im).counter == 0 ||
+        !guard_knows_erased(im->options->guard, record->key, record->key_len,
+                            (struct kho_version){0}))
+        return;
+
+    if (im->counts.registered++ < ERASED_NAMED_MAX || im->options->plan)
+        ops_warn(im->options->observer, "%s:%llu: %s was erased, and counts as a new registration",
+                 im->options->splitter.source, (unsigned long long)record->line,
+                 key_escape(record->key, record->key_len, &text));
 }
 
 /* Adds the current record to a batch, or skips it as a duplicate. Returns false if it must wait. */
@@ -675,7 +675,10 @@ static bool add_to_batch(struct import *im)
     batch_add(im->current, &im->record, number);
 
     struct slot *slot = &im->current->slots[im->current->count - 1];
+    if (!erased)
+        count_registered(im);
     slot->erased = erased;
+    slot->guarded.saved = record_version(im);
     im->current->has_erased |= erased;
     slot->may_replace = im->options->replace;
     slot->own = own;
@@ -832,6 +835,9 @@ static void store_records(struct import *im)
 {
     struct connection *connection = im->connection;
     im->collection_id = connection_collection_id(connection, im->options->collection);
+    const struct kho_collection_info *settings =
+        connection_collection(connection, im->options->collection);
+    im->has_groups = settings != NULL && settings->separator >= 0;
     if (im->plan != NULL)
         import_forecast_init(&im->forecast, connection, im->options);
 
@@ -881,6 +887,8 @@ static struct import *import_create(const struct import_options *options, struct
     im->options = options;
     im->error = error;
     error->status = 0;
+    if (options->guard != NULL)
+        im->accepted = ledger_view_newest(&options->guard->view);
     import_source_init(&im->source, options);
     return im;
 }
@@ -965,6 +973,8 @@ int import_dry_run(const struct import_options *options, struct import_result *r
         preview_key(im, ret_result);
         if (record_is_erased(im))
             count_erased(im, im->record.key, im->record.key_len, im->record.line);
+        else
+            count_registered(im);
 
         /* The import creates a collection with the default settings, which allow no expiry. */
         if (options->create && im->record.expires_s != 0 && !options->drop_expiry) {

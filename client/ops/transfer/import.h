@@ -27,6 +27,7 @@ struct import_options {
     /* It leaves out the erased keys, and has had a guard_check(). NULL is allowed. */
     struct guard *guard;
     bool accept_erasures; /* the erased keys are not named, and do not make the result incomplete */
+    bool accept_erased;   /* the erasures that `guard` knows at the start leave nothing out */
     bool erasable; /* the collection has or can get erasures, so `guard` must admit each write */
     /* Is called for each failure that does not end the import. failure->status is OPS_EFAILED for
      * an invalid record or a repeated key, OPS_EUNHEALTHY for a record that was stored
@@ -40,10 +41,11 @@ struct import_counts {
     uint64_t records; /* valid records in the input */
     uint64_t stored;
     uint64_t skipped;
-    uint64_t erased;   /* records that were left out because they have been erased */
-    uint64_t repeated; /* records replaced by a later one with the same key */
-    uint64_t failed;   /* invalid records, and records that could not be stored */
-    uint64_t bytes;    /* total size of the values stored */
+    uint64_t erased;     /* records that were left out because they have been erased */
+    uint64_t registered; /* records that count as new, although their keys have been erased */
+    uint64_t repeated;   /* records replaced by a later one with the same key */
+    uint64_t failed;     /* invalid records, and records that could not be stored */
+    uint64_t bytes;      /* total size of the values stored */
     /* In input that is read only once, the keys whose skipped record equals an earlier row. */
     uint64_t kept_earlier;
     double seconds;

@@ -94,10 +94,13 @@ uint64_t batch_own_after(const struct batch *batch, const struct slot *slot)
 
 size_t batch_collect_waiting(struct batch *batch)
 {
+    const enum slot_state wanted = batch->step == BATCH_GET      ? SLOT_SAME_HASH
+                                   : batch->step == BATCH_DELETE ? SLOT_UNREADABLE
+                                                                 : SLOT_WAITING;
     batch->item_count = 0;
     for (size_t i = 0; i < batch->count; i++) {
         const struct slot *slot = &batch->slots[i];
-        if (slot->state != (batch->step == BATCH_GET ? SLOT_SAME_HASH : SLOT_WAITING))
+        if (slot->state != wanted)
             continue;
         if (batch->resolving && !slot->has_token)
             continue;
@@ -159,9 +162,23 @@ static void keep_denial(struct batch *batch, const struct kho_result *result)
         batch->denial = abort_if_null(strdup(result->detail));
 }
 
+/* Selects the step that follows a look-up. */
+static void prepare_put(struct batch *batch)
+{
+    batch->step = batch->if_absent ? BATCH_CREATE : BATCH_PUT;
+    for (size_t i = 0; i < batch->count && batch->step != BATCH_GET; i++) {
+        if (batch->slots[i].state == SLOT_SAME_HASH)
+            batch->step = BATCH_GET;
+        else if (batch->slots[i].state == SLOT_UNREADABLE)
+            batch->step = BATCH_DELETE;
+    }
+
+    /* The ledger must be read again between the look-up and the put (R14.11). */
+    batch->checked = false;
+}
+
 void batch_apply_read_results(struct batch *batch, const struct kho_result *results, size_t count)
 {
-    bool needs_get = false;
     for (size_t i = 0; i < count && i < batch->item_count; i++) {
         struct slot *slot = &batch->slots[batch->slot_of[i]];
         int status = results[i].status;
@@ -184,7 +201,7 @@ void batch_apply_read_results(struct batch *batch, const struct kho_result *resu
 
         /* The record waits for the put, unless the checks below skip it, refuse it or need a
          * get. */
-        slot->state = SLOT_WAITING;
+        slot->state = replaceable && batch->guarded ? SLOT_UNREADABLE : SLOT_WAITING;
         batch->found_keys |= status == 0;
         slot->found_bytes = status == 0 ? BATCH_RECORD_OVERHEAD_BYTES + results[i].value_len : 0;
         guard_observe(&slot->guarded, &results[i]);
@@ -204,13 +221,21 @@ void batch_apply_read_results(struct batch *batch, const struct kho_result *resu
             slot->state = SLOT_FAILED;
             slot->status = KHO_ECHANGED;
         }
-        needs_get |= slot->state == SLOT_SAME_HASH;
     }
+    prepare_put(batch);
+}
 
-    batch->step = needs_get ? BATCH_GET : batch->if_absent ? BATCH_CREATE : BATCH_PUT;
-
-    /* The ledger must be read again between this look-up and the put (R14.11). */
-    batch->checked = false;
+void batch_apply_delete_results(struct batch *batch, const struct kho_result *results, size_t count)
+{
+    for (size_t i = 0; i < count && i < batch->item_count; i++) {
+        struct slot *slot = &batch->slots[batch->slot_of[i]];
+        keep_denial(batch, &results[i]);
+        slot->status = results[i].status;
+        slot->state = slot->status == 0 ? SLOT_WAITING : SLOT_FAILED;
+        guard_observe(&slot->guarded,
+                      &(struct kho_result){.status = KHO_ENOTFOUND, .version = results[i].version});
+    }
+    prepare_put(batch);
 }
 
 void batch_apply_put_results(struct batch *batch, const struct kho_result *results, size_t count)
@@ -222,7 +247,6 @@ void batch_apply_put_results(struct batch *batch, const struct kho_result *resul
         slot->status = results[i].status;
         slot->has_token = results[i].outcome == KHO_IN_DOUBT;
         slot->token = results[i].token;
-        slot->stored = results[i].version;
         keep_denial(batch, &results[i]);
 
         /* A create may have failed merely because the key exists, so a stat decides about its
@@ -240,7 +264,6 @@ void batch_apply_put_results(struct batch *batch, const struct kho_result *resul
 
         bool gives_up = conflict ? batch->tries >= BATCH_CONFLICTS_MAX
                                  : !retry || batch->tries >= BATCH_TRIES_MAX;
-        batch->has_stored |= slot->status == 0;
         if (slot->status == 0)
             slot->state = SLOT_STORED;
         else if (gives_up)

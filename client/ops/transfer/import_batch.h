@@ -5,7 +5,8 @@
  * If the keys are expected to be new, a put with KHO_IF_ABSENT comes first, which saves a round
  * trip. Only the records that it has not stored take the other steps.
  *
- * A *guarded* batch takes the steps of guard.h, without placeholders. */
+ * A *guarded* batch takes the steps of guard.h. It deletes a record that is unreadable, because its
+ * put needs a version to depend on. */
 #ifndef KHO_CLIENT_OPS_TRANSFER_IMPORT_BATCH_H
 #define KHO_CLIENT_OPS_TRANSFER_IMPORT_BATCH_H
 
@@ -23,11 +24,12 @@ enum { BATCH_BYTES_MAX = 1 << 20, BATCH_TRIES_MAX = 4, BATCH_CONFLICTS_MAX = 16 
 /* What a record counts towards a quota besides its value (client/doc/access.md). */
 enum { BATCH_RECORD_OVERHEAD_BYTES = 48 };
 
-enum batch_step { BATCH_CREATE, BATCH_STAT, BATCH_GET, BATCH_PUT };
+enum batch_step { BATCH_CREATE, BATCH_STAT, BATCH_GET, BATCH_DELETE, BATCH_PUT };
 
 enum slot_state {
-    SLOT_WAITING,   /* waiting for a stat or a put */
-    SLOT_SAME_HASH, /* waiting for a get */
+    SLOT_WAITING,    /* waiting for a stat or a put */
+    SLOT_SAME_HASH,  /* waiting for a get */
+    SLOT_UNREADABLE, /* waiting for a delete */
     SLOT_STORED,
     SLOT_SKIPPED,  /* the cluster already has this value */
     SLOT_REPEATED, /* replaced by a later record with the same key */
@@ -56,9 +58,8 @@ struct slot {
     bool has_earlier_row; /* that other value is the one of a slot in the chain `earlier` */
     size_t found_bytes;   /* what the key's existing record counts towards a quota, or 0 */
     struct guard_key guarded;
-    struct kho_version stored; /* the version of its put, in SLOT_STORED */
-    bool erased;               /* it gets only a stat */
-    bool survives;             /* it is erased, but the stat has found its value */
+    bool erased;   /* it gets only a stat */
+    bool survives; /* it is erased, but the stat has found its value */
     bool has_token;
     struct kho_token token;
 };
@@ -82,7 +83,6 @@ struct batch {
     bool store_all;  /* equal records are written too */
     bool if_absent;  /* a key that has any record is skipped */
     bool checked;    /* the guard has admitted its keys since the latest stat */
-    bool has_stored; /* a put has succeeded */
     bool has_erased; /* a slot is `erased`, so the first step must be a stat */
     bool found_keys; /* the cluster already had one of the keys */
     char *denial;    /* names the missing right if a slot has KHO_EDENIED; owned, may be NULL */
@@ -117,12 +117,21 @@ static inline bool batch_writes(const struct batch *batch)
     return batch->step == BATCH_CREATE || batch->step == BATCH_PUT;
 }
 
+/* Returns true if the slot has no outcome yet. */
+static inline bool slot_is_open(const struct slot *slot)
+{
+    return slot->state <= SLOT_UNREADABLE;
+}
+
 /* Fills `items` from the slots that wait for the current step. Returns their number. */
 size_t batch_collect_waiting(struct batch *batch);
 /* Applies the results of a stat or a get, and selects the next step. A record that the cluster
  * already has with the same value is marked SLOT_SKIPPED, and is not written. One that it has with
  * another value fails with KHO_ECHANGED, unless `may_replace` or `own` allows replacing it. */
 void batch_apply_read_results(struct batch *batch, const struct kho_result *results, size_t count);
+/* Applies the results of a delete, and selects the next step. */
+void batch_apply_delete_results(struct batch *batch, const struct kho_result *results,
+                                size_t count);
 /* Applies the results of a put, and selects the next step. A write that is in doubt waits for a
  * retry with its token, and is repeated only if that finds that it was not applied. There are up to
  * BATCH_TRIES_MAX attempts in total. A guarded put whose key keeps changing gets

@@ -49,15 +49,26 @@ def test_a_write_after_a_lost_erasure_returns_only_with_consent(new):
     assert values(rebuilt, "cases") == values(main, "cases") == ["loaded", "loaded"]
 
 
-def test_an_import_names_a_person_who_may_have_registered_again(new):
+def test_only_an_export_that_knew_the_erasure_proves_a_new_registration(new):
     main = new()
     fill(main, "cases", "real")
+    main.kho("export", "cases", "old.kho")
     erase(main)
     fill(main, "cases", "again", ["p1"])
-    main.kho("export", "cases", "cases.kho")
-    main.kho("collection", "drop", "cases", "--yes")
+    main.kho("export", "cases", "new.kho")
 
-    assert "p1 is left out" in main.kho("import", "cases", "cases.kho", "--create", expect=8).text
+    def imported(file, *options, expect=0):
+        main.kho("collection", "drop", "cases", "--yes")
+        return main.kho("import", "cases", file, "--create", *options, expect=expect).text
+
+    assert "p1 is left out" in imported("old.kho", expect=8)
     assert values(main, "cases") == ["", "real"]
-    main.kho("import", "cases", "cases.kho", "--accept-erased")
+    assert "p1 was erased, and counts as a new registration" in imported("new.kho")
+    assert values(main, "cases") == ["again", "real"]
+
+    say("the proof does not cover a later erasure")
+    erase(main)
+    assert "p1 is left out" in imported("new.kho", expect=8)
+    assert values(main, "cases") == ["", "real"]
+    assert "p1 was erased, and counts as a new registration" in imported("new.kho", "--accept-erased")
     assert values(main, "cases") == ["again", "real"]

@@ -148,8 +148,7 @@ def test_the_guide_finds_the_records_that_a_copy_has_brought_back(main):
     copy_with_erasures(main)
     main.kho("import", "citizens", "citizens.kho", "--accept-erased")
     commands = blocks("erasure.md", "Check past erasures")[1]
-    text = "".join(main.kho(*line.replace("people", "citizens").split()[1:], expect=code).text
-                   for line, code in zip(commands.splitlines(), (0, 8)))
+    text = "".join(main.kho(*line.replace("people", "citizens").split()[1:]).text for line in commands.splitlines())
     assert sorted(re.findall(r"(\S+) was erased", text)) == ["001099012345/name", "001099012345/tax", "2/name"]
 
 

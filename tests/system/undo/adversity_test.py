@@ -280,32 +280,7 @@ def test_an_erasure_prevails_at_any_moment_of_a_writer(office, command):
     assert office.people().keys() == set(keys) - erased
 
 
-def test_an_import_takes_back_a_new_key_that_was_in_flight_during_its_erasure(office):
-    """The import is paused ever later after each piece of input, until an erasure has overtaken a put."""
-    expected = set()
-    with open(path("errors"), "wb") as errors, subprocess.Popen(
-            [KHO, "--dir", office.cluster.dir, "import", "people", "-", "--format", "jsonl", "--deadline", "2m",
-             "--accept-erasures"],
-            stdin=subprocess.PIPE, stderr=errors, bufsize=0) as process:
-        for piece in range(200):
-            keys = ["%d-%d/a" % (piece, number) for number in range(300)]
-            process.stdin.write("".join('{"id": "%s"}\n' % key for key in keys).encode())
-            time.sleep(0.001 * 1.3 ** (piece % 25))
-            process.send_signal(signal.SIGSTOP)
-            try:
-                office.civil.erase_groups("people", [key[:-2] for key in keys[::100]], accept_absent=True)
-            finally:
-                process.send_signal(signal.SIGCONT)
-            expected |= set(keys) - set(keys[::100])
-            wait_for("the piece", lambda: office.civil.stat_batch("people", keys[-1:])[0])
-            if os.path.getsize(path("errors")) > 0:
-                break
-    with open(path("errors")) as errors:
-        assert "was stored during its erasure, and is now deleted" in errors.read()
-    assert process.returncode == PARTIAL and office.people().keys() == expected
-
-
-def test_a_repeated_import_reports_what_a_killed_one_has_stored_after_an_erasure(office):
+def test_an_import_reports_what_an_earlier_one_has_stored_after_an_erasure(office):
     words = "import", "people", "-", "--format", "jsonl"
     office.civil.erase_groups("people", ["1", "2", "3"], accept_absent=True)
     office.kho(*words, "--accept-erased", stdin=b'{"id": "1/a"}\n{"id": "2/a", "registered": "again"}\n')

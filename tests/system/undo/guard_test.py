@@ -1,5 +1,5 @@
 """No writer of old values revives a record whose erasure comes at the worst moment, unless its guard has one of the
-bugs in tests/mutation/command_bugs.h (R14.11)."""
+bugs in tests/mutation/command_bugs.h (R14.11). Nor does a legal hold keep such a record (R14.7)."""
 
 import itertools
 import os
@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import BIN, Program, moment, path
+from harness import BIN, KHO, Program, moment, path, run
 from office import KEY_FILE, Office
 
 pytestmark = pytest.mark.unsanitized
@@ -40,13 +40,18 @@ def prepare(office, writer, key, is_new):
     return "import", "people", "input.jsonl"
 
 
-def revives(office, writer, is_new, stop, mutation):
-    citizen = str(next(citizens))
-    program = Program(f"{BIN}/kho-mutated", "--dir", office.cluster.dir, "--deadline", "2m",
-                      *prepare(office, writer, citizen + "/a", is_new),
+def stopped(office, words, stop, mutation=""):
+    """Runs a command up to the moment `stop`."""
+    program = Program(f"{BIN}/kho-mutated", "--dir", office.cluster.dir, "--deadline", "2m", *words,
                       environment={"KHO_STOP": stop, "KHO_MUTATION": mutation})
     event = os.waitid(os.P_PID, program.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
     assert event.si_code == os.CLD_STOPPED, program.wait(expect=None)
+    return program
+
+
+def revives(office, writer, is_new, stop, mutation):
+    citizen = str(next(citizens))
+    program = stopped(office, prepare(office, writer, citizen + "/a", is_new), stop, mutation)
     office.civil.erase_groups("people", [citizen], accept_absent=True)
     program.process.send_signal(signal.SIGCONT)
     assert program.wait(expect=None).code in (0, 1, 8)
@@ -55,7 +60,7 @@ def revives(office, writer, is_new, stop, mutation):
 
 @pytest.mark.parametrize("writer, is_new, stop, mutation", (
     ("import", True, "BEFORE_ADMISSION", "ledger_read_once"),
-    ("import", True, "AFTER_ADMISSION", "nothing_taken_back"),
+    ("import", True, "AFTER_ADMISSION", "placeholder_omitted"),
     ("restore", True, "BEFORE_ADMISSION", "ledger_read_once"),
     ("restore", True, "AFTER_ADMISSION", "placeholder_omitted"),
     ("restore", False, "AFTER_ADMISSION", "any_tombstone_accepted"),
@@ -63,3 +68,37 @@ def revives(office, writer, is_new, stop, mutation):
 def test_only_a_mutated_guard_revives_a_record(office, writer, is_new, stop, mutation):
     assert not revives(office, writer, is_new, stop, "")
     assert revives(office, writer, is_new, stop, mutation)
+
+
+@pytest.mark.parametrize("options", ((), ("--accept-erased",)))
+def test_an_import_never_stores_a_new_key_after_the_erasure_of_its_group(office, options):
+    """It would not help to delete the key afterwards, because the import may be killed first."""
+    citizen = str(next(citizens))
+    program = stopped(office, (*prepare(office, "import", citizen + "/a", True), *options), "AFTER_ADMISSION")
+    office.civil.erase_groups("people", [citizen], accept_absent=True)
+    program.process.send_signal(signal.SIGCONT)
+    assert citizen + "/a is left out" in program.wait(expect=8).text
+    office.collect()
+    answer = run(KHO, "audit", "who", "audit", "people", citizen + "/a", "--json").json()
+    assert not any("wrote" in row["actions"] for row in answer["accesses"] if row["collection"] == "people")
+
+
+@pytest.mark.parametrize("stop, whole", (("AFTER_COPY", False), ("BEFORE_SEAL", False), ("BEFORE_SEAL", True)))
+def test_a_hold_fails_if_its_record_is_erased_before_the_seal(office, stop, whole):
+    erased, other = str(next(citizens)), str(next(citizens))
+    office.civil.put_batch("people", {erased + "/a": "old", other + "/a": "old"})
+    before = office.kho("cluster", "map", "--json").json()["collections"]
+    program = stopped(office, ("hold", "add", "case", "people", *(() if whole else ("--group", erased, other))), stop)
+    office.civil.erase_groups("people", [erased])
+    program.process.send_signal(signal.SIGCONT)
+    assert "were erased while they were copied" in " ".join(program.wait(expect=6).text.split())
+    assert office.kho("cluster", "map", "--json").json()["collections"] == before, "not even the trash has the copy"
+
+
+def test_a_hold_ignores_the_erasure_of_other_records(office):
+    erased, held = str(next(citizens)), str(next(citizens))
+    office.civil.put_batch("people", {erased + "/a": "old", held + "/a": "old"})
+    program = stopped(office, ("hold", "add", "case", "people", "--group", held), "BEFORE_SEAL")
+    office.civil.erase_groups("people", [erased])
+    program.process.send_signal(signal.SIGCONT)
+    assert "holds 1 record" in program.wait().text

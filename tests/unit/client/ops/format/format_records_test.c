@@ -59,6 +59,29 @@ static void expect_damage(const char *file, size_t len, const char *before, cons
     }
 }
 
+/* A header with both optional fields is read back, and its hash covers them. */
+static void test_records_after_erasure(void **state)
+{
+    (void)state;
+    const struct splitter_options options = {.format = &format_records, .source = "f"};
+    const struct format_record record = {.key = (const uint8_t *)"k",
+                                         .key_len = 1,
+                                         .value = (const uint8_t *)"",
+                                         .expires_s = UINT32_MAX,
+                                         .after_erasure = {INT64_MAX, UINT32_MAX}};
+    char file[FORMAT_PREFIX_MAX];
+    size_t header_len = format_records.write_prefix(&record, (uint8_t *)file) - 1;
+    size_t len = header_len + 1 + (size_t)sprintf(file + header_len + 1, "\nend 1\n");
+    assert_non_null(strstr(file, "1 0 4294967295 after 7fffffffffffffffffffffff "));
+    expect_with(&options, file, len, "k@1=|");
+
+    for (size_t bit = 0; bit < 8 * header_len; bit++) {
+        file[bit / 8] = (char)(file[bit / 8] ^ 1 << bit % 8);
+        expect_damage(file, len, "", "!f:1: ");
+        file[bit / 8] = (char)(file[bit / 8] ^ 1 << bit % 8);
+    }
+}
+
 /* Every flipped bit and every truncation of a "records" file is detected. */
 static void test_records_damage(void **state)
 {
@@ -196,9 +219,9 @@ static void test_largest_records(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_records),         cmocka_unit_test(test_records_damage),
-        cmocka_unit_test(test_records_expiry),  cmocka_unit_test(test_records_headers),
-        cmocka_unit_test(test_largest_records),
+        cmocka_unit_test(test_records),         cmocka_unit_test(test_records_after_erasure),
+        cmocka_unit_test(test_records_damage),  cmocka_unit_test(test_records_expiry),
+        cmocka_unit_test(test_records_headers), cmocka_unit_test(test_largest_records),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -54,6 +54,28 @@ static void test_guard(void **state)
     batch_destroy(batch);
 }
 
+/* A guarded put replaces an unreadable record only on the condition of the import's own tombstone.
+ */
+static void test_guard_of_damaged_record(void **state)
+{
+    (void)state;
+    struct batch *batch = batch_of_one(BATCH_STAT);
+    batch->guarded = true;
+    assert_int_equal(batch_collect_waiting(batch), 1);
+    batch_apply_read_results(batch, &(struct kho_result){.status = KHO_EDAMAGED}, 1);
+    assert_int_equal(batch->step, BATCH_DELETE);
+    assert_int_equal(batch_collect_waiting(batch), 1);
+    batch_apply_delete_results(batch, &(struct kho_result){.version = {9, 0}}, 1);
+    assert_true(batch->step == BATCH_PUT && !batch->checked);
+
+    batch->checked = true;
+    batch->slots[0].guarded.verdict = GUARD_ADMITTED;
+    assert_int_equal(batch_collect_waiting(batch), 1);
+    assert_int_equal(batch->items[0].condition, KHO_IF_ABSENT);
+    assert_int_equal(batch->items[0].version.counter, 9);
+    batch_destroy(batch);
+}
+
 /* A write that later ones have hidden is not repeated, and does not stop the import. */
 static void test_undecidable(void **state)
 {
@@ -169,10 +191,10 @@ static void test_crafted_key(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_guard),         cmocka_unit_test(test_crafted_key),
-        cmocka_unit_test(test_crafted_value), cmocka_unit_test(test_key_is_not_new),
-        cmocka_unit_test(test_undecidable),   cmocka_unit_test(test_in_doubt),
-        cmocka_unit_test(test_not_applied),
+        cmocka_unit_test(test_guard),          cmocka_unit_test(test_guard_of_damaged_record),
+        cmocka_unit_test(test_crafted_key),    cmocka_unit_test(test_crafted_value),
+        cmocka_unit_test(test_key_is_not_new), cmocka_unit_test(test_undecidable),
+        cmocka_unit_test(test_in_doubt),       cmocka_unit_test(test_not_applied),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
