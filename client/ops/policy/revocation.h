@@ -12,7 +12,7 @@
  * An empty record therefore marks them. Only admins can write it. The revocation of an admin whose
  * name is "mirror", or begins with "mirror-", stores one in kho.health. A mirror stores one for its
  * own key in the target's kho.mirror. */
-enum { CONFINED_KEY_SIZE = sizeof "confined/" + 2 * KHO_FINGERPRINT_SIZE };
+enum { CONFINED_KEY_SIZE = (int)sizeof "confined/" + 2 * KHO_FINGERPRINT_SIZE };
 /* Writes the key of that record to `ret_key`, and returns `ret_key`. */
 const char *confined_key(const uint8_t fingerprint[KHO_FINGERPRINT_SIZE],
                          char ret_key[CONFINED_KEY_SIZE]);

@@ -468,6 +468,6 @@ def test_an_export_through_a_dangling_link_is_private_and_says_how_to_import_it_
 def test_an_export_has_the_stanzas_of_every_earlier_import(cluster):
     for content, *options in (b"Source: a\n", "--key", "Source"), (b"Package: b\n",):
         cluster.kho("import", "stanzas", "-", "--format", "deb822", "--create", *options, stdin=content)
-    counts = cluster.kho("export", "stanzas", "out.deb822", "--json").json()
+    counts = cluster.kho("export", "stanzas", "out.deb822", "--json", expect=8).json()
     assert (counts["records"], counts["invalid"], counts["other_keys"]) == (2, 0, 1)
     assert b"Source: a\n" in Path(path("out.deb822")).read_bytes()

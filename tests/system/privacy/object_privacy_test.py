@@ -210,7 +210,7 @@ def test_erased_chunks_return_with_no_restore_undrop_or_mirror(main, clusters):
     main.kho("collection", "create", "scans", "--objects")
     main.grant("dpo", "scans", "erase")
     erase(main, "1/scan", "--accept-absent")
-    main.kho("restore", "backups", "scans", "--as", "old", *KEY, "--yes")
+    main.kho("restore", "backups", "scans", "--as", "old", *KEY, "--yes", expect=8)
     assert found(main, "old") == (OTHERS, set())
     main.kho(*mirror)
     entry, = (row["entry"] for row in spare.kho("trash", "ls", "--json").json()["trash"])

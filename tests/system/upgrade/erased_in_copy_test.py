@@ -156,7 +156,7 @@ def test_the_erasures_under_a_name_reach_its_earlier_points_whatever_becomes_of_
     for command in () if is_stored else FATES[fate]:
         moved.kho(*command.split())
 
-    moved.restore("cases", "--point", "1", "--as", "look")
+    moved.restore("cases", "--point", "1", "--as", "look", expect=8)
     moved.restore("cases", "--point", "1", "--as", "cases-old", "--take-over")
     assert (moved.keys("look"), moved.keys("cases-old")) == (["p2", "p3"], ["p1", "p2", "p3"])
 
@@ -171,7 +171,7 @@ def test_the_erasures_under_a_name_reach_its_earlier_points_whatever_becomes_of_
 def test_a_marker_outlasts_a_distrust(stored):
     moved = stored("moved-merged")
     moved.restore("cars", "--take-over", "--distrust-erasures-after", "1", directory="elsewhere")
-    moved.restore("cases", "--point", "1", "--as", "look")
+    moved.restore("cases", "--point", "1", "--as", "look", expect=8)
     assert moved.keys("look") == ["p2", "p3"]
 
 
@@ -185,7 +185,7 @@ def test_another_cluster_gets_the_markers(stored, new, way):
         moved.back_up("elsewhere")
         target.restore(directory="elsewhere")
 
-    target.restore("cases", "--point", "1", "--as", "look")
+    target.restore("cases", "--point", "1", "--as", "look", expect=8)
     assert target.keys("look") == ["p2", "p3"]
 
 
@@ -202,7 +202,7 @@ def test_the_first_sync_repairs_a_mirrored_copy_and_spreads_no_erasure_of_a_copy
 
 def test_a_copy_in_service_is_restored_as_itself_and_erased_through_its_original(stored, new):
     moved = stored("moved-granted")
-    moved.restore("cases", "--point", "1", "--take-over")
+    moved.restore("cases", "--point", "1", "--take-over", expect=8)
     assert (moved.keys("cases"), moved.keys("cases-old")) == (["p2", "p3"], ["p1", "p2", "p3"])
 
     rebuilt = new()
@@ -264,7 +264,7 @@ def test_an_erasure_among_copies_applies_once_their_original_has_arrived(stored,
         assert "erased this key of trial: p2" in site.mirror_to(other, "cases", expect=6).text
         site.kho("del", "trial", "p2")
         site.mirror_to(other, "cases")
-        promote(other, site, "--accept-grants", "--yes")
+        promote(other, site, "cases", "--accept-grants", "--yes")
     else:
         other.restore("cases")
 
