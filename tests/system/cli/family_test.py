@@ -354,7 +354,12 @@ def test_a_restore_replaces_the_collection_that_a_policy_has_created(main, new, 
         say("a collection that has been renamed joins no family that has records")
         assert "drop it with --permanent" in refusal(other, name, "--take-over")
         other.kho("collection", "drop", name, "--permanent", "--yes")
-    other.restore(name, "--take-over")
+    elif used:
+        say("the replaced collection did not know the erasure, and an undrop would bring it back")
+        assert "erased key, stored again: p1" in refusal(other, name, "--take-over")
+    other.restore(name, "--take-over", *["--accept-erasures"] * (name == "cases"))
+    trash = [values(other, row["entry"]) for row in other.kho("trash", "ls", "--json").json()["trash"]]
+    assert trash == ([["", "early"]] if name == "cases" else [] if used else [["", ""]])
     assert (KEPT in create(other, "cases", expect=6)) == (name == "files")
     import_people(other, name, "--if-absent", expect=8)
     assert values(other, name) == ONLY_SECOND

@@ -392,6 +392,8 @@ int erasures_plan_lost(struct restore_plan *plan, struct ops_error *error)
                 family_is_copy(dataset, other->settings.dataset))
                 restored = other->settings.dataset;
 
+        const uint64_t named = restore_creates(item) ? dataset_joined(plan, item) : 0;
+        item->lost.namesake = family_akin(named, dataset) ? 0 : named;
         rc = lost_erasures_find(&item->lost, &plan->inventory, plan->remote.connection, dataset,
                                 restored, options->accept_erased, error);
         if (rc == 0 && item->lost.newer > 0 && !options->accept_erasures && !options->accept_erased)

@@ -41,7 +41,8 @@ static int find_entries(struct lost_erasures *lost, const struct inventory *inve
         lost->entries.is_known = ledger_view_implies;
         lost->entries.known_arg = &known;
         lost->entries.date_ms = kho_max(connection_date_ms(connection), wall_clock_ms());
-        rc = ledger_view_update(&known, connection, lost->dataset, error);
+        rc = ledger_view_update(&known, connection,
+                                lost->namesake != 0 ? lost->namesake : lost->dataset, error);
         if (rc == 0)
             rc = inventory_load_ledger(inventory, root, &lost->entries, error);
     } while (rc == 0 && ledger_view_has_failed(&known));
@@ -98,7 +99,8 @@ static void record_visit(void *arg, const struct kho_result *record)
 static bool is_reached(const struct lost_erasures *lost, const struct kho_collection_info *one)
 {
     return one->kind == KHO_COLLECTION_ORDINARY && one->state != KHO_COLLECTION_FILLING &&
-           family_same(one->dataset, lost->dataset);
+           (family_same(one->dataset, lost->dataset) ||
+            (lost->namesake != 0 && family_same(one->dataset, lost->namesake)));
 }
 
 int lost_erasures_find(struct lost_erasures *lost, const struct inventory *inventory,
@@ -108,7 +110,7 @@ int lost_erasures_find(struct lost_erasures *lost, const struct inventory *inven
     /* An original that comes alone brings its whole ledger anyway. */
     const struct kho_policy *target = &inventory->heads[0].policy;
     const uint64_t root = root_of(inventory, dataset);
-    if (restored == root && !has_relative(target, root))
+    if (restored == root && lost->namesake == 0 && !has_relative(target, root))
         return 0;
 
     /* A ledger of the root would make a later restore think that the target has dropped that. */
