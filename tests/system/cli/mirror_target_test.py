@@ -99,14 +99,14 @@ def test_a_restore_in_the_source_does_not_let_the_erasure_of_the_target_return(n
     fill(main, "cases", "real", ["p1"])
     mirror(main, spare, "--accept-erased")
 
-    say("the restored record has its old version, and the old copy stays")
+    say("the source has learnt the erasure, so its restore leaves the old version out")
     main.restore("cases", "--point", "1", "--take-over")
     main.kho("erase", "cases", "p2", "--receipt", "receipts-main")
-    assert "this key of cases: p1" in mirror(main, spare, expect=6).text
-    assert values(spare, "cases", KEYS) == ["real", "", "real"]
+    mirror(main, spare)
+    assert values(main, "cases", KEYS) == values(spare, "cases", KEYS) == ["", "", "real"]
 
     fill(main, "cases", "again", ["p1"])
-    mirror(main, spare, "--accept-erased")
+    mirror(main, spare)
     assert values(spare, "cases", KEYS) == ["again", "", "real"]
 
 
