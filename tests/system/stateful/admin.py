@@ -38,7 +38,6 @@ class Command:
     options: list = field(default_factory=list)  # each is a name, or a (name, value)
     stdin: bytes = b""
     successes: tuple = (0, PARTIAL)  # Any other exit code is a refusal.
-    essential: list = field(default_factory=list)  # the options without which it must be refused
     site: object = None  # For a slip, these two can replace the cluster and the party.
     party: str = None
     slips: list = field(default_factory=list)  # of (habit, Command, effect), besides those that suit every command
@@ -57,12 +56,10 @@ class Admin:
     def __init__(self, seed):
         self.seed, self.random, self.file_count = seed, random.Random("admin %s" % seed), 0
         self.habits = [habit for habit in HABITS if seed is not None and self.random.random() < 0.6]
-        self.is_old = False  # The commands are those of release 0.4.0, which takes a row of a list for a key.
         self.zone = self.random.choice(ZONE_MINUTES) if "zones" in self.habits else 0  # that of the machine
 
-    def begin_step(self, number, is_old):
+    def begin_step(self, number):
         """Makes the choices in a step independent of those before it."""
-        self.is_old = is_old
         self.random.seed("admin %s in step %d" % (self.seed, number))
 
     def does(self, habit, chance=0.5):
@@ -149,7 +146,7 @@ class Admin:
 
         # A command may refuse these lists, but it must not miss a key of theirs.
         slips = [("typos", listing(self._text([form % key for key in keys])), DOES_THE_SAME)
-                 for form in ('"%s"', "%s ", "%s\tAn", *("%s,An", "%s An") * (not self.is_old)) if not command.has("--escaped")]
+                 for form in ('"%s"', "%s ", "%s\tAn", "%s,An", "%s An") if not command.has("--escaped")]
         slips.append(("typos", listing("\n".join(keys).encode("utf-16")), DOES_THE_SAME))
         if len(keys) > 1:
             slips += [("repetitions", listing(*((key + "\n").encode() for key in keys)), DOES_THE_SAME)] * 8
@@ -200,8 +197,7 @@ class Admin:
 
     def slip(self, command):
         """Returns a wrong form of the command and its permitted effect, or None."""
-        slips = [("omissions", command.minus(name), MUST_FAIL) for name in command.essential * 4]
-        slips += [*command.slips, *self._argument_slips(command), *self._option_slips(command)]
+        slips = [*command.slips, *self._argument_slips(command), *self._option_slips(command)]
         slips = [slip[1:] for slip in slips if slip[0] in self.habits]
         return self.random.choice(slips) if slips and self.random.random() < 0.5 else None
 

@@ -1,6 +1,8 @@
 """A real secured cluster for the model's steps, and the real keys and values for the model's symbols."""
 
 import copy
+import functools
+import importlib.util
 import os
 import re
 import shutil
@@ -8,10 +10,11 @@ import signal
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 import raw_objects
 from certs import CA
-from harness import KHO, NODE, ROOT, Sandbox, add_cleanup, check, enter_network_namespace, path, pause, run
+from harness import BIN, KHO, NODE, ROOT, Sandbox, add_cleanup, check, enter_network_namespace, path, pause, run
 from members import free_ports
 from state import ADMIN, JOBS, OFFICER, OTHER_ADMIN, SERVICES, has_objects
 
@@ -44,6 +47,15 @@ def put(client, collection, key, value, number):
         client.put(collection.name, REAL[key], "%s,%s,put" % (REAL[key], value))
 
 
+@functools.cache
+def old_binding(old):
+    """Loads an earlier release's Python binding from its build directory, because today's library refuses its nodes."""
+    spec = importlib.util.spec_from_file_location("old_kho", old + "/source/client/bindings/python/src/kho/__init__.py")
+    sys.modules[spec.name] = importlib.util.module_from_spec(spec)
+    spec.loader.exec_module(sys.modules[spec.name])
+    return sys.modules[spec.name]
+
+
 class Authority:
     """The CA and the backups' key. All sequences share them, because only a cluster knows revocations."""
 
@@ -58,14 +70,14 @@ class Authority:
 
 
 class Cluster:
-    """One node or three, and one open client per party. `old` is the directory of an earlier release's programs, or None."""
+    """One node or three, and one open client per party. `old` is an earlier release's build directory, or None."""
 
     def __init__(self, clusters, authority, label, size, old=None):
-        self.certs, self.clients = authority.certs, {}
-        self.tool, program = (old + "/kho", old + "/kho-node") if old else (KHO, NODE)
+        self.certs, self.clients, self.old = authority.certs, {}, old
+        self.tool, program = (old + "/bin/kho", old + "/bin/kho-node") if old else (KHO, NODE)
         self.map = self.probed = None  # the latest map, and the circumstances in which the services' rights were tried
         self.ids = {}  # the id for each case, and for each (dataset, identity) of the model
-        self.datasets, self.contents = {}, {}  # per name, the data set and the records, as they were last read
+        self.contents = {}  # per name, the records as they were last read
         self.garbage = {}  # per name, the records that no head names
         self.newest_ms = 0  # the time of the newest version that a listing has shown
         self.nodes = {name: clusters.member(label + name, "127.0.0.1:%d" % port, certs=self.certs[name],
@@ -97,8 +109,9 @@ class Cluster:
     def client(self, party):
         import kho
         if party not in self.clients:
-            self.clients[party] = kho.connect(self.seeds, certs=self.certs[party], deadline_ms=30000,
-                                              refuse_objects="off")
+            with mock.patch.dict(os.environ, KHO_LIBRARY=(self.old or os.path.dirname(BIN)) + "/lib/libkho.so.1"):
+                self.clients[party] = (old_binding(self.old) if self.old else kho).connect(
+                    self.seeds, certs=self.certs[party], deadline_ms=30000, refuse_objects="off")
         return self.clients[party]
 
     def disconnect(self, *parties):
@@ -136,7 +149,7 @@ class Cluster:
 
     def upgrade(self):
         self.disconnect()
-        self.tool, self.probed = KHO, None
+        self.tool, self.old = KHO, None
         for node in self.nodes.values():
             node.stop()
             node.program = NODE

@@ -1,31 +1,35 @@
 """Random sequences of writes, policy changes, holds, erasures, renames, imports, backups, restores, undos, failovers
 and faults keep the promises of the guides, although the admin makes slips. After each step, real secured clusters
-are compared with a model.
+are compared with a model. Other sequences mix up names, files and directories, and check only the properties.
 
 Settings:
     sequences=50   the number of sequences
     jobs=8         how many run at once; a sequence mostly waits, and keeps a core busy for a seventh of its time
     steps=30       their length
     seed=N         the seed of the first sequence, from which the others count upward; 0 selects a new one
-    old=DIRECTORY  has the programs of release 0.4.0, on which every third sequence then begins, and also a replay
+    old=DIRECTORY  is the build of release 0.5.0, on which every third sequence of slips then begins, and also a replay
     replay=STEPS   takes only this sequence, as a failure has printed it; without a seed, the admin makes no slip
 """
 
 import collections
 import contextlib
+import functools
 import io
 import multiprocessing
 import random
+import re
 from concurrent.futures import ProcessPoolExecutor, as_completed
 
 import pytest
 
-from cluster import Authority
+from admin import Admin
+from cluster import NODES, Authority
 from comparison import values
-from harness import say
+from harness import Sandbox, check, say
 from members import share_ports
-from steps import KINDS, parse
-from world import play
+from slips import REFUSALS, Slips
+from steps import KINDS, Dice, parse, unparse
+from world import World
 
 # Python cannot load an instrumented libkho.
 pytestmark = pytest.mark.unsanitized
@@ -40,12 +44,57 @@ def authority():
     return Authority()
 
 
-def play_seed(clusters, authority, seed, length, old):
+@contextlib.contextmanager
+def reporting(sandbox, step, taken, output, options):
+    """Adds to the failure of a step how to repeat it."""
+    try:
+        yield
+    except Exception as error:
+        say("The step has run:\n" + output())
+        for data, log in sandbox.logs().items():
+            say("the log of %s ends with:\n%s" % (data, "\n".join(log.splitlines()[-3:])))
+        replay = unparse([*(earlier for earlier, _ in taken), step])
+        raise AssertionError("step %d, '%s', has failed: %s\nTo repeat it, add %s--set 'replay=%s'" % (
+            len(taken) + 1, " ".join(step), error, options, replay)) from error
+
+
+def play(clusters, authority, steps=None, seed=None, length=None, taken=None):
+    """Takes steps on new clusters, and returns the model's last state. A seed selects a fallible admin, and also draws
+    `length` steps if none are given. Erasures of all records follow those. `taken` gets each step with its outcome."""
+    dice = Dice(seed) if seed is not None else None
+    size = len(NODES) if dice is None or "faults" in dice.themes else 1  # One node costs much less.
+    with Sandbox() as sandbox:
+        world, taken = World(clusters, authority, Admin(seed), size), [] if taken is None else taken
+        for count, step in enumerate(steps or dice.sequence(world.model, length), 1):
+            with reporting(sandbox, step, taken, lambda: world.runner.output, "--set seed=%d " % seed if dice else ""):
+                # A noted time also makes the next point cover the earlier steps. The model of an undo assumes that,
+                # because the undo cannot prove that a point has a restore's writes from after the point's cursor.
+                if dice or any("t%d" % count in other or other[0] in ("audit", "undo") for other in steps):
+                    world.note_time()
+                taken.append((step, world.take(step)))
+        return world.model
+
+
+def play_slips(clusters, authority, steps=None, seed=None, length=None, taken=None, old=None):
+    """Works like play(). A given step must succeed, unless it ends with "refused" or "partly". The release in the
+    build directory `old` runs until the step `upgrade`."""
+    with Sandbox() as sandbox:
+        slips, taken = Slips(clusters, authority, old), [] if taken is None else taken
+        for step in steps or slips.sequence(seed, length):
+            with reporting(sandbox, step, taken, lambda: slips.output, "--set old=%s " % old if old else ""):
+                ending = step[-1:] if step[-1] in ("refused", "partly") else ()
+                code = slips.take(step[:len(step) - len(ending)])
+                outcome = ("refused",) if code in REFUSALS else ("partly",) * bool(code)
+                check(not steps or outcome == ending, "the outcome is as expected, but the exit code is %d" % code)
+            taken.append((step if steps else step + outcome, None if code in REFUSALS else code))
+
+
+def play_seed(player, clusters, authority, seed, length):
     """Returns a random sequence's output, its steps with their outcomes, and its failure or None."""
     taken, failure = [], None
     with contextlib.redirect_stdout(io.StringIO()) as output:
         try:
-            play(clusters, authority, seed=seed, length=length, taken=taken, old=old)
+            player(clusters, authority, seed=seed, length=length, taken=taken)
         except AssertionError as error:
             failure = "the sequence with seed %d: %s" % (seed, error)
     return output.getvalue() + (failure or "the sequence with seed %d has passed" % seed), taken, failure
@@ -65,30 +114,46 @@ def in_parallel(function, calls, jobs):
         pool.shutdown(cancel_futures=True)
 
 
-@pytest.mark.timeout(0)  # Each command and each call has a deadline of its own.
-@pytest.mark.slow
-def test_random_sequences(clusters, authority, settings):
-    chosen = settings(sequences=50, jobs=8, steps=30, seed=0, replay="", old="")
-    if chosen.replay:
-        play(clusters, authority, parse(chosen.replay), chosen.seed or None, old=chosen.old)
-        return
-
+def play_random(player_of, clusters, authority, chosen):
+    """Plays the chosen sequences, each with `player_of(seed)`. Returns how many steps of each kind were not refused."""
     first = chosen.seed or random.randrange(1, 2**32)
     failures, done, refused = [], collections.Counter(), collections.Counter()
-    sequences = [(clusters, authority, seed, chosen.steps, chosen.old if seed % 3 == 0 else None)
-                 for seed in range(first, first + chosen.sequences)]
+    sequences = [(player_of(seed), clusters, authority, seed, chosen.steps) for seed in range(first, first + chosen.sequences)]
     for output, taken, failure in in_parallel(play_seed, sequences, chosen.jobs):
         say(output)
         failures += [failure] * bool(failure)
         for step, outcome in taken:
             (refused if outcome is None else done)[step[0]] += 1
 
-    say("steps by kind: " + ", ".join("%s %d" % (kind, done[kind]) for kind in KINDS))
-    say("refused as ambiguous: " + ", ".join("%s %d" % item for item in refused.items()))
+    for title, counts in ("steps by kind", done), ("refused", refused):
+        say("%s: %s" % (title, ", ".join("%s %d" % item for item in sorted(counts.items()))))
     if failures:
         pytest.fail("\n\n".join(failures), pytrace=False)
+    return done
+
+
+@pytest.mark.timeout(0)  # Each command and each call has a deadline of its own.
+@pytest.mark.slow
+def test_random_sequences(clusters, authority, settings):
+    chosen = settings(sequences=50, jobs=8, steps=30, seed=0, replay="")
+    if chosen.replay:
+        play(clusters, authority, parse(chosen.replay), chosen.seed or None)
+        return
+
+    done = play_random(lambda seed: play, clusters, authority, chosen)
     if sum(done.values()) >= LONG_RUN:
         assert [kind for kind in KINDS if not done[kind]] == [], "every kind of step has run"
+
+
+@pytest.mark.timeout(0)
+@pytest.mark.slow
+def test_random_slips(clusters, authority, settings):
+    chosen = settings(sequences=50, jobs=8, steps=20, seed=0, replay="", old="")
+    if chosen.replay:
+        play_slips(clusters, authority, parse(chosen.replay), old=chosen.old)
+    else:
+        play_random(lambda seed: functools.partial(play_slips, old=chosen.old if seed % 3 == 0 else None),
+                    clusters, authority, chosen)
 
 
 @pytest.mark.slow
@@ -254,9 +319,6 @@ REGRESSIONS = {
         "back_up; copy people 1 one; copy people 1 two; erase dpo people~2 1; drop people; erase dpo people~2 1; undrop people",
     "an erasure in a copy reaches the restore of an original that the cluster has never had":
         "back_up; copy people 1 one; back_up; lose; restore people~2 latest; erase lan people~2 1/a; restore people 1",
-    "a copy does not get the name of its original":
-        "back_up; copy people 1 one; rename people old; rename_copy_in people~2; restore_copy_in people latest",
-    "a take-over of the wrong name erases nothing": "create cars cars slash; erase dpo people 1; take_wrong_name cars people",
     "an admin cannot change the copy of a mirror":
         "mirror; write_copy put people 3; write_copy delete orders 1/a; write_copy erase people 1/a; write_copy put orders 3",
     "a failback waits for the erasures that the mirror has missed":
@@ -291,21 +353,6 @@ REGRESSIONS = {
         "mirror; revoke_grant tax people; drop people; promote; mirror; promote",
     "a failback without a take-over adopts no grant unasked":
         "mirror; revoke_grant tax people; drop people; drop orders; promote; mirror; promote",
-    "a restore does not mix two collections although a failover has lost a rename":
-        "back_up; mirror; rename people old; create new people slash; back_up; promote; take_over people latest;"
-        "restore_keys people latest 1; take_over people 2; rename people old; restore new latest",
-    "a time after a failover does not select the collection that had the name in the other site":
-        "back_up; mirror; rename people old; create new people slash; back_up; promote; back_up; lose; restore people t7",
-    "a collection with erased keys does not get the name that another has given up":
-        "rename people old; erase dpo people 1; rename orders people",
-    "a vacated name is refused only while the collection has an erased key":
-        "erase dpo orders 1/a; rename orders old; rename people orders; delete registry people 1/a; rename people orders",
-    "a vacated name accepts an object that is newer than a forged entry":
-        "forge dpo people 1/a; rename people old; rename orders people",
-    "a copy does not get a vacated name after its original was replaced and brought back":
-        "rename people old; back_up; copy people latest trial; replace people; undrop people; rename_copy_in people~3",
-    "a take-over of the wrong name is refused although the erased keys were stored again":
-        "create cars cars slash; erase dpo people 1/a; write registry people 1/a; take_wrong_name cars people",
     "a restore of the cluster does not count the copies of a mirror": "back_up; mirror; restore_in_spare; promote",
     "a failback erases in a fenced collection that the source has dropped":
         "mirror; promote; erase dpo people 1; erase dpo orders 2/a; drop people; mirror fence; promote; undrop people",
@@ -318,3 +365,33 @@ REGRESSIONS = {
 @pytest.mark.slow
 def test_regression(clusters, authority, steps):
     play(clusters, authority, parse(steps))
+
+
+SLIPS = {
+    "a take-over of the wrong name is refused, although the erased keys were stored again":
+        "create people; create cars; erase people 1; rename cars people refused; write people 1/a; write people 1/b;"
+        "rename cars people refused",
+    "a name that was renamed away is refused for other people":
+        "create people; create cars; back_up; rename people old; erase old 1; create people refused; rename cars people refused;"
+        "restore backups cars 1 people refused; drop cars; undrop cars people refused; purge old; create people refused",
+    "an erasure reaches both collections after two renames instead of a take-over":
+        "create people; back_up; restore backups people 1 new; rename people old; rename new people; erase people 1 refused;"
+        "erase old 1; drop old; erase people 2",
+    "old files revive nobody in a relative":
+        "create people; export people a.kho; export people a.csv; erase people 1; create_copy new people; load a.kho new partly;"
+        "load a.csv people partly; rename new people",
+    "an outdated directory revives nobody":
+        "create orders; back_up; copy_directory; erase orders 1; purge orders; restore outdated orders 1 orders",
+    "a name keeps its people although a failover has lost a rename":
+        "create people; back_up; mirror; rename people old; erase old 1; back_up; failover partly; restore backups old 1 new;"
+        "mirror; create old refused",
+    "two sites that create one name share its erasures":
+        "create cars; mirror; create people; erase people 1; back_up; failover partly; create people; erase people 2;"
+        "restore backups people 1 people; undrop people people; mirror",
+}
+
+
+@pytest.mark.parametrize("steps", SLIPS.values(), ids=[re.sub(r"\W+", "_", name) for name in SLIPS])
+@pytest.mark.slow
+def test_slip(clusters, authority, steps):
+    play_slips(clusters, authority, parse(steps))

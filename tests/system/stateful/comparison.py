@@ -142,7 +142,6 @@ def read(cluster, site):
     cluster.read_map()
     named = compare_names(cluster, site)
     cluster.client(ADMIN).collections()  # This gives the client the newest map.
-    cluster.datasets = {name: collection.dataset for name, collection in named.items()}
     cluster.contents = {name: cluster.records(name) for name in named}
     return named
 

@@ -3,7 +3,7 @@
 import dataclasses
 from copy import deepcopy
 
-from state import ADMIN, Collection, covers, original, related
+from state import ADMIN, PARTIAL, Collection, Site, covers, original, related
 
 
 class Failover:
@@ -20,7 +20,7 @@ class Failover:
         """Returns the outdated collections that the main site has dropped, for which a fence suffices. The model does
         not cover those with forged entries."""
         return [dataset for dataset in self.outdated() if dataset not in self.main.collections and self.main.has_had(dataset) and
-                not self.is_old and not any(related(dataset, robbed) for robbed, _ in self.forged)]
+                not any(related(dataset, robbed) for robbed, _ in self.forged)]
 
     def needs_fence(self):
         """Returns the names of the spare site's collections that a take-over replaces only if they are fenced."""
@@ -37,25 +37,33 @@ class Failover:
         direction could be meant."""
         return not self.mirror_takes_over() or any(dataset not in self.outdated() for dataset in self.spare.collections)
 
-    def unshared(self, dataset):
-        """Returns the keys that a new copy would lack, because only the spare site has erased them."""
-        origin, own = self.main.collections.get(dataset), self.spare.collections.get(dataset)
-        if origin is None or self.spare.generation(dataset) not in (None, self.main.generation(dataset)):
+    def unshared(self, one):
+        """Returns the keys of a collection or an entry of the trash that only the spare site has erased, if those
+        keep a new copy in its family from beginning."""
+        main, spare, root = self.main, self.spare, original(one.dataset)
+        if spare.generation(root) not in (None, main.generation(root)):
             return []  # After a distrust, the mirror first supersedes the spare site's ledger.
-        if own is not None and self._follows(own) and own.source == (self.main.identity, origin.identity):
+        if not any(related(root, dataset) for dataset in self._new_copies()):
             return []
-        spare = dataclasses.replace(self.spare, ledger=self.spare.ledger - self.main.ledger)
-        return sorted(origin.records.keys() - spare.without_erased(dataset, origin.records).keys())
+        return sorted(one.records.keys() - Site(ledger=spare.ledger - main.ledger).without_erased(root, one.records).keys())
+
+    def _new_copies(self):
+        return [dataset for dataset, origin in self.main.collections.items() if dataset not in self.spare.collections or
+                self.spare.collections[dataset].source != (self.main.identity, origin.identity)]
+
+    def _is_repeated(self, dataset, key):
+        is_real = any(erased == original(dataset) and covers(subject, key) for erased, subject, _ in self.spare.receipts)
+        return is_real and not self.main.is_held(original(dataset), key)
 
     def repairs(self):
         """Returns the steps that the mirror's refusal advises. A record is written again if a hold forbids its erasure,
-        or if only a copy has lost it."""
-        def is_repeated(dataset, key):
-            is_real = any(erased == original(dataset) and covers(subject, key) for erased, subject, _ in self.spare.receipts)
-            return is_real and not self.main.is_held(original(dataset), key)
+        or if a thief has forged that."""
+        def way(dataset):
+            return next(self.main.way_to_erase(other) for other in self.main.collections if related(other, dataset))
 
-        return [("erase", ADMIN, self.main.way_to_erase(dataset), key) if is_repeated(dataset, key) else
-                ("write", ADMIN, dataset, key) for dataset in self.main.collections for key in self.unshared(dataset)]
+        return list(dict.fromkeys(
+            ("erase", ADMIN, way(one.dataset), key) if self._is_repeated(one.dataset, key) else ("write", ADMIN, one.dataset, key)
+            for one in (*self.main.collections.values(), *self.main.trash) for key in self.unshared(one)))
 
     def write_copy(self, verb, dataset, key):
         """Not even an admin changes a mirror's copy."""
@@ -78,8 +86,9 @@ class Failover:
         return code
 
     def can_mirror(self, dataset):
-        """A superseded source is refused. The model does not cover a recovery that only the trash shows."""
-        if self.is_old and self.unshared(dataset):
+        """A superseded source is refused. The model does not cover a recovery that only the trash shows, nor an entry
+        of the trash that the admin must drop permanently."""
+        if not all(self._is_repeated(dataset, key) for entry in self.main.trashed(dataset) for key in self.unshared(entry)):
             return False
         ours, theirs = self.main.generation(dataset), self.spare.generation(dataset)
         if None in (ours, theirs):
@@ -87,17 +96,6 @@ class Failover:
         if dataset in self.main.collections:
             return ours >= theirs
         return ours == theirs and dataset not in self.spare.quarantined
-
-    def names_collide(self):
-        """Tells whether an admin would have to rename a collection of the spare site before it can be mirrored to."""
-        def steps_aside(one):
-            ruler = self.main.ruler(one.dataset)
-            return (one.dataset in self.spare.collections and self._follows(self.spare.collections[one.dataset]) and
-                    (one.dataset in self.main.collections or not self.spare.is_taken(ruler.name, one.dataset)))
-
-        rulers = [self.main.ruler(dataset) for dataset in self.history.turns if self.main.has_had(dataset)]
-        return any(one.name == ruler.name and one.dataset != ruler.dataset and not steps_aside(one)
-                   for one in (*self.spare.collections.values(), *self.spare.trash) for ruler in rulers)
 
     def _mirror_generation(self, dataset):
         main, spare = self.main, self.spare
@@ -119,7 +117,10 @@ class Failover:
 
         for dataset in self.history.turns:
             self._mirror_generation(dataset)
+        for dataset in self._new_copies():  # Each gives its source the entries that it has missed.
+            main.ledger |= spare.entries(original(dataset))
         spare.receipts |= main.receipts
+        spare.revoked |= main.revoked
         # The site's own forged entries delete nothing if the mirror brings neither a copy nor further entries.
         spared = ({dataset for dataset, _ in self.forged} - main.collections.keys()
                   - {entry[0] for entry in main.ledger - spare.ledger})
@@ -173,6 +174,7 @@ class Failover:
                 not any(copy.common_grants(source) for copy, source in self._promoted()))
 
     def promote(self):
+        """No mirror runs after the source's fence, so the result is partial unless the source is lost."""
         spare, policy, accepts = self.spare, self.spare.offered, self.promotion_is_refused()
         for copy, source in self._promoted():
             copy.mirrored, copy.source = False, None
@@ -180,4 +182,4 @@ class Failover:
         spare.revoked |= policy.revoked
         spare.offered, spare.shared = None, policy
         self.main, self.spare = spare, self.main
-        return self.main.withdrawal()
+        return PARTIAL if policy.identity == self.spare.identity else self.main.withdrawal()

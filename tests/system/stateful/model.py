@@ -16,7 +16,7 @@ it ambiguous. Even then it must not succeed with another result than the model's
 from failover import Failover
 from recovery import Recovery
 from state import (ADMIN, FIRST_DATASETS, FIRST_KEYS, GRANTS, KEYS, NOT_FOUND, PARTIAL, SETTINGS, SHORT_RETENTION, USAGE,
-                   Answer, Backups, Collection, Record, Site, State, covers, implied, original, reaches, related)
+                   Answer, Backups, Collection, Record, Site, State, covers, implied, original, reaches)
 from true_history import History
 
 HEADER = "id,value,note"  # of every imported file
@@ -25,8 +25,7 @@ HEADER = "id,value,note"  # of every imported file
 class Model(Recovery, Failover):
     """The services use the site `main`, and the mirror writes to `spare`. A promotion swaps them."""
 
-    def __init__(self, is_old=False):
-        self.is_old = is_old  # The programs are those of release 0.4.0, until the step `upgrade`.
+    def __init__(self):
         self.now = self.distrusted_at = self.hold_omitted_at = 0
         self.held, self.forged = set(), set()  # each (dataset, key) that has ever had a hold, or a forged entry
         self.distrusted = set()  # the data sets whose erasures an admin has ever distrusted
@@ -105,11 +104,10 @@ class Model(Recovery, Failover):
         refusals = [self._refusal(party, main.ruler(giver), "erase") for giver in givers]
         if all(refusals):
             return refusals[0]
-        if main.refuses_erasure(dataset) and not self.is_old:
+        if main.refuses_erasure(dataset):
             return "EDENIED"
 
-        # Release 0.4.0 has erased in a copy alone.
-        recorded = dataset if self.is_old else original(dataset)
+        recorded = original(dataset)
         if main.is_held(recorded, subjects):
             return "EHELD"
         entries = {(recorded, subject, self.now) for subject in subjects.split(",")}
@@ -121,7 +119,7 @@ class Model(Recovery, Failover):
     def gives_erase(self, giver, dataset):
         if reaches(giver, dataset):
             return True
-        return original(giver) == original(dataset) and not self.main.refuses_erasure(giver) and not self.is_old
+        return original(giver) == original(dataset) and not self.main.refuses_erasure(giver)
 
     def forge(self, party, dataset, key):
         """A stolen key writes an entry that is dated just after the record, and deletes nothing."""
@@ -192,32 +190,11 @@ class Model(Recovery, Failover):
         return 0
 
     def rename(self, dataset, name):
-        """A collection may be a copy that replaces the one which has given up the name, so it must lack the erased keys."""
-        collection, owner = self.main.collections[dataset], self.main.vacated.get(name, dataset)
-        if not related(owner, dataset) and self.main.revivals(dataset, owner):
-            return USAGE
-
-        if not self.is_old:
-            self.main.vacated[collection.name] = dataset
-        returns = collection.moved_aside == (name, collection.name)
-        collection.moved_aside = None if returns or self.is_old else (collection.name, name)
-        collection.name = name
+        self.main.collections[dataset].name = name
         return 0
 
-    def rename_copy_in(self, dataset):
-        """A copy does not get the name that its original has given up."""
-        return USAGE
-
-    def restore_copy_in(self, dataset, point):
-        """Nor does a restore make a copy under that name."""
-        return USAGE
-
-    def take_wrong_name(self, dataset, other):
-        """A take-over does not apply the erasures of an unrelated collection without consent."""
-        return USAGE
-
     def replace(self, dataset):
-        """Copies the records to a new collection with a separator, which takes over the name."""
+        """Copies the records to a new relative with a separator, which takes over the name."""
         records = {key: Record(record.value, self.now) for key, record in self.main.collections[dataset].records.items()}
         self.main.install(Collection(dataset, None, records, identity=self.now))
         return self.main.withdrawal()
@@ -261,13 +238,10 @@ class Model(Recovery, Failover):
         return Answer(rows | {HEADER} if collection.has_header else rows, rows | {HEADER})
 
     def audit(self, dataset, subject, since):
-        """The answer has a (step, party) for each access. A name also finds the others that have had it."""
-        def accesses(datasets):
-            return {(step, party) for step, party, accessed, key in self.main.accesses
-                    if covers(subject, key) and step >= int(since[1:]) and any(reaches(one, accessed) for one in datasets)}
-
-        return Answer({access for access in accesses({dataset}) if access[0] > self.main.unlogged},
-                      accesses(self.history.owners(self.name_of(dataset))))
+        """The answer has a (step, party) for each access."""
+        accesses = {(step, party) for step, party, accessed, key in self.main.accesses
+                    if covers(subject, key) and step >= int(since[1:]) and reaches(dataset, accessed)}
+        return Answer({access for access in accesses if access[0] > self.main.unlogged}, accesses)
 
     # --- Faults -----------------------------------------------------------------------------------
 
@@ -277,10 +251,6 @@ class Model(Recovery, Failover):
 
     def start(self, role):
         getattr(self, role).down = None
-        return 0
-
-    def upgrade(self):
-        self.is_old = False
         return 0
 
     def lose(self):

@@ -107,15 +107,10 @@ class Recovery:
         return self.point_of(dataset, point).records
 
     def _is_ambiguous(self, dataset, point):
-        if is_time(point):
-            return not self.history.is_evident(dataset, int(point[1:]))
-
-        # A point's number is never ambiguous, and a name only if it has the points of another data set.
-        last = self.backups.last_named.get(self.name_of(dataset))
-        return point == "latest" and last is not None and last.dataset != dataset
+        return is_time(point) and not self.history.is_evident(dataset, int(point[1:]))
 
     def may_refuse(self, kind, *words):
-        """Tells whether the guides let a command refuse, because a name or a time may be ambiguous."""
+        """Tells whether the guides let a command refuse, because a time may be ambiguous."""
         if kind in ("restore", "take_over", "restore_keys", "copy"):
             return self._is_ambiguous(*words[:2])
         if kind == "restore_cluster":
@@ -132,9 +127,8 @@ class Recovery:
         return self.main.generations.get(dataset, 0)
 
     def _adopt_erasures(self, dataset):
-        """Stores the backup's ledger. The runbook says to repeat an erasure that a collection in use
-        has missed, so that collection keeps its records until it is replaced."""
-        self.main.ledger |= self.backups.entries(dataset, self._adopt_generation(dataset))
+        self._adopt_generation(dataset)
+        self.main.learn(self.backups.entries(dataset, self._adopt_generation(original(dataset))))
 
     def _adopt_revocations(self):
         """Returns whether that has withdrawn access."""
@@ -242,10 +236,10 @@ class Recovery:
 
     @saving_first
     def restore_keys(self, dataset, point, subjects):
-        erasures = Site(ledger=self.main.ledger | self.backups.entries(dataset, self.main.generation(dataset)))
+        self._adopt_erasures(dataset)
         withdraws = self._adopt_revocations()
         named = {key: record for key, record in self.saved(dataset, point).items() if covers(subjects, key)}
-        restored, records = erasures.without_erased(dataset, named), self.main.collections[dataset].records
+        restored, records = self.main.without_erased(dataset, named), self.main.collections[dataset].records
         if self.main.collections[dataset].settings["retention"] == SHORT_RETENTION:
             restored = {}
         for key, record in restored.items():

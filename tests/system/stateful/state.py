@@ -4,6 +4,8 @@ A *data set* is what an admin means by "the people", whatever its name is and wh
 its records at present. The model refers to it by a label that never changes. The first two have their
 initial names as labels, and "people~7" is the copy of "people" that step 7 has restored.
 
+Here a name is only ever used for one data set. slips.py has the admin who mixes names up.
+
 Keys, groups and values are symbols too. cluster.py has their real bytes.
 """
 
@@ -94,7 +96,6 @@ class Collection:
     is_new: bool = False  # it was created empty, and has not taken over from another collection
     has_groups: bool = True  # it has a separator
     has_header: bool = False  # an export must have the header of an imported file
-    moved_aside: tuple = None  # its names before and after its last rename, unless that was a return
     log: list = field(default_factory=list)  # a (key, State) for each change since its creation
 
     # The rest is for a backup point.
@@ -154,7 +155,6 @@ class Site:
     unlogged: int = 0  # the latest step in which its audit logs may have had a gap
     accesses: list = field(default_factory=list)  # a (step, party, dataset, key) for each read and write
     followed: dict = field(default_factory=dict)  # per data set, the source of its latest copy
-    vacated: dict = field(default_factory=dict)  # per name, the data set whose rename has last given it up
     offered: "Site" = None  # the source's policy, which waits for the promotion
     shared: "Site" = None  # the policy from which this site was last promoted
 
@@ -183,12 +183,6 @@ class Site:
         """Tells whether an erasure that is recorded for the data set would concern a hold."""
         return any(reaches(dataset, hold.dataset) and covers(subjects, key)
                    for hold in self.holds.values() for key in hold.records)
-
-    def is_taken(self, name, dataset):
-        """Tells whether another data set has the name, or would be continued by a collection with that name."""
-        return any(one.name == name and one.dataset != dataset and
-                   (one is self.ruler(one.dataset) or one.dataset not in self.collections)
-                   for one in (*self.collections.values(), *self.trash))
 
     def generation(self, dataset):
         """Returns None if the site has nothing of the data set."""
@@ -230,17 +224,12 @@ class Site:
     def never_erased(self, dataset, keys):
         return list(self.without_erased(dataset, dict.fromkeys(keys, Record("older than every erasure", -1))))
 
-    def revivals(self, dataset, owner):
-        """Returns the keys that a collection would bring back under the name of an unrelated data set. Each maps to
-        whether that has stored the key again. Unrelated records never have equal values, and objects are not compared."""
-        incoming, own = self.collections[dataset].records, self.ruler(owner).records
-
-        # The first objects are written after the first records, and so after an entry that is forged for one of those.
-        if has_objects(dataset):
-            incoming = {key: Record(record.value, max(record.written, 0.75)) for key, record in incoming.items()}
-        newer, stored = self.without_erased(owner, incoming), self.without_erased(owner, own)
-        return {key: key in (own if key in newer else stored) for key in incoming.keys() - self.never_erased(owner, incoming)
-                if not (has_objects(dataset) and key in newer and key in own)}
+    def learn(self, entries):
+        """Stores the entries that this site has missed, and erases their records."""
+        missed = Site(ledger=entries - self.ledger)
+        self.ledger |= entries
+        for collection in *self.collections.values(), *self.trash:
+            collection.records = missed.without_erased(collection.dataset, collection.records)
 
     def apply_ledger(self, dataset, subject="all"):
         """Erases from every copy that is not a hold."""
@@ -278,6 +267,6 @@ class Backups:
     revoked: set = field(default_factory=set)
 
     def entries(self, dataset, generation):
-        """Returns the entries that this generation of the data set has not distrusted. A copy gets its original's."""
-        return {(dataset, subject, step) for (of, number), entries in self.ledgers.items()
-                if reaches(of, dataset) and number >= generation for _, subject, step in entries}
+        """Returns the entries of the data set's family that this generation has not distrusted."""
+        return {entry for (of, number), entries in self.ledgers.items() if of == original(dataset) and number >= generation
+                for entry in entries}

@@ -6,7 +6,7 @@ model.Model and a method in world.World.
 """
 
 import random
-from itertools import combinations, permutations, product
+from itertools import combinations, product
 
 from recovery import is_time
 from state import ADMIN, GROUPS, KEYS, OBJECTS, OTHER_ADMIN, SERVICES, SHORT_RETENTION, covers, has_objects, original, related
@@ -25,7 +25,7 @@ THEMES = {
     "policy": ("grant", "revoke_grant", "revoke_certificate", "set", "expire", "sweep"),
     "holds": ("hold", "release", "copy"),
     "theft": ("forge", "distrust", "reopen"),
-    "names": ("rename", "create", "replace", "copy", "rename_copy_in", "restore_copy_in", "take_wrong_name"),
+    "names": ("rename", "create", "replace", "copy"),
     "files": ("import_file", "export"),
     "audit": ("get", "audit", "create", "replace"),
     "undo": ("undo",),
@@ -34,8 +34,6 @@ THEMES = {
 }
 THEME_CHANCES = {**dict.fromkeys(THEMES, 0.4), "names": 0.6, "failover": 0.5, "theft": 0.25, "faults": 0.25}
 KINDS = tuple(dict.fromkeys(sum(THEMES.values(), BASIC_KINDS)))
-# A sequence that begins on release 0.4.0 takes this many steps of these kinds before the upgrade.
-OLD_STEPS, OLD_KINDS = 8, ("write", "erase", "drop", "back_up", "copy", "rename", "hold", "mirror", "promote")
 
 
 def parse(text):
@@ -90,14 +88,8 @@ def times(model, dataset):
     changes = [state.step for point in points for _, state in point.log] + [turn.step for turn in turns]
     steps = {step + after for step in changes for after in (0, 1)} | {model.now + 1}
 
-    def means_another(step):
-        """If the site is lost, nothing may show that the name had passed on from another data set."""
-        turn = model.history.turn_at(dataset, step)
-        return len(model.history.owners(turn.name)) > 1 and turn.site != model.main.identity and not turn.saves
-
     # The model does not know the tombstones of erasures, which matter once their entries are distrusted.
-    return ["t%d" % step for step in sorted(steps)
-            if step > max(points[0].saved_at, model.distrusted_at) and not means_another(step)][-4:]
+    return ["t%d" % step for step in sorted(steps) if step > max(points[0].saved_at, model.distrusted_at)][-4:]
 
 
 def can_back_up(model):
@@ -110,13 +102,6 @@ def restores(model):
     main = model.main
     for dataset, points in model.backups.points.items():
         name = model.name_of(dataset)
-        if main.is_taken(name, dataset):
-            continue
-
-        # If a failover has lost the data set, and another one is now backed up under its name, that one continues it.
-        last = model.backups.last_named.get(name, points[-1])
-        if last.dataset != dataset and not main.has_had(dataset) and model.name_of(last.dataset) == name:
-            continue
 
         # Without a collection that has the name, --as would make a copy.
         has_name = main.has_had(dataset) or dataset in model.backups.policies[dataset].collections
@@ -128,10 +113,6 @@ def restores(model):
 
 
 def cluster_restores(model):
-    lacking = model.lacking()
-    names = [model.name_of(dataset) for dataset in lacking]
-    if len(set(names)) < len(names) or any(map(model.main.is_taken, names, lacking)):
-        return []
     common = set.intersection(*({*times(model, dataset)} for dataset in model.backups.points))
     return [(), *((time,) for time in sorted(common))]
 
@@ -156,54 +137,25 @@ def undos(model):
                         yield dataset, "t%d" % state.step, "t%d" % until, writer
 
 
-def vacated_names(model):
-    """Returns the names that a rename has left free. The model does not cover those of copies."""
-    main = model.main
-    return sorted({turn.name for dataset in main.collections if dataset == original(dataset)
-                   for turn in model.history.turns[dataset] if not main.is_taken(turn.name, None) and
-                   model.history.owners(turn.name) <= main.collections.keys()})
-
-
 def renames(model):
-    """The model does not cover a copy under a name that another collection has had."""
-    for dataset in model.main.collections:
+    """An original can return to a former name."""
+    for dataset, collection in model.main.collections.items():
         yield from [(dataset, "name-%d" % (model.now + 1))] * 2
         if dataset == original(dataset):
-            yield from ((dataset, name) for name in vacated_names(model))
-
-
-def moved_aside(model):
-    """Returns the originals whose last rename has left their name free."""
-    main = model.main
-    return [dataset for dataset, one in main.collections.items() if dataset == original(dataset) and one.moved_aside and
-            one.moved_aside[1] == one.name and one.moved_aside[0] in vacated_names(model)]
-
-
-def wrong_names(model):
-    """Yields a collection, and an unrelated one whose erasures cover some of its records."""
-    main = model.main
-    tables = [dataset for dataset in main.collections if dataset == original(dataset) and not has_objects(dataset)]
-    for dataset, other in () if main.holds else permutations(tables, 2):
-        if main.without_erased(other, main.collections[dataset].records) != main.collections[dataset].records:
-            yield dataset, other
+            yield from ((dataset, turn.name) for turn in model.history.turns[dataset] if turn.name != collection.name)
 
 
 def creations(model):
     main = model.main
     if len(model.history.turns) < DATASETS_MAX:
-        names = ["name-%d" % (model.now + 1), *vacated_names(model) * 8]
-        yield from product(["set-%d" % (model.now + 1)], names, ("slash", "none"))
+        yield from product(["set-%d" % (model.now + 1)], ["name-%d" % (model.now + 1)], ("slash", "none"))
     for dataset in model.history.turns:
         if main.trashed(dataset) and dataset == original(dataset) and dataset not in {*main.collections, *main.quarantined}:
             yield dataset, model.name_of(dataset), "slash"
 
 
 def imports(model):
-    """The model does not know which site has a note on a name that another family has given up."""
     for dataset, collection in model.main.collections.items():
-        if not all(related(dataset, owner) for owner in model.history.owners(collection.name)):
-            continue
-
         for keys in () if has_objects(dataset) else (*combinations(KEYS, 3), *combinations(KEYS, 4)):
             stored = model.main.never_erased(dataset, keys)
             stops = bool(stored) and all(key in collection.records for key in stored)
@@ -235,7 +187,7 @@ def choices(model):
     is_lost = not known
     unsaved = not backups.policy or rules(backups.policy) != rules(main)
     unmirrored = not spare.offered or rules(spare.offered) != rules(main)
-    can_mirror = live and all(map(model.can_mirror, model.history.turns)) and not model.names_collide()
+    can_mirror = live and all(map(model.can_mirror, model.history.turns))
     can_promote = bool(spare.offered and spare.collections)
     can_restore = bool(backups.policy and backups.policy.collections)
     has_history = any(site.ledger or site.holds or site.revoked for site in (backups.policy, spare.offered) if site)
@@ -267,12 +219,8 @@ def choices(model):
                             if value != live[dataset].settings[setting]]),
         "hold": (9 if copied else 4, lambda: holds(model)),
         "release": (2, lambda: [(case,) for case in main.holds]),
-        "create": (10 if vacated_names(model) else 3, lambda: creations(model) if known else []),
+        "create": (3, lambda: creations(model) if known else []),
         "rename": (5, lambda: renames(model)),
-        "rename_copy_in": (8, lambda: [(dataset,) for dataset in live
-                                       if dataset != original(dataset) and original(dataset) in moved_aside(model)]),
-        "restore_copy_in": (4, lambda: [(dataset, point) for dataset, point in restores(model) if dataset in moved_aside(model)]),
-        "take_wrong_name": (8, lambda: wrong_names(model)),
         "replace": (2 + 5 * any(not live[dataset].has_groups for dataset in tables),
                     lambda: [(dataset,) for dataset in tables for _ in range(1 if live[dataset].has_groups else 6)
                              if not main.at_stake(dataset) and dataset not in main.quarantined]),
@@ -331,13 +279,9 @@ class Dice:
 
     def draw(self, model):
         """Returns the next step, or None if all data is lost."""
-        if model.is_old and model.now == OLD_STEPS:
-            return "upgrade",
-
-        emphasis = dict.fromkeys(OLD_KINDS, 1) | {"copy": 4} if model.is_old else self.emphasis
-        kinds = {kind: choice for kind, choice in choices(model).items() if kind in emphasis}
+        kinds = {kind: choice for kind, choice in choices(model).items() if kind in self.emphasis}
         while kinds:
-            kind, = self.random.choices(list(kinds), [emphasis[kind] * weight for kind, (weight, _) in kinds.items()])
+            kind, = self.random.choices(list(kinds), [self.emphasis[kind] * weight for kind, (weight, _) in kinds.items()])
             if arguments := list(kinds.pop(kind)[1]()):
                 return (kind, *self.random.choice(arguments))
         return None

@@ -34,18 +34,14 @@ class History:
     def note_saved(self, now, collection):
         self.turns[collection.dataset][-1].saves.append((now, {key: collection.state_of(key) for key in KEYS}))
 
-    def owners(self, name):
-        """Returns the data sets that have ever had a name."""
-        return {dataset for dataset, turns in self.turns.items() if any(turn.name == name for turn in turns)}
-
     def turn_at(self, dataset, time):
         return [turn for turn in self.turns[dataset] if turn.step < time][-1]
 
     def has_name_changed(self, dataset, since):
-        """Tells whether the data set has had another name since a step, or another data set has had its name."""
+        """Tells whether the data set has had another name since a step."""
         turns = self.turns[dataset]
         first = turns.index(self.turn_at(dataset, since + 1))
-        return any(turn.name != turns[-1].name for turn in turns[first:]) or len(self.owners(turns[-1].name)) > 1
+        return any(turn.name != turns[-1].name for turn in turns[first:])
 
     def has_left_a_trace(self, turn, site):
         """Tells whether a restore in this site can know of a turn. A lost site's map survives only in its backups."""

@@ -4,33 +4,34 @@ Admins and jobs use the command line, as the runbook does. Services use the Pyth
 their connections open until their cluster is lost.
 """
 
-import os
 import re
 import time
 from copy import deepcopy
 from dataclasses import replace
 
-import properties
 import raw_objects
-from admin import MUST_FAIL, Admin, Command, Name
-from cluster import NODES, REAL, UPLOAD_KEYS, Cluster, parse_row, put
-from comparison import NUMBERS, compare, compare_points, read, same, values
+from admin import MUST_FAIL, Command, Name
+from cluster import REAL, UPLOAD_KEYS, Cluster, parse_row, put
+from comparison import NUMBERS, compare, compare_points, last_points, read, same, values
 from copies import forge_entry
-from harness import BIN, Sandbox, check, say
+from harness import check, say
 from model import HEADER, Model
+from properties import Oracle, Seen
 from recovery import is_time
 from runner import Runner
 from state import (ADMIN, FAILED, FIRST_KEYS, GRANTS, GROUPS, JOBS, NO_COLLECTION, NOT_FOUND, OBJECTS, PARTIAL,
                    SHORT_RETENTION, USAGE, Collection, covers, has_objects, original, reaches)
-from steps import Dice, unparse
 
 UNTIL = "2090-01-01"
 SUCCESSES = "OK", 0, NOT_FOUND, PARTIAL  # the outcomes of a step that may have changed something
 # These concern the spare site too.
-SPARE_KINDS = "mirror", "promote", "write_copy", "restore_in_spare", "expire", "sweep", "stop", "start", "upgrade"
+SPARE_KINDS = "mirror", "promote", "write_copy", "restore_in_spare", "expire", "sweep", "stop", "start"
+RESTORING_KINDS = "restore", "take_over", "copy", "distrust", "restore_cluster"  # These create collections from points.
+REWRITING_KINDS = "restore_keys", "undo", "replace", "import_file"  # These store old values as new records.
 # The model does not predict these gaps of a restore or a promotion, but each must cause the exit code 8.
 GAPS = re.compile(r"undated key|are not restored, unless|still has \d+ of the erased|"
-                  r"options do not apply|not copied completely")
+                  r"options do not apply|not copied completely|has had no backup since|no point of \S+ has the deletions")
+FORGERY_GAP = re.compile(r"the ledger (keeps \d+|has kept live) record")  # The same holds for this, after a forgery.
 
 
 class Refusal(Exception):
@@ -45,15 +46,15 @@ class World:
     """Has one method per kind of step, which returns the outcome. A method sees the model as it was
     before the step, and uses it only to choose the names and options that an admin would choose."""
 
-    def __init__(self, clusters, authority, admin, size, old):
+    def __init__(self, clusters, authority, admin, size):
         self.clusters, self.authority, self.admin, self.size = clusters, authority, admin, size
-        self.old, self.model = old, Model(is_old=bool(old))  # `old` has the programs of 0.4.0 until the upgrade.
+        self.model = Model()
         self.key = "--key-file", authority.key_file
         self.runner, self.may_refuse = Runner(admin), False  # The latter is for the current step.
-        self.oracle, self.tried = properties.Oracle(), None  # The latter is the state in which the officer has last erased.
+        self.oracle, self.points = Oracle(), {}  # The latter has the records of each (name, number).
         self.times_ms = {}  # for the numbers of steps, a time just before them
         self.restarts, self.settled_at = 0, 0  # a count of steps, and when no version is ahead any more
-        self.main, self.spare = Cluster(clusters, authority, "first-", size, old), None
+        self.main, self.spare = Cluster(clusters, authority, "first-", size), None
 
         grant = "grant = %s purpose=%s rights=%s until=" + UNTIL + "\n"
         policy = "[collection kho.health]\n" + "".join(grant % (job, job, "write") for job in JOBS)
@@ -66,12 +67,13 @@ class World:
             for number, (key, value) in enumerate(values(collection).items()):
                 put(self.main.client("registry"), collection, key, value, number)
         self.written_at = self.ended_at = time.monotonic()
-        self.compare("main", self.in_site("main", read))
-        self.oracle.look(self.main)
+        named = self.in_site("main", read)
+        self.compare("main", named)
+        self.check_properties(("refused",), {"main": named}, {})
 
     def take(self, step):
         """Returns the outcome, which is None after a refusal."""
-        self.admin.begin_step(self.model.now + 1, bool(self.old))
+        self.admin.begin_step(self.model.now + 1)
         self.runner.output, self.may_refuse = "", self.model.may_refuse(*step)
         self.has_gap = self.has_undated = False
         try:
@@ -80,7 +82,7 @@ class World:
             outcome = None
         self.ended_at = time.monotonic()
         taken = step if outcome is not None else ("refused",)
-        source_of = properties.requested_point(self.model, taken)
+        sources = self.requested_points(taken)
         expected = self.model.take(taken)
         say("%2d %s -> %s" % (self.model.now, " ".join(step), "refused" if outcome is None else outcome))
         same("the outcome", outcome, PARTIAL if self.has_gap and expected == 0 or self.has_undated and expected == NOT_FOUND
@@ -89,8 +91,8 @@ class World:
         # The properties come first, because their failure says more than a difference from the model.
         roles = ["main", *["spare"] * bool(self.spare and step[0] in SPARE_KINDS)]
         named = {role: self.in_site(role, read) for role in roles}
-        self.oracle.check(taken if outcome in SUCCESSES else ("refused",), self.main, self.spare, source_of)
-        self.try_erasures()
+        self.check_properties(taken if outcome in SUCCESSES else ("refused",), named, sources)
+        self.oracle.try_erasures(self.main)
 
         for role in roles:
             self.compare(role, named[role])
@@ -108,13 +110,65 @@ class World:
     def compare(self, role, named):
         self.in_site(role, compare, named, {turn.name for turns in self.model.history.turns.values() for turn in turns})
 
-    def try_erasures(self):
-        """Whether the officer has a way depends only on the collections in the map, and on the nodes that run."""
-        state = self.main, self.main.map["collections"], [node.running() for node in self.main.nodes.values()]
-        seen = self.oracle.seen[self.main].values()
-        if not self.old and state != self.tried and any(one.records for one in seen):
-            self.main.in_clone(lambda clone: properties.check_everybody_can_be_erased(clone, seen))
-            self.tried = state
+    def requested_points(self, step):
+        """Returns the (name, number) of the point that a restore asks for, by data set or else under None.
+        true_history.py judges a restore to a time."""
+        wanted = dict.fromkeys(self.model.backups.points, "latest") if step == ("restore_cluster",) else {}
+        if step[0] in RESTORING_KINDS and len(step) > 2 and not is_time(step[2]):
+            wanted = {None: step[2]}
+        points = {dataset: self.model.point_of(dataset or step[1], point) for dataset, point in wanted.items()}
+        return {dataset: (point.name, point.number) for dataset, point in points.items()}
+
+    def changes(self, role, kind, *words):
+        """Returns the subjects that a step is meant to change or delete, per name."""
+        live = getattr(self.model, role).collections
+        if kind == "expire" or kind == "mirror" and role == "spare":
+            return {one.name: "all" for one in live.values()}
+        meant = {"write": words[1:], "delete": words[1:], "restore_keys": words[::2], "import_file": words[:2],
+                 "undo": (*words[:1], "all")}.get(kind)
+        return {live[meant[0]].name: meant[1]} if meant and role == "main" else {}
+
+    def note_step(self, step, seen):
+        """Tells the oracle where a step has carried the erasures. `seen` has the main site's collections after it."""
+        kind, oracle = step[0], self.oracle
+        if kind == "forge":
+            oracle.forged.add(step[2:])
+        elif kind == "import_file":
+            oracle.undated.add("step-%d" % self.model.now)
+        elif kind == "distrust":
+            for told in oracle.told.values():
+                told -= {erasure for erasure in told if erasure.people == step[1]}
+        elif kind == "mirror":
+            oracle.tell(self.main, self.spare)
+        elif kind in (*RESTORING_KINDS, "restore_keys"):
+            oracle.tell("backups", self.main, None if kind == "restore_cluster" else {original(step[1])})
+
+        for erasure in set(oracle.erasures) - oracle.told[self.main] if kind in REWRITING_KINDS else ():
+            erasure.kept |= {record for one in seen.values() if one.name == self.name(step[1]) for record in one.records.items()}
+
+    def check_properties(self, step, named, sources):
+        """The oracle gets the real records, and from the model only which people they are about."""
+        oracle, before = self.oracle, self.oracle.seen[self.main]
+        for role, collections in named.items():
+            cluster = getattr(self, role)
+            seen = {cluster.names[name]: Seen(name, original(one.dataset), cluster.contents[name])
+                    for name, one in sorted(collections.items(), key=lambda item: item[1].dataset)}
+            if role == "main":
+                self.note_step(step, seen)
+            oracle.check(cluster, seen, self.changes(role, *step))
+
+        # A step that takes several points of a collection takes the last one after its changes.
+        earlier, later = ({one.name: one.records for one in seen.values()} for seen in (before, oracle.seen[self.main]))
+        for name, last in last_points().items():
+            for number in range(1, last + 1):
+                self.points.setdefault((name, number), (later if number == last else earlier).get(name))
+
+        for id_, one in oracle.seen[self.main].items():
+            if one.is_in_use and step[0] == "mirror":
+                oracle.check_has(next(copy for copy in oracle.seen[self.spare].values() if copy.name == one.name), one.records)
+            elif one.is_in_use and id_ not in before:
+                source = sources.get(None) or sources.get(named["main"][one.name].dataset)
+                oracle.check_has(one, self.points[source] if source else earlier[one.name] if step[0] == "replace" else {})
 
     def leftovers(self, kind, *words):
         """Returns the chunks that no head names, in the collections from which this step removes them."""
@@ -123,7 +177,7 @@ class World:
 
         main = self.model.main
         if kind == "erase":
-            erased = words[1] if self.old else original(words[1])
+            erased = original(words[1])
             names = [*(one.name for one in main.collections.values() if reaches(erased, one.dataset)),
                      *(self.main.entry_name(entry) for entry in main.trash if reaches(erased, entry.dataset))]
             return [key for name in names for key in self.main.garbage[name] if covers(words[2], UPLOAD_KEYS[key])]
@@ -139,16 +193,26 @@ class World:
     def run(self, command, site=None, party=ADMIN):
         site = site or self.main
         result = self.runner.run(command, site, party, [site, self.spare] if command.verb.startswith("mirror") else [site])
-        if command.verb in ("restore", "mirror promote") and not self.old:
-            self.has_gap = bool(GAPS.search(" ".join(result.text.split())))
+        text = " ".join(result.text.split())
+        if command.verb in ("restore", "mirror promote"):
+            self.has_gap = bool(GAPS.search(text))
+        if command.verb.startswith("mirror") and self.model.forged:
+            self.has_gap |= bool(FORGERY_GAP.search(text))
         return result
 
     def command(self, verb, arguments=(), *options, **where):
         return self.run(Command(verb, list(arguments), list(options)), **where).code
 
+    def has_missed_erasures(self):
+        return any(entries - self.model.main.ledger for entries in self.model.backups.ledgers.values())
+
     def request(self, command):
         """Runs the command that the model may call ambiguous."""
         self.outwait_cursors()
+
+        # The model keeps what a site has written since an erasure that it has missed.
+        if command.verb == "restore" and self.has_missed_erasures():
+            command = command.plus("--accept-erased")
         result = self.run(command)
 
         # The admin consents, and the oracle then checks that no erased record has returned.
@@ -200,8 +264,6 @@ class World:
     def write(self, party, dataset, key):
         number, collection = self.model.now + 1, self.model.main.collections[dataset]
         outcome = self.main.call(party, lambda client: put(client, collection, key, "step-%d" % number, number))
-        if outcome == "OK":
-            self.oracle.written.add((dataset, key))
         self.written_at = time.monotonic()
         return outcome
 
@@ -218,7 +280,7 @@ class World:
     def erase(self, party, dataset, subjects):
         outcome = self._erase(party, dataset, subjects)
         if outcome == "OK":
-            self.oracle.note_erasure(self.main, dataset, subjects, bool(self.old))
+            self.oracle.note_erasure(self.main, original(dataset), subjects, self.model.now + 1)
         return outcome
 
     def _erase(self, party, dataset, subjects):
@@ -227,14 +289,14 @@ class World:
         if outcome != "ENOTFOUND":
             return outcome
 
-        keys = [key for one in self.oracle.seen[self.main].values() if reaches(original(dataset), one.dataset) and not one.is_hold
+        keys = [key for one in self.oracle.seen[self.main].values() if one.people == original(dataset) and not one.is_hold
                 for key in one.records]
         check(not all(any(covers(subject, key) for key in keys) for subject in subjects.split(",")), "a subject is absent")
         return self._try_erasure(party, dataset, subjects, True)
 
     def _try_erasure(self, party, dataset, subjects, accept_absent):
         name, named = self.name(dataset), subjects.split(",")
-        if not self.old and (self.admin.seed is None or self.admin.random.random() < 0.25):
+        if self.admin.seed is None or self.admin.random.random() < 0.25:
             return self.main.call(party, lambda client: (client.erase_groups if named[0] in GROUPS else client.erase)(
                 name, [REAL[subject] for subject in named], accept_absent=accept_absent))
 
@@ -291,30 +353,10 @@ class World:
     def rename(self, dataset, name):
         return self.request(Command("collection rename", [self.name(dataset), name])).code
 
-    def _former_name(self, dataset):
-        return self.model.main.collections[original(dataset)].moved_aside[0]
-
-    def _refused(self, command, cause):
-        result = self.execute(command)
-        check(cause in " ".join(result.text.split()), "the refusal says '%s': %s" % (cause, result))
-        return result.code
-
-    def rename_copy_in(self, dataset):
-        return self._refused(Command("collection rename", [self.name(dataset), self._former_name(dataset)]), "original is in use")
-
-    def restore_copy_in(self, dataset, point):
-        self.outwait_cursors()
-        return self.request(self.restoring(dataset, point, self._former_name(dataset))).code
-
-    def take_wrong_name(self, dataset, other):
-        # If the other collection has stored all those keys again, no option overrides the refusal.
-        cause = "check the names" if all(self.model.main.revivals(dataset, other).values()) else "--accept-erasures"
-        return self._refused(Command("collection rename", [self.name(dataset), self.name(other)], ["--take-over", "--yes"]), cause)
-
     def replace(self, dataset):
         name, new = self.name(dataset), "new-%d" % (self.model.now + 1)
         same("the export", self.command("export", [name, new + ".kho"]), 0)
-        self.main.kho("collection", "create", new, "--separator", "/")
+        self.main.kho("collection", "create", new, "--separator", "/", "--copy-of", name)
         same("the import", self.command("import", [Name(new), new + ".kho"], "--json"), 0)
         self.written_at = time.monotonic()
         return self.command("collection rename", [Name(new), str(name)], "--take-over", "--yes")
@@ -327,8 +369,7 @@ class World:
         command = Command("collection undrop", [name], ["--yes", *["--take-over"] * (dataset in self.model.main.collections)])
 
         # A name selects the latest entry that has had it.
-        is_renamed = len({turn.name for turn in self.model.history.turns[dataset]}) > 1
-        if is_renamed or len(self.model.history.owners(name)) > 1:
+        if len({turn.name for turn in self.model.history.turns[dataset]}) > 1:
             rows = self.main.kho("trash", "ls", "--json").json()["trash"]
             if next((row["entry"] for row in rows if row["collection"] == name), None) != entry:
                 command = replace(command, arguments=[Name(entry)]).plus(("--as", name))
@@ -361,7 +402,7 @@ class World:
         return code
 
     def export(self, dataset):
-        options = [("--format", "csv"), "--accept-ragged", *["--literal"] * (not self.admin.is_old)]
+        options = [("--format", "csv"), "--accept-ragged", "--literal"]
         result = self.run(Command("export", [self.name(dataset), "-"], options))
         lines = [line for line in result.out.decode("utf-8-sig").splitlines() if not line.startswith("column1")]
         check(len(set(lines)) == len(lines), "no row is exported twice: %s" % result)
@@ -404,26 +445,21 @@ class World:
         is_foreign = self.model.backup_is_refused() or self.model.backup_looks_foreign()
         code = self.run(command.plus(*["--accept-new"] * is_foreign), party=party).code
         if code == 0:
-            self.oracle.note_backup(self.main)
+            self.oracle.tell(self.main, "backups")
         return code
 
     def restoring(self, dataset, point, name=None):
         """Returns the command that restores a state of the data set, by default under its present name."""
         present = self.name(dataset)
         named = present if point == "latest" else Name(self.model.name_at(dataset, point))
-        if is_time(point) and self.model.history.owners(present) == {dataset} and self.admin.does("redundancy"):
+        if is_time(point) and self.admin.does("redundancy"):
             named = present
 
         command = Command("restore", ["backups", named], [self.key, "--yes", "--accept-erasures", "--json"])
         if point != "latest":
             command = command.plus(("--at", self.time(point)) if is_time(point) else
                                    ("--point", str(self.model.point_of(dataset, point).number)))
-        if (name or present) == named:
-            return command
-
-        # Without --as, the records must not go into the collection that has got their former name.
-        is_essential = name is None and dataset in self.model.main.collections and self.model.main.is_taken(named, dataset)
-        return replace(command.plus(("--as", name or present)), essential=["--as"] * is_essential)
+        return command if (name or present) == named else command.plus(("--as", name or present))
 
     def restore_into(self, command, dataset, point):
         """Runs a restore into a collection in use. If that has taken a point, the other collections get one too."""
@@ -485,7 +521,7 @@ class World:
     # --- The mirror and faults --------------------------------------------------------------------
 
     def mirror(self, way="drop"):
-        self.spare = self.spare or Cluster(self.clusters, self.authority, "second-", self.size, self.old)
+        self.spare = self.spare or Cluster(self.clusters, self.authority, "second-", self.size)
         fenced = self.model.left_fenced() if way == "fence" else []
         for dataset in self.model.outdated():
             self.command("cluster fence" if dataset in fenced else "collection drop",
@@ -508,11 +544,11 @@ class World:
                 same("the repair", getattr(self, kind)(*words), "OK")
             command, party = replace(command, slips=[]), ADMIN
 
-        # The main site's later writes to those keys are new registrations, which only the admin can know.
-        if self.model.spare.ledger - self.model.main.ledger and not self.old:
-            command = command.plus("--accept-erased")
+        # The main site's later writes to those keys are new registrations, which only an admin can know.
+        if self.model.spare.ledger - self.model.main.ledger:
+            command, party = command.plus("--accept-erased"), ADMIN
         code = self.run(command, party=party).code
-        if code != 0 or not fenced:
+        if code not in (0, PARTIAL) or not fenced:
             return code
 
         # A fenced collection stays in place, and gets the erasures. The model has no fences, so the admin then drops it.
@@ -540,7 +576,7 @@ class World:
         """The model has no fences, so the admin lifts that of the source afterwards."""
         source, is_lost = self.main, self.model.spare.offered.identity != self.model.main.identity
         self.main, self.spare = self.spare, self.main
-        command = Command("mirror promote", [], ["--yes", *["--accept-lost-source"] * (is_lost and not self.old)])
+        command = Command("mirror promote", [], ["--yes", *["--accept-lost-source"] * is_lost])
         in_service = not is_lost and any(not one.mirrored for one in self.model.main.collections.values())
         if in_service:
             source.kho("cluster", "fence", "--yes", expect=None)
@@ -567,42 +603,7 @@ class World:
         self.settled_at = max(self.settled_at, time.monotonic()) + 21  # The clocks gain 10 s in 20 (R15).
         return 0
 
-    def upgrade(self):
-        self.old = None
-        for site in filter(None, (self.main, self.spare)):
-            site.upgrade()
-        self.restarts += 1
-        self.settled_at = time.monotonic() + 21
-        return 0
-
     def lose(self):
         self.main.destroy()
         self.main = Cluster(self.clusters, self.authority, "step-%d-" % (self.model.now + 1), self.size)
         return 0
-
-
-def play(clusters, authority, steps=None, seed=None, length=None, taken=None, old=None):
-    """Takes steps on new clusters, and returns the model's last state. A seed selects a fallible admin, and
-    also draws `length` steps if none are given. Erasures of all records follow those. Each step is appended to `taken`,
-    with its outcome. If `old` is the directory of the programs of 0.4.0, those run until the step `upgrade`."""
-    dice = Dice(seed) if seed is not None else None
-    size = len(NODES) if dice is None or "faults" in dice.themes else 1  # One node costs much less.
-    with Sandbox() as sandbox:
-        os.environ["KHO_LIBRARY"] = os.path.join(os.path.dirname(BIN), "lib", "libkho.so.1")
-        world, taken = World(clusters, authority, Admin(seed), size, old), [] if taken is None else taken
-        for count, step in enumerate(steps or dice.sequence(world.model, length), 1):
-            try:
-                # A noted time also makes the next point cover the earlier steps. The model of an undo assumes that,
-                # because the undo cannot prove that a point has a restore's writes from after the point's cursor.
-                if dice or any("t%d" % count in other or other[0] in ("audit", "undo") for other in steps):
-                    world.note_time()
-                taken.append((step, world.take(step)))
-            except Exception as error:
-                say("The step has run:\n" + world.runner.output)
-                for data, log in sandbox.logs().items():
-                    say("the log of %s ends with:\n%s" % (data, "\n".join(log.splitlines()[-3:])))
-                replay = unparse([*(earlier for earlier, _ in taken), step])
-                raise AssertionError("step %d, '%s', has failed: %s\nTo repeat it, add %s--set 'replay=%s'" % (
-                    count, " ".join(step), error, ("--set seed=%d " % seed if dice else "") + ("--set old=%s " % old if old else ""),
-                    replay)) from error
-        return world.model

@@ -1,0 +1,343 @@
+"""Sequences in which an admin gets names, files and directories wrong, and failovers lose erasures and renames.
+
+Nothing predicts the outcome of these steps. kho may refuse any of them, but the properties must hold (properties.py).
+The admin follows the advice of a refusal, and answers truthfully whether a person has been erased.
+
+A step has real names. Each collection has the record MARK, which no step erases, and whose value shows which people the
+collection is about. A name that is created in two sites, or again after a drop, means the same people.
+"""
+
+import random
+import shutil
+from collections import defaultdict
+from itertools import product
+
+from cluster import REAL, Cluster, put
+from comparison import last_points
+from harness import check, path, say
+from properties import Oracle, Seen
+from state import ADMIN, FIRST_KEYS, GROUPS, PARTIAL, Collection, covers, has_objects
+
+NAMES, MARK = ("people", "cars", "orders", "old", "new"), "3"
+OLD_STEPS = 6  # A random sequence that begins on the last release takes this many steps before the upgrade.
+REFUSALS = 1, 2, 3, 4, 6, 7, 10  # exit codes
+TRIED = set()  # the sequences after which the officer has erased everybody
+
+
+class Slips:
+    """Has one method per kind of step, which returns the exit code."""
+
+    def __init__(self, clusters, authority, old):
+        self.clusters, self.authority, self.old = clusters, authority, old  # `old` is None after the upgrade.
+        self.key, self.oracle, self.now, self.output = ("--key-file", authority.key_file), Oracle(), 0, ""
+        self.main, self.spare, self.is_mirrored = self.new_cluster(), None, False
+        self.steps, self.authors = (), {}  # those taken so far, and the people of each value
+        self.owners = defaultdict(dict)  # per cluster and directory, the people that each name has last meant
+        self.vacated = defaultdict(set)  # per cluster and directory, the names that a rename has left free
+        self.called = {}  # the name under which each (cluster, id) was last in use
+        self.renamed, self.namesakes = set(), set()  # of people
+        self.points = defaultdict(dict)  # per directory, a Seen for each (name, number)
+        self.files = {}  # a Seen for each exported file
+
+    def new_cluster(self):
+        return Cluster(self.clusters, self.authority, "step-%d-" % self.now, 1, self.old)
+
+    def take(self, step):
+        self.now, self.output, self.changes = self.now + 1, "", defaultdict(dict)
+        code = getattr(self, step[0])(*step[1:])
+        say("%2d %s -> %d" % (self.now, " ".join(step), code))
+        self.check()
+
+        # A clone costs more than a step, and many sequences begin alike.
+        self.steps += step,
+        if not self.old and self.steps not in TRIED:
+            self.oracle.try_erasures(self.main)
+            TRIED.add(self.steps)
+        return code
+
+    # --- The truth --------------------------------------------------------------------------------
+
+    def read(self, cluster):
+        cluster.read_map()
+        cluster.client(ADMIN).collections()  # This gives the client the newest map.
+        seen = {}
+        for name, id_ in cluster.names.items():
+            if not name.startswith("kho.") or name.startswith(("kho.hold.", "kho.trash.")):
+                records = cluster.records(name)
+                peoples = {self.authors[value] for value in records.values()}
+                check(len(peoples) == 1, "'%s' is about one people, but has %s" % (name, records))
+                seen[id_] = Seen(name, peoples.pop(), records)
+        return seen
+
+    def check(self):
+        for cluster in filter(None, (self.main, self.spare)):
+            self.oracle.check(cluster, self.read(cluster), self.changes[cluster])
+            self.owners[cluster] |= {name: one.people for name, one in self.in_use(cluster).items()}
+            self.called |= {(cluster, id_): one.name for id_, one in self.oracle.seen[cluster].items() if one.is_in_use}
+            self.vacated[cluster] -= self.in_use(cluster).keys()
+
+    def in_use(self, cluster=None):
+        return {one.name: one for one in self.oracle.seen[cluster or self.main].values() if one.is_in_use}
+
+    def tell(self, source, target, peoples=None):
+        self.oracle.tell(source, target, peoples)
+        names = {name: people for name, people in self.owners[source].items() if peoples is None or people in peoples}
+        self.owners[target] = names | self.owners[target]
+        self.vacated[target] |= self.vacated[source] & names.keys()
+
+    def check_copy(self, cluster, name, source):
+        self.check()
+        check(name in self.in_use(cluster), "the command has brought '%s'" % name)
+        self.oracle.check_has(self.in_use(cluster)[name], source.records)
+
+    # --- Commands and their advice ----------------------------------------------------------------
+
+    def run(self, *words, cluster=None):
+        result = (cluster or self.main).kho(*words, expect=None, within=120)
+        self.output += "$ kho %s\n%s(exit code %d)\n" % (" ".join(words), result.text[-1500:], result.code)
+        self.advice = " ".join(result.text.split())
+        check(result.code in (0, PARTIAL, *REFUSALS), "the command succeeds or is refused")
+        return result.code
+
+    def missed(self):
+        """Yields each (collection, key, whether it is erased) of the main site under an erasure that has not reached it."""
+        for one in self.oracle.seen[self.main].values():
+            for erasure, key in product(set(self.oracle.erasures) - self.oracle.told[self.main], one.records):
+                if not one.is_hold and erasure.people == one.people and covers(erasure.subjects, key):
+                    yield one, key, erasure in self.oracle.erasures_of(one.people, key, one.records[key])
+
+    def repeat_erasures(self):
+        """Returns whether no erased record is left."""
+        for people, key in sorted({(one.people, key) for one, key, is_erased in self.missed() if is_erased}):
+            names = [name for name, owner in self.owners[self.main].items() if owner == people]
+            if not any(self.erase(name, key) == 0 for name in names):
+                return False
+        self.check()
+        return True
+
+    def advised(self, *words, cluster=None):
+        """Runs a command until it is no longer refused, or gives no further advice."""
+        code = self.run(*words, cluster=cluster)
+        options = [option for option in ("--accept-new", "--accept-lost-source", "--accept-erasures", "--accept-erased")
+                   if code in REFUSALS and option in self.advice and option not in words]
+
+        # The admin does not consent to a point with erased records, nor to the erasures of other people.
+        is_doubtful = "is of a collection that was lost" in self.advice
+        if not options or "restore an earlier point" in self.advice or is_doubtful and not self.namesakes:
+            return code
+        if options[0] == "--accept-erasures" and not is_doubtful and not all(is_erased for _, _, is_erased in self.missed()):
+            options = options[1:] or options
+        if options[0] == "--accept-erased" and not self.repeat_erasures():
+            return code
+        return self.advised(*words, options[0], cluster=cluster)
+
+    # --- Records ----------------------------------------------------------------------------------
+
+    def store(self, name, people, keys):
+        value = "step-%d" % self.now
+        self.authors[value], self.changes[self.main][name] = people, ",".join(keys)
+        self.main.client(ADMIN).collections()
+        for number, key in enumerate(keys):
+            put(self.main.client(ADMIN), Collection(people, name, {}), key, value, number)
+
+    def write(self, name, key):
+        self.store(name, self.in_use()[name].people, [key])
+        return 0
+
+    def erase(self, name, subject):
+        code = self.run("erase", name, "--literal", REAL[subject], "--receipt", "receipts", *["--group"] * (subject in GROUPS),
+                        *["--accept-absent"] * (not self.old))
+        if code == 0:
+            self.oracle.note_erasure(self.main, self.owners[self.main][name], subject, self.now)
+        return code
+
+    def hold(self, name, key):
+        return self.run("hold", "add", "case-%d" % self.now, name, "--literal", REAL[key])
+
+    def release(self, case):
+        return self.run("hold", "release", case, "--yes")
+
+    def export(self, name, file):
+        code = self.run("export", name, file, *["--accept-ragged", *["--literal"] * (not self.old)] * file.endswith(".csv"))
+        if code == 0:
+            self.files[file] = self.in_use()[name]
+        return code
+
+    def load(self, file, name):
+        """Imports a file of the same people, however old it is."""
+        self.changes[self.main][name] = ",".join(self.files[file].records)
+        code = self.run("import", name, file, "--yes", *["--header", "--key", "1", "--literal"] * file.endswith(".csv"))
+        if code == 0:
+            self.check_copy(self.main, name, self.files[file])
+        return code
+
+    # --- Names ------------------------------------------------------------------------------------
+
+    def _create(self, name, people, keys, *options):
+        code = self.run("collection", "create", name, "--separator", "/", *["--objects"] * has_objects(people), *options)
+        if code == 0:
+            self.store(name, people, [*keys, MARK])
+        return code
+
+    def create(self, name):
+        """Under a name that a rename has left free, the admin means other people."""
+        people = self.owners[self.main].get(name, name)
+        if name in self.vacated[self.main]:
+            people = "others-%d" % self.now
+        elif name not in self.owners[self.main] and people in self.authors.values():
+            self.namesakes.add(people)
+        return self._create(name, people, FIRST_KEYS)
+
+    def create_copy(self, name, original):
+        return self._create(name, self.owners[self.main][original], [], "--copy-of", original)
+
+    def _naming(self, name):
+        return "--yes", *["--take-over"] * (name in self.in_use())
+
+    def rename(self, name, new):
+        one, code = self.in_use()[name], self.advised("collection", "rename", name, new, *self._naming(new))
+        if code == 0:
+            self.vacated[self.main].add(name)
+            self.renamed.add(one.people)
+        return code
+
+    def drop(self, name):
+        return self.run("collection", "drop", name, "--yes")
+
+    def purge(self, name):
+        self.changes[self.main][name] = "gone"
+        return self.run("collection", "drop", name, "--permanent", "--yes")
+
+    def undrop(self, name, new):
+        return self.advised("collection", "undrop", name, *["--as", new] * (new != name), *self._naming(new))
+
+    # --- Backups ----------------------------------------------------------------------------------
+
+    def back_up(self):
+        code = self.advised("backup", "create", "backups", *self.key)
+        for name, last in last_points().items():
+            for number in range(1, last + 1):
+                self.points["backups"].setdefault((name, str(number)), self.in_use().get(name))
+        if code == 0:
+            self.tell(self.main, "backups")
+        return code
+
+    def copy_directory(self):
+        shutil.copytree(path("backups"), path("outdated"))
+        self.points["outdated"] = dict(self.points["backups"])
+        self.tell("backups", "outdated")
+        return 0
+
+    def restore(self, directory, name, number, new):
+        point = self.points[directory][name, number]
+        code = self.advised("restore", directory, name, "--point", number, *["--as", new] * (new != name), *self.key,
+                            *self._naming(new))
+        if code in (0, PARTIAL):
+            self.tell(directory, self.main, {point.people})
+        if code == 0 or "has had no backup since" in self.advice:
+            self.check_copy(self.main, new, point)
+        return code
+
+    def disaster(self, directory):
+        """The main site is lost, and a new cluster is restored."""
+        self.main.destroy()
+        self.main = self.new_cluster()
+        code = self.advised("restore", directory, *self.key, "--yes")
+        if code in (0, PARTIAL):
+            self.tell(directory, self.main)
+        self.check()
+        for name, one in self.in_use().items():
+            last = max(int(number) for saved, number in self.points[directory] if saved == name)
+            self.oracle.check_has(one, self.points[directory][name, str(last)].records)
+        return code
+
+    # --- The other site ---------------------------------------------------------------------------
+
+    def mirror(self):
+        """After a failover or a disaster, this takes over."""
+        self.spare = self.spare or self.new_cluster()
+        self.changes[self.spare] = dict.fromkeys(NAMES, "all")
+        code = self.advised("mirror", "sync", "--to", self.spare.seeds, "--take-over")
+        self.is_mirrored = code == 0
+        if code == 0:
+            self.tell(self.main, self.spare)
+            self.oracle.tell(self.spare, self.main, {one.people for one in self.in_use().values()})
+            for name, one in self.in_use().items():
+                self.check_copy(self.spare, name, one)
+        return code
+
+    def failover(self):
+        """It loses whatever has happened since the last mirror."""
+        self.run("cluster", "fence", "--yes")
+        code = self.advised("mirror", "promote", "--yes", cluster=self.spare)
+        if code not in REFUSALS:
+            self.main, self.spare, self.is_mirrored = self.spare, self.main, False
+        self.run("cluster", "unfence", "--yes")
+        return code
+
+    def upgrade(self):
+        self.old = None
+        for cluster in filter(None, (self.main, self.spare)):
+            cluster.upgrade()
+            check(self.run("repair", cluster=cluster) == 0, "the repair after the upgrade succeeds")
+        return 0
+
+    # --- Random sequences -------------------------------------------------------------------------
+
+    def choices(self):
+        """Returns the weight of each kind of step, and its possible arguments."""
+        live, owners, seen = self.in_use(), self.owners[self.main], self.oracle.seen[self.main].values()
+        trash = sorted({self.called.get((self.main, id_)) for id_, one in self.oracle.seen[self.main].items()
+                        if not one.is_in_use} - {None})
+        used = {name for names in self.owners.values() for name in names}
+        erased = sorted({key for erasure in self.oracle.erasures for key in FIRST_KEYS if covers(erasure.subjects, key)})
+
+        def names(own, people):
+            """Prefers the names of the same people. The last release does not survive a wrong name."""
+            if self.old:
+                return [name for name in NAMES if name not in used or name == own and owners.get(name) == people]
+            return [*NAMES, *[name for name in NAMES if owners.get(name, people) == people] * 2]
+
+        # kho takes two sites' collections with one name for unrelated once either has been renamed.
+        creatable = [name for name in NAMES if name not in live and (name in owners or name not in self.renamed) and
+                     not (self.old and name in used)]
+        is_saved = len(self.points["backups"]) > 0
+        return {
+            "write": (2, product(live, [*FIRST_KEYS, *erased * 3])),
+            "erase": (7, product([*live, *live, *trash], [*FIRST_KEYS, *GROUPS])),
+            "hold": (1.5, [(name, key) for name in live for key in live[name].records if key != MARK]),
+            "release": (1, [(one.name.split(".")[2],) for one in seen if one.is_hold]),
+            "export": (1, [(name, "%d.%s" % (self.now + 1, suffix)) for name in live for suffix in ("kho", "csv")
+                           if not has_objects(live[name].people)]),
+            "load": (3, [(file, name) for file, name in product(self.files, live) if self.files[file].people == live[name].people]),
+            "create": (4, [(name,) for name in creatable for _ in range(4 if name in used else 1)]),
+            "create_copy": (2, [(new, name) for name in live for new in names(None, live[name].people)
+                                if new not in live and not self.old]),
+            "rename": (5, [(name, new) for name in live for new in names(None, live[name].people)
+                           if new != name and live[name].people not in self.namesakes]),
+            "drop": (2, product(live)),
+            "purge": (0.7, product(live)),
+            "undrop": (3, [(name, new) for name in trash for new in names(name, owners.get(name))]),
+            "back_up": (4, [()] * bool(live)),
+            "copy_directory": (2, [()] * (is_saved and not self.points["outdated"])),
+            "restore": (6, [(directory, name, number, new) for directory, points in self.points.items()
+                            for (name, number), point in points.items() for new in names(name, point.people)]),
+            "disaster": (1, [(directory,) for directory, points in self.points.items() if points]),
+            "mirror": (2 if self.is_mirrored else 4, [()] * bool(live)),
+            "failover": (5, [()] * self.is_mirrored),
+        }
+
+    def sequence(self, seed, length):
+        """Yields a beginning that gives the slips something to work on, and then `length` random steps."""
+        dice = random.Random("slips %d" % seed)
+        first = dice.choice(("people", "people", "orders"))
+        yield "create", first
+        yield from (step for step in (("create", "cars"), ("export", first, "first." + dice.choice(("kho", "csv"))), ("back_up",),
+                                      ("mirror",)) if dice.random() < 0.7 and step[:2] != ("export", "orders"))
+
+        for count in range(length):
+            if self.old and count == OLD_STEPS:
+                yield "upgrade",
+            kinds = {kind: (weight, list(arguments)) for kind, (weight, arguments) in self.choices().items()}
+            kind, = dice.choices(list(kinds), [weight * bool(arguments) for weight, arguments in kinds.values()])
+            yield kind, *dice.choice(kinds[kind][1])
