@@ -149,7 +149,9 @@ static int judge_ledger(struct restore_plan *plan, struct restore_item *item,
     if (original != NULL && source != own && source != named) {
         struct forgery_search search = {.connection = connection};
         int checked;
-        if (item->ledger_partial)
+
+        /* The entries that the target has missed erase the original's records too. */
+        if (item->ledger_partial || item->lost.older > 0)
             checked = forgery_check(&search, original, error);
         else
             checked = ledger_count_suppressed(&item->ledger, connection, original->name,
