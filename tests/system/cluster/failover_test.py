@@ -204,8 +204,8 @@ def test_the_runbook_fails_over_and_back(main, spare, certs):
 
 
 def import_people(cluster, name, *keys, **options):
-    rows = "id,x\n" + "".join(key + ",imported\n" for key in keys)
-    return cluster.kho("import", name, "-", "--format", "csv", stdin=rows.encode(), **options)
+    rows = "".join('{"id": "%s"}\n' % key for key in keys)
+    return cluster.kho("import", name, "-", "--format", "jsonl", stdin=rows.encode(), **options)
 
 
 def user_collections(cluster):
