@@ -1,7 +1,7 @@
 /* fuzz_map.c: checks that a cluster map is either rejected or usable by all its consumers: lookups,
- * quorums, a shard's partitions, a new placement, grants, the log, and encoding. Each input is
- * tried unchanged and with its hash recomputed. A signed map is also judged as the successor of a
- * genuine one, both as it is and after an admin has signed it. */
+ * quorums, a shard's partitions, a new placement, names, grants, the log, and encoding. Each input
+ * is tried unchanged and with its hash recomputed. A signed map is also judged as the successor of
+ * a genuine one, both as it is and after an admin has signed it. */
 #include "tests/fuzz/lib/fuzz.h"
 
 #include <internal/proto/map_changes.h>
@@ -9,12 +9,14 @@
 #include <internal/proto/map_signature.h>
 
 #include "client/lib/base/quorum.h"
+#include "client/lib/map/names.h"
 #include "client/lib/placement/placement.h"
 #include "node/store/state/state.h"
 #include "tests/lib/fake_crypto.h"
 
 enum {
     PLACED_MAX = 1 << 14,
+    NAMED_MAX = 64,
     SIGNED_SEED = 3,
     PRIVACY_SEED = 4,
     HELD_SEED = 5,
@@ -92,9 +94,27 @@ static void encode_again(const struct map *map)
     size_t entries = (size_t)map->partitions * map->width;
     KHO_ASSERT(memcmp(again.table, map->table, entries * 6) == 0);
     KHO_ASSERT(again.feature_level == map->feature_level);
+    KHO_ASSERT(again.names.count == map->names.count);
+    KHO_ASSERT(map->names.count == 0 ||
+               memcmp(again.names.bytes, map->names.bytes, features_size(0, map->names)) == 0);
     size_t unsigned_size = map_security_size(&map->security) - map->security.signature_len;
     KHO_ASSERT(!map_is_signed(map) || memcmp(again.security.grants, map->security.grants,
                                              unsigned_size - MAP_SECURITY_HEADER) == 0);
+}
+
+static void name_cb(struct name_row row, bool in_use, void *map)
+{
+    const struct name_owner owner = names_owner(map, row.hash);
+    KHO_ASSERT(owner.row.dataset != 0 && (owner.in_use || !in_use));
+    KHO_ASSERT(names_judge(map, row.hash, owner.row.dataset, 0) != NAME_REFUSED);
+    g_sink += names_judge(map, row.hash, row.dataset, NAME_ARRIVES | NAME_FOLLOWS);
+}
+
+/* Checks that each name has an owner, to whom it is not refused, whatever its row says. */
+static void read_names(struct map *map)
+{
+    if ((size_t)map->collection_count + map->names.count <= NAMED_MAX)
+        names_visit(map, 0, name_cb, map);
 }
 
 /* Checks that a shard of the first node claims only partitions of which that node is a replica. */
@@ -197,6 +217,7 @@ static void check_input(const uint8_t *bytes, size_t len)
         return;
     read_all(&map);
     encode_again(&map);
+    read_names(&map);
     read_security(&map);
     check_succession(&map);
     hold(&map);
@@ -295,6 +316,12 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
     collections[0].kind = n >= PRIVACY_SEED ? KHO_COLLECTION_HOLD : KHO_COLLECTION_ORDINARY;
     collections[1].unaudited = n >= PRIVACY_SEED;
     parts.feature_level = n >= PRIVACY_SEED ? FEATURE_LEVEL : 0;
+    uint8_t rows[(NAME_WITHDRAWN + 1) * NAME_ROW_SIZE];
+    for (uint8_t role = 0; n >= PRIVACY_SEED && role <= NAME_WITHDRAWN; role++) {
+        const struct name_row row = {role + 1u, map_default_dataset(&parts.cluster, 2), 2, role};
+        name_row_encode(row, rows + (size_t)role * NAME_ROW_SIZE);
+        parts.names = (struct name_rows){rows, (uint16_t)(role + 1)};
+    }
     if (n == SIGNED_SEED || n == PRIVACY_SEED)
         return seed_signed(parts, n == PRIVACY_SEED, to, max);
     size_t length = map_size(&parts);

@@ -133,6 +133,7 @@ void site_map(struct site *site)
                               .collection_count = site->collection_count,
                               .nodes = site->nodes,
                               .collections = site->collections,
+                              .names = site->names,
                               .table = table,
                               .since = since,
                               .security = {.level = KHO_SECURITY_ENFORCED}};

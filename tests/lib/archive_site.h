@@ -32,6 +32,7 @@ struct site {
     struct map_node nodes[SITE_NODES];
     struct map_collection collections[SITE_COLLECTIONS];
     uint16_t collection_count;
+    struct name_rows names;
     uint64_t epoch;
     bool compact; /* false imitates a stored archive from before FEATURE_ARCHIVE */
 

@@ -2,6 +2,7 @@
 #include "client/lib/map/name_draft.h"
 
 #include <internal/base/family.h>
+#include <internal/proto/map_grants.h>
 
 #include "client/lib/map/names.h"
 
@@ -64,6 +65,17 @@ static void row_put(struct map_update_parts *parts, struct name_row row)
     (void)row_append(parts, row, importance_of(parts, row) + 1u);
 }
 
+bool name_draft_forget_copy(struct map_update_parts *parts)
+{
+    for (size_t i = 0; i < parts->parts.names.count; i++) {
+        if (importance_of(parts, name_row_at(parts->parts.names, i)) == IMPORTANCE_COPY) {
+            row_remove_at(parts, i);
+            return true;
+        }
+    }
+    return false;
+}
+
 void name_draft_relabel(struct map_update_parts *parts, uint64_t from, uint64_t to)
 {
     for (size_t i = 0; i < parts->parts.names.count; i++) {
@@ -75,9 +87,12 @@ void name_draft_relabel(struct map_update_parts *parts, uint64_t from, uint64_t 
 
 int name_draft_adopt(struct map_update_parts *parts, const struct name_row *rows, size_t count)
 {
+    /* The rows leave some room, so that no adoption has to forget what another has added. */
+    const size_t size_max = signing_size_max(&parts->parts) - MAP_HEADROOM_BYTES_MIN;
     int status = -EALREADY;
     for (const struct name_row *row = rows; row < rows + count; row++)
-        if (name_rows_find(parts->parts.names, row->hash) == parts->parts.names.count &&
+        if (map_size(&parts->parts) < size_max &&
+            name_rows_find(parts->parts.names, row->hash) == parts->parts.names.count &&
             !names_owner(parts->before, row->hash).is_known &&
             row_append(parts, *row, importance_of(parts, *row)))
             status = 0;

@@ -13,6 +13,9 @@ void name_draft_record(struct map_update_parts *parts);
 /* Sets `withdrawn` in each collection that has lost a grant or a part of it. An edit of the grants
  * calls this at its end. */
 void name_draft_note_withdrawals(struct map_update_parts *parts);
+/* Removes the oldest row of a copy's name, to make room in a full map. Returns false if there is
+ * none. */
+bool name_draft_forget_copy(struct map_update_parts *parts);
 /* Moves the names of the data set `from`, and those of its copies, to `to`. */
 void name_draft_relabel(struct map_update_parts *parts, uint64_t from, uint64_t to);
 /* Works like kho_names_adopt(). Returns 0, or -EALREADY if it has added nothing. */

@@ -225,9 +225,10 @@ static void test_other_collection_takes_name(void **state)
     (void)state;
     struct story *s = begin();
     struct kho_result lost = leave_in_doubt(s, 1, item_of("new"), 0);
+    assert_int_equal(story_create_copy(s, "fresh", "records"), 0);
     assert_int_equal(
         story_finish(s, &rename,
-                     submit_collection_rename(&rename, s->admin, "events", "records", true, 0)),
+                     submit_collection_rename(&rename, s->admin, "fresh", "records", true, 0)),
         0);
     expect_get(s, 0, ALL_NODES, NULL);
     expect_result(present(s, 0, "new", &lost), KHO_EUNDECIDABLE, KHO_IN_DOUBT);

@@ -4,6 +4,7 @@
 
 #include "node/store/format/block.h"
 #include "tests/sim/disk/medium_scan.h"
+#include <internal/base/family.h>
 #include <internal/proto/key.h>
 #include <internal/proto/map_signature.h>
 
@@ -349,6 +350,21 @@ int story_create(struct story *s, const char *collection)
 {
     struct call_result call = {0};
     return story_finish(s, &call, submit_collection_create(&call, s->admin, collection, 0));
+}
+
+int story_create_copy(struct story *s, const char *collection, const char *original)
+{
+    struct call_result call = {0};
+    struct map_collection found;
+    assert_int_equal(story_finish(s, &call, submit_map_refresh(&call, s->admin, 0)), 0);
+    const struct map *map = client_map(s->admin->client);
+    map_collection(map, (uint32_t)map_collection_by_name(map, original), &found);
+
+    const struct kho_collection_info copy = {.name = collection,
+                                             .separator = -1,
+                                             .dataset =
+                                                 family_copy_id(found.dataset, 2 * map->epoch)};
+    return story_finish(s, &call, submit_collection_create_with(&call, s->admin, &copy, 0));
 }
 
 int story_readmit(struct story *s, const char *node)

@@ -107,6 +107,7 @@ void story_restart_client(struct story *s);
 struct sim_client *story_add_admin(struct story *s);
 /* These create a collection, readmit a node and change the membership. They return the status. */
 int story_create(struct story *s, const char *collection);
+int story_create_copy(struct story *s, const char *collection, const char *original);
 int story_readmit(struct story *s, const char *node);
 int story_change(struct story *s, struct kho_node_change change);
 /* Repairs all collections and returns the status. `ret_result` may be NULL. */

@@ -177,13 +177,15 @@ static void test_name_taken_over(void **state)
     char old[32];
     story_put(s, "k", "old");
     story_fill(s, "r", 20);
-    assert_int_equal(story_create(s, "fresh"), 0);
+    assert_int_equal(story_create_copy(s, "fresh", "records"), 0);
     story_admit(s, "fresh");
     item.value = "new";
     item.value_len = 3;
     story_await(s, &puts[0], submit_records(&puts[0], s->client, CLIENT_PUT, "fresh", &item, 1, 0));
     call_result_fini(&puts[0]);
     assert_int_equal(name_collection(s, "fresh", "records", false), KHO_ECOLLECTIONEXISTS);
+    assert_int_equal(name_collection(s, "events", "records", true), -ENOTUNIQ);
+    assert_int_equal(name_collection(s, "records", "fresh", true), -ENOTUNIQ);
     assert_int_equal(name_collection(s, "absent", "records", true), KHO_ENOCOLLECTION);
     assert_int_equal(submit_list(&page, service, "records", NULL, 5, 0, 10000), 0);
     assert_true(call_result_wait(&page, service, 60 * SIM_S));
@@ -239,7 +241,7 @@ static void test_token_after_take_over(void **state)
         vdisk_faults(s->nodes[i].disk)->write_ns = 200 * SIM_US;
     story_run_ms(s, 2000);
     assert_int_equal(story_write(s, s->client, CLIENT_PUT, "k", "new", &put.token, 0).status, 0);
-    assert_int_equal(story_create(s, "fresh"), 0);
+    assert_int_equal(story_create_copy(s, "fresh", "records"), 0);
     story_admit(s, "fresh");
     assert_int_equal(name_collection(s, "fresh", "records", true), 0);
     story_expect(s, "k", NULL);

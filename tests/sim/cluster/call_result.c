@@ -658,6 +658,15 @@ int submit_collection_rename(struct call_result *result, struct sim_client *sim_
                                                   &result->call));
 }
 
+int submit_names_adopt(struct call_result *result, struct sim_client *sim_client,
+                       const struct name_row *rows, size_t count)
+{
+    call_result_reset(result, sim_client, CLIENT_COLLECTION_SET);
+    return finish_submit(result, sim_client,
+                         client_names_adopt(sim_client->client, rows, count, 0, result,
+                                            sim_client_now(sim_client), &result->call));
+}
+
 bool call_result_wait(struct call_result *result, struct sim_client *sim_client, uint64_t ns)
 {
     return sim_run(sim_client->cluster->sim, sim_client->cluster->sim->now_ns + ns, &result->done);

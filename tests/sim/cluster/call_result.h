@@ -116,6 +116,8 @@ int submit_collection_delete(struct call_result *result, struct sim_client *sim_
 int submit_collection_rename(struct call_result *result, struct sim_client *sim_client,
                              const char *name, const char *to, bool take_over,
                              uint32_t deadline_ms);
+int submit_names_adopt(struct call_result *result, struct sim_client *sim_client,
+                       const struct name_row *rows, size_t count);
 
 /* Runs the simulation until the call completes, for at most `ns`. Returns true if it completed. */
 bool call_result_wait(struct call_result *result, struct sim_client *sim_client, uint64_t ns);

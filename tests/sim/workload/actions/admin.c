@@ -7,6 +7,7 @@
 
 #include "tests/sim/disk/medium_file.h"
 #include <errno.h>
+#include <internal/base/family.h>
 
 #include "tests/sim/workload/actions/grants.h"
 #include "tests/sim/workload/actions/membership.h"
@@ -18,6 +19,7 @@ struct admin_action {
     uint64_t change_id;      /* id of the call in map_changes.h */
     bool to_etcd;            /* for CLIENT_SET_AUTHORITY */
     bool node_in_client_map; /* for CLIENT_MEMBER: the client's map contains the node */
+    bool is_slip;            /* the rules of names forbid the call (R14.13) */
 };
 
 struct sim_client *admin_pick_client(struct workload *w)
@@ -30,6 +32,7 @@ struct sim_client *admin_pick_client(struct workload *w)
 /* Fails the run on errors that an admin must never see:
  * - A create or remove must not fail with "already exists" or "not found" unless another call
  *   caused that. This would happen if it retried after a lost response and found its own change.
+ * - The rules of names refuse each slip, and nothing else.
  * - KHO_EEPOCHOLD is internal to the client.
  * - etcd never loses the map, so KHO_EETCDMAP is allowed only after a wipe: a wiped node may have
  *   handed the authority to etcd without any other node knowing. */
@@ -37,8 +40,12 @@ static void admin_call_check(const struct admin_action *admin_call,
                              const struct call_result *result)
 {
     struct workload *w = admin_call->w;
-    bool already_exists =
-        result->verb == CLIENT_COLLECTION_CREATE && result->status == KHO_ECOLLECTIONEXISTS;
+    if (!result->crashed && result->status == (admin_call->is_slip ? 0 : -ENOTUNIQ))
+        sim_fail(w->sim, "an admin's call with verb %d is %s", (int)result->verb,
+                 admin_call->is_slip ? "a slip, but succeeds" : "refused for its name");
+
+    bool already_exists = !admin_call->is_slip && result->verb == CLIENT_COLLECTION_CREATE &&
+                          result->status == KHO_ECOLLECTIONEXISTS;
     bool already_removed = result->verb == CLIENT_MEMBER && admin_call->verb == KHO_NODE_REMOVE &&
                            admin_call->node_in_client_map && result->status == -ENOENT;
     bool change = result->verb >= CLIENT_COLLECTION_CREATE && result->verb <= CLIENT_SET_AUTHORITY;
@@ -150,9 +157,14 @@ static void toggle_compression(struct workload *w, struct sim_client *sim_client
                                                    KHO_SET_COMPRESSION, w->plan.deadline_ms));
 }
 
-static void collection_create(struct workload *w, struct sim_client *sim_client, const char *name)
+/* Creates a collection. It is a copy, unless `original` is NULL. */
+static void collection_create(struct workload *w, struct sim_client *sim_client, const char *name,
+                              const char *original)
 {
-    const struct kho_collection_info settings = {.name = name, .separator = -1};
+    struct kho_collection_info settings = {.name = name, .separator = -1};
+    if (original != NULL)
+        settings.dataset =
+            family_copy_id(name_default_dataset(w->cluster->id.bytes, name_hash(original)), 2);
     struct admin_action *admin_call = admin_call_make(w);
     map_changes_add(&w->map_changes, MAP_FIELD_COLLECTION, name, 1);
     admin_call_check_started(admin_call,
@@ -202,6 +214,31 @@ static void collection_take_over(struct workload *w, struct sim_client *sim_clie
                                                       true, w->plan.deadline_ms));
 }
 
+/* Tries to replace "records" with the unrelated `name`, and to create unrelated records under the
+ * name that the copy `next` has given up. Each needs a client whose map shows it to be a slip. */
+static void collection_slip(struct workload *w, struct sim_client *sim_client, const char *name,
+                            const char *next)
+{
+    const struct map *map = client_map(sim_client->client);
+    if (map == NULL)
+        return;
+
+    const bool is_given_up = name_rows_find(map->names, name_hash(next)) < map->names.count;
+    if (map_collection_by_name(map, name) >= 0) {
+        struct admin_action *slip = admin_call_make(w);
+        slip->is_slip = true;
+        admin_call_check_started(slip,
+                                 submit_collection_rename(&slip->result, sim_client, name,
+                                                          "records", true, w->plan.deadline_ms));
+    }
+    if (is_given_up) {
+        struct admin_action *slip = admin_call_make(w);
+        slip->is_slip = true;
+        admin_call_check_started(
+            slip, submit_collection_create(&slip->result, sim_client, next, w->plan.deadline_ms));
+    }
+}
+
 /* Brings a collection with this former name back from the trash, or deletes it there. */
 static void collection_leave_trash(struct workload *w, struct sim_client *sim_client,
                                    const char *name, bool undrop)
@@ -243,8 +280,13 @@ void admin_create_or_drop_collection(struct workload *w)
     sim_trace(w->sim, "admin: client %u takes step %u with collection %s", sim_client->index, step,
               name);
     sim_fault(w->sim, SIM_FAULT_collection);
-    if (step == CREATE || step == CREATE_NEXT)
-        collection_create(w, sim_client, step == CREATE ? name : next);
+    if (step == DELETE)
+        collection_slip(w, sim_client, name, next);
+
+    if (step == CREATE)
+        collection_create(w, sim_client, name, NULL);
+    else if (step == CREATE_NEXT)
+        collection_create(w, sim_client, next, name);
     else if (step == DROP)
         collection_drop(w, sim_client, name);
     else if (step == TAKE_OVER)

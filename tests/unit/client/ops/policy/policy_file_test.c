@@ -100,6 +100,10 @@ static struct encoded apply(char *text)
     assert_int_equal(map_decode(empty.bytes, empty.len, &map), 0);
     assert_int_equal(policy_edit(&map, &file.policy, &draft), 0);
     policy_file_fini(&file);
+
+    /* A data set follows from its name, so a changed name would change two fields. */
+    for (uint32_t i = 0; i < draft.parts.collection_count; i++)
+        draft.collections[i].dataset = 1;
     return draft_encode();
 }
 
@@ -155,6 +159,7 @@ static bool is_history(size_t offset)
         {64, 4},  /* id */
         {72, 8},  /* since */
         {88, 4},  /* loss_epoch */
+        {94, 1},  /* withdrawn */
         {104, 8}, /* dataset */
         {112, 8}, /* trashed_s */
         {120, 2}, /* kind and state */

@@ -449,6 +449,39 @@ static void test_stored_additions(void **state)
     assert_false(features_decode(long_value, sizeof long_value, &features));
 }
 
+/* A row has the bytes that name_rows.h describes, and a map keeps any number up to the limit. */
+static void test_name_rows(void **state)
+{
+    (void)state;
+    static const uint8_t expected[NAME_ROW_SIZE] = {1,  2,  3,  4,  5,  6,  7,  8,  9,  10, 11,
+                                                    12, 13, 14, 15, 16, 17, 18, 19, 20, 2};
+    static uint8_t bytes[(NAME_ROWS_MAX + 1) * NAME_ROW_SIZE];
+    struct name_row row = {0x0807060504030201, 0x100F0E0D0C0B0A09, 0x14131211, NAME_RELEASED};
+    for (size_t i = 0; i <= NAME_ROWS_MAX; i++, row.hash++)
+        name_row_encode(row, bytes + i * NAME_ROW_SIZE);
+    assert_memory_equal(bytes, expected, sizeof expected);
+
+    struct made made;
+    struct map m = {0};
+    make_parts(&made);
+    made.parts.feature_level = FEATURE_LEVEL;
+    made.parts.names = (struct name_rows){bytes, NAME_ROWS_MAX};
+    assert_int_equal(encode_and_decode(&made, &m), 0);
+    assert_int_equal(m.names.count, NAME_ROWS_MAX);
+    assert_int_equal(name_rows_find(m.names, row.hash), NAME_ROWS_MAX);
+    assert_int_equal(name_rows_find(m.names, row.hash - 2), NAME_ROWS_MAX - 1);
+    const struct name_row last = name_row_at(m.names, NAME_ROWS_MAX - 1);
+    assert_true(last.dataset == row.dataset && last.renamed == row.renamed);
+    assert_int_equal(last.role, NAME_RELEASED);
+
+    made.parts.names.count++;
+    assert_int_not_equal(encode_and_decode(&made, &m), 0);
+    free(made.bytes);
+
+    static const uint8_t part_of_row[ADDITION_SIZE + 1] = {FEATURE_ARCHIVE, [8] = 1};
+    assert_false(features_decode(part_of_row, sizeof part_of_row, &(struct features){0}));
+}
+
 /* Returns how many grants fit into the cluster of node/doc/sizing.md, with this placement. */
 static size_t grants_max(size_t partitions, size_t replicas)
 {
@@ -487,6 +520,7 @@ int main(void)
         cmocka_unit_test(test_long_hosts),
         cmocka_unit_test(test_feature_level),
         cmocka_unit_test(test_stored_additions),
+        cmocka_unit_test(test_name_rows),
         cmocka_unit_test(test_room_for_grants),
     };
     return cmocka_run_group_tests_name("map", tests, NULL, NULL);

@@ -508,6 +508,22 @@ static void a_name_stands_for_every_collection_that_had_it(void **state)
                      KHO_ENOCOLLECTION);
 }
 
+static void a_map_with_a_full_table_of_names_is_archived(void **state)
+{
+    static const uint8_t rows[NAME_ROWS_MAX * NAME_ROW_SIZE];
+    (void)state;
+    site.compact = true;
+    site.names = (struct name_rows){rows, NAME_ROWS_MAX};
+    strcpy(site.collections[0].name, "citizens");
+    site_map(&site);
+    site_commit(&site);
+    assert_int_equal(site_reopen(&site), 0);
+
+    log_key(0, "tax", AUDIT_ACTION_READ, SITE_PEOPLE, "an/1");
+    assert_who("citizens", "an/1", false, "tax read 1; ");
+    assert_true(search.head.maps_length > sizeof rows);
+}
+
 static void copies_and_renamed_collections_keep_their_own_names(void **state)
 {
     (void)state;
@@ -971,6 +987,7 @@ int main(void)
         TEST(listings_count_if_they_covered_the_key),
         TEST(a_name_stands_for_every_collection_that_had_it),
         TEST(copies_and_renamed_collections_keep_their_own_names),
+        TEST(a_map_with_a_full_table_of_names_is_archived),
         TEST(a_copy_that_was_gone_before_the_period_is_not_searched),
         TEST(a_group_search_reports_where_the_group_does_not_exist),
         TEST(the_period_selects_accesses_and_gaps),

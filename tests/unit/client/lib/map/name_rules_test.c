@@ -1,0 +1,407 @@
+/* name_rules_test.c: a name stays in its family. This tests how a map is read (names.c), and which
+ * rows a draft gains and loses (name_draft.c). */
+#include <internal/base/family.h>
+#include <internal/proto/erasure.h>
+
+#include "client/lib/admin/dataset.h"
+#include "client/lib/map/map_draft.h"
+#include "client/lib/map/name_draft.h"
+#include "client/lib/map/names.h"
+#include "tests/lib/unit.h"
+
+#define PEOPLE UINT64_C(0x0001000100000011)
+#define CARS   UINT64_C(0x0002000200000021)
+#define GONE   UINT64_C(0x0003000300000031) /* no collection is of its family */
+#define TRIAL  family_copy_id(PEOPLE, 2)
+
+static struct map_update_parts draft;
+static struct map map;
+
+/* Encodes the draft as it is, like a map that an earlier release has stored. */
+static void store(void)
+{
+    static uint8_t bytes[KHO_MAP_SIZE_MAX];
+    map_encode(&draft.parts, bytes);
+    assert_int_equal(map_decode(bytes, map_size(&draft.parts), &map), 0);
+    for (uint32_t i = 0; i < map.collection_count; i++)
+        map_collection(&map, i, &draft.collections[i]);
+    draft.parts.epoch++;
+}
+
+static void commit(void)
+{
+    name_draft_record(&draft);
+    store();
+}
+
+static int setup(void **state)
+{
+    static uint16_t table[1];
+    static uint32_t since[1] = {1};
+    (void)state;
+    memset(&draft, 0, sizeof draft);
+    draft.nodes[0] = (struct map_node){.name = "a",
+                                       .address = "localhost",
+                                       .incarnation = {{1}},
+                                       .port = 7700,
+                                       .shards = 1,
+                                       .weight = 1,
+                                       .state = MAP_NODE_UP};
+    draft.before = &map;
+    draft.parts = (struct map_parts){.cluster = {{1}},
+                                     .epoch = 1,
+                                     .partitions = 1,
+                                     .replicas = 1,
+                                     .width = 1,
+                                     .node_count = 1,
+                                     .nodes = draft.nodes,
+                                     .collections = draft.collections,
+                                     .table = table,
+                                     .since = since,
+                                     .feature_level = FEATURE_LEVEL,
+                                     .names = {draft.name_rows, 0}};
+    store();
+    return 0;
+}
+
+static struct map_collection settings_of(const char *name, uint64_t dataset, uint8_t kind)
+{
+    struct map_collection one = {.dataset = dataset, .kind = kind, .separator = KHO_NO_SEPARATOR};
+    snprintf(one.name, sizeof one.name, "%s", name);
+    return one;
+}
+
+/* Adds a collection without any check, and returns its place in the draft. */
+static struct map_collection *add(const char *name, uint64_t dataset, uint8_t kind)
+{
+    const struct map_collection one = settings_of(name, dataset, kind);
+    assert_int_equal(map_draft_add_collection(&draft, &one), 0);
+    store();
+    return &draft.collections[draft.parts.collection_count - 1];
+}
+
+static struct map_collection *add_ordinary(const char *name, uint64_t dataset)
+{
+    return add(name, dataset, KHO_COLLECTION_ORDINARY);
+}
+
+static void add_ledger_named_after(const char *collection, uint64_t dataset)
+{
+    char name[KHO_NAME_MAX + 1];
+    add(ledger_orphan_name((uint32_t)draft.parts.epoch, collection, name), dataset,
+        KHO_COLLECTION_LEDGER);
+}
+
+static int create(const char *name)
+{
+    const struct map_collection one = settings_of(name, 0, KHO_COLLECTION_ORDINARY);
+    const int status = dataset_add(&draft, &one);
+    commit();
+    return status;
+}
+
+static void trash(struct map_collection *one)
+{
+    memcpy(one->former_name, one->name, sizeof one->name);
+    one->state = KHO_COLLECTION_TRASHED;
+    one->trashed_s = draft.parts.epoch;
+    commit();
+}
+
+static void delete_last(void)
+{
+    draft.parts.collection_count--;
+    commit();
+}
+
+static void rename_to(struct map_collection *one, const char *name)
+{
+    assert_int_equal(dataset_rename(&draft, one, name, NULL, false), 0);
+    commit();
+}
+
+static struct name_owner owner_of(const char *name)
+{
+    return names_owner(&map, name_hash(name));
+}
+
+static enum name_verdict judge(const char *name, uint64_t dataset, unsigned reasons)
+{
+    return names_judge(&map, name_hash(name), dataset, reasons);
+}
+
+static bool has_row(uint64_t hash)
+{
+    return name_rows_find(map.names, hash) < map.names.count;
+}
+
+static int adopt(struct name_row row)
+{
+    const int status = name_draft_adopt(&draft, &row, 1);
+    commit();
+    return status;
+}
+
+/* --- Verdicts --------------------------------------------------------------------------------- */
+
+static void a_name_that_is_only_created_and_dropped_needs_no_row(void **state)
+{
+    (void)state;
+    assert_int_equal(judge("people", CARS, 0), NAME_FREE);
+    assert_int_equal(create("people"), 0);
+    const uint64_t dataset = draft.collections[0].dataset;
+    add("kho.erased.1", dataset, KHO_COLLECTION_LEDGER);
+    draft.collections[0] = draft.collections[1];
+    delete_last();
+
+    assert_int_equal(map.names.count, 0);
+    assert_int_equal(judge("people", CARS, 0), NAME_REFUSED);
+    assert_int_equal(create("people"), 0);
+    assert_int_equal(draft.collections[1].dataset, dataset);
+}
+
+static void only_a_relative_gets_a_name_in_use_or_a_former_one(void **state)
+{
+    (void)state;
+    struct map_collection *people = add_ordinary("people", PEOPLE);
+    assert_int_equal(judge("people", TRIAL, 0), NAME_RELATED);
+    assert_int_equal(judge("people", CARS, 0), NAME_REFUSED);
+
+    rename_to(people, "citizens");
+    assert_int_equal(owner_of("people").row.role, NAME_FORMER);
+    assert_int_equal(owner_of("people").row.renamed, people->id);
+    assert_int_equal(judge("people", TRIAL, 0), NAME_RELATED);
+    assert_int_equal(judge("people", CARS, 0), NAME_REFUSED);
+    assert_int_equal(judge("people", CARS, NAME_ARRIVES), NAME_REFUSED);
+    assert_int_equal(create("people"), -ENOTUNIQ);
+
+    /* The main name has moved, and outlasts its collection. */
+    delete_last();
+    assert_int_equal(create("people"), -ENOTUNIQ);
+    assert_int_equal(create("citizens"), 0);
+    assert_int_equal(draft.collections[0].dataset, PEOPLE);
+    assert_false(has_row(name_hash("citizens")));
+}
+
+static void namesakes_are_originals_that_were_never_renamed(void **state)
+{
+    (void)state;
+    struct map_collection *people = add_ordinary("people", PEOPLE);
+    assert_int_equal(judge("people", GONE, NAME_ARRIVES), NAME_NAMESAKE);
+    assert_int_equal(judge("people", family_copy_id(GONE, 2), NAME_ARRIVES), NAME_REFUSED);
+
+    add_ordinary("cars", CARS);
+    assert_int_equal(judge("people", CARS, NAME_ARRIVES), NAME_REFUSED);
+    assert_int_equal(adopt((struct name_row){name_hash("boats"), GONE, 0, NAME_FORMER}), 0);
+    assert_int_equal(judge("people", GONE, NAME_ARRIVES), NAME_REFUSED);
+
+    rename_to(people, "citizens");
+    assert_int_equal(judge("citizens", GONE + 2, NAME_ARRIVES), NAME_REFUSED);
+}
+
+static void a_mirror_follows_its_source_unless_erasures_would_lose_their_name(void **state)
+{
+    (void)state;
+    add("kho.erased.1", PEOPLE, KHO_COLLECTION_LEDGER);
+    add_ordinary("people", PEOPLE);
+    add_ordinary("trial", TRIAL);
+    assert_int_equal(judge("trial", CARS, NAME_FOLLOWS), NAME_REFUSED);
+    delete_last();
+    delete_last();
+    assert_int_equal(judge("trial", CARS, NAME_FOLLOWS), NAME_FREE);
+    assert_int_equal(judge("trial", CARS, NAME_ARRIVES), NAME_REFUSED);
+    assert_int_equal(judge("people", CARS, NAME_FOLLOWS), NAME_REFUSED);
+
+    /* A restore may bring a name of which nothing but the row is left. */
+    delete_last();
+    assert_int_equal(judge("trial", CARS, NAME_ARRIVES), NAME_FREE);
+    assert_int_equal(judge("trial", CARS, 0), NAME_REFUSED);
+}
+
+static void names_follow_a_distrust(void **state)
+{
+    (void)state;
+    rename_to(add_ordinary("people", PEOPLE), "citizens");
+    add_ordinary("trial", TRIAL);
+    delete_last();
+    assert_int_equal(dataset_supersede(&draft, PEOPLE, PEOPLE + FAMILY_STEP), 0);
+    commit();
+
+    assert_int_equal(owner_of("people").row.dataset, PEOPLE + FAMILY_STEP);
+    assert_int_equal(owner_of("trial").row.dataset, TRIAL + FAMILY_STEP);
+    assert_int_equal(judge("people", TRIAL, 0), NAME_RELATED);
+    assert_int_equal(judge("trial", CARS, 0), NAME_REFUSED);
+}
+
+static void a_name_without_a_row_continues_the_data_set_that_has_superseded_its_own(void **state)
+{
+    (void)state;
+    const uint64_t successor = owner_of("people").row.dataset + FAMILY_STEP;
+    add("kho.erased.1", successor, KHO_COLLECTION_LEDGER);
+    assert_int_equal(create("people"), 0);
+    assert_int_equal(draft.collections[1].dataset, successor);
+}
+
+/* --- Stored maps without rows ----------------------------------------------------------------- */
+
+static void the_trash_keeps_a_name_for_its_last_owner(void **state)
+{
+    (void)state;
+    trash(add_ordinary("people", CARS));
+    trash(add_ordinary("people", PEOPLE));
+    assert_int_equal(map.names.count, 0);
+    assert_true(owner_of("people").is_vacant);
+    assert_int_equal(judge("people", CARS, 0), NAME_REFUSED);
+
+    for (int left = 1; left >= 0; left--) {
+        delete_last();
+        assert_int_equal(owner_of("people").row.dataset, PEOPLE);
+    }
+}
+
+static void a_ledger_keeps_the_name_after_which_it_is_named(void **state)
+{
+    (void)state;
+    add_ledger_named_after("people", PEOPLE);
+    assert_int_equal(judge("people", CARS, 0), NAME_REFUSED);
+
+    /* An original outranks a copy, whether that has left a ledger or is in the trash. */
+    add_ledger_named_after("people", family_copy_id(CARS, 2));
+    trash(add_ordinary("people", family_copy_id(CARS, 4)));
+    assert_int_equal(owner_of("people").row.dataset, PEOPLE);
+
+    /* The ledger's name means nothing once its data set is in use under another one. */
+    add_ledger_named_after("boats", GONE);
+    assert_int_equal(judge("boats", CARS, 0), NAME_REFUSED);
+    add_ordinary("ships", GONE);
+    assert_int_equal(judge("boats", CARS, 0), NAME_FREE);
+}
+
+static void the_name_of_a_dropped_copy_is_vacant_only_without_its_original(void **state)
+{
+    (void)state;
+    trash(add_ordinary("trial", TRIAL));
+    assert_true(owner_of("trial").is_vacant);
+    assert_int_equal(create("trial"), -ENOTUNIQ);
+    add_ordinary("people", PEOPLE);
+    assert_false(owner_of("trial").is_vacant);
+}
+
+/* --- Rows ------------------------------------------------------------------------------------- */
+
+static void count_cb(struct name_row row, bool in_use, void *counts)
+{
+    assert_int_equal(row.renamed, 0);
+    ((unsigned *)counts)[row.role] += !in_use;
+}
+
+static void released_holds_travel_and_withdrawals_stay(void **state)
+{
+    (void)state;
+    rename_to(add_ordinary("people", PEOPLE), "citizens");
+    trash(add("kho.hold.appeal", PEOPLE, KHO_COLLECTION_HOLD));
+    delete_last();
+    draft.collections[0].withdrawn = true;
+    store();
+    delete_last();
+    assert_true(names_has_role(&map, PEOPLE + FAMILY_STEP, NAME_WITHDRAWN));
+    assert_false(names_has_role(&map, CARS, NAME_WITHDRAWN));
+
+    unsigned counts[NAME_WITHDRAWN + 1] = {0};
+    names_visit(&map, CARS, count_cb, counts);
+    names_visit(&map, TRIAL, count_cb, counts);
+    assert_true(counts[NAME_OWN] == 1 && counts[NAME_FORMER] == 1 && counts[NAME_RELEASED] == 1);
+    assert_int_equal(counts[NAME_WITHDRAWN], 0);
+}
+
+static void an_adoption_overrides_no_known_name(void **state)
+{
+    (void)state;
+    trash(add_ordinary("people", PEOPLE));
+    add_ordinary("cars", CARS);
+    assert_int_equal(adopt((struct name_row){name_hash("people"), GONE, 0, NAME_OWN}), -EALREADY);
+    assert_int_equal(adopt((struct name_row){name_hash("cars"), GONE, 0, NAME_OWN}), -EALREADY);
+    assert_int_equal(adopt((struct name_row){name_hash("boats"), GONE, 0, NAME_OWN}), 0);
+    assert_int_equal(adopt((struct name_row){name_hash("boats"), CARS, 0, NAME_OWN}), -EALREADY);
+    assert_int_equal(owner_of("boats").row.dataset, GONE);
+}
+
+/* Fills the table with former names of PEOPLE, whose hashes count from 1. */
+static void fill_table(void)
+{
+    while (draft.parts.names.count < NAME_ROWS_MAX) {
+        const uint16_t index = draft.parts.names.count++;
+        name_row_encode((struct name_row){index + 1u, PEOPLE, 0, NAME_FORMER},
+                        draft.name_rows + (size_t)index * NAME_ROW_SIZE);
+    }
+    store();
+}
+
+static void a_full_table_forgets_the_oldest_of_the_least_important_rows(void **state)
+{
+    (void)state;
+    const struct name_row rows[] = {{1, PEOPLE, 0, NAME_FORMER},
+                                    {2, PEOPLE, 0, NAME_RELEASED},
+                                    {3, TRIAL, 0, NAME_OWN},
+                                    {4, GONE, 0, NAME_OWN},
+                                    {5, TRIAL, 0, NAME_OWN}};
+    static const uint64_t forgotten[] = {3, 5, 2, 4, 1};
+    struct map_collection *people = add_ordinary("people", PEOPLE);
+    assert_int_equal(name_draft_adopt(&draft, rows, KHO_COUNT_OF(rows)), 0);
+    fill_table();
+
+    for (size_t i = 0; i < KHO_COUNT_OF(forgotten); i++) {
+        const uint64_t former = name_hash(people->name);
+        const char name[] = {(char)('a' + i), '\0'};
+        assert_true(has_row(forgotten[i]));
+        rename_to(people, name);
+        assert_true(has_row(former) && !has_row(forgotten[i]));
+    }
+
+    /* A trial displaces no name of an original. */
+    add_ordinary("trial", TRIAL);
+    delete_last();
+    assert_false(has_row(name_hash("trial")));
+    assert_int_equal(map.names.count, NAME_ROWS_MAX);
+}
+
+/* A mirror offers the same rows in every round, and each adoption is a change of the map. */
+static void adoptions_into_a_full_table_come_to_an_end(void **state)
+{
+    (void)state;
+    const struct name_row rows[] = {{1, TRIAL, 0, NAME_OWN},
+                                    {5001, TRIAL, 0, NAME_OWN},
+                                    {5002, GONE, 0, NAME_OWN},
+                                    {5003, PEOPLE, 0, NAME_FORMER},
+                                    {5004, PEOPLE, 0, NAME_FORMER}};
+    add_ordinary("people", PEOPLE);
+    assert_int_equal(adopt(rows[0]), 0);
+    fill_table();
+
+    assert_int_equal(name_draft_adopt(&draft, rows, KHO_COUNT_OF(rows)), 0);
+    commit();
+    assert_true(has_row(5003) && has_row(2) && !has_row(1) && !has_row(5002));
+    assert_int_equal(name_draft_adopt(&draft, rows, KHO_COUNT_OF(rows)), -EALREADY);
+}
+
+#define TEST(name) cmocka_unit_test_setup(name, setup)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(a_name_that_is_only_created_and_dropped_needs_no_row),
+        TEST(only_a_relative_gets_a_name_in_use_or_a_former_one),
+        TEST(namesakes_are_originals_that_were_never_renamed),
+        TEST(a_mirror_follows_its_source_unless_erasures_would_lose_their_name),
+        TEST(names_follow_a_distrust),
+        TEST(a_name_without_a_row_continues_the_data_set_that_has_superseded_its_own),
+        TEST(the_trash_keeps_a_name_for_its_last_owner),
+        TEST(a_ledger_keeps_the_name_after_which_it_is_named),
+        TEST(the_name_of_a_dropped_copy_is_vacant_only_without_its_original),
+        TEST(released_holds_travel_and_withdrawals_stay),
+        TEST(an_adoption_overrides_no_known_name),
+        TEST(a_full_table_forgets_the_oldest_of_the_least_important_rows),
+        TEST(adoptions_into_a_full_table_come_to_an_end),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
