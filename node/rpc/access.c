@@ -453,6 +453,34 @@ static uint32_t rights_on_hold(const struct conn *conn, const struct map *map,
     return rights;
 }
 
+/* Returns true if a service may write the reports of the job with this purpose. */
+static bool runs_job(const struct conn *conn, const struct map *map, const char *job,
+                     uint64_t now_s)
+{
+    uint64_t id = job_purpose(job, conn->purpose);
+    int index = map_collection_by_name(map, HEALTH_COLLECTION);
+    struct map_collection health;
+    if (index < 0 || conn->peer.role != KHO_ROLE_SERVICE || id == 0)
+        return false;
+    map_collection(map, (uint32_t)index, &health);
+    return (rights_granted(conn, map, health.id, id, now_s) & KHO_RIGHT_WRITE) != 0;
+}
+
+/* Returns KHO_RIGHT_LIST for the backup job if all collections that a ledger reaches are dropped,
+ * else 0. No grant can name those, but their backups still need the last erasures (R14.11). */
+static uint32_t rights_after_drop(const struct conn *conn, const struct map *map, uint64_t dataset,
+                                  uint64_t now_s)
+{
+    MAP_FOREACH_CANDIDATE (i, map, MAP_COLLECTIONS_BY_FAMILY, map_family_hash(dataset)) {
+        struct map_collection other;
+        map_collection(map, i, &other);
+        if (other.kind == KHO_COLLECTION_ORDINARY && other.state != KHO_COLLECTION_TRASHED &&
+            family_reaches(dataset, other.dataset))
+            return 0;
+    }
+    return runs_job(conn, map, KHO_PURPOSE_BACKUP, now_s) ? KHO_RIGHT_LIST : 0;
+}
+
 /* Returns what the kind and the state of a collection leave of a service's rights (R12). */
 static uint32_t rights_of_service(const struct conn *conn, const struct map *map, uint32_t id,
                                   uint64_t now_s)
@@ -468,6 +496,7 @@ static uint32_t rights_of_service(const struct conn *conn, const struct map *map
         return rights_on_ledger(
             rights_on_dataset(conn, map, dataset, conn->purpose, now_s) |
             (rights_in_reach(conn, map, dataset, now_s) & KHO_RIGHT_LIST) |
+            rights_after_drop(conn, map, dataset, now_s) |
             (family_is_root(dataset) ? rights_from_family(conn, map, dataset, now_s) : 0));
     if (collection.kind == KHO_COLLECTION_HOLD && collection.state != KHO_COLLECTION_TRASHED)
         return rights_on_hold(conn, map, &collection, now_s);
@@ -518,19 +547,6 @@ static uint32_t rights_on(struct conn *conn, uint32_t collection)
     return cache->rights[slot];
 }
 
-/* Returns true for the service of the receipts job, which needs no right on any records. */
-static bool completes_receipts(const struct conn *conn, const struct map *map)
-{
-    uint64_t id = job_purpose(KHO_PURPOSE_RECEIPTS, conn->purpose);
-    int index = map_collection_by_name(map, HEALTH_COLLECTION);
-    struct map_collection health;
-    if (index < 0 || conn->peer.role != KHO_ROLE_SERVICE || id == 0)
-        return false;
-    map_collection(map, (uint32_t)index, &health);
-    uint32_t rights = rights_granted(conn, map, health.id, id, conn->shared->now.wall_ms / 1000);
-    return (rights & KHO_RIGHT_WRITE) != 0;
-}
-
 /* Returns true if a secured node allows the access. */
 static bool entitled(struct conn *conn, uint32_t collection, enum access_kind kind)
 {
@@ -551,7 +567,9 @@ static bool entitled(struct conn *conn, uint32_t collection, enum access_kind ki
         settings.objects)
         rights |= KHO_RIGHT_WRITE;
 
-    if (kind == ACCESS_PROGRESS && map != NULL && completes_receipts(conn, map))
+    /* The receipts job needs no right on any records. */
+    if (kind == ACCESS_PROGRESS && map != NULL &&
+        runs_job(conn, map, KHO_PURPOSE_RECEIPTS, conn->shared->now.wall_ms / 1000))
         return true;
     return rights != 0 && (rights_on(conn, collection) & rights) != 0;
 }
