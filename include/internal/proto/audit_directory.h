@@ -3,7 +3,7 @@
  * The text of a MAP event (audit.h) is a list of statements. The first one follows ": ", and each
  * later one follows "; ". For each data directory that the previously logged map lacks, there is
  * the statement "node NAME uses data directory ID". ID is the incarnation, as 32 lowercase hex
- * digits. This is the only text in the log that a program reads, so its wording must not change. */
+ * digits. A program reads this text, so its wording must not change. */
 #ifndef KHO_INTERNAL_PROTO_AUDIT_DIRECTORY_H
 #define KHO_INTERNAL_PROTO_AUDIT_DIRECTORY_H
 

@@ -12,6 +12,7 @@
 
 #include <internal/base/address.h>
 #include <internal/base/family.h>
+#include <internal/proto/audit_collection.h>
 #include <internal/proto/audit_directory.h>
 
 /* The room that is kept for "; and N more changes". */
@@ -671,6 +672,22 @@ static void directories_list(struct changes *changes)
     }
 }
 
+/* Describes the collections for an auditor that never sees this map (audit_collection.h). */
+static void collections_list(struct changes *changes)
+{
+    for (uint32_t i = 0; i < changes->after->collection_count; i++) {
+        struct map_collection old, one;
+        struct audit_collection_text text;
+        map_collection(changes->after, i, &one);
+        const bool is_described = map_find_collection(changes->before, one.id, &old) &&
+                                  (one.state == KHO_COLLECTION_TRASHED ||
+                                   (old.dataset == one.dataset && old.state == one.state &&
+                                    strcmp(old.name, one.name) == 0));
+        if (!is_described && one.kind != KHO_COLLECTION_LEDGER)
+            add(changes, "%s", audit_collection_format(&one, &text));
+    }
+}
+
 void map_changes_describe_all(const struct map *before, const struct map *after,
                               map_changes_part_cb cb, void *arg)
 {
@@ -681,5 +698,7 @@ void map_changes_describe_all(const struct map *before, const struct map *after,
     else
         unaudited_list(&changes);
     directories_list(&changes);
+    if (before != NULL)
+        collections_list(&changes);
     cb(arg, text);
 }

@@ -37,12 +37,25 @@ struct maps {
     size_t collection_count;
     struct unaudited_period *unaudited;
     size_t unaudited_count;
+    /* The stretches between two maps in which a collection may have come and gone. */
+    struct unseen_stretch {
+        uint32_t first_id, last_id; /* the ids that it may have had */
+        uint64_t from_ms, until_ms; /* the times of the two maps */
+    } * unseen;
+    size_t unseen_count;
+    struct key_scheme scheme; /* has the cluster's seed and partitions */
+    uint32_t last_id;       /* no collection that is created later has such an id, or a lower one */
+    uint64_t changed_ms;    /* of the latest map */
     uint16_t feature_level; /* the highest of any map */
 };
 
 /* Adds the keys, the names and the audit settings of a map. Returns true if one of them is new, or
- * if it raises the feature level. */
+ * if it raises the feature level, or shows that a collection may have been missed. */
 bool maps_add(struct maps *maps, const struct map *map);
+/* Adds a collection as it was in `epoch`, unless its latest entry says the same.
+ * `gone_ms` is 0 unless it is known to have left the map. */
+void maps_add_collection(struct maps *maps, struct map_collection collection, uint64_t epoch,
+                         uint64_t gone_ms);
 /* Adds the committed maps in `file` to `maps`. If `crypto` is not NULL, each needs an admin's
  * signature, and together they must match head->maps_hash. Returns 0, -ENOMEM, KHO_ECHECKSUM for a
  * changed file, KHO_EFEATURE, or a signature error. A refused map does not keep later ones from

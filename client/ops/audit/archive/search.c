@@ -55,19 +55,6 @@ int search_open(struct search *search, const char *dir)
         search->damaged_volumes++;
     if (status == 0)
         status = archive_read_maps(dir, &search->head, NULL, &search->maps);
-
-    /* An archive has one cluster, so the epochs order its sightings, and they need no times. */
-    for (size_t i = 0; i < search->maps.collection_count; i++) {
-        const struct known_collection *known = &search->maps.collections[i];
-        struct sighting sighting = {
-            .collection = identity_of(search->head.cluster.bytes, known->scheme.collection),
-            .kind = known->kind,
-            .state = known->state,
-            .dataset = known->dataset,
-            .epoch = known->epoch};
-        memcpy(sighting.name, known->name, sizeof sighting.name);
-        timeline_add(&search->timeline, &sighting);
-    }
     return status;
 }
 
@@ -665,6 +652,7 @@ void search_run(struct search *search)
      * where entries may be missing. */
     search->wanted[BUCKET_GAPS] = search->wanted[BUCKET_EVENTS] = search->wanted[TERM_NOTES] = true;
     volumes_read(search);
+    search->damaged_volumes = (uint32_t)kho_max(search->damaged_volumes, search->lacks_events);
 
     /* If the earlier entries were folded, the last ones must be too. Otherwise, some routine calls
      * would appear apart from the rest. */

@@ -44,6 +44,8 @@ struct search {
     /* Private. */
     struct maps maps;
     struct timeline timeline; /* parallel to maps.collections */
+    bool is_prepared;         /* the timeline has been made */
+    bool lacks_events;        /* see unseen.h */
     struct audit_key witnesses[ACCESS_WITNESSES];
     struct search_target *targets;
     size_t target_count;

@@ -1,4 +1,4 @@
-/* targets.c: see targets.h. It uses only the archive's head and maps, and reads no file.
+/* targets.c: see targets.h. It uses the archive's head and maps, and the collections of unseen.h.
  *
  * The witnesses (access.h) derive from the hash of the archive, which depends on the nodes'
  * signatures, so a service cannot aim at them. */
@@ -9,6 +9,7 @@
 
 #include <internal/api/admin.h>
 
+#include "client/ops/audit/archive/unseen.h"
 #include "client/ops/base/memory.h"
 
 static struct search_target target_make(const struct known_collection *known,
@@ -175,8 +176,31 @@ static bool group_contains(struct crypto_bytes key, uint16_t separator, uint16_t
     return memchr(key.data, other, end != NULL ? (size_t)(end - key.data) : key.len) != NULL;
 }
 
+/* Completes the known collections, which depends on the period, and makes their timeline. */
+static void collections_prepare(struct search *search)
+{
+    search->is_prepared = true;
+    unseen_find(search);
+
+    /* An archive has one cluster, so the epochs order its sightings, and they need no times. */
+    for (size_t i = 0; i < search->maps.collection_count; i++) {
+        const struct known_collection *known = &search->maps.collections[i];
+        struct sighting sighting = {
+            .collection = identity_of(search->head.cluster.bytes, known->scheme.collection),
+            .kind = known->kind,
+            .state = known->state,
+            .dataset = known->dataset,
+            .epoch = known->epoch};
+        memcpy(sighting.name, known->name, sizeof sighting.name);
+        timeline_add(&search->timeline, &sighting);
+    }
+}
+
 int search_add(struct search *search, const char *collection, struct crypto_bytes key, bool group)
 {
+    if (!search->is_prepared)
+        collections_prepare(search);
+
     const uint16_t separator = separator_of(&search->maps, collection);
     int status = KHO_ENOCOLLECTION;
     size_t first = search->target_count;
