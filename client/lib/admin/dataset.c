@@ -42,15 +42,23 @@ static const struct map_collection *predecessor_find(const struct map_update_par
     return newest;
 }
 
-/* Returns true if the data set, or one of its originals, is in quarantine. */
-static bool dataset_is_quarantined(const struct map_update_parts *parts, uint64_t dataset)
+/* Returns true if the collection's data set, or one of its originals, is in quarantine. An original
+ * that returns also shares the quarantine of the copy that has outlived it. */
+static bool dataset_is_quarantined(const struct map_update_parts *parts,
+                                   const struct map_collection *collection)
 {
+    const uint64_t dataset = collection->dataset;
+    bool returns = family_is_root(dataset), in_copy = false;
     for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
         const struct map_collection *one = &parts->collections[i];
         if (one->quarantined && (one->dataset == dataset || family_is_copy(dataset, one->dataset)))
             return true;
+
+        returns &=
+            one == collection || one->dataset != dataset || one->kind != KHO_COLLECTION_ORDINARY;
+        in_copy |= one->quarantined && family_is_copy(one->dataset, dataset);
     }
-    return false;
+    return returns && in_copy;
 }
 
 /* Merges the data set `from` into `to`. The copies of `from` become copies of `to`. */
@@ -155,7 +163,7 @@ int dataset_add(struct map_update_parts *parts, const struct map_collection *set
     if (named != 0 && collection->inherited)
         dataset_relabel(parts, named, collection->dataset);
     if (collection->kind == KHO_COLLECTION_ORDINARY)
-        collection->quarantined |= dataset_is_quarantined(parts, collection->dataset);
+        collection->quarantined |= dataset_is_quarantined(parts, collection);
     return 0;
 }
 
@@ -291,7 +299,7 @@ static void dataset_follow_name(struct map_update_parts *parts, struct map_colle
      * dataset_rename() decides whether the new name is fenced. */
     if (returns_renamed && is_beside)
         collection->fenced = false;
-    collection->quarantined |= named != 0 && dataset_is_quarantined(parts, collection->dataset);
+    collection->quarantined |= named != 0 && dataset_is_quarantined(parts, collection);
 }
 
 int dataset_rename(struct map_update_parts *parts, struct map_collection *collection,
@@ -370,11 +378,10 @@ static void name_marker_renew(struct map_update_parts *parts, struct map_collect
     (void)map_draft_add_collection(parts, &marker);
 }
 
-int dataset_supersede(struct map_update_parts *parts, uint64_t dataset, uint64_t successor)
+/* Removes the ledgers that `successor` supersedes. */
+static void ledgers_supersede(struct map_update_parts *parts, uint64_t dataset, uint64_t successor)
 {
     uint16_t kept = 0;
-    if (!family_supersedes(successor, dataset))
-        return successor == dataset ? -EALREADY : KHO_ECHANGED;
 
     /* A thief may have written to a marker too, so the successor gets new ones. A full map must not
      * prevent the recovery. */
@@ -390,6 +397,45 @@ int dataset_supersede(struct map_update_parts *parts, uint64_t dataset, uint64_t
             parts->collections[kept++] = one;
     }
     parts->parts.collection_count = kept;
+}
+
+/* Returns a ledger of the root of the copy's family, or NULL if the map has the original. */
+static const struct map_collection *root_ledger_find(const struct map_update_parts *parts,
+                                                     uint64_t copy)
+{
+    const struct map_collection *ledger = NULL;
+    for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
+        const struct map_collection *one = &parts->collections[i];
+        if (!family_is_copy(copy, one->dataset) || !family_is_root(one->dataset))
+            continue;
+        if (one->kind == KHO_COLLECTION_ORDINARY)
+            return NULL;
+        if (one->kind == KHO_COLLECTION_LEDGER && (ledger == NULL || name_marker_is(ledger->name)))
+            ledger = one;
+    }
+    return ledger;
+}
+
+/* A copy that has outlived its original records its erasures for the root, so that moves too. Even
+ * an empty successor tells a restore to ignore the saved ledger. */
+static void root_supersede(struct map_update_parts *parts, uint64_t copy, uint64_t successor)
+{
+    for (const struct map_collection *found; (found = root_ledger_find(parts, copy)) != NULL;) {
+        const struct map_collection old = *found;
+        const uint64_t root = family_beside(old.dataset, successor);
+        ledgers_supersede(parts, old.dataset, root);
+        (void)map_draft_add_ledger_of(parts, &old, root);
+        name_draft_keep_orphan(parts, old.name);
+    }
+}
+
+int dataset_supersede(struct map_update_parts *parts, uint64_t dataset, uint64_t successor)
+{
+    if (!family_supersedes(successor, dataset))
+        return successor == dataset ? -EALREADY : KHO_ECHANGED;
+
+    ledgers_supersede(parts, dataset, successor);
+    root_supersede(parts, dataset, successor);
     dataset_relabel(parts, dataset, successor);
     (void)dataset_quarantine(parts, successor, true);
     return 0;

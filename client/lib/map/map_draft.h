@@ -20,6 +20,9 @@ int map_draft_add_ledger(struct map_update_parts *parts, uint32_t id);
 /* Does the same for the root of the collection's family, if the collection is a copy in which an
  * erasure may begin (map_family.h). */
 int map_draft_add_root_ledger(struct map_update_parts *parts, uint32_t id);
+/* Does the same for any data set. The ledger gets at least the replicas of `owner`. */
+int map_draft_add_ledger_of(struct map_update_parts *parts, const struct map_collection *owner,
+                            uint64_t dataset);
 /* Encodes the draft into update->body, and signs it if it has a security level. Returns 0, -ENOMEM,
  * KHO_ETOOLARGE, or an error of map_decode(), signing_complete() or signing_sign().
  */

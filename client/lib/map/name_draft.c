@@ -2,6 +2,7 @@
 #include "client/lib/map/name_draft.h"
 
 #include <internal/base/family.h>
+#include <internal/proto/erasure.h>
 #include <internal/proto/map_grants.h>
 
 #include "client/lib/map/names.h"
@@ -83,6 +84,14 @@ void name_draft_relabel(struct map_update_parts *parts, uint64_t from, uint64_t 
         row.dataset = family_relabel(row.dataset, from, to);
         name_row_encode(row, parts->name_rows + i * NAME_ROW_SIZE);
     }
+}
+
+void name_draft_keep_orphan(struct map_update_parts *parts, const char *ledger)
+{
+    const uint64_t hash = ledger_orphan_hash(ledger);
+    const struct name_owner owner = names_owner(parts->before, hash);
+    if (hash != 0 && owner.is_known && !owner.in_use)
+        row_put(parts, owner.row);
 }
 
 int name_draft_adopt(struct map_update_parts *parts, const struct name_row *rows, size_t count)

@@ -18,6 +18,9 @@ void name_draft_note_withdrawals(struct map_update_parts *parts);
 bool name_draft_forget_copy(struct map_update_parts *parts);
 /* Moves the names of the data set `from`, and those of its copies, to `to`. */
 void name_draft_relabel(struct map_update_parts *parts, uint64_t from, uint64_t to);
+/* Call this when a ledger leaves the map. If it is named after a collection, that name gets a row.
+ */
+void name_draft_keep_orphan(struct map_update_parts *parts, const char *ledger);
 /* Works like kho_names_adopt(). Returns 0, or -EALREADY if it has added nothing. */
 int name_draft_adopt(struct map_update_parts *parts, const struct name_row *rows, size_t count);
 

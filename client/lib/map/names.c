@@ -20,11 +20,20 @@ static struct presence presence_of(const struct map *map, uint64_t dataset)
 {
     struct presence presence = {.dataset = dataset};
     struct map_collection one;
+    uint64_t followed = dataset;
+    bool stays = false;
     for (uint32_t i = 0; i < map->collection_count; i++) {
         map_collection(map, i, &one);
         if (family_supersedes(one.dataset, presence.dataset))
             presence.dataset = one.dataset;
+        followed = family_follow(followed, one.dataset);
+        stays |= family_same(one.dataset, dataset) &&
+                 (one.kind == KHO_COLLECTION_ORDINARY || family_is_root(one.dataset));
     }
+
+    /* After a distrust in a copy, only that copy may show where the family has gone. */
+    if (!stays && presence.dataset == dataset)
+        presence.dataset = followed;
 
     for (uint32_t i = 0; i < map->collection_count; i++) {
         map_collection(map, i, &one);

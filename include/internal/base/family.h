@@ -90,6 +90,20 @@ static inline bool family_akin(uint64_t a, uint64_t b)
     return family_same(a, b) || (family_same(family_line(a), family_line(b)) && a_root == b_root);
 }
 
+/* Returns the id of the data set's line that is in one family with `relative`. */
+static inline uint64_t family_beside(uint64_t dataset, uint64_t relative)
+{
+    return relative - family_line(relative) + family_line(dataset);
+}
+
+/* Returns the id that a data set without a collection has after the distrusts that `other` shows.
+ * That is its own id, unless `other` is a relative. */
+static inline uint64_t family_follow(uint64_t dataset, uint64_t other)
+{
+    const uint64_t moved = family_beside(dataset, other);
+    return family_akin(other, dataset) && family_supersedes(moved, dataset) ? moved : dataset;
+}
+
 /* Returns the id that `dataset` gets if `to` replaces `from`, whose copies become copies of `to`.
  */
 static inline uint64_t family_relabel(uint64_t dataset, uint64_t from, uint64_t to)

@@ -8,6 +8,7 @@
 #include <internal/base/family.h>
 
 #include "client/ops/cluster/collection.h"
+#include "client/ops/policy/document.h"
 
 /* Returns the policy in a point. It is empty if `entry` is NULL or cannot be read. A point that
  * cannot be opened causes a warning. */
@@ -269,6 +270,24 @@ void distrust_review(struct restore_plan *plan)
 
 /* --- The new data set ------------------------------------------------------------------------- */
 
+/* Stores the trusted entries of a copy's root, whose ledger the map's change replaces too. */
+static int store_for_root(struct restore_plan *plan, struct restore_item *item, uint64_t successor,
+                          struct ops_error *error)
+{
+    struct kho_policy policy = policy_of_cluster(plan->remote.connection);
+    const uint64_t root = ledger_root_of(&policy, item->settings.dataset);
+    policy_fini(&policy);
+
+    struct ledger trusted = {.date_ms = item->ledger.date_ms};
+    uint64_t saved_ms = 0;
+    int rc = inventory_load_ledger_until(&plan->inventory, root, trusted_moment(plan, item),
+                                         &trusted, &saved_ms, error);
+    if (rc == 0)
+        rc = ledger_store(&trusted, plan->remote.connection, family_beside(root, successor), error);
+    ledger_fini(&trusted);
+    return rc;
+}
+
 int distrust_supersede(struct restore_plan *plan, struct restore_item *item,
                        struct ops_error *error)
 {
@@ -282,7 +301,11 @@ int distrust_supersede(struct restore_plan *plan, struct restore_item *item,
     const struct kho_collection_info successor = {
         .name = item->filled,
         .dataset = inventory_last_of_line(&plan->inventory, item->settings.dataset) + FAMILY_STEP};
-    int rc = ledger_store(&item->ledger, plan->remote.connection, successor.dataset, error);
+    int rc = family_is_root(successor.dataset)
+                 ? 0
+                 : store_for_root(plan, item, successor.dataset, error);
+    if (rc == 0)
+        rc = ledger_store(&item->ledger, plan->remote.connection, successor.dataset, error);
     return rc == 0 ? collection_set(plan->remote.connection, &successor, KHO_SET_SUCCESSOR, error)
                    : rc;
 }

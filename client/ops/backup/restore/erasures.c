@@ -45,6 +45,11 @@ static void note_successors(const struct restore_plan *plan, const struct restor
     const struct sighting saved = inventory_sighting(inventory, item->chain.last);
     note_all(inventory, timeline_successors(timeline, &saved), datasets, count);
 
+    /* If only a relative has distrusted erasures, the root's ledgers may have stayed behind. */
+    const uint64_t current = inventory_current(inventory, saved.dataset);
+    if (family_supersedes(current, inventory_last_of_line(inventory, saved.dataset)))
+        note_dataset(datasets, count, saved.dataset);
+
     const char *asked = restore_asked_name(plan, item);
     if (timeline_former_holders_apply(timeline, saved.dataset, asked, item->name))
         note_all(inventory, timeline_former_holders(timeline, saved.dataset), datasets, count);
@@ -206,7 +211,7 @@ static int load_ledgers(struct restore_plan *plan, struct restore_item *item, st
     for (size_t i = 0; rc == 0 && i < count; i++) {
         /* If erasures are distrusted, the target's ledgers may have the thief's entries. For the
          * item's family of data sets, only the saved ones count then. */
-        bool distrusted = item->trusted != NULL && family_same(datasets[i], item->settings.dataset);
+        bool distrusted = item->trusted != NULL && family_akin(datasets[i], item->settings.dataset);
         if (!distrusted && !omits(item, datasets[i]))
             rc = ledger_load(ledger, connection, datasets[i], error);
         if (rc == 0)

@@ -221,7 +221,7 @@ static int apply_later_erasures(struct restore_plan *plan, struct restore_item *
         item->settings.kind != KHO_COLLECTION_ORDINARY)
         return 0;
 
-    /* The distrusted entries of a copy stay in the ledger of its former family. */
+    /* The former family of a copy may still have the distrusted entries. */
     remote_refresh(&plan->remote);
     uint64_t source = item->trusted != NULL
                           ? item->settings.dataset

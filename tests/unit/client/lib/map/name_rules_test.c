@@ -242,6 +242,21 @@ static void a_name_without_a_row_continues_the_data_set_that_has_superseded_its_
     assert_int_equal(draft.collections[1].dataset, successor);
 }
 
+static void a_distrust_in_a_copy_moves_the_ledger_and_the_name_of_its_lost_original(void **state)
+{
+    (void)state;
+    add_ledger_named_after("people", PEOPLE);
+    add_ordinary("trial", TRIAL);
+    assert_int_equal(dataset_supersede(&draft, TRIAL, TRIAL + FAMILY_STEP), 0);
+    commit();
+
+    assert_int_equal(map.collection_count, 2);
+    assert_int_equal(draft.collections[1].dataset, PEOPLE + FAMILY_STEP);
+    assert_int_equal(create("people"), 0);
+    assert_int_equal(draft.collections[2].dataset, PEOPLE + FAMILY_STEP);
+    assert_true(draft.collections[2].quarantined);
+}
+
 /* --- Stored maps without rows ----------------------------------------------------------------- */
 
 static void the_trash_keeps_a_name_for_its_last_owner(void **state)
@@ -395,6 +410,7 @@ int main(void)
         TEST(a_mirror_follows_its_source_unless_erasures_would_lose_their_name),
         TEST(names_follow_a_distrust),
         TEST(a_name_without_a_row_continues_the_data_set_that_has_superseded_its_own),
+        TEST(a_distrust_in_a_copy_moves_the_ledger_and_the_name_of_its_lost_original),
         TEST(the_trash_keeps_a_name_for_its_last_owner),
         TEST(a_ledger_keeps_the_name_after_which_it_is_named),
         TEST(the_name_of_a_dropped_copy_is_vacant_only_without_its_original),
