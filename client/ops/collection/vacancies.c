@@ -2,7 +2,6 @@
 #include "client/ops/collection/vacancies.h"
 
 #include <internal/base/family.h>
-#include <internal/proto/erasure.h>
 
 #include "client/ops/base/memory.h"
 #include "client/ops/cluster/names.h"
@@ -10,6 +9,7 @@
 #include "client/ops/cluster/topology.h"
 #include "client/ops/copy/collection_name.h"
 #include "client/ops/erasure/walk.h"
+#include "client/ops/identity/former_names.h"
 
 struct note {
     char name[COLLECTION_NAME_SIZE];
@@ -65,7 +65,7 @@ static bool is_shared(const struct kho_map *map, const struct note *note)
         kho_map_collection(map, i, &one);
         shared = !family_akin(owner.row.dataset, one.dataset) &&
                  (strcmp(one.former_name, note->name) == 0 ||
-                  ledger_orphan_hash(one.name) == owner.row.hash);
+                  identity_is_named_after(one.name, note->name));
     }
     return shared && owner.is_known;
 }

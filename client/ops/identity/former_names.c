@@ -26,6 +26,11 @@ static bool had_name(const struct kho_map *map, const struct kho_map_collection 
            name_marker_records(ledger->name, name, ledger->dataset);
 }
 
+bool identity_is_named_after(const char *ledger, const char *name)
+{
+    return ledger_orphan_hash(ledger) == name_hash(name);
+}
+
 struct datasets identity_former_holders(const struct kho_map *map, uint64_t dataset,
                                         const char *name)
 {

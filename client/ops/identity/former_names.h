@@ -13,6 +13,9 @@
 
 #include "client/ops/identity/identity.h"
 
+/* Returns true if `ledger` is the name of a ledger that is named after the collection `name`. */
+bool identity_is_named_after(const char *ledger, const char *name);
+
 /* Returns the copies in the family of `dataset` that have given up the name, and have a ledger that
  * does not apply to `dataset`. */
 struct datasets identity_former_holders(const struct kho_map *map, uint64_t dataset,
