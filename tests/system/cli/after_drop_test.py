@@ -45,7 +45,7 @@ def test_the_original_returns_into_the_family_of_a_copy_that_has_distrusted_eras
     say("a new cluster gets the same erasures, and they go on reaching both")
     back_up(main, "people")
     spare = new()
-    spare.restore("cases")
+    spare.restore("cases", "--point", "1")
     spare.restore("people")
     assert [values(spare, name, keys) for name in ("cases", "people")] == [["", "real", "", "real"]] * 2
     for cluster in main, spare:

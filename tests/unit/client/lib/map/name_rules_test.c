@@ -144,17 +144,21 @@ static int adopt(struct name_row row)
 
 /* --- Verdicts --------------------------------------------------------------------------------- */
 
-static void a_name_that_is_only_created_and_dropped_needs_no_row(void **state)
+static void a_dropped_name_needs_a_row_only_if_something_of_its_family_remains(void **state)
 {
     (void)state;
     assert_int_equal(judge("people", CARS, 0), NAME_FREE);
     assert_int_equal(create("people"), 0);
     const uint64_t dataset = draft.collections[0].dataset;
+    delete_last();
+    assert_int_equal(map.names.count, 0);
+
+    assert_int_equal(create("people"), 0);
     add("kho.erased.1", dataset, KHO_COLLECTION_LEDGER);
     draft.collections[0] = draft.collections[1];
     delete_last();
 
-    assert_int_equal(map.names.count, 0);
+    assert_int_equal(map.names.count, 1);
     assert_int_equal(judge("people", CARS, 0), NAME_REFUSED);
     assert_int_equal(create("people"), 0);
     assert_int_equal(draft.collections[1].dataset, dataset);
@@ -194,6 +198,7 @@ static void namesakes_are_originals_that_were_never_renamed(void **state)
     assert_int_equal(judge("people", CARS, NAME_ARRIVES), NAME_REFUSED);
     assert_int_equal(adopt((struct name_row){name_hash("boats"), GONE, 0, NAME_FORMER}), 0);
     assert_int_equal(judge("people", GONE, NAME_ARRIVES), NAME_REFUSED);
+    assert_int_equal(judge("people", GONE, NAME_ARRIVES | NAME_PLANNED), NAME_NAMESAKE);
 
     rename_to(people, "citizens");
     assert_int_equal(judge("citizens", GONE + 2, NAME_ARRIVES), NAME_REFUSED);
@@ -404,7 +409,7 @@ static void adoptions_into_a_full_table_come_to_an_end(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(a_name_that_is_only_created_and_dropped_needs_no_row),
+        TEST(a_dropped_name_needs_a_row_only_if_something_of_its_family_remains),
         TEST(only_a_relative_gets_a_name_in_use_or_a_former_one),
         TEST(namesakes_are_originals_that_were_never_renamed),
         TEST(a_mirror_follows_its_source_unless_erasures_would_lose_their_name),
