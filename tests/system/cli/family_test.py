@@ -179,7 +179,7 @@ def test_a_collection_that_is_created_again_keeps_its_copies_its_holds_and_its_b
 
     assert "case 'appeal'" in erase(main, "cases", "p2", expect=6)
     erase(main, "cases")
-    main.restore("cases", "--as", "june")
+    main.restore("cases", "--point", "1", "--as", "june")
     assert [values(main, name) for name in ("cases", "may", "june")] == [ONLY_SECOND] * 3
 
 

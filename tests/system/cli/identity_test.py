@@ -381,7 +381,7 @@ def test_the_csv_header_stays_with_the_records(new, ca):
     say("a promotion adopts the grants on the headers only with consent, and withdraws none")
     target.grant("local", "kho.imports", "read", "local")
     assert "run: kho grant add tax kho.imports read" in promote(target, source, "--plan", expect=2).text
-    promote(target, source, "--accept-grants", "--yes")
+    assert "look has no complete copy" in promote(target, source, "--accept-grants", "--yes", expect=8).text
     assert export(target) == export(target, who="service/tax") == (ROWS, False)
     assert "removed" in target.kho("grant", "rm", "local", "kho.imports").text
     target.kho("grant", "rm", "tax", "kho.imports")

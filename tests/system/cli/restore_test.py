@@ -615,10 +615,10 @@ def test_erasure_reaches_the_points_from_before_a_collection_took_over_a_name(ol
 
 
 def test_planted_erasures_need_confirmation(old, new):
-    def at_stake(cluster, *words):
+    def at_stake(cluster, *words, otherwise=0):
         plan = cluster.kho("restore", DIR, *KEY, *words, "--plan", "--json", expect=None)
         counts = [row["records_at_stake"] for row in plan.json()["collections"]]
-        assert plan.code == (2 if any(counts) else 0), "the plan is refused like the restore"
+        assert plan.code == (2 if any(counts) else otherwise), "the plan is refused like the restore: %s" % plan
         return counts
 
     def check_refused(*words):
@@ -647,7 +647,7 @@ def test_planted_erasures_need_confirmation(old, new):
     for words in ("people", "--take-over"), (), ("people", "--as", "copy"), ("people", "k/2", "k/4"):
         check_refused(*words)
     old.kho("verify", "--deep")
-    assert at_stake(new()) == [0], "an empty cluster has nothing to lose"
+    assert at_stake(new(), otherwise=8) == [0], "an empty cluster has nothing to lose, but sees no point of the forger's"
 
     say("the trash counts too")
     old.kho("collection", "drop", "people", "--yes")
@@ -657,11 +657,11 @@ def test_planted_erasures_need_confirmation(old, new):
 
     say("once confirmed, the erasures reach the trash, and the repair daemon is told of the recompaction")
     old.kho("stat", "kho.health", "recompaction", expect=1)
-    result, = old.kho("restore", DIR, "people", "--take-over", *KEY, "--yes", "--accept-erasures",
+    result, = old.kho("restore", DIR, "people", "--point", "1", "--take-over", *KEY, "--yes", "--accept-erasures",
                       "--json").json()["collections"]
     assert records(old, result["replaced"]).keys() == expected.keys() - {"k/2", "k/3"}
     old.kho("stat", "kho.health", "recompaction")
-    assert at_stake(old, "people", "--take-over") == [0]
+    assert at_stake(old, "people", "--point", "1", "--take-over") == [0]
 
 
 def test_take_over_states_its_effect_and_asks(old):
