@@ -345,14 +345,6 @@ static int targets_add(struct search *search, const struct args *args,
     return code;
 }
 
-static bool has_direct_access(const struct search *search)
-{
-    for (size_t i = 0; i < search->access_count; i++)
-        if (search->accesses[i].section == SECTION_DIRECT)
-            return true;
-    return false;
-}
-
 /* Returns true if an access shows that the key has had a record. A listing covers any key. */
 static bool shows_record(const struct search *search)
 {
@@ -439,12 +431,10 @@ static int search_report(struct search *search, const struct args *args)
                             "parts of the archive are missing or unreadable, so this answer may be "
                             "incomplete; run 'kho audit verify %s'",
                             shell_path(args->words[0]).text);
-    if (search->events || has_direct_access(search) || search_is_complete(search))
+    if (search->events || search_is_complete(search))
         return EXIT_OK;
-    return report_error(
-        OPS_EUNHEALTHY,
-        "the archive may lack accesses of this period, so it cannot show that there "
-        "was none; the answer says what is missing");
+    return report_error(OPS_EUNHEALTHY, "the archive may lack accesses of this period, so there "
+                                        "may have been others; the answer says what is missing");
 }
 
 static int search_command(const struct args *args, bool events)

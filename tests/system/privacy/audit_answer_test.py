@@ -35,6 +35,7 @@ def test_each_call_is_one_line(site):
     site.kho("grant", "add", "civil", "people", "erase", "--purpose", "erasure", "--until", "1d")
     site.kho("import", "people", "-", "--format", "csv", "--key", "id",
              stdin=b"id,x\n" + b"".join(b"%d/id,%s\n" % (i, os.urandom(99).hex().encode()) for i in range(600)))
+    site.kho("grant", "add", "civil", "kho.imports", "read", "--purpose", "backup", "--until", "1d")
     service(site, "civil", "put", "people", KEY, VALUE, "--actor", LAN, "--purpose", "civil-work")
     service(site, "civil", "put", "people", KEY, "-", stdin=os.urandom(1 << 20), environment={"KHO_ACTOR": "Minh"})
     service(site, "civil", "put", "people", KEY, VALUE)
@@ -67,6 +68,7 @@ def test_the_lanes_of_a_job_are_one_bulk_read(site):
     site.kho("import", "people", "-", "--format", "csv", "--key", "id",
              stdin=b"id\n" + b"".join(b"%d/id\n" % i for i in range(40000)))
     site.kho("collection", "set", "people", "--audit", "on")
+    site.kho("grant", "add", "civil", "kho.imports", "read", "--purpose", "backup", "--until", "1d")
     settle(site)
     for name in "first", "second":
         service(site, "civil", "export", "people", path(name + ".kho"), "--lanes", "4", "--actor", "export")
@@ -320,7 +322,7 @@ def test_page_for_the_citizen(site, settings):
     site.kho("collection", "drop", "people", "--yes")
     site.kho("collection", "create", "people", "--separator", "/")
     collect(site)
-    assert (hold, "Judge Binh") in [(row["collection"], row["actor"]) for row in who()["accesses"]]
+    assert (hold, "Judge Binh") in [(row["collection"], row["actor"]) for row in who(expect=8)["accesses"]]
     command, = blocks("audit.md", "Answer a citizen")
     for language, phrases in (
             ("vi", ("đã ghi hoặc cập nhật", "bị từ chối sửa hoặc xóa", "có thể bị thiếu từ")),
