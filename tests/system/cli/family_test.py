@@ -369,6 +369,20 @@ def test_a_restore_replaces_the_collection_that_a_policy_has_created(main, new, 
     assert values(other, "look") == ["", ""]
 
 
+def test_a_restore_stops_for_a_namesake_that_has_points_of_its_own(main, new):
+    erase(main, "cases")
+    back_up(main)
+    other = new()
+    other.kho("policy", "apply", "-", "--yes", stdin=main.kho("policy", "export").out)
+    fill(other, "cases", "early")
+    back_up(other, "--accept-new")
+
+    assert "erased key, stored again: p1" in refusal(other, "cases", "--point", "1", "--take-over")
+    other.restore("cases", "--point", "1", "--take-over", "--accept-erasures")
+    trash = [values(other, row["entry"]) for row in other.kho("trash", "ls", "--json").json()["trash"]]
+    assert (values(other, "cases"), trash) == (ONLY_SECOND, [["", "early"]])
+
+
 @pytest.mark.parametrize("words, flags, newer", [
     (("--as", "look"), ("--accept-erasures",), ""), (("--as", "look"), ("--accept-erasures", "--accept-erased"), "again"),
     (("p3",), ("--accept-erasures",), ""), (("p3",), ("--accept-erased",), "again")])

@@ -327,7 +327,7 @@ def test_page_for_the_citizen(site, settings):
     for language, phrases in (
             ("vi", ("đã ghi hoặc cập nhật", "bị từ chối sửa hoặc xóa", "có thể bị thiếu từ")),
             ("en", ("wrote", "was refused a write or delete", "may be incomplete from"))):
-        site.follow(command.replace("--lang vi", "--lang " + language))
+        site.follow(command.replace("--lang vi", "--lang " + language), expect=8)
         os.rename(path("answer.html"), path(language + ".html"))
         browser.open("file://" + path(language + ".html"))
         text = browser.text("body")
@@ -335,7 +335,7 @@ def test_page_for_the_citizen(site, settings):
             assert phrase in text
         assert browser.evaluate("document.querySelectorAll('tbody tr').length") == len(list(itertools.groupby(
             (section, row["service"], row["purpose"], row["actor"]) for section in SECTIONS
-            for row in who("--group", CITIZEN)[section]
+            for row in who("--group", CITIZEN, expect=8)[section]
             if row["collection"] == "people" and row["role"] != "admin")))  # The admin has only filled the holds.
         for secret in "9917", "Binh", "kho.hold":
             assert secret not in browser.evaluate("document.documentElement.outerHTML")

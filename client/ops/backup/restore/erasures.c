@@ -401,6 +401,11 @@ int erasures_plan_lost(struct restore_plan *plan, struct ops_error *error)
 
         const uint64_t named = restore_creates(item) ? dataset_joined(plan, item) : 0;
         item->lost.namesake = family_akin(named, dataset) ? 0 : named;
+        const uint64_t saved = inventory_current(&plan->inventory, item->chain.point.dataset);
+        if (named == dataset && family_is_root(dataset) && item->chain.last != NULL &&
+            !family_akin(saved, dataset))
+            item->lost.predecessor = saved;
+
         rc = lost_erasures_find(&item->lost, &plan->inventory, plan->remote.connection, dataset,
                                 restored, options->accept_erased, error);
         if (rc == 0 && item->lost.newer > 0 && !options->accept_erasures && !options->accept_erased)

@@ -45,6 +45,8 @@ static int find_entries(struct lost_erasures *lost, const struct inventory *inve
                                 lost->namesake != 0 ? lost->namesake : lost->dataset, error);
         if (rc == 0)
             rc = inventory_load_ledger(inventory, root, &lost->entries, error);
+        if (rc == 0 && lost->predecessor != 0)
+            rc = inventory_load_ledger(inventory, lost->predecessor, &lost->entries, error);
     } while (rc == 0 && ledger_view_has_failed(&known));
 
     lost->entries.is_known = NULL;

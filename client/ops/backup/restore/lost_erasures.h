@@ -12,6 +12,9 @@
 struct lost_erasures {
     uint64_t dataset;  /* the root whose ledger gets them */
     uint64_t namesake; /* the caller sets this if the restore joins that family, which lacks them */
+    /* The caller sets this if the restored point is of another family, which the target's
+     * continues. */
+    uint64_t predecessor;
     struct ledger entries; /* the caller frees it */
     uint64_t older;        /* the target's records that they suppress */
     uint64_t newer;        /* those that it has stored under their keys since */
