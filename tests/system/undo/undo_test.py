@@ -310,6 +310,18 @@ def test_a_reverted_record_gets_no_expiry_time_but_its_own(office):
     assert "starts again" in result.text
 
 
+def test_a_prolonged_retention_exits_with_8(office):
+    office.begin(good("a b"))
+    spoil(office, "a b")
+    office.end()
+    office.kho("collection", "set", "people", "--retention", "100s", "--yes")
+    time.sleep(1.1)
+    warning = "the retention of 1 record in people starts again, although the first was due at"
+    assert warning in office.kho("restore", "backups", "people", "a", "--point", "1", *KEY_FILE, "--yes", expect=8).text
+    assert warning in office.kho(*office.words(), "--yes", expect=8).text
+    assert office.people() == good("a b")
+
+
 def test_no_record_returns_after_the_end_of_its_retention(office):
     restore = "restore", "backups", "people", "a", "--point", "1", *KEY_FILE, "--yes"
     office.begin(good("a"))

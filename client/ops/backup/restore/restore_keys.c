@@ -19,6 +19,7 @@
 #include "client/ops/base/escape.h"
 #include "client/ops/base/key_form.h"
 #include "client/ops/base/memory.h"
+#include "client/ops/cluster/prolonged.h"
 
 static struct restore_item *item_of(const struct restore_keys *keys)
 {
@@ -468,6 +469,7 @@ int restore_keys_plan(struct restore_keys *keys, struct ops_error *error)
         rc = warn_of_unerased(keys, error);
 
     /* list_absent() has put the absent keys last, and they have nothing to compare. */
+    struct prolonged prolonged = {.count = 0};
     for (size_t i = 0; rc == 0 && i < keys->count && keys->keys[i].action != KEY_ABSENT; i++) {
         struct restored_key *key = &keys->keys[i];
 
@@ -480,7 +482,11 @@ int restore_keys_plan(struct restore_keys *keys, struct ops_error *error)
             key->action = KEY_EXPIRED;
         else
             rc = compare(keys, key, error);
+        if (key->action <= KEY_OVERWRITE)
+            prolonged_add(&prolonged, &item->settings, object_version_ms(key->saved.version));
     }
+    if (rc == 0)
+        prolonged_report(&prolonged, item->name, keys->plan->options->observer);
 
     for (size_t i = 0; rc == 0 && keys->groups && i < keys->wanted_count; i++)
         rc = list_kept(keys, &keys->forms[i].chosen, error);
