@@ -132,7 +132,7 @@ class Admin:
 
         if self.does("escapes", 0.4):
             command, keys = command.plus("--escaped"), [self._escape(key) for key in keys]
-        elif self.does("escapes", 0.3):
+        elif self.does("escapes", 0.3) or any(" " in key for key in keys):  # Such a key looks like several columns.
             command = command.plus("--literal")
 
         # A list refuses a key with a space, unless that is escaped.
