@@ -406,6 +406,12 @@ int erasures_plan_lost(struct restore_plan *plan, struct ops_error *error)
             !family_akin(saved, dataset))
             item->lost.predecessor = saved;
 
+        /* The same holds for a copy that joins a namesake without points. */
+        const uint64_t root = ledger_root_of(&plan->inventory.heads[0].policy, dataset);
+        if (item->action == RESTORE_COPY && root != dataset && family_is_root(saved) &&
+            !family_akin(saved, dataset) && inventory_latest(&plan->inventory, root) == NULL)
+            item->lost.predecessor = saved;
+
         rc = lost_erasures_find(&item->lost, &plan->inventory, plan->remote.connection, dataset,
                                 restored, options->accept_erased, error);
         if (rc == 0 && item->lost.newer > 0 && !options->accept_erasures && !options->accept_erased)

@@ -787,6 +787,22 @@ static int check_namesake(const struct restore_plan *plan, struct ops_error *err
     return OPS_EUSAGE;
 }
 
+/* Returns the data set in whose family a restore under another name makes its copy. If the target
+ * has a namesake of the saved collection, erasures begin there, and must reach the copy. */
+static uint64_t original_of_copy(const struct restore_plan *plan)
+{
+    const struct kho_map map = policy_map(plan->remote.connection);
+    const char *name = plan->options->collection;
+    const uint64_t dataset = dataset_meant(plan);
+    const uint64_t named = kho_map_name(&map, name).row.dataset;
+
+    /* Once the backup has both, its timeline decides whether one continues the other. */
+    const bool joins = kho_map_judge_name(&map, name, dataset, NAME_ARRIVES) == NAME_NAMESAKE &&
+                       inventory_latest(&plan->inventory, named) == NULL &&
+                       may_arrive(plan, name, dataset);
+    return joins ? named : dataset;
+}
+
 /* Fails if the name is of another family, or if the collection has been renamed since the point. */
 static int check_family(const struct restore_plan *plan, struct ops_error *error)
 {
@@ -803,8 +819,9 @@ static int check_family(const struct restore_plan *plan, struct ops_error *error
                         options->keys_only || options->take_over ? "" : " --take-over");
 
     const struct kho_map map = policy_map(connection);
-    if (keeps_name ? may_arrive(plan, options->name, dataset)
-                   : kho_map_judge_name(&map, options->name, dataset, 0) != NAME_REFUSED)
+    if (keeps_name
+            ? may_arrive(plan, options->name, dataset)
+            : kho_map_judge_name(&map, options->name, original_of_copy(plan), 0) != NAME_REFUSED)
         return 0;
     if (!keeps_name)
         return names_refuse(connection, options->name, options->collection, error);
@@ -993,10 +1010,11 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
     }
 
     /* A copy stays in its original's family, and continues the data set of its name if it can. */
-    const uint64_t named = ledger_dataset_for(plan->remote.connection, options->name, dataset);
+    const uint64_t original = is_copy ? original_of_copy(plan) : dataset;
+    const uint64_t named = ledger_dataset_for(plan->remote.connection, options->name, original);
     item->settings.dataset = !is_copy     ? dataset
                              : named != 0 ? named
-                                          : family_copy_id(dataset, remote_random_id());
+                                          : family_copy_id(original, remote_random_id());
 
     if (listed != NULL)
         item_want(plan, item, head == target_head(plan) || inventory->signed_by != NULL);
