@@ -17,12 +17,13 @@
 #
 # A project that includes this one (FetchContent or add_subdirectory) gets the targets kho::kho and
 # kho::kho_static, and keeps its own settings. KHO_NODE and KHO_TOOLS are then OFF by default.
-cmake_minimum_required(VERSION 3.20)
+
+# The packages and bench/quickstart build with the tools of Debian 12, which sets this minimum.
+cmake_minimum_required(VERSION 3.25...4.4)
 project(kho VERSION 0.6.0 LANGUAGES C DESCRIPTION "Replicated record storage of a data centre")
 
-string(COMPARE EQUAL "${PROJECT_SOURCE_DIR}" "${CMAKE_SOURCE_DIR}" KHO_IS_TOP_LEVEL)
-option(KHO_NODE "Build kho-node and kho-bench" ${KHO_IS_TOP_LEVEL})
-option(KHO_TOOLS "Build kho, kho-agent, kho-s3 and kho-bench" ${KHO_IS_TOP_LEVEL})
+option(KHO_NODE "Build kho-node and kho-bench" ${PROJECT_IS_TOP_LEVEL})
+option(KHO_TOOLS "Build kho, kho-agent, kho-s3 and kho-bench" ${PROJECT_IS_TOP_LEVEL})
 set(KHO_SANITIZE "" CACHE STRING "Sanitizers to build with, comma-separated")
 option(KHO_FUZZ "Build the fuzzers (clang)" OFF)
 option(KHO_COVERAGE "Measure code coverage (gcc)" OFF)
@@ -34,18 +35,19 @@ if(KHO_TESTS AND NOT (KHO_NODE AND KHO_TOOLS))
   message(FATAL_ERROR "The tests need all programs; set KHO_NODE=ON and KHO_TOOLS=ON, or KHO_TESTS=OFF")
 endif()
 
-if(KHO_IS_TOP_LEVEL)
+if(PROJECT_IS_TOP_LEVEL)
   if(NOT CMAKE_BUILD_TYPE AND NOT CMAKE_CONFIGURATION_TYPES)
     set(CMAKE_BUILD_TYPE Release CACHE STRING "" FORCE)
   endif()
   set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
 else()
   # kho's sources cannot follow these settings. The changes apply only to kho's directories.
-  unset(CMAKE_C_STANDARD)
   set(CMAKE_UNITY_BUILD OFF)
   set(CMAKE_INTERPROCEDURAL_OPTIMIZATION OFF)
 endif()
-add_compile_options(-std=c17) # CMAKE_C_STANDARD accepts 17 only since CMake 3.21
+set(CMAKE_C_STANDARD 23)
+set(CMAKE_C_STANDARD_REQUIRED ON)
+set(CMAKE_C_EXTENSIONS OFF)
 set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin)
 set(CMAKE_LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/lib)
 set(CMAKE_ARCHIVE_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/lib)

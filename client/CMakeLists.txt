@@ -82,7 +82,7 @@ endif()
 
 # A project that includes kho gets the same targets as from find_package(). It installs only the
 # shared library, which its own programs need.
-if(NOT KHO_IS_TOP_LEVEL)
+if(NOT PROJECT_IS_TOP_LEVEL)
   add_library(kho::kho ALIAS kho)
   add_library(kho::kho_static ALIAS kho_static)
   target_link_libraries(kho INTERFACE PkgConfig::UV)

@@ -44,7 +44,7 @@ def published(sandbox):
 
 def test_cmake(published):
     Path(path("CMakeLists.txt")).write_text(f"""
-        cmake_minimum_required(VERSION 3.20)
+        cmake_minimum_required(VERSION 3.25)
         project(service C)
         set(CMAKE_C_STANDARD 99)
         find_package(OpenSSL REQUIRED)

@@ -19,9 +19,8 @@
 
 /* In a spreadsheet, an apostrophe or a formula such as ="007" keeps a number's leading zeros. A
  * word processor replaces quotes and apostrophes with the typographic ones of its language. */
-static const char *const quotes[] = {"\"",       "'",        "=\"",      u8"\u2018",
-                                     u8"\u2019", u8"\u201A", u8"\u201C", u8"\u201D",
-                                     u8"\u201E", u8"\u00AB", u8"\u00BB"};
+static const char *const quotes[] = {"\"",     "'",      "=\"",    "\u2018", "\u2019", "\u201A",
+                                     "\u201C", "\u201D", "\u201E", "\u00AB", "\u00BB"};
 
 static bool begins_with(const char *text, const char *part)
 {

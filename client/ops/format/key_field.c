@@ -12,10 +12,10 @@
 
 /* Text that is pasted from a document or a web page can bring any of these along. They are the
  * spaces of Unicode's category Zs outside ASCII, and then common invisible characters. */
-static const char spaces[] = u8"\u00A0\u1680\u2000\u2001\u2002\u2003\u2004\u2005\u2006\u2007\u2008"
-                             u8"\u2009\u200A\u202F\u205F\u3000\u200B\u200C\u200D\u2060\uFEFF\u200E"
-                             u8"\u200F\u202A\u202C\u202B\u202C\u202D\u202C\u202E\u202C"
-                             u8"\u00AD\u061C\u180E\u3164\uFE0F";
+static const char spaces[] = "\u00A0\u1680\u2000\u2001\u2002\u2003\u2004\u2005\u2006\u2007\u2008"
+                             "\u2009\u200A\u202F\u205F\u3000\u200B\u200C\u200D\u2060\uFEFF\u200E"
+                             "\u200F\u202A\u202C\u202B\u202C\u202D\u202C\u202E\u202C"
+                             "\u00AD\u061C\u180E\u3164\uFE0F";
 
 size_t key_field_space_len(const uint8_t *text, size_t len)
 {
@@ -114,8 +114,8 @@ const char *key_field_problem(const uint8_t *text, size_t len)
         return "is what a spreadsheet or a database writes instead of a value; correct the record";
     if (strpbrk(key, DIGITS) == NULL)
         return NULL;
-    if (*key == '\'' || strncmp(key, "=\"", 2) == 0 || strncmp(key, u8"\u2018", 3) == 0 ||
-        strncmp(key, u8"\u2019", 3) == 0)
+    if (*key == '\'' || strncmp(key, "=\"", 2) == 0 || strncmp(key, "\u2018", 3) == 0 ||
+        strncmp(key, "\u2019", 3) == 0)
         return "has the apostrophe or the formula with which a spreadsheet keeps leading zeros; "
                "remove that";
     if (is_formatted_number(key))

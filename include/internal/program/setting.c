@@ -78,7 +78,7 @@ const char *setting_value(char **value, enum setting_kind kind)
         text++;
         *quote = '\0';
     } else {
-        if (kind < SETTING_TEXT && strstr(text, u8"\u00A0") != NULL)
+        if (kind < SETTING_TEXT && strstr(text, "\u00A0") != NULL)
             return "the value has a no-break space, which looks like a space; type the line again";
 
         const char *problem = cut_comment(text, kind);
