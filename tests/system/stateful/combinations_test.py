@@ -27,7 +27,7 @@ from cluster import NODES, Authority
 from comparison import values
 from harness import Sandbox, check, say
 from members import share_ports
-from slips import REFUSALS, Slips
+from slips import REFUSALS, SLIP_KINDS, Slips
 from steps import KINDS, Dice, parse, unparse
 from world import World
 
@@ -151,9 +151,13 @@ def test_random_slips(clusters, authority, settings):
     chosen = settings(sequences=50, jobs=8, steps=20, seed=0, replay="", old="")
     if chosen.replay:
         play_slips(clusters, authority, parse(chosen.replay), old=chosen.old)
-    else:
-        play_random(lambda seed: functools.partial(play_slips, old=chosen.old if seed % 3 == 0 else None),
-                    clusters, authority, chosen)
+        return
+
+    # The properties would also hold if kho refused everything.
+    done = play_random(lambda seed: functools.partial(play_slips, old=chosen.old if seed % 3 == 0 else None),
+                       clusters, authority, chosen)
+    if sum(done.values()) >= LONG_RUN:
+        assert [kind for kind in SLIP_KINDS if not done[kind]] == [], "every kind of step has succeeded"
 
 
 @pytest.mark.slow
@@ -382,6 +386,9 @@ SLIPS = {
         "load a.csv people partly; rename new people",
     "an outdated directory revives nobody":
         "create orders; back_up; copy_directory; erase orders 1; purge orders; restore outdated orders 1 orders",
+    "a distrust keeps the earlier erasures and the copies":
+        "create people; erase people 1; back_up; restore backups people 1 new; erase people 2/a; distrust people 1;"
+        "erase people 2/b",
     "a name keeps its people although a failover has lost a rename":
         "create people; back_up; mirror; rename people old; erase old 1; back_up; failover partly; restore backups old 1 new;"
         "mirror; create old refused",

@@ -65,6 +65,11 @@ class Oracle:
         """A failover can lose an erasure, so only a backup, a restore and a mirror carry it on."""
         self.told[target] |= {erasure for erasure in self.told[source] if peoples is None or erasure.people in peoples}
 
+    def distrust(self, people, trusted=frozenset()):
+        """The admin declares that the other erasures of these people need no longer hold anywhere."""
+        for told in self.told.values():
+            told -= {erasure for erasure in told if erasure.people == people} - trusted
+
     def erasures_of(self, people, key, value):
         written = 0 if value in self.undated else int(value.removeprefix("step-"))
         return {erasure for erasure in self.erasures
@@ -114,7 +119,7 @@ def erase_family(cluster, relatives, keys):
         cluster.disconnect(party)
 
         # The clone has just restarted, so a successful erasure would wait 10 s for the clocks, unless its deadline comes first.
-        for timeout in 1, 30:
+        for timeout in 0.1, 0.3, 1, 3, 30:
             outcome = cluster.call(party, lambda client: client.erase(one.name, [REAL[key] for key in keys], timeout=timeout))
             if outcome == "OK":
                 return

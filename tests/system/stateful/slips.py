@@ -10,6 +10,7 @@ collection is about. A name that is created in two sites, or again after a drop,
 import random
 import shutil
 from collections import defaultdict
+from dataclasses import replace
 from itertools import product
 
 from cluster import REAL, Cluster, put
@@ -21,6 +22,8 @@ from state import ADMIN, FIRST_KEYS, GROUPS, PARTIAL, Collection, covers, has_ob
 NAMES, MARK = ("people", "cars", "orders", "old", "new"), "3"
 OLD_STEPS = 6  # A random sequence that begins on the last release takes this many steps before the upgrade.
 REFUSALS = 1, 2, 3, 4, 6, 7, 10  # exit codes
+SLIP_KINDS = ("write", "erase", "hold", "release", "export", "load", "create", "create_copy", "rename", "drop", "purge", "undrop",
+              "back_up", "copy_directory", "restore", "distrust", "disaster", "mirror", "failover")
 TRIED = set()  # the sequences after which the officer has erased everybody
 
 
@@ -37,6 +40,7 @@ class Slips:
         self.called = {}  # the name under which each (cluster, id) was last in use
         self.renamed, self.namesakes = set(), set()  # of people
         self.points = defaultdict(dict)  # per directory, a Seen for each (name, number)
+        self.saved = {}  # for each (name, number), its step and the erasures that the directory had by then
         self.files = {}  # a Seen for each exported file
 
     def new_cluster(self):
@@ -84,6 +88,12 @@ class Slips:
         names = {name: people for name, people in self.owners[source].items() if peoples is None or people in peoples}
         self.owners[target] = names | self.owners[target]
         self.vacated[target] |= self.vacated[source] & names.keys()
+
+    def never_erased(self, one, step):
+        """Returns `one` without the keys that anybody has erased before a step."""
+        subjects = ",".join(erasure.subjects for erasure in self.oracle.erasures
+                            if erasure.people == one.people and erasure.step < step)
+        return replace(one, records={key: value for key, value in one.records.items() if not covers(subjects, key)})
 
     def check_copy(self, cluster, name, source):
         self.check()
@@ -167,8 +177,9 @@ class Slips:
         """Imports a file of the same people, however old it is."""
         self.changes[self.main][name] = ",".join(self.files[file].records)
         code = self.run("import", name, file, "--yes", *["--header", "--key", "1", "--literal"] * file.endswith(".csv"))
-        if code == 0:
-            self.check_copy(self.main, name, self.files[file])
+        if code in (0, PARTIAL):
+            source = self.files[file]
+            self.check_copy(self.main, name, source if code == 0 else self.never_erased(source, self.now))
         return code
 
     # --- Names ------------------------------------------------------------------------------------
@@ -215,11 +226,12 @@ class Slips:
 
     def back_up(self):
         code = self.advised("backup", "create", "backups", *self.key)
-        for name, last in last_points().items():
-            for number in range(1, last + 1):
-                self.points["backups"].setdefault((name, str(number)), self.in_use().get(name))
         if code == 0:
             self.tell(self.main, "backups")
+        for name, last in last_points().items():
+            for number in map(str, range(1, last + 1)):
+                self.points["backups"].setdefault((name, number), self.in_use().get(name))
+                self.saved.setdefault((name, number), (self.now, set(self.oracle.told["backups"])))
         return code
 
     def copy_directory(self):
@@ -236,6 +248,22 @@ class Slips:
             self.tell(directory, self.main, {point.people})
         if code == 0 or "has had no backup since" in self.advice:
             self.check_copy(self.main, new, point)
+        return code
+
+    def distrust(self, name, number):
+        """The admin suspects a theft, restores a point without the later erasures, and ends the quarantine."""
+        point, (step, trusted) = self.points["backups"][name, number], self.saved[name, number]
+        code = self.advised("restore", "backups", name, "--point", number, "--distrust-erasures-after", number, *self.key,
+                            *self._naming(name))
+        if code in REFUSALS:
+            return code
+
+        self.oracle.distrust(point.people, trusted)
+        self.tell("backups", self.main, {point.people})
+        self.check_copy(self.main, name, point)
+        check(self.never_erased(point, step).records.items() <= self.in_use()[name].records.items(),
+              "the records of the distrusted erasures have returned")
+        check(self.run("collection", "reopen", name, "--yes") == 0, "the quarantine ends")
         return code
 
     def disaster(self, directory):
@@ -322,6 +350,8 @@ class Slips:
             "copy_directory": (2, [()] * (is_saved and not self.points["outdated"])),
             "restore": (6, [(directory, name, number, new) for directory, points in self.points.items()
                             for (name, number), point in points.items() for new in names(name, point.people)]),
+            "distrust": (1.5, [(name, number) for (name, number), point in self.points["backups"].items() if not self.old and
+                               any(erasure.people == point.people for erasure in self.oracle.erasures)]),
             "disaster": (1, [(directory,) for directory, points in self.points.items() if points]),
             "mirror": (2 if self.is_mirrored else 4, [()] * bool(live)),
             "failover": (5, [()] * self.is_mirrored),

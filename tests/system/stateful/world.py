@@ -136,8 +136,7 @@ class World:
         elif kind == "import_file":
             oracle.undated.add("step-%d" % self.model.now)
         elif kind == "distrust":
-            for told in oracle.told.values():
-                told -= {erasure for erasure in told if erasure.people == step[1]}
+            oracle.distrust(step[1])
         elif kind == "mirror":
             oracle.tell(self.main, self.spare)
         elif kind in (*RESTORING_KINDS, "restore_keys"):
