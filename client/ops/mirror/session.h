@@ -80,6 +80,7 @@ struct track {
     /* Since when a new copy or a hold has been incomplete, by the wall clock; otherwise 0. */
     uint64_t filling_since_ms, hold_since_ms;
     struct stream hold; /* open while a hold is being copied */
+    bool omits_hold; /* a hold is not copied, because it has records that the target has erased */
 
     /* The entries that have yet to be applied. For a new copy, that is all of them. */
     struct ledger ledger;

@@ -203,10 +203,38 @@ def test_a_restore_in_a_target_without_copies_does_not_revoke_the_key_of_the_mir
     assert values(spare, "cases") == ["real", "real"]
 
 
-def test_the_target_gets_all_revocations_but_those_of_the_keys_of_mirrors(new, ca):
-    def is_revoked(who):
-        return "ECERTREVOKED" in spare.kho("collection", "ls", "--json", who=who, expect=None).text
+@pytest.mark.parametrize("way", ("release", "accept"))
+def test_a_failback_brings_back_no_released_hold_with_a_record_that_was_erased_since(new, way):
+    def holds():
+        return [row["case"] for row in main.kho("hold", "ls", "--json").json()["holds"]]
 
+    main, spare = new(), new()
+    fill(main, "cases", "real")
+    main.kho("hold", "add", "closed", "cases", "p1")
+    main.kho("hold", "add", "open", "cases", "p2")
+    main.kho("del", "cases", "p1")
+    mirror(main, spare)
+
+    say("the failover loses the release and the erasure")
+    main.kho("hold", "release", "closed", "--yes")
+    main.kho("erase", "cases", "p1", "--receipt", "receipts")
+    promote(spare, main, "--accept-grants", "--accept-lost-source", "--yes")
+    main.kho("cluster", "fence", "--yes")
+    for words in ("--take-over",), ():
+        assert "has released the hold" in mirror(spare, main, *words, expect=8).text
+        assert (holds(), values(main, "cases")) == (["open"], ["", "real"])
+
+    if way == "release":
+        spare.kho("hold", "release", "closed", "--yes")
+    mirror(spare, main, *["--accept-erased"] * (way == "accept"))
+    assert sorted(holds()) == ["closed"] * (way == "accept") + ["open"]
+
+
+def is_revoked(cluster, who):
+    return "ECERTREVOKED" in cluster.kho("collection", "ls", "--json", who=who, expect=None).text
+
+
+def test_the_target_gets_all_revocations_but_those_of_the_keys_of_mirrors(new, ca):
     main, spare = new(), new()
     fill(main, "cases", "real")
     main.kho("status")  # This creates kho.health.
@@ -219,12 +247,12 @@ def test_the_target_gets_all_revocations_but_those_of_the_keys_of_mirrors(new, c
 
     main.kho("cert", "revoke", own, standby, path("pki/admin/minh"))
     job = Program(AGENT, *words)
-    wait_for("the earlier revocation", lambda: is_revoked("admin/minh"))
+    wait_for("the earlier revocation", lambda: is_revoked(spare, "admin/minh"))
     main.kho("cert", "revoke", path("pki/service/tax"))
-    wait_for("the new revocation", lambda: is_revoked("service/tax"))
+    wait_for("the new revocation", lambda: is_revoked(spare, "service/tax"))
     job.stop()
 
     say("an admin's own run spares those keys too")
     main.kho("cert", "revoke", ca.issue("service", "police"))
     mirror(main, spare)
-    assert [is_revoked(who) for who in ("service/police", "admin/link", "admin/mirror-standby")] == [True, False, False]
+    assert [is_revoked(spare, who) for who in ("service/police", "admin/link", "admin/mirror-standby")] == [True, False, False]
