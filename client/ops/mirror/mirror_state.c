@@ -116,6 +116,7 @@ static int state_decode(const struct kho_result *record, struct mirror_state *re
         state.stored_in = ledgers_number(json, 4);
         state.deletions_copied = ledgers_number(json, 5) != 0;
         state.omitting_id = (uint32_t)ledgers_number(json, 6);
+        state.predates_marks = json_array_size(json_object_get(json, "ledgers")) < 7;
         lanes_decode(json, &state);
         *ret_state = state;
     }

@@ -41,6 +41,9 @@ struct mirror_state {
     uint64_t stored_in;         /* the ledger_identity() of the target's ledgers that have them */
     bool deletions_copied;      /* for ledger_apply_new(), about the unapplied entries */
     uint32_t omitting_id; /* the id of a copy from which the ledger may have kept live records */
+    /* The stored state lacks `omitting_id`, so its mirror did not copy revocations. This member is
+     * not stored. */
+    bool predates_marks;
 };
 
 /* A process that holds states. */

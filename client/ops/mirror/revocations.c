@@ -69,9 +69,8 @@ int revocations_find_mark(struct remote *remote, const char *collection,
     return rc == 0 ? 1 : rc == KHO_ENOTFOUND || rc == KHO_ENOCOLLECTION ? 0 : rc;
 }
 
-/* Marks the mirror's own key in the target, for other mirrors and for a restore. Returns 1 or an
- * error. */
-static int mark_own(struct mirror *mirror, const uint8_t *key)
+/* Marks a key in the target, for other mirrors and for a restore. Returns 1 or an error. */
+static int mark(struct mirror *mirror, const uint8_t *key)
 {
     struct remote *target = &mirror->target.remote;
     int rc = remote_prepare(target, MIRROR_COLLECTION);
@@ -86,9 +85,33 @@ static int is_marked(struct mirror *mirror, const uint8_t *key)
     struct side *source = &mirror->source, *target = &mirror->target;
     int rc = session_fail(mirror, target,
                           revocations_find_mark(&target->remote, MIRROR_COLLECTION, key));
-    return rc != 0 ? rc
-                   : session_fail(mirror, source,
-                                  revocations_find_mark(&source->remote, HEALTH_COLLECTION, key));
+    if (rc != 0)
+        return rc;
+
+    /* A restore of the source brings back its revocations, but not its marks. */
+    rc = session_fail(mirror, source,
+                      revocations_find_mark(&source->remote, HEALTH_COLLECTION, key));
+    return rc > 0 ? mark(mirror, key) : rc;
+}
+
+int revocations_spare_stored(struct track *track)
+{
+    struct mirror *mirror = track->mirror;
+    struct policy_source stored;
+    struct kho_policy seen = {0};
+    int rc = session_fail(mirror, &mirror->target, mirror_load_map(&track->claim, &stored));
+    (void)policy_from_map(stored.bytes, stored.len, &seen); /* if it fails, `seen` stays empty */
+
+    for (size_t i = 0; rc >= 0 && i < seen.revocation_count; i++) {
+        const uint8_t *key = seen.revocations[i].fingerprint;
+        if (policy_revocation(&mirror->target.policy, key) == NULL &&
+            (rc = session_heartbeat(mirror)) == 0)
+            rc = mark(mirror, key);
+    }
+
+    policy_fini(&seen);
+    free((void *)stored.bytes);
+    return rc < 0 ? rc : 0;
 }
 
 /* Adds the revocations that the target should have, but lacks, to `wanted`. */
@@ -111,7 +134,7 @@ static int find_missing(struct mirror *mirror, struct kho_policy *wanted)
         const bool is_own = memcmp(one->fingerprint, own.fingerprint, sizeof own.fingerprint) == 0;
         rc = session_heartbeat(mirror);
         if (rc == 0)
-            rc = is_own ? mark_own(mirror, one->fingerprint) : is_marked(mirror, one->fingerprint);
+            rc = is_own ? mark(mirror, one->fingerprint) : is_marked(mirror, one->fingerprint);
         if (rc < 0)
             return rc;
         if (rc == 0)

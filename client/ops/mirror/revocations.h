@@ -7,6 +7,10 @@
 
 /* Fails with OPS_EUSAGE if the mirror's key for the target is an admin of the source too. */
 int revocations_check_confined(struct mirror *mirror);
+/* Marks the keys that the track's stored map revokes, and the target does not. Call this before a
+ * state with `predates_marks` is saved, because any of those keys may be a mirror's. Returns 0 or
+ * an error of the target. */
+int revocations_spare_stored(struct track *track);
 /* Copies the revocations if the source's policy has changed. A failure does not stop the records.
  * It makes the mirror incomplete, and a later call tries again. */
 void revocations_copy(struct mirror *mirror);

@@ -27,6 +27,7 @@
 #include "client/ops/mirror/layout.h"
 #include "client/ops/mirror/omission.h"
 #include "client/ops/mirror/protection.h"
+#include "client/ops/mirror/revocations.h"
 #include "client/ops/mirror/unshared.h"
 #include "client/ops/policy/policy.h"
 
@@ -283,6 +284,8 @@ static int claim(struct track *track)
     rc = check_rights(track, &view);
     if (rc == 0 && follows_source(track))
         rc = protection_repair_copies(track);
+    if (rc == 0 && follows_source(track) && state->predates_marks)
+        rc = revocations_spare_stored(track);
     if (rc != 0)
         return rc;
 

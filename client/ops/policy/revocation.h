@@ -10,8 +10,8 @@
 /* A mirror's key is an admin of its target, and is *confined* to that by its revocation in the
  * source. A mirror must not copy such a revocation, but a map has no names for its revoked keys.
  * An empty record therefore marks them. Only admins can write it. The revocation of an admin whose
- * name is "mirror", or begins with "mirror-", stores one in kho.health. A mirror stores one for its
- * own key in the target's kho.mirror. */
+ * name is "mirror", or begins with "mirror-", stores one in kho.health. A mirror stores one in the
+ * target's kho.mirror for its own key, and for each other one that it spares. */
 enum { CONFINED_KEY_SIZE = (int)sizeof "confined/" + 2 * KHO_FINGERPRINT_SIZE };
 /* Writes the key of that record to `ret_key`, and returns `ret_key`. */
 const char *confined_key(const uint8_t fingerprint[KHO_FINGERPRINT_SIZE],

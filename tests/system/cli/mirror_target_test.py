@@ -1,11 +1,13 @@
 """What an admin tries in a mirror's target neither leaves the copy incomplete nor locks the mirror out."""
 
 import glob
+import json
+import os
 
 import pytest
 
-from copies import collections, confined, promote, refused
-from harness import AGENT, Program, path, say, wait_for
+from copies import collections, confined, promote, records, refused
+from harness import AGENT, BIN, Program, path, say, wait_for
 from identity_test import back_up, fill, mirror, refusal, values
 from preloading import clock_ahead
 from restore_test import DIR, KEY, ca, new  # noqa: F401 (fixtures)
@@ -256,3 +258,39 @@ def test_the_target_gets_all_revocations_but_those_of_the_keys_of_mirrors(new, c
     main.kho("cert", "revoke", ca.issue("service", "police"))
     mirror(main, spare)
     assert [is_revoked(spare, who) for who in ("service/police", "admin/link", "admin/mirror-standby")] == [True, False, False]
+
+
+def test_the_mirror_spares_what_was_revoked_before_it_copied_revocations(new, ca):
+    """The target has what 0.5.0 has stored, which did not mark the keys of mirrors."""
+    main, spare = new(), new()
+    fill(main, "cases", "real")
+    mirror(main, spare)
+    main.kho("cert", "revoke", ca.issue("admin", "standby"))
+    main.kho("cluster", "map", "--out", "old.map")
+
+    key, = (key for key in records(spare, "kho.mirror") if key.startswith("state/"))
+    state = json.loads(spare.kho("get", "kho.mirror", key).out)
+    with open(path("old.map"), "rb") as file:
+        stored = {key: json.dumps({**state, "ledgers": state["ledgers"][:6]}).encode(), key.replace("state", "map"): file.read()}
+    commands = "open %s certs=%s\n" % (spare.node.address, spare.certs("admin/lan")[1])
+    for name, value in stored.items():
+        commands += "put %s %s %s\n" % (b"kho.mirror".hex(), name.encode().hex(), value.hex())
+    Program(os.path.join(BIN, "conformance_driver")).wait(stdin=commands.encode())
+
+    main.kho("cert", "revoke", path("pki/service/tax"))
+    for _ in range(2):
+        mirror(main, spare)
+    assert [is_revoked(spare, who) for who in ("admin/standby", "service/tax")] == [False, True]
+
+
+def test_the_key_of_a_standby_mirror_outlasts_the_restore_of_the_source(new, ca):
+    main, spare = new(), new()
+    fill(main, "cases", "real")
+    main.kho("cert", "revoke", ca.issue("admin", "mirror-standby"))
+    mirror(main, spare)
+    back_up(main)
+
+    rebuilt = new()
+    rebuilt.restore()
+    mirror(rebuilt, spare, "--take-over")
+    assert [is_revoked(cluster, "admin/mirror-standby") for cluster in (rebuilt, spare)] == [True, False]
