@@ -818,13 +818,15 @@ static int check_family(const struct restore_plan *plan, struct ops_error *error
                         options->name, current->name, current->name,
                         options->keys_only || options->take_over ? "" : " --take-over");
 
-    const struct kho_map map = policy_map(connection);
-    if (keeps_name
-            ? may_arrive(plan, options->name, dataset)
-            : kho_map_judge_name(&map, options->name, original_of_copy(plan), 0) != NAME_REFUSED)
+    if (!keeps_name) {
+        const uint64_t original = original_of_copy(plan); /* it may replace the client's map */
+        const struct kho_map map = policy_map(connection);
+        return kho_map_judge_name(&map, options->name, original, 0) != NAME_REFUSED
+                   ? 0
+                   : names_refuse(connection, options->name, options->collection, error);
+    }
+    if (may_arrive(plan, options->name, dataset))
         return 0;
-    if (!keeps_name)
-        return names_refuse(connection, options->name, options->collection, error);
 
     return ops_fail(error, OPS_EUSAGE,
                     "nothing was restored, because in this cluster the name %s belongs to another "
