@@ -83,6 +83,27 @@ static bool is_member(struct workload *w, const struct node *node)
     return workload_map_index(w, workload_newest_map(w), node) >= 0;
 }
 
+/* Restarts a node without a fault. Earlier damage can make a file stray, which would hold up the
+ * erasure, so the admin deletes that as the node's warning asks. */
+static void restart(struct workload *w, struct node *node)
+{
+    for (bool has_stray = true; has_stray && !w->sim->failed;) {
+        node_kill(node);
+        for (const struct node_shard *s = node->shards; s < node->shards + node->shard_count; s++)
+            if (s->stray_segment != 0 && vdisk_ever_damaged(s->disk))
+                vdisk_unlink(s->disk,
+                             (struct file_name){.kind = FILE_SEGMENT, .id = s->stray_segment});
+
+        node_start(node);
+        if (!node_wait_serving(node, 900 * SIM_S))
+            sim_fail(w->sim, "full cluster: %s does not start: %s", node->name, node->failure);
+
+        has_stray = false;
+        for (const struct node_shard *s = node->shards; s < node->shards + node->shard_count; s++)
+            has_stray |= s->stray_segment != 0 && vdisk_ever_damaged(s->disk);
+    }
+}
+
 /* Restarts the members with a reserve and compaction, and leaves each disk a little room. */
 static void shrink_disks(struct fill *fill)
 {
@@ -93,10 +114,7 @@ static void shrink_disks(struct fill *fill)
     for (struct node *node = w->cluster->nodes; node < w->cluster->nodes + options->nodes; node++) {
         if (!is_member(w, node))
             continue;
-        node_kill(node);
-        node_start(node);
-        if (!node_wait_serving(node, 900 * SIM_S))
-            sim_fail(w->sim, "full cluster: %s does not start: %s", node->name, node->failure);
+        restart(w, node);
         for (uint32_t k = 0; k < options->shards; k++)
             vdisk_faults(node->shards[k].disk)->space_max =
                 vdisk_space_used(node->shards[k].disk) + options->reserve_bytes +

@@ -875,6 +875,22 @@ def test_rules_are_not_dropped_silently(old, new):
         assert ("audit = on" in policy) == (target.ca is not None), "an unverified policy cannot turn the log off"
 
 
+def test_a_backup_under_another_ca_joins_no_collection_that_has_records(old, new):
+    old.kho("put", "people", "1/name", "saved")
+    old.back_up()
+    other = CA("other-pki")
+    other.issue("admin", "lan")
+    target = new(other)
+    target.kho("collection", "create", "people", "--separator", "/")
+    target.kho("put", "people", "1/name", "own")
+    words = "restore", DIR, "people", *KEY, "--yes", "--no-rules"
+    assert "belongs to another collection" in target.kho(*words, "--take-over", expect=2).text
+
+    target.kho(*words, "--as", "theirs")
+    target.kho("erase", "people", "1/name", "--receipt", "receipts")
+    assert target.kho("get", "theirs", "1/name").text.strip() == "saved"
+
+
 def test_single_records_are_restored_and_nothing_else_changes(old):
     old.kho("collection", "drop", "people", "--yes", "--permanent")
     old.kho("collection", "create", "people", "--separator", "/")

@@ -319,8 +319,8 @@ static bool is_unused(const struct restore_plan *plan, uint64_t dataset)
 }
 
 /* Returns true if a data set may arrive in the target under the name that it has in the backup. If
- * it has ever been renamed, it joins only an unused namesake, such as one that a policy has
- * created. */
+ * it has ever been renamed, or if the target cannot verify the backup's policy, as with another CA,
+ * it joins only an unused namesake, such as one that a policy has created. */
 static bool may_arrive(const struct restore_plan *plan, const char *name, uint64_t dataset)
 {
     const struct kho_map target = policy_map(plan->remote.connection);
@@ -336,7 +336,10 @@ static bool may_arrive(const struct restore_plan *plan, const char *name, uint64
         was_renamed = source != NULL && kho_map_decode(source->bytes, source->len, &saved) == 0 &&
                       kho_map_has_role(&saved, dataset, NAME_FORMER);
     }
-    return !was_renamed || is_unused(plan, kho_map_name(&target, name).row.dataset);
+
+    const bool is_foreign =
+        plan->inventory.signed_by == NULL && rules_counts(&target).level != KHO_SECURITY_OFF;
+    return !(was_renamed || is_foreign) || is_unused(plan, kho_map_name(&target, name).row.dataset);
 }
 
 /* Returns true if the target has released the hold. Its trash may have been emptied since. */
