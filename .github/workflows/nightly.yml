@@ -63,6 +63,20 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2 # for MinIO and its client, which Debian lacks
         with:
           init-shell: none
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: client/bindings/go/go.mod
+          cache: false
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
+      - name: Install Maven
+        run: |
+          apt-get install -y --no-install-recommends maven # It is too old, but can fetch its successor.
+          cd /opt
+          mvn --batch-mode dependency:unpack -Dartifact=org.apache.maven:apache-maven:3.10.3:tar.gz:bin -DoutputDirectory=/opt
+          echo /opt/apache-maven-3.10.3/bin >> "$GITHUB_PATH"
       - uses: actions/cache@v4
         with:
           path: /var/cache/ccache

@@ -53,6 +53,14 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2 # for MinIO and its client, which Debian lacks
         with:
           init-shell: none
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: client/bindings/go/go.mod
+          cache: false
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
       - uses: actions/cache@v4
         with:
           path: /var/cache/ccache

@@ -24,9 +24,12 @@ HOST = "127.0.0.1"
 COPIES = 3  # of each record, in every system
 SUSPENSION_MS_MAX = 24 * 3600 * 1000
 
+# The peers prefer Debian's JVM, on which the published figures were measured. Cassandra 5.0 cannot start on Java 25.
+JVM = shutil.which("java", path="/usr/lib/jvm/default-java/bin") or "java"
+
 # The throughput collector needs the least CPU time. Netty and BookKeeper use the opened packages
 # for direct buffers and native checksums. The compilers keep their queue while the JVM is idle.
-JAVA = ["java", "-Xms1g", "-Xmx1g", "-XX:MaxDirectMemorySize=2g", "-XX:+UseParallelGC",
+JAVA = [JVM, "-Xms1g", "-Xmx1g", "-XX:MaxDirectMemorySize=2g", "-XX:+UseParallelGC",
         "-XX:-UsePerfData", "-XX:-UseDynamicNumberOfCompilerThreads", f"-XX:TieredCompileTaskTimeout={SUSPENSION_MS_MAX}",
         "-Dio.netty.leakDetection.level=disabled", "-Dio.netty.tryReflectionSetAccessible=true",
         "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", f"-Dlogback.configurationFile={SOURCES}/logback.xml",
@@ -125,7 +128,7 @@ class Cluster:
         shutil.rmtree(self.target, ignore_errors=True)
         run("mvn", "--batch-mode", "--quiet", "--file", SOURCES / "pom.xml", "--activate-profiles", self.profile,
             f"-Dkho.target={self.target}", "dependency:copy-dependencies")
-        run("javac", "-proc:none", "-d", self.target, "-cp", self.class_path, "-sourcepath", SOURCES,
+        run("javac", "--release", "17", "-proc:none", "-d", self.target, "-cp", self.class_path, "-sourcepath", SOURCES,
             SOURCES / "Load.java", SOURCES / f"{self.store}.java")
         records = self.directory / "records"
         records.write_bytes(run(self.bin_dir / "dump_records"))

@@ -30,9 +30,10 @@ def without_libraries(*command, **options):
     return run("unshare", "--mount", "sh", "-ec", hide + 'exec "$@"', "sh", *command, **options)
 
 
-def test_wheel_and_jar_work_without_libkho(clusters, settings):
+def test_wheel_and_jar_work_without_libkho(bindings, clusters, settings):
     if os.geteuid() != 0 or not shutil.which("patchelf"):
         pytest.skip("it needs root and the tools of tests/lib/install-deps --packages")
+    bindings.script("java")
     library, directory = f"{BIN}/../lib/libkho.so.1", settings(directory="").directory
     if not directory:
         directory = path()
@@ -54,6 +55,6 @@ def test_wheel_and_jar_work_without_libkho(clusters, settings):
     assert "cannot load libkho" in str(unbundled), "the ordinary libkho cannot be loaded there"
 
     Path(path("Hello.java")).write_text(JAVA, encoding="ascii")
-    java = without_libraries("java", "-cp", f"{jar}:/usr/share/java/jna.jar", "Hello.java",
-                             environment=environment, within=300)
+    java = without_libraries("java", "--enable-native-access=ALL-UNNAMED", "-cp", f"{jar}:/usr/share/java/jna.jar",
+                             "Hello.java", environment=environment, within=300)
     assert java.out.decode().strip() == cluster.kho("stat", "notes", "java", "--json").json()["version"]

@@ -81,8 +81,7 @@ def test_go(published, bindings, clusters):
     os.mkdir(path("hello"))
     shutil.copy(f"{ROOT}/client/bindings/go/example/main.go", path("hello"))
     variables = {"GOMODCACHE": path("modules"), "GOFLAGS": "-modcacherw", "GOPROXY": "off", "GOTOOLCHAIN": "local",
-                 "GOCACHE": os.environ.get("GOCACHE") or os.environ["KHO_BINDINGS_BUILD"] + "/go/cache",
-                 "PATH": "/usr/lib/go/bin:/usr/lib/go-1.19/bin:" + os.environ["PATH"]}
+                 "GOCACHE": os.environ.get("GOCACHE") or os.environ["KHO_BINDINGS_BUILD"] + "/go/cache"}
     script = f'cd hello; go mod init hello\n{snippet("go mod")}\ngo run . "$0"'
     result = run("bash", "-ec", script, clusters.local(None, secure=False).seeds(), environment=published | variables, within=600)
     assert result.out.decode() == "xin chào\n"

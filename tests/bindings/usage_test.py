@@ -30,7 +30,9 @@ def test_example_is_short(language):
 def test_example_can_run_twice(script, clusters):
     cluster = clusters.local(None, secure=False)  # The examples are written for a trial cluster.
     for _ in range(2):  # The second run finds that its collection exists.
-        say(run(script, "example", cluster.seeds()).text)
+        text = run(script, "example", cluster.seeds()).text
+        say(text)
+        assert "WARNING" not in text, "Java needs no other flag than the one in its guide"
 
 
 @pytest.mark.unsanitized

@@ -100,14 +100,7 @@ func deadlineMs(ctx context.Context) C.uint32_t {
 	if !ok {
 		return 0
 	}
-	switch ms := time.Until(deadline).Milliseconds() + 2; {
-	case ms < 1:
-		return 1
-	case ms > C.ABI_DEADLINE_MAX_MS:
-		return C.ABI_DEADLINE_MAX_MS
-	default:
-		return C.uint32_t(ms)
-	}
+	return C.uint32_t(min(max(time.Until(deadline).Milliseconds()+2, 1), C.ABI_DEADLINE_MAX_MS))
 }
 
 // failure returns the error for a code that ended the call or one of its records.

@@ -1,3 +1,3 @@
 module kho.example/kho
 
-go 1.19
+go 1.27

@@ -5,7 +5,6 @@
 
 package kho
 
-// #include <stdlib.h>
 // #include "abi.h"
 import "C"
 
@@ -47,7 +46,7 @@ type object struct {
 	subject call // names the failures, and has the context
 	mu      sync.Mutex
 	handle  *C.struct_abi_object // nil once it is closed
-	stop    chan struct{}        // ends the goroutine that waits for the context
+	stop    func()               // keeps the context from cancelling the handle
 	warning *discardWarning      // nil until data has been written
 }
 
@@ -69,21 +68,24 @@ func (c *Client) openObject(subject call, name *string, options ObjectOptions) (
 	subject.items = []Item{{Value: []byte{}, Expires: options.Expires}}
 	err := c.prepare(subject.ctx, &subject)
 
-	// The first error stays in err, so that one place below can free all copies.
-	var memory []unsafe.Pointer // cgo forbids passing a struct that points to Go memory
+	var pinner runtime.Pinner // cgo forbids passing a struct that points to unpinned Go memory.
+	defer pinner.Unpin()
+
+	// The first error stays in err.
 	text := func(what string, s *string) *C.char {
 		if s == nil || err != nil {
 			return nil
 		}
 		err = checkString(what, *s)
-		copied := C.CString(*s)
-		memory = append(memory, unsafe.Pointer(copied))
+		copied := cString(*s)
+		pinner.Pin(copied)
 		return copied
 	}
 
 	request := C.struct_abi_object_request{
 		collection: text("collection name", &subject.collection),
 		name:       text("name", name),
+		actor:      subject.actor,
 		if_etag:    text("ETag", options.IfETag),
 		expires_s:  C.uint32_t(subject.items[0].expiresSeconds()),
 	}
@@ -94,19 +96,18 @@ func (c *Client) openObject(subject call, name *string, options ObjectOptions) (
 	for key, value := range options.Metadata {
 		pairs = append(pairs, text("metadata", &key), text("metadata", &value))
 	}
-
-	o := &object{client: c, subject: subject, stop: make(chan struct{})}
-	if err == nil {
-		o.handle, err = c.queue.openObject(&subject, request, append(pairs, nil))
-	}
-	for _, pointer := range memory {
-		C.free(pointer)
-	}
 	if err != nil {
 		return nil, err
 	}
+	request.metadata = &append(pairs, nil)[0]
+	pinner.Pin(request.metadata)
+	pinner.Pin(request.actor)
 
-	go cancelObjectAfter(subject.ctx, o.handle, o.stop)
+	handle, err := c.queue.openObject(&subject, &request)
+	if err != nil {
+		return nil, err
+	}
+	o := &object{client: c, subject: subject, handle: handle, stop: cancelObjectAfter(subject.ctx, handle)}
 
 	// Closing may wait for the nodes, so it must not block the goroutine of all finalizers.
 	runtime.SetFinalizer(o, func(o *object) { go o.close(false) })
@@ -122,8 +123,7 @@ func (o *object) close(intended bool) bool {
 		return false
 	}
 
-	// The goroutine that may cancel the handle must be done with it before it is freed.
-	o.stop <- struct{}{}
+	o.stop()
 	if o.warning != nil {
 		o.warning.end(o.client.queue, intended)
 	}
@@ -289,12 +289,8 @@ func (c *Client) OpenObjectRange(ctx context.Context, collection, name string, o
 	}
 
 	// Clamp the range to the object. The subtraction avoids an overflow of offset + length.
-	if r.end = r.Info.Size; length < r.end-offset {
-		r.end = offset + length
-	}
-	if r.start = offset; offset > r.end {
-		r.start = r.end
-	}
+	r.end = offset + min(length, r.Info.Size-offset)
+	r.start = min(offset, r.end)
 	return r, nil
 }
 

@@ -527,12 +527,12 @@ func (q *queue) destroyIfUnused() {
 	}
 }
 
-// openObject completes the request with the subject's actor and the metadata, and opens a handle.
-func (q *queue) openObject(subject *call, request C.struct_abi_object_request, metadata []*C.char) (*C.struct_abi_object, error) {
+// openObject opens a handle. The caller has pinned whatever the request points to.
+func (q *queue) openObject(subject *call, request *C.struct_abi_object_request) (*C.struct_abi_object, error) {
 	var handle *C.struct_abi_object
 	code := ErrClosed
 	q.unlessDestroyed(func() {
-		if code = Code(C.shim_open(q.handle, request, subject.actor, &metadata[0], &handle)); code == 0 {
+		if code = Code(C.shim_object_open(q.handle, unsafe.Pointer(request), unsafe.Pointer(&handle))); code == 0 {
 			q.objects++
 		}
 	})
@@ -554,13 +554,17 @@ func (q *queue) closeObject(handle *C.struct_abi_object, intended bool) {
 	q.destroyIfUnused()
 }
 
-// cancelObjectAfter cancels a handle if the context ends. It returns once it has received from stop.
-func cancelObjectAfter(ctx context.Context, handle *C.struct_abi_object, stop <-chan struct{}) {
-	select {
-	case <-stop:
-	case <-ctx.Done():
+// cancelObjectAfter cancels a handle if the context ends. Once stop has returned, the handle may be freed.
+func cancelObjectAfter(ctx context.Context, handle *C.struct_abi_object) (stop func()) {
+	cancelled := make(chan struct{})
+	prevent := context.AfterFunc(ctx, func() {
 		C.shim_object_cancel(handle)
-		<-stop
+		close(cancelled)
+	})
+	return func() {
+		if !prevent() {
+			<-cancelled
+		}
 	}
 }
 

@@ -7,7 +7,7 @@ package kho
 import (
 	"context"
 	"errors"
-	"math/rand"
+	"math/rand/v2"
 	"sync"
 	"time"
 )
@@ -28,15 +28,11 @@ type backoff struct{ next, limit time.Duration }
 // pause waits, at most until the context ends. The time varies, so that writes which failed together
 // do not retry together.
 func (b *backoff) pause(ctx context.Context) {
-	timer := time.NewTimer(b.next/2 + time.Duration(rand.Int63n(int64(b.next/2))))
-	defer timer.Stop()
-	if b.next *= 2; b.next > b.limit {
-		b.next = b.limit
-	}
 	select {
-	case <-timer.C:
+	case <-time.After(b.next/2 + rand.N(b.next/2)):
 	case <-ctx.Done():
 	}
+	b.next = min(2*b.next, b.limit)
 }
 
 var writeOpcodes = map[Operation]opcode{OpPut: opPut, OpAppend: opAppend, OpDelete: opDelete}

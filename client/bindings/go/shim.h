@@ -177,13 +177,4 @@ static inline int shim_submit(struct abi_queue *queue, const struct shim_request
     return status;
 }
 
-/* Works like kho_object_open, with the two members that point to Go memory as arguments. */
-static inline int shim_open(struct abi_queue *queue, struct abi_object_request request,
-                            const char *actor, char **metadata, struct abi_object **ret_object)
-{
-    request.actor = actor;
-    request.metadata = metadata;
-    return shim_object_open(queue, &request, ret_object);
-}
-
 #endif

@@ -65,7 +65,7 @@ def write_java(out):
 
 def go_page():
     """Returns the output of `go doc`, with a heading for each declaration."""
-    text = run("go", "doc", "-all", cwd=BINDINGS / "go", CGO_ENABLED="1")
+    text = run("go", "doc", "-all", cwd=BINDINGS / "go", CGO_ENABLED="1", GOTOOLCHAIN="local")
     opening, *parts = re.split(r"^(CONSTANTS|VARIABLES|FUNCTIONS|TYPES)\n", text, flags=re.M)
     page = "# Go package\n\n    " + re.sub(r"^# ", "## ", opening, flags=re.M)
     for title, part in zip(parts[::2], parts[1::2]):

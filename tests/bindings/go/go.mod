@@ -1,6 +1,6 @@
 module kho.example/tests
 
-go 1.19
+go 1.27
 
 require kho.example/kho v0.0.0
 

@@ -22,7 +22,7 @@ PUTS, GETS = "--inflight 4 --batch 64", "--inflight 4 --batch 64 --records 640"
 def load():
     """Compiles the fake table, and returns a function that runs the load generator on it."""
     if not shutil.which("javac"):
-        pytest.skip("javac is missing; run tests/lib/install-deps --java")
+        pytest.skip("javac is missing; run tests/lib/install-deps --compare")
     Program("javac", "-J-XX:TieredStopAtLevel=1", "-d", path("classes"), "-sourcepath", str(SOURCES),
             str(SOURCES / "Load.java"), str(HERE / "FaultyTable.java")).wait()
     Path(path("records")).write_bytes(os.urandom(7 * 316))

@@ -53,8 +53,22 @@ def machine(tmp_path):
 def test_optional_things_do_not_stop_it(machine):
     machine.add_program("python3")
     printed = machine.install_deps("--bindings", expect=0)
-    for name in ("ccache", "scdoc", "go", "javac"):
+    for name in ("ccache", "scdoc"):
         assert "optional program %s is missing" % name in printed
+
+
+@pytest.mark.parametrize("program, old, new, reason", [
+    ("javac", "javac 17.0.15", "javac 25", "JDK 17.0 is too old"),
+    ("mvn", "Apache Maven 3.9.11", "Apache Maven 3.10.0", "Maven 3.9 is too old")])
+def test_it_names_a_toolchain_that_debian_lacks(machine, program, old, new, reason):
+    machine.add_program("javac", "echo javac 26.0.1")
+    machine.add_program("mvn", "echo Apache Maven 4.0.0")
+    machine.remove(program)
+    assert f"put {program} into PATH" in machine.install_deps("--java", expect=1)
+    machine.add_program(program, "echo " + old)
+    assert reason in machine.install_deps("--java", expect=1)
+    machine.add_program(program, "echo " + new)
+    machine.install_deps("--java", expect=0)
 
 
 def test_it_names_everything_that_is_missing_or_too_old(machine):

@@ -3,7 +3,6 @@ is wrong or missing, and leaves nothing behind, even if it is interrupted."""
 
 import glob
 import os
-import shutil
 import signal
 import subprocess
 
@@ -19,9 +18,9 @@ YCSB = [os.path.join(ROOT, "bench/ycsb"), "--build", os.path.dirname(BIN)]
 @pytest.fixture(scope="session", autouse=True)
 def prepared():
     """The build may download YCSB. Its scope makes it run before this file leaves the machine's network."""
-    for program in ("javac", "mvn"):
-        if not shutil.which(program):
-            pytest.skip(program + " is missing; run tests/lib/install-deps --java")
+    check = subprocess.run([ROOT + "/tests/lib/toolchain", "java", "maven"], stdout=subprocess.PIPE, text=True)
+    if check.returncode != 0:
+        pytest.skip(check.stdout.strip())
     subprocess.run([*YCSB, "--prepare"], check=True)
 
 

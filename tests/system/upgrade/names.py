@@ -10,14 +10,13 @@ import errno
 import itertools
 import os
 import re
-import shutil
 import sys
 from pathlib import Path
 
 import pytest
 
 from clusters import Clusters
-from harness import BIN, NODE, path, run
+from harness import BIN, NODE, ROOT, path, run
 
 HERE, BUILD = Path(__file__).parent, Path(BIN).parent
 LIBRARY, JNA = str(BUILD / "lib/libkho.so.1"), "/usr/share/java/jna.jar"
@@ -48,10 +47,11 @@ def missing(expected, present):
     return {pair for pair in expected if not is_present(*pair)}
 
 
-def tool(name, directory):
-    """Returns the path of a program, preferably Debian's, or skips the test."""
-    return (shutil.which(name, path=directory) or shutil.which(name) or
-            pytest.skip(f"{name} is missing; run tests/lib/install-deps --bindings"))
+def require(toolchain):
+    """Skips the test if a toolchain is missing or too old."""
+    result = run(f"{ROOT}/tests/lib/toolchain", toolchain, expect=None)
+    if result.code != 0:
+        pytest.skip(result.text.strip())
 
 
 def options(topic, help_text):
@@ -113,16 +113,18 @@ def counters(source):
 
 
 def go(source):
-    result = run(tool("go", "/usr/lib/go/bin"), "run", str(HERE / "go_names.go"), str(source / "client/bindings/go"),
-                 environment={"GOCACHE": os.environ.get("GOCACHE", str(BUILD / "bindings/go/cache"))}, within=300)
+    require("go")
+    result = run("go", "run", str(HERE / "go_names.go"), str(source / "client/bindings/go"),
+                 environment={"GOCACHE": os.environ.get("GOCACHE", str(BUILD / "bindings/go/cache")),
+                              "GOTOOLCHAIN": "local"}, within=300)
     return (("kho", line) for line in result.out.decode().splitlines())
 
 
 def java(source):
-    javac, javap = (tool(name, "/usr/lib/jvm/default-java/bin") for name in ("javac", "javap"))
-    run(javac, "-J-XX:TieredStopAtLevel=1", "--release", "17", "-encoding", "UTF-8", "-cp", JNA, "-d", "classes",
+    require("java")
+    run("javac", "-J-XX:TieredStopAtLevel=1", "--release", "25", "-cp", JNA, "-d", "classes",
         *map(str, source.glob("client/bindings/java/src/main/java/kho/*.java")), within=300)
-    listing = run(javap, "-protected", *map(str, Path(path("classes")).rglob("*.class"))).text
+    listing = run("javap", "-protected", *map(str, Path(path("classes")).rglob("*.class"))).text
     classes = dict(re.findall(r"^public [a-z ]*(kho\.[\w$]+).*\{\n((?: .*\n)*)", listing, re.M))
     for name, body in classes.items():
         if name.partition("$")[0] in classes:

@@ -24,9 +24,8 @@ func main() {
 		log.Fatal(err)
 	}
 	_, err = client.Put(ctx, "notes", []byte("greeting"), []byte("xin chào"))
-	var inDoubt *kho.InDoubtError
-	if errors.As(err, &inDoubt) { // The write may be stored. Resolve succeeds only if it is.
-		_, err = client.Resolve(ctx, inDoubt)
+	if inDoubt, ok := errors.AsType[*kho.InDoubtError](err); ok {
+		_, err = client.Resolve(ctx, inDoubt) // It succeeds only if the write is stored.
 	}
 	if err != nil {
 		log.Fatal(err)
