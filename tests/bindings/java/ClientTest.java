@@ -27,6 +27,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeoutException;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.Supplier;
@@ -93,6 +94,7 @@ final class ClientTest {
         run("objects are streamed, and only a commit exposes one", ClientTest::objects);
         run("a full client makes its callers wait", ClientTest::backpressure);
         run("a thread keeps no buffer after its calls", ClientTest::manyThreads);
+        run("a waiting virtual thread releases its carrier", ClientTest::virtualThreads);
         run("a callback may block and close", ClientTest::callbacks);
         run("closing races with calls", ClientTest::closeWhileCalling);
         run("an unreachable client finishes its calls and closes", ClientTest::garbageCollection);
@@ -162,6 +164,30 @@ final class ClientTest {
         measured.countDown();
         ends.forEach(CompletableFuture::join);
         check(grown <= 0, "the direct buffers do not grow, but they grew by " + grown + " bytes");
+    }
+
+    private static void virtualThreads() throws Exception {
+        List<FutureTask<Result>> puts = new ArrayList<>();
+        for (int i = 0; i < Runtime.getRuntime().availableProcessors() + 20; i++) {
+            byte[] key = bytes("virtual" + i);
+            puts.add(new FutureTask<>(() -> client.put(CAS, key, VALUE)));
+        }
+        var get = new FutureTask<>(() -> fails("ECANCELED", () -> client.get(CAS, KEY)));
+
+        withNodesStopped(() -> {
+            List<Thread> threads = puts.stream().map(Thread::startVirtualThread).toList();
+            eventually("more calls wait than there are carriers",
+                    () -> threads.stream().allMatch(thread -> isIn(thread, "await")));
+
+            Thread getter = Thread.startVirtualThread(get);
+            eventually("the get waits", () -> isIn(getter, "await"));
+            getter.interrupt();
+            eventually("an interrupt cancels the get", get::isDone);
+        });
+        get.get();
+        for (FutureTask<Result> put : puts) {
+            put.get();
+        }
     }
 
     private static ObjectWriter begin(Client writing, byte[] data, ObjectOptions options) throws Exception {

@@ -7,6 +7,7 @@ import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicLong;
+import java.util.concurrent.locks.LockSupport;
 import java.util.function.Function;
 import kho.Libkho.CCompletion;
 import kho.Libkho.CRequest;
@@ -31,6 +32,8 @@ final class NativeQueue {
     private static final int TAKE_MAX = 256;
     /** An interrupt does not wake a thread that waits in C, so the thread checks this often. */
     private static final int INTERRUPT_CHECK_MS = 50;
+    private static final long POLL_MIN_NS = 100_000;
+    private static final long POLL_MAX_NS = 50_000_000;
 
     private record Pending<T>(Request request, Function<Completion, T> decoder, Call<T> call) {
         void complete(long struct) {
@@ -181,12 +184,21 @@ final class NativeQueue {
         }
     }
 
+    /**
+     * Waits for a private completion. A virtual thread polls, because it would occupy its carrier in C.
+     * The completion thread cannot wake it instead: a callback may need a lock that the caller holds.
+     * Each pause is a quarter of the time so far, which bounds both the delay and the number of polls.
+     */
     private void await(Request request, long tag, long completion) {
-        int status;
-        while ((status = Libkho.kho_queue_wait(queue, tag, INTERRUPT_CHECK_MS, completion))
-                == Libkho.ETIMEDOUT) {
-            if (Thread.currentThread().isInterrupted()) {
+        Thread caller = Thread.currentThread();
+        long startNs = System.nanoTime();
+        int status, timeoutMs = caller.isVirtual() ? 0 : INTERRUPT_CHECK_MS;
+        while ((status = Libkho.kho_queue_wait(queue, tag, timeoutMs, completion)) == Libkho.ETIMEDOUT) {
+            if (caller.isInterrupted()) {
                 Libkho.kho_queue_cancel(queue, tag);
+                timeoutMs = INTERRUPT_CHECK_MS; // An interrupted thread cannot park, and the call ends soon.
+            } else if (timeoutMs == 0) {
+                LockSupport.parkNanos(Math.clamp((System.nanoTime() - startNs) / 4, POLL_MIN_NS, POLL_MAX_NS));
             }
         }
         if (status < 0) {
