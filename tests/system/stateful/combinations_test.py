@@ -371,6 +371,12 @@ def test_regression(clusters, authority, steps):
     play(clusters, authority, parse(steps))
 
 
+def test_an_erasure_reaches_both_collections_after_two_renames_instead_of_a_take_over(clusters, authority):
+    play_slips(clusters, authority, parse(
+        "create people; back_up; restore backups people 1 new; rename people old; rename new people; erase people 1 refused;"
+        "erase old 1; drop old; erase people 2"))
+
+
 SLIPS = {
     "a take-over of the wrong name is refused, although the erased keys were stored again":
         "create people; create cars; erase people 1; rename cars people refused; write people 1/a; write people 1/b;"
@@ -378,9 +384,6 @@ SLIPS = {
     "a name that was renamed away is refused for other people":
         "create people; create cars; back_up; rename people old; erase old 1; create people refused; rename cars people refused;"
         "restore backups cars 1 people refused; drop cars; undrop cars people refused; purge old; create people refused",
-    "an erasure reaches both collections after two renames instead of a take-over":
-        "create people; back_up; restore backups people 1 new; rename people old; rename new people; erase people 1 refused;"
-        "erase old 1; drop old; erase people 2",
     "old files revive nobody in a relative":
         "create people; export people a.kho; export people a.csv; erase people 1; create_copy new people; load a.kho new partly;"
         "load a.csv people partly; rename new people",
