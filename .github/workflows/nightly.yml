@@ -63,6 +63,12 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2 # for MinIO and its client, which Debian lacks
         with:
           init-shell: none
+      - name: Install Python and Node.js
+        run: |
+          python=$(cat .python-version)
+          micromamba create --yes --prefix /opt/python --channel conda-forge "python=$python"
+          micromamba create --yes --prefix /opt/node --channel conda-forge nodejs=26
+          ln -s "/opt/python/bin/python$python" /opt/node/bin/node /opt/node/bin/npm /usr/local/bin
       - uses: actions/setup-go@v6
         with:
           go-version-file: client/bindings/go/go.mod

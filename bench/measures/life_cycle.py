@@ -144,7 +144,8 @@ def run_jobs(nodes, load, erased, restored):
 def measure_life_cycle(bench):
     """30 million short records in groups go through erasures, a backup, expiry, a rebuild, the restore of a citizen
     and a full restore, unthrottled and beside a light load. Fails unless the collection and its restored copy equal
-    the source. The times include the nodes'. Needs python3-cffi, and about 12 GB of memory and 25 GB of disk."""
+    the source. The times include the nodes'.
+    Needs tests/lib/install-deps --bindings, and about 12 GB of memory and 25 GB of disk."""
     count = max(bench.scaled(30_000_000) // RECORDS_PER_CITIZEN, 10)
     records, share = count * RECORDS_PER_CITIZEN, max(count // 3000, 1)
     restored, *others = random.sample(range(count), count)

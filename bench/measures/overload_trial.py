@@ -6,6 +6,7 @@ The bottleneck is narrow and artificial, so that the machine stays mostly idle, 
 
 import contextlib
 import dataclasses
+import importlib.util
 import os
 import signal
 import subprocess
@@ -53,11 +54,9 @@ class Case:
 
 
 def python_with_boto3():
-    """The first python3 in PATH may be a private installation that lacks the system's packages."""
-    for python in sys.executable, "/usr/bin/python3":
-        if subprocess.run([python, "-c", "import boto3"], stderr=subprocess.DEVNULL, check=False).returncode == 0:
-            return python
-    raise RuntimeError("the overload of the S3 gateway needs boto3; install python3-boto3")
+    if not importlib.util.find_spec("boto3"):
+        raise RuntimeError("the overload of the S3 gateway needs boto3; run tests/lib/install-deps --tests")
+    return sys.executable
 
 
 class Trial:

@@ -7,6 +7,8 @@ around the library that belongs to KHO_BIN.
 import glob
 import os
 import shutil
+import site
+import sys
 import zipfile
 from pathlib import Path
 
@@ -31,6 +33,7 @@ def without_libraries(*command, **options):
 
 
 def test_wheel_and_jar_work_without_libkho(bindings, clusters, settings):
+    bindings.script("python")
     if os.geteuid() != 0 or not shutil.which("patchelf"):
         pytest.skip("it needs root and the tools of tests/lib/install-deps --packages")
     bindings.script("java")
@@ -47,8 +50,9 @@ def test_wheel_and_jar_work_without_libkho(bindings, clusters, settings):
 
     cluster = clusters.local("notes")
     environment = {"KHO_CLUSTER": cluster.seeds(), "KHO_LIBRARY": "", **cluster.as_service()}
-    run("/usr/bin/python3", "-m", "venv", "--system-site-packages", "venv", within=300)
-    run(path("venv/bin/pip"), "install", "--no-index", wheel, within=300)
+    environment["PYTHONPATH"] = os.pathsep.join(site.getsitepackages())  # for pip and cffi
+    run(sys.executable, "-m", "venv", "--without-pip", "venv")
+    run(path("venv/bin/python"), "-m", "pip", "install", "--no-index", wheel, environment=environment, within=300)
     python = (path("venv/bin/python"), "-c", PYTHON)
     assert without_libraries(*python, environment=environment).text == "xin chào\n"
     unbundled = without_libraries(*python, environment=environment | {"KHO_LIBRARY": library}, expect=1)

@@ -68,7 +68,7 @@ def test_cmake(published):
 
 
 def test_pip(published, python, clusters):
-    """The build tools and cffi come from the system."""
+    """The build tools and cffi come from the tests' Python."""
     run(python[0], "-m", *snippet("pip install").replace('"', "").split(), "--target", path("packages"),
         "--no-index", "--no-build-isolation", "--no-deps", environment=published, within=300)
     program = "import kho; print(kho.__file__, kho.connect().get('notes', 'absent'))"

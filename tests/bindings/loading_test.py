@@ -85,6 +85,6 @@ def test_python_on_another_system(python):
 
 
 def test_python_that_is_too_old(python):
-    program = "import sys; sys.version_info = (3, 10); import kho"
+    program = "import sys; sys.version_info = (3, 14); import kho"
     result = run(*python, "-c", program, environment={"PYTHONPATH": f"{ROOT}/client/bindings/python/src"}, expect=1)
-    assert "kho needs Python 3.11 or later" in result.text
+    assert "kho needs Python 3.15 or later" in result.text

@@ -27,7 +27,8 @@ def test_python_example_prints_the_value_that_it_has_stored(bindings, clusters):
 
 
 @pytest.mark.unsanitized
-def test_every_snippet_works_in_its_order(has_own_network):
+def test_every_snippet_works_in_its_order(has_own_network, bindings):
+    bindings.script("python")
     if not has_own_network or not shutil.which("aws"):
         pytest.skip("the snippets need awscli, and a network namespace for their fixed port")
     script = readme_script(path("tree"), BIN, BIN + "/../lib")

@@ -29,6 +29,7 @@ from harness import BIN, ROOT, path, run
 from raw_objects import CHUNK, binding, connect
 
 kho = binding()
+from compression import zstd  # Only a Python that can run the binding has it.
 from kho import _async_objects
 
 pytestmark = pytest.mark.unsanitized
@@ -221,8 +222,10 @@ def with_member(archive):
     lambda file: gzip.open(file, "wb"), lambda file: written(gzip.open(file, "wt"), "text"),
     lambda file: written(gzip.open(io.BufferedWriter(file), "wb")), lambda file: bz2.open(file, "wb"),
     lambda file: written(bz2.open(file, "wb")), lambda file: written(lzma.open(file, "wb")),
+    lambda file: zstd.open(file, "wb"), lambda file: written(zstd.open(file, "wb")), lambda file: zstd.open(file, "wt"),
     lambda file: zipfile.ZipFile(file, "w"), lambda file: with_member(zipfile.ZipFile(file, "w")),
-    *(lambda file, mode=mode: with_member(tarfile.open(fileobj=file, mode=mode)) for mode in ("w", "w|", "w:gz", "w|gz"))])
+    *(lambda file, mode=mode: with_member(tarfile.open(fileobj=file, mode=mode))
+      for mode in ("w", "w|", "w:gz", "w|gz", "w:zst", "w|zst"))])
 def test_an_open_compressor_or_archive_fails_the_commit(site, wrap):
     store(site, b"previous")
     with pytest.raises(kho.Error, match="ECANCELED.*is still open"), create(site) as file:

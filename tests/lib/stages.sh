@@ -150,9 +150,8 @@ stage_format() {
     fi
     scripts 'sh|bash' '[/ ](ba)?sh$' | xargs shellcheck --external-sources
     tests/lib/workflows
-    # A private installation in PATH may have other versions and plugins.
-    scripts py python | PATH=/usr/bin:$PATH xargs flake8 --jobs "$(job_count)"
-    (cd client/bindings/python && PATH=/usr/bin:$PATH mypy --cache-dir "$release/mypy" src)
+    scripts py python | xargs tests/lib/python -m flake8 --jobs "$(job_count)"
+    (cd client/bindings/python && "$KHO_ROOT/tests/lib/python" -m mypy --cache-dir "$release/mypy" src)
     local script reason
     export KHO_BINDINGS_BUILD=$release/bindings
     for script in tests/bindings/{go,java}/run; do

@@ -54,8 +54,8 @@ def write_c(out):
 
 
 def write_python(out):
-    run("pydoctor", "--quiet", "--project-name=kho", "--docformat=plaintext", "--disable-intersphinx-cache",
-        "--make-html", "--html-output", out / "python", BINDINGS / "python/src/kho")
+    run(ROOT / "tests/lib/python", "-m", "pydoctor", "--quiet", "--project-name=kho", "--docformat=plaintext",
+        "--disable-intersphinx-cache", "--make-html", "--html-output", out / "python", BINDINGS / "python/src/kho")
 
 
 def write_java(out):

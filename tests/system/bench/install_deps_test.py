@@ -39,7 +39,7 @@ class Machine:
         (self.directory / name).unlink()
 
     def install_deps(self, *args, expect):
-        env = {"PATH": str(self.directory), "PKG_CONFIG_LIBDIR": str(self.directory)}
+        env = {"PATH": str(self.directory), "PKG_CONFIG_LIBDIR": str(self.directory), "KHO_TOOLS": str(self.directory / "tools")}
         result = subprocess.run([SCRIPT, *args], env=env, cwd=self.directory, capture_output=True, text=True)
         assert result.returncode == expect, result.stderr
         return result.stderr
@@ -69,6 +69,18 @@ def test_it_names_a_toolchain_that_debian_lacks(machine, program, old, new, reas
     assert reason in machine.install_deps("--java", expect=1)
     machine.add_program(program, "echo " + new)
     machine.install_deps("--java", expect=0)
+
+
+@pytest.mark.parametrize("lacking, reason", [("Python", "needs Python 3.15"), ("index", "the package index")])
+def test_the_bindings_do_without_the_virtual_environment(machine, lacking, reason):
+    machine.add_program("python3")
+    (machine.directory / "rm").symlink_to(shutil.which("rm"))
+    if lacking == "index":
+        machine.add_program("python3.15", 'case $1 in -c) echo "$0" ;; *) PATH=/usr/bin:/bin; mkdir -p "$4/bin"; '
+                                          'ln -s /bin/false "$4/bin/python" ;; esac')
+    printed = machine.install_deps("--bindings", expect=0)
+    assert reason in printed and "will use the system's Python" in printed
+    assert not (machine.directory / "tools/python").exists()
 
 
 def test_it_names_everything_that_is_missing_or_too_old(machine):

@@ -10,7 +10,8 @@ import time
 import pytest
 
 from etcd_cluster import EtcdCluster, certificate, missing, start_server
-from harness import BIN, ROOT, path
+from harness import BIN, path
+from raw_objects import binding
 
 pytestmark = pytest.mark.skipif(missing(), reason="etcd is not installed (Debian package etcd-server)")
 
@@ -86,10 +87,8 @@ def test_a_creation_succeeds_if_its_response_is_lost_and_another_change_follows(
 
 @pytest.mark.unsanitized
 def test_a_user_is_not_denied_if_the_token_expires_during_a_failover(cluster, member, monkeypatch):
-    pytest.importorskip("cffi", reason="the Python binding requires cffi")
+    kho = binding()
     monkeypatch.setenv("KHO_LIBRARY", BIN + "/../lib/libkho.so.1")
-    monkeypatch.syspath_prepend(ROOT + "/client/bindings/python/src")
-    import kho
 
     member.call("auth/user/add", name="root", password="secret")
     member.call("auth/role/add", name="root")

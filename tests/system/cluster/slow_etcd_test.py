@@ -9,7 +9,8 @@ import time
 import pytest
 
 from etcd_cluster import EtcdCluster, certificate, missing, start_server
-from harness import BIN, ROOT, add_cleanup, path, wait_for
+from harness import BIN, add_cleanup, path, wait_for
+from raw_objects import binding
 
 pytestmark = pytest.mark.skipif(missing(), reason="etcd is not installed (Debian package etcd-server)")
 
@@ -86,10 +87,8 @@ def test_a_wrong_ca_is_named_once_all_members_have_failed(cluster):
 @pytest.mark.unsanitized
 @pytest.mark.parametrize("members", ["down healthy healthy", "silent healthy"])
 def test_a_service_logs_a_wrong_ca_as_the_cause(cluster, monkeypatch, caplog, members):
-    pytest.importorskip("cffi", reason="the Python binding requires cffi")
+    kho = binding()
     monkeypatch.setenv("KHO_LIBRARY", BIN + "/../lib/libkho.so.1")
-    monkeypatch.syspath_prepend(ROOT + "/client/bindings/python/src")
-    import kho
 
     urls, _ = move_map_to_etcd(cluster, members)
     other_ca = certificate(path("other")) + ".pem"

@@ -5,7 +5,6 @@ Add each new command that writes a file. tests/crash covers the files of a runni
 import os
 import re
 import shutil
-import sys
 
 import pytest
 
@@ -14,6 +13,7 @@ from copies import load
 from harness import BIN, PROBE, ROOT, add_cleanup, path, reserve_ports, run
 from power_cuts import at_risk
 from preloading import clock_ahead
+from system_python import SYSTEM_PYTHON, need_cryptography
 
 pytestmark = [pytest.mark.skipif(not shutil.which("strace"), reason="it needs strace"),
               pytest.mark.unsanitized]  # LeakSanitizer does not work in a traced process.
@@ -60,9 +60,9 @@ def test_keys_certificates_and_data_directories():
 
 def test_the_ca_of_etcd():
     """The second certificate revokes the first."""
-    pytest.importorskip("cryptography", reason="run tests/lib/install-deps --ci")
+    need_cryptography()
     run("openssl", "req", "-new", "-newkey", "ed25519", "-noenc", "-subj", "/CN=any", "-keyout", "key", "-out", "request")
-    check_durable(2 * f"'{sys.executable}' -B '{ROOT}/node/dist/ansible/etcd_ca.py' pki/etcd holders issue 'ops jobs' <request\n")
+    check_durable(2 * f"'{SYSTEM_PYTHON}' -B '{ROOT}/node/dist/ansible/etcd_ca.py' pki/etcd holders issue 'ops jobs' <request\n")
 
 
 def test_files_from_a_cluster(clusters):

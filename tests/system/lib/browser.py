@@ -41,7 +41,7 @@ class Browser:
              "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
              "--user-data-dir=" + path("chromium"), *(["--no-sandbox"] * (os.geteuid() == 0)),
              "about:blank"],
-            dict(os.environ, HOME=path("chromium"), TMPDIR=path()), setsid=True,
+            dict(os.environ, HOME=path("chromium"), TMPDIR=path()), setpgroup=0,
             file_actions=[(os.POSIX_SPAWN_OPEN, 2, self._log, os.O_WRONLY | os.O_CREAT,
                            0o644), (os.POSIX_SPAWN_DUP2, 2, 1),
                           (os.POSIX_SPAWN_DUP2, ends[0], 3), (os.POSIX_SPAWN_DUP2, ends[1], 4)])

@@ -41,11 +41,13 @@ def readme_script(directory, programs, libraries, container=False):
     build, *use = (block.splitlines() for block in blocks(readme, "Try it"))
     variables = [line for line in build if not line.startswith(("tests/lib/install-deps ", "cmake "))]
     start = [blocks("install.md", "Try kho in a container")[2].strip()] if container else []
-    *commands, removal = variables + start + sum(use, [])
+    *commands, removal = variables + start + [line for line in sum(use, []) if " -m venv " not in line]
     commands += blocks("s3.md", "Try it")[0].splitlines() + [removal]
 
-    # The system's Python has the modules that apt installs. "set -e" would ignore a failure before "&&".
-    return f"cd '{tree}'; export PATH=/usr/bin:$PATH PYTHONDONTWRITEBYTECODE=1\n" + "".join(
+    # The tests' virtual environment stands for the README's, which needs the package index.
+    # "set -e" would ignore a failure before "&&".
+    venv = os.environ.get("KHO_TOOLS", ROOT + "/build-tools") + "/python"
+    return f"cd '{tree}'; export PATH='{venv}/bin':/usr/bin:$PATH PYTHONDONTWRITEBYTECODE=1\n" + "".join(
         "{ %s\n} </dev/null || exit\n" % command for command in commands)
 
 

@@ -4,7 +4,6 @@ import os
 import re
 import shutil
 import subprocess
-import sys
 import textwrap
 from pathlib import Path
 
@@ -13,6 +12,7 @@ import pytest
 from guide import GUIDES, blocks
 from harness import ROOT, path, run, start_subprocess, wait_for
 from members import free_ports
+from system_python import SYSTEM_PYTHON
 
 TOOLS = os.environ.get("KHO_TOOLS", ROOT + "/build-tools") + "/minio/bin"
 PROGRAM = ROOT + "/node/dist/ansible/files/offsite.py"
@@ -37,4 +37,4 @@ def start():
 
 
 def offsite(*args, **options):
-    return run(sys.executable, PROGRAM, *args, within=180, **options).text
+    return run(SYSTEM_PYTHON, PROGRAM, *args, within=180, **options).text

@@ -23,8 +23,9 @@ PART = 5 * CHUNK
 
 def binding():
     """Returns the module kho. If this Python is too old for it, the caller's test or file is skipped."""
-    if sys.version_info < (3, 11):
-        pytest.skip("this Python is too old for the Python binding, which requires 3.11", allow_module_level=True)
+    if sys.version_info < (3, 15):
+        pytest.skip("this Python is too old for the Python binding, which requires 3.15;"
+                    " install that, and run tests/lib/install-deps --bindings", allow_module_level=True)
     pytest.importorskip("cffi", reason="the Python binding requires cffi; run tests/lib/install-deps --bindings")
     import kho
     return kho

@@ -22,7 +22,7 @@ from machines import ROOT, Machine, check, host, isolate, prepare_root, read, sa
 PLAYBOOK = "ansible-playbook /usr/share/kho/ansible/"
 TOOLS = os.environ.get("KHO_TOOLS", ROOT + "/build-tools")
 MINIO = TOOLS + "/minio/bin"
-DEBIAN_PACKAGES = "ansible-core", "openssl", "e2fsprogs", "etcd-server", "python3-cffi", "s3cmd", "rclone", "ca-certificates"
+DEBIAN_PACKAGES = "ansible-core", "openssl", "e2fsprogs", "etcd-server", "s3cmd", "rclone", "ca-certificates"
 
 # A container has no udev, and its systemd ignores the devices in /etc/fstab. This unit stands in for both.
 DISKS_UNIT = """[Unit]
@@ -118,6 +118,7 @@ class Network:
         Another HTTP status than `expect` fails the test, unless that is None. `certs` may be relative to ~/cluster."""
         directory = Path(self.admin.root, "root/cluster")
         context = ssl.create_default_context(cafile=directory / "pki/etcd/ca.pem")
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # Unlike Python, etcd and libcurl demand no key identifiers.
         context.load_cert_chain(directory / certs / "cert.pem", directory / certs / "key.pem")
         connection = http.client.HTTPSConnection("10.0.0.%d" % server, 2379, timeout=30, context=context)
         try:
@@ -246,16 +247,30 @@ class Target(Site):
                       "etcd on srv%d %s the mirror" % (number, "admits" if expected else "refuses"))
 
 
+def install_python(root):
+    """Debian's Python is too old for the wheel, so a machine gets a copy of the tests' Python, with cffi, in /srv/python."""
+    interpreter, target = Path(TOOLS, "python/bin/python").resolve(strict=True), Path(root, "srv/python")
+    if target.exists():
+        return
+    shutil.copytree(interpreter.parents[1] / "lib", target / "lib", symlinks=True,
+                    ignore=shutil.ignore_patterns("site-packages", "node_modules"))
+    (target / "bin").mkdir()
+    shutil.copy(interpreter, target / "bin/python")
+    packages, = Path(TOOLS, "python/lib").glob("python*/site-packages")
+    shutil.copytree(packages, target / "lib" / packages.parent.name / "site-packages", ignore=lambda directory, names: [
+        name for name in names if Path(directory) == packages and not name.startswith(("cffi", "_cffi", "pycparser"))])
+
+
 class Load:
     """A service that uses the wheel in the directory `built`, and retries nothing."""
 
     def __init__(self, site, built):
         self.site = site
-        site.run("apt install python3-cffi")
+        install_python(site.admin.root)
         with zipfile.ZipFile(glob.glob(built + "/*.whl")[0]) as wheel:
             wheel.extractall(site.admin.root + "/srv/load")
         write(site.admin, "/srv/load/load.py", LOAD)
-        site.run("systemd-run --unit load --same-dir -p StandardOutput=truncate:/srv/load/output python3 /srv/load/load.py")
+        site.run("systemd-run --unit load --same-dir -p StandardOutput=truncate:/srv/load/output /srv/python/bin/python /srv/load/load.py")
 
     def runs(self):
         return self.site.admin.property("load", "ActiveState") == "active"

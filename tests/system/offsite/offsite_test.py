@@ -10,7 +10,6 @@ import os
 import re
 import shutil
 import struct
-import sys
 import time
 from pathlib import Path
 
@@ -21,6 +20,7 @@ from guide import GUIDES
 from harness import moment, path, run, say
 from locked_bucket import BUCKET, offsite
 from power_cuts import at_risk
+from system_python import SYSTEM_PYTHON
 
 REMOTE = BUCKET + "/files"
 POINT = "people.000001.full", "people.000001.piece.0", "people.000001.index.0"
@@ -179,7 +179,7 @@ def set_locks(period, *scope):
 def test_a_fetched_copy_survives_a_power_cut():
     create("lock-readers", *POINT)
     copy()
-    risks = at_risk(sys.executable, locked_bucket.PROGRAM, "fetch", REMOTE, "fetched", moment(), "90", within=600)
+    risks = at_risk(SYSTEM_PYTHON, locked_bucket.PROGRAM, "fetch", REMOTE, "fetched", moment(), "90", within=600)
 
     # A repeated fetch replaces a file that was torn by an earlier power cut.
     assert [name for name, risk in risks if name.startswith("fetched") and risk != "torn"] == []

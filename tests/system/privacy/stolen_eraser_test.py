@@ -13,6 +13,7 @@ import pytest
 from copies import forge_entry, promote, records
 from guide import blocks
 from harness import AGENT, BIN, KHO, PROBE, ROOT, Program, await_replicas, moment, path, run, wait_for
+from raw_objects import binding
 
 pytestmark = pytest.mark.unsanitized
 
@@ -24,10 +25,8 @@ DISTRUST = *RESTORE, "--take-over", "--distrust-erasures-after", "1", "--yes"
 
 @pytest.fixture
 def kho(monkeypatch):
-    pytest.importorskip("cffi", reason="the Python binding requires cffi")
-    monkeypatch.syspath_prepend(f"{ROOT}/client/bindings/python/src")
     monkeypatch.setenv("KHO_LIBRARY", f"{BIN}/../lib/libkho.so.1")
-    return __import__("kho")
+    return binding()
 
 
 @pytest.fixture

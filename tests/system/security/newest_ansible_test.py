@@ -11,7 +11,7 @@ import pytest
 from harness import ROOT, path, run
 
 BOOKS = Path(ROOT, "node/dist/ansible")
-PLAYBOOK = os.environ.get("KHO_TOOLS", ROOT + "/build-tools") + "/ansible/bin/ansible-playbook"
+PLAYBOOK = os.environ.get("KHO_TOOLS", ROOT + "/build-tools") + "/python/bin/ansible-playbook"
 pytestmark = [pytest.mark.slow, pytest.mark.unsanitized, pytest.mark.timeout(1200),
               pytest.mark.skipif(not os.path.exists(PLAYBOOK), reason="it needs tests/lib/install-deps --full")]
 

@@ -3,7 +3,6 @@
 import os
 import pty
 import subprocess
-import sys
 import termios
 from pathlib import Path
 
@@ -11,6 +10,7 @@ import pytest
 
 from guide import Site, blocks
 from harness import AGENT, KHO, ROOT, path, run, start_subprocess, wait_for
+from system_python import SYSTEM_PYTHON, need_cryptography
 
 CA, OWN = {"KHO_CA_PASSPHRASE": "of the CA"}, {"KHO_PASSPHRASE": "mật khẩu"}
 pytestmark = pytest.mark.unsanitized
@@ -69,8 +69,8 @@ def test_the_guide_encrypts_an_existing_ca(clusters):
 
 
 def test_the_playbook_gives_the_ca_of_etcd_the_same_passphrase():
-    pytest.importorskip("cryptography", reason="run tests/lib/install-deps --ci")
-    issue = sys.executable, ROOT + "/node/dist/ansible/etcd_ca.py", "pki/etcd", "holders.json", "issue", "ops jobs"
+    need_cryptography()
+    issue = SYSTEM_PYTHON, ROOT + "/node/dist/ansible/etcd_ca.py", "pki/etcd", "holders.json", "issue", "ops jobs"
     request = run("openssl", "req", "-new", "-newkey", "ed25519", "-noenc", "-subj", "/CN=any", "-keyout", "key").out
     assert "BEGIN CERTIFICATE" in run(*issue, stdin=request, environment=CA).text
     assert encrypted() == ["etcd/ca-key.pem"]

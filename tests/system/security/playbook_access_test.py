@@ -5,7 +5,6 @@ import json
 import os
 import re
 import shutil
-import sys
 import tempfile
 from pathlib import Path
 
@@ -13,6 +12,7 @@ import pytest
 
 from certs import CA
 from harness import BIN, path, run
+from system_python import SYSTEM_PYTHON, need_cryptography
 
 ACCESS = Path(__file__).resolve().parents[3] / "node/dist/ansible/access.py"
 GATE = "gate service tax"
@@ -32,7 +32,7 @@ class Site:
         settings = {"cluster_dir": path(), "pki": self.ca.dir, "admin": "lan", "seeds": self.main.cluster,
                     "targets": self.targets, "reissue": "", "forget_target": "", "start_over": False, "etcd": {},
                     **extra}
-        return run(sys.executable, str(ACCESS), json.dumps(settings), *args, stdin=stdin.encode(), expect=expect,
+        return run(SYSTEM_PYTHON, str(ACCESS), json.dumps(settings), *args, stdin=stdin.encode(), expect=expect,
                    within=120, environment={"PATH": BIN + os.pathsep + os.environ["PATH"]}).text
 
     def issue(self, holder, **options):
@@ -61,7 +61,7 @@ class Site:
 
 @pytest.fixture
 def site(clusters):
-    pytest.importorskip("cryptography", reason="Ansible is not installed; run tests/lib/install-deps --full")
+    need_cryptography()
     return Site(clusters)
 
 

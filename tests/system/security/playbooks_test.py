@@ -5,7 +5,6 @@ import json
 import os
 import re
 import shutil
-import sys
 from pathlib import Path
 
 import pytest
@@ -13,6 +12,7 @@ import pytest
 from certs import CA
 from harness import BIN, KHO, path, run, say
 from members import free_ports
+from system_python import SYSTEM_PYTHON
 
 BOOKS = Path(__file__).resolve().parents[3] / "node/dist/ansible"
 pytestmark = [pytest.mark.slow, pytest.mark.unsanitized, pytest.mark.timeout(1200)]
@@ -34,7 +34,7 @@ class Site:
         os.makedirs("gateways/tax")
         for name in "kho-node_1.deb", "kho-tools_1.deb", "kho.map", "gateways/tax/access-keys":
             Path(name).touch()
-        Path("ssh").write_text("#!%s\n%s" % (sys.executable, Path(__file__).with_name("hostile_ssh.py").read_text()))
+        Path("ssh").write_text("#!%s\n%s" % (SYSTEM_PYTHON, Path(__file__).with_name("hostile_ssh.py").read_text()))
         os.chmod("ssh", 0o700)
 
     def play(self, book, *options, expect=0, **environment):
@@ -194,7 +194,7 @@ def test_an_option_of_the_inventory_replaces_the_playbooks_line():
 
 def test_only_the_other_site_accepts_a_mirrors_key_for_etcd():
     def issue(holder):
-        pem = run(sys.executable, str(BOOKS / "etcd_ca.py"), "pki/etcd", "etcd-holders.json", "issue", holder, stdin=request).out
+        pem = run(SYSTEM_PYTHON, str(BOOKS / "etcd_ca.py"), "pki/etcd", "etcd-holders.json", "issue", holder, stdin=request).out
         return run("openssl", "x509", "-noout", "-serial", stdin=pem).text.strip().split("=")[1]
 
     def site_list():

@@ -27,6 +27,7 @@ from cluster import NODES, Authority
 from comparison import values
 from harness import Sandbox, check, say
 from members import share_ports
+from raw_objects import binding
 from slips import REFUSALS, SLIP_KINDS, Slips
 from steps import KINDS, Dice, parse, unparse
 from world import World
@@ -40,7 +41,7 @@ LONG_RUN = 1400
 
 @pytest.fixture(scope="module")
 def authority():
-    pytest.importorskip("cffi", reason="the Python binding requires cffi")
+    binding()
     return Authority()
 
 

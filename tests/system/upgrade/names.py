@@ -17,6 +17,7 @@ import pytest
 
 from clusters import Clusters
 from harness import BIN, NODE, ROOT, path, run
+from raw_objects import binding
 
 HERE, BUILD = Path(__file__).parent, Path(BIN).parent
 LIBRARY, JNA = str(BUILD / "lib/libkho.so.1"), "/usr/share/java/jna.jar"
@@ -96,7 +97,7 @@ def c(source):
 
 
 def python(source):
-    pytest.importorskip("cffi")
+    binding()
     result = run(sys.executable, str(HERE / "python_names.py"),
                  environment={"PYTHONPATH": str(source / "client/bindings/python/src")})
     return (("kho", line) for line in result.out.decode().splitlines())
@@ -104,7 +105,7 @@ def python(source):
 
 def counters(source):
     """These are the metrics of the library."""
-    pytest.importorskip("cffi")
+    binding()
     clusters = Clusters()
     seeds = clusters.of([clusters.member("a", secure=False)], partitions=8).seeds()  # Security adds no counter.
     result = run(sys.executable, "-c", "import kho, sys; print(*kho.connect(sys.argv[1]).counters())", seeds,

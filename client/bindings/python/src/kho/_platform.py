@@ -7,9 +7,9 @@ import os
 import re
 import sys
 
-if sys.version_info < (3, 11):
+if sys.version_info < (3, 15):
     raise ImportError(
-        "kho needs Python 3.11 or later, but this is Python "
+        "kho needs Python 3.15 or later, but this is Python "
         + sys.version.split()[0]
     )
 
