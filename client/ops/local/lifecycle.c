@@ -72,8 +72,8 @@ static void push_map(const struct target *target, const struct ops_observer *obs
         rc = connection_await(connection, rc, &waited);
     }
     if (connection == NULL || (rc != 0 && rc != KHO_EUNAVAILABLE))
-        ops_incomplete(observer, "the nodes are running, but their map cannot be updated: %s",
-                       kho_strerror(rc));
+        ops_warn(observer, "the nodes are running, but their map cannot be updated: %s",
+                 kho_strerror(rc));
     connection_close(connection);
 }
 

@@ -90,7 +90,8 @@ def test_data_directory_is_served_with_its_certificates_cursor_and_tokens(cluste
 
     if node.security:
         run(KHO, "audit", "collect", "audit", "--certs", "pki/auditor/main")
-        assert "clerk-7" in run(KHO, "audit", "who", "audit", "people", "1/name", "--json").text
+        # The sample's node was killed, so its log has a gap.
+        assert "clerk-7" in run(KHO, "audit", "who", "audit", "people", "1/name", "--json", expect=8).text
         run(KHO, "cert", "issue", "service", "registry", "--ca", "pki", "--renew")
     run(KHO, "put", "people", "new", "value", *service)
 
