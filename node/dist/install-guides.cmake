@@ -18,6 +18,7 @@ while(pending)
   # A link has the form [text](path#anchor). Brackets would confuse CMake's lists, so a marker replaces them.
   # The pattern skips the links to other sites, because those have a colon.
   file(READ "${KHO_SOURCE}/${file}" text)
+  string(REGEX REPLACE "```[^`]*```" "" text "${text}") # Go's type arguments look like links.
   string(REPLACE "](" "<link>" text "${text}")
   string(REGEX MATCHALL "<link>[-A-Za-z0-9_./@]+[#)]" links "${text}")
 

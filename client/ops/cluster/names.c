@@ -64,6 +64,7 @@ static int owner_find(struct connection *connection, const char *name, struct na
 {
     struct kho_map map;
     uint64_t vacated = 0;
+    *ret_owner = (struct name_owner){.is_known = false};
     if (!topology_map(connection->client, &map))
         return ops_fail(error, KHO_ENOMAP, "%s: %s", name, ops_strerror(KHO_ENOMAP));
 

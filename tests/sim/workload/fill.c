@@ -299,10 +299,16 @@ static void check_replacement(struct fill *fill)
             .name = workload_node_at(w, map, (map->authority + 1) % map->node_count)->name,
             .replacement = standby->name,
             .address = address};
+        const uint64_t id = map_changes_begin(&w->map_changes);
+        map_changes_add(&w->map_changes, MAP_FIELD_NODE, standby->name, 1);
+        map_changes_add(&w->map_changes, MAP_FIELD_DRAINS, change.name, 1);
+
         struct call_result call = {0};
         if (await(fill, &call, submit_node_change(&call, fill->admin, &change, DEADLINE_MS),
-                  "a replacement"))
+                  "a replacement")) {
+            map_changes_succeeded(&w->map_changes, id);
             verdict_repair(w, fill->admin);
+        }
         call_result_fini(&call);
         w->checked.full_replacements++;
         return;
