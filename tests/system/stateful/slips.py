@@ -107,6 +107,7 @@ class Slips:
         self.output += "$ kho %s\n%s(exit code %d)\n" % (" ".join(words), result.text[-1500:], result.code)
         self.advice = " ".join(result.text.split())
         check(result.code in (0, PARTIAL, *REFUSALS), "the command succeeds or is refused")
+        check("unknown option" not in self.advice, "the command has these options")
         return result.code
 
     def missed(self):
@@ -176,7 +177,8 @@ class Slips:
     def load(self, file, name):
         """Imports a file of the same people, however old it is."""
         self.changes[self.main][name] = ",".join(self.files[file].records)
-        code = self.run("import", name, file, "--yes", *["--header", "--key", "1", "--literal"] * file.endswith(".csv"))
+        options = ["--header", "--key", "1", *["--literal"] * (not self.old)] * file.endswith(".csv")
+        code = self.run("import", name, file, "--yes", *options)
         if code in (0, PARTIAL):
             source = self.files[file]
             self.check_copy(self.main, name, source if code == 0 else self.never_erased(source, self.now))
