@@ -1152,7 +1152,7 @@ def test_pruning_keeps_what_exists_nowhere_else(old, new):
     other.create("people")
     other.back_up("--accept-new")
     assert prune(**later) == set()
-    other.restore("people", "--point", "3", "--take-over")
+    other.restore("people", "--point", "3", "--take-over", "--accept-erased")
     other.back_up()
     assert "people.000004.full" not in (removed := prune(expect=8, **later)), "it has the last copy of k/1"
     run(KHO, "backup", "release", DIR, "people", "--yes")
