@@ -124,7 +124,7 @@ def test_lanes_find_each_suppressed_record_once(clusters):
     fill(main, "records", 9000, 2)
     main.kho("erase", "records", "k1", "--receipt", "receipts")
     forged, lanes = {"k%d" % number for number in range(0, 9000, 100)}, ("--lanes", "3")
-    kept, restore = set(records(main, "records")) - forged, ("restore", *BACKUP, "--take-over", *lanes)
+    kept, restore = set(records(main, "records")) - forged, ("restore", *BACKUP, "--point", "1", "--take-over", *lanes)
     with raw_objects.connect(main) as client:
         for key in forged:
             forge_entry(client, "records", key, version := client.stat("records", key).version)
@@ -133,7 +133,8 @@ def test_lanes_find_each_suppressed_record_once(clusters):
     moment()
     main.kho("backup", "create", *BACKUP, *lanes)
     assert at_stake(main) == len(forged)
-    main.kho("mirror", "sync", "records", "--to", spare.seeds(), "--to-certs", spare.admin, *lanes, within=PATIENCE)
+    assert "keeps %d records" % len(forged) in main.kho(
+        "mirror", "sync", "records", "--to", spare.seeds(), "--to-certs", spare.admin, *lanes, within=PATIENCE, expect=8).text
     main.kho(*restore, "--accept-erasures", "--yes", within=PATIENCE)
     assert set(records(main, "records")) == set(records(spare, "records")) == kept
     assert at_stake(main) == 0, "the trash has lost them too"

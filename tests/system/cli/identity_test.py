@@ -138,7 +138,8 @@ def test_a_collection_that_a_failover_has_lost_gets_no_erasures_of_a_namesake_by
     promote(target, source, "--accept-grants", "--yes", expect=8)
     fill(target, "cases", "new", keys)
     back_up(target, "--accept-new")
-    target.kho("restore", DIR, "cases", "--point", "1", "--take-over", "--plan", *KEY)
+    assert "erased key, stored again: p1" in refusal(target, "cases", "--point", "1", "--take-over")
+    target.kho("restore", DIR, "cases", "--point", "1", "--take-over", "--plan", "--accept-erased", *KEY)
     target.kho("erase", "cases", "p2", "--receipt", "receipts-2")
 
     for options in ("--as", "lost"), ("--take-over",):

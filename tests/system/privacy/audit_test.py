@@ -140,7 +140,7 @@ def test_the_archive_forgets_times_from_a_clock_that_was_ahead(site):
     with open(path("clock"), "r+b") as file:
         file.write(bytes(8))
     wait_for("the collector to commit with the right time",
-             lambda: any(0 < shard["complete_until_ms"] < time.time() * 1000 for shard in who()["shards"]))
+             lambda: any(0 < shard["complete_until_ms"] < time.time() * 1000 for shard in who(expect=8)["shards"]))
     running.process.kill()
     running.wait(expect=-9)
     assert complete_until_ms(environment=clock_ahead(seconds=7200)) == 0, "the time is not believed once it has passed"
@@ -295,7 +295,7 @@ def test_volume_that_has_ended_is_compressed_and_gives_the_same_answer(site, one
     wait_for("the index", lambda: os.path.exists(path("audit", "0000000001.idx")))
     running.stop()
     assert os.path.getsize(path("audit", "0000000001.log")) < size / 2
-    assert who()["accesses"] == before != []
+    assert who(expect=8)["accesses"] == before != []  # A search does not believe the collector's time.
     assert verify()["changes"] == []
 
 

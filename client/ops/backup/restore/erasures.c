@@ -412,8 +412,11 @@ int erasures_plan_lost(struct restore_plan *plan, struct ops_error *error)
             !family_akin(saved, dataset) && inventory_latest(&plan->inventory, root) == NULL)
             item->lost.predecessor = saved;
 
-        rc = lost_erasures_find(&item->lost, &plan->inventory, plan->remote.connection, dataset,
-                                restored, options->accept_erased, error);
+        /* The first question is whether the two collections are of the same people. */
+        rc = check_successor(plan, item, error);
+        if (rc == 0)
+            rc = lost_erasures_find(&item->lost, &plan->inventory, plan->remote.connection, dataset,
+                                    restored, options->accept_erased, error);
         if (rc == 0 && item->lost.newer > 0 && !options->accept_erasures && !options->accept_erased)
             rc = refuse_newer(plan, item, error);
         if (options->keys_only)
