@@ -216,7 +216,8 @@ def test_the_runbook_recovers_from_the_locked_bucket(clusters):
     assert output.count("it is backdated") == 2
     assert "follows a crash" in output and "The archive is intact" in output
     assert list(Path(path("backup")).glob("scans.000001.index.*"))
-    assert set(re.findall(r"clerk-(\w+)", run(KHO, "audit", "who", "audit", "people", "k/3").text)) == {"hoa", "binh"}
+    answer = run(KHO, "audit", "who", "audit", "people", "k/3", expect=8).text  # A node has crashed, which leaves a gap.
+    assert set(re.findall(r"clerk-(\w+)", answer)) == {"hoa", "binh"}
     new.start_secured()
     follow(init + restore)
     follow(export + apply)
