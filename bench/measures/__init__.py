@@ -83,8 +83,8 @@ def thread_seconds(pid):
     return seconds
 
 
-def process_cost(*args):
-    """Runs a program, which must succeed, and returns its Cost without that of any nodes."""
+def process_cost(*args, expect=0):
+    """Runs a program, which must exit with the code `expect`, and returns its Cost without that of any nodes."""
     args, threads, peak = [str(arg) for arg in args], {}, 0
     with (tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as err,
           subprocess.Popen(args, stdin=subprocess.DEVNULL, stdout=out, stderr=err) as process):
@@ -104,7 +104,7 @@ def process_cost(*args):
             raise
         out.seek(0)
         err.seek(0)
-        if status != 0:
+        if os.waitstatus_to_exitcode(status) != expect:
             raise RuntimeError(f"{' '.join(args)} exited with code {os.waitstatus_to_exitcode(status)}:\n"
                                + (out.read() + err.read()).decode(errors="replace")[-4000:])
         return Cost(usage.ru_utime + usage.ru_stime, max(threads.values()), peak, read, out.read())

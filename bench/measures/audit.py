@@ -87,13 +87,16 @@ def measure_archive_size(bench):
 
 def measure_audit_search(bench):
     """Searches for a key and a group beside a mirror and backups, with 400 days in the archive over 100."""
+    def search(*args):
+        return process_cost(*args, expect=8)  # A generated archive has never caught up with a node.
+
     def costs(days):
         with generated(bench, days, 520, 1) as archive:
             for name, target in ("key", ["0/id"]), ("group", ["--group", "0"]):
                 who = f"{bench.programs}/kho", "audit", "who", archive, "people", *target
                 day = "--since", "2026-01-01 UTC", "--until", "2026-01-01 UTC"
-                yield f"search.{name}.day_cpu", min(process_cost(*who, *day).cpu_s for _ in range(ROUNDS)), "s"
-                process_cost("time", "--format=%M", f"--output={archive}/peak", *who)  # It is too brief to sample.
+                yield f"search.{name}.day_cpu", min(search(*who, *day).cpu_s for _ in range(ROUNDS)), "s"
+                search("time", "--quiet", "--format=%M", f"--output={archive}/peak", *who)  # It is too brief to sample.
                 yield f"search.{name}.memory", int((archive / "peak").read_text()) * 1024, "bytes"
 
     days = bench.scaled(100)
