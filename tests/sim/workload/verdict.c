@@ -214,6 +214,20 @@ static void push_map(struct workload *w, struct sim_client *sim_client)
         sim_fail(w->sim, "the map cannot be pushed to all nodes: %d", status);
 }
 
+/* An agent may change the map during a push, which then owes the nodes only the older map (seed
+ * 800701). */
+static void push_newest_map(struct workload *w, struct sim_client *sim_client)
+{
+    for (int tries = 0; tries < REPAIR_TRIES && !w->sim->failed; tries++) {
+        const struct map *map = workload_newest_map(w);
+        uint64_t epoch = map != NULL ? map->epoch : 0;
+        push_map(w, sim_client);
+        map = workload_newest_map(w);
+        if (map == NULL || map->epoch == epoch)
+            return;
+    }
+}
+
 static void repair(struct workload *w, struct sim_client *sim_client)
 {
     int status = 0;
@@ -491,7 +505,7 @@ void verdict(struct workload *w)
     struct sim_client *sim_client = &w->cluster->clients[cluster_client_add(w->cluster)];
     admin_readmit(w, sim_client);
     authority_check_can_commit(w, sim_client);
-    push_map(w, sim_client);
+    push_newest_map(w, sim_client);
     authority_check(w);
     if (grants_restore(w, sim_client))
         push_map(w, sim_client);
