@@ -2,7 +2,7 @@
 
 KHO_CLUSTER and KHO_CERTS name the cluster, and a service with the right `list` on the collections `sources` and
 `packs`, which ingest_producer.c fills. The only state is one position per source. It is committed together with the
-events' effects, so the program may be killed at any time. client/doc/ingestion.md explains the design.
+events' effects, so the program may be killed at any time. client/doc/feed.md explains the design.
 """
 
 import sqlite3

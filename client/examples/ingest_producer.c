@@ -3,7 +3,7 @@
  *   example_ingest_producer SOURCE FILE
  *
  * KHO_CLUSTER and KHO_CERTS name the cluster, and a service with the right `write` on both
- * collections. client/doc/ingestion.md explains the design, and ingest_consumer.py reads the packs.
+ * collections. client/doc/feed.md explains the design, and ingest_consumer.py reads the packs.
  *
  *   collection  key            value
  *   sources     SOURCE         the plan: decimal offsets in the file, with a space between them

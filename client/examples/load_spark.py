@@ -2,7 +2,7 @@
 
     spark-submit load_spark.py DATA_SET COLLECTION KEY_COLUMN...
 
-client/doc/analytics.md says how to run this example.
+client/doc/recipes.md says how to run this example.
 """
 
 import subprocess

@@ -1,6 +1,6 @@
 """Count the citizens per province with DuckDB, and store the result in kho-s3.
 
-client/doc/analytics.md says how to run this example.
+client/doc/recipes.md says how to run this example.
 """
 
 import os

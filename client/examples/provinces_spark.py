@@ -1,6 +1,6 @@
 """Count the citizens per province with Spark, which reads one feed part per task.
 
-client/doc/analytics.md says how to run this example.
+client/doc/recipes.md says how to run this example.
 """
 
 from pyspark.sql import SparkSession

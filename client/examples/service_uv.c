@@ -6,7 +6,7 @@
  * stores the batch, reads it back and compares it. It then appends an event, and reads that back by
  * its generated key. If kho returns KHO_EBUSY, the service accepts no requests until the client has
  * capacity again. If a write is in doubt, the service retries it with its token, so that it is
- * never applied twice (client/doc/outcomes.md). The exit code is 0 if everything succeeded. */
+ * never applied twice (client/doc/records.md). The exit code is 0 if everything succeeded. */
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,5 +1,5 @@
 /* kho_conf.h: supplies the global options that the command line omits, from the environment and the
- * configuration files. client/doc/configuration.md states the rules for users. */
+ * configuration files. client/doc/cli.md states the rules for users. */
 #ifndef KHO_CLIENT_PROGRAM_KHO_CONF_H
 #define KHO_CLIENT_PROGRAM_KHO_CONF_H
 

@@ -8,7 +8,7 @@
  * The guarantee: a write that ends with KHO_APPLIED is on stable storage on a majority of the
  * record's replicas (2 of 3 by default). Every read that begins later returns that write or a newer
  * one. No option weakens this. It assumes that disks keep what they have synced
- * (node/doc/durability.md), and that keys do not collide (KHO_ECOLLISION). GLOSSARY.md defines the
+ * (node/doc/limits.md), and that keys do not collide (KHO_ECOLLISION). GLOSSARY.md defines the
  * terms, and INVARIANTS.md the rules R1 to R18.
  *
  * A client (struct kho) is asynchronous and runs on the caller's libuv loop. All calls must be made
@@ -424,7 +424,7 @@ struct kho_collection_info {
     uint16_t quarantined;
     /* Puts fail with KHO_EQUOTA once the records take about this size. Each record counts
      * uncompressed and once, however many replicas it has. Tombstones have a separate limit
-     * (client/doc/access.md). 0 means no quota. */
+     * (client/doc/records.md). 0 means no quota. */
     uint64_t quota_bytes;
     /* 1 if accesses to the records are left out of the audit log. Only a secured cluster has that
      * log. */

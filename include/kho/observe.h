@@ -2,7 +2,7 @@
  *
  * The functions here are for the asynchronous client of kho.h. blocking.h and queue.h offer the
  * same data. Counters and events are identified by names, so new ones need no change in a binding.
- * client/doc/observing.md lists the names. */
+ * client/doc/connections.md lists the names. */
 #ifndef KHO_OBSERVE_H
 #define KHO_OBSERVE_H
 

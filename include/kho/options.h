@@ -72,7 +72,7 @@
  * etcd
  *     The addresses of the etcd members, "http://HOST:PORT,https://HOST:PORT". One reachable member
  *     is enough. An address without a scheme has the default port 2379, and uses https if a PEM
- *     file is given. If etcd is the map authority (node/doc/etcd.md), calls that change the
+ *     file is given. If etcd is the map authority (node/doc/configuration.md), calls that change the
  *     cluster map need this option. Reads and writes never do: they continue under the current map
  *     while etcd is unreachable. A client with this option also watches etcd, and pushes each new
  *     map to the nodes that are behind. libkho loads libcurl.so.4 only for such a client. If that

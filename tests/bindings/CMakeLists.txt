@@ -1,4 +1,4 @@
-# The C driver of the conformance suite. pytest builds the other languages' drivers (README.md).
+# The C driver of the conformance suite. pytest builds the other languages' drivers (tests/README.md).
 add_executable(conformance_driver c/driver.c)
 target_link_libraries(conformance_driver PRIVATE kho_flags kho)
 

@@ -1,4 +1,4 @@
-"""The examples of client/doc/analytics.md count the citizens per province, as they are after moves
+"""The examples of client/doc/recipes.md count the citizens per province, as they are after moves
 and deletions, and load a data set. They need the packages of tests/lib/install-deps --s3-tools."""
 
 import collections

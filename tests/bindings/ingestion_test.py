@@ -321,7 +321,7 @@ def test_commands_of_the_guide(python):
         Path(path(name)).symlink_to(Path(ROOT, name))
     add_cleanup(lambda: run(KHO, "local", "down", "--dir", path("kho-local"), expect=None))
 
-    script = "".join(blocks(Path(ROOT, "client/doc/ingestion.md"), "Try it"))
+    script = "".join(blocks(Path(ROOT, "client/doc/feed.md"), "Try it"))
     script = script.replace("127.0.0.1:7701", "$(kho local status | awk '$1 == \"a\" {print $4}')")
     script += "kho collection ls; touch listed\n"  # The guide's later commands must work in the same shell.
     environment = dict(os.environ, LD_LIBRARY_PATH=path("build/lib"),

@@ -22,7 +22,7 @@
  *   waits, and a version that was never acknowledged may be discarded
  *   (client/lib/repair/repair_loss.c);
  * - a loss that the replica does not notice. The checkpoint in the manifest confines that to the
- *   window that node/doc/durability.md states, and the simulator checks it
+ *   window that node/doc/limits.md states, and the simulator checks it
  *   (tests/sim/disk/ledger.h).
  *
  * The implementation is in:

@@ -5,7 +5,7 @@
  * any time. The daemon may restart, and forget the shard's log, whenever no witness is due.
  * rollback.c models how a witness is recorded, which is a single step here.
  *
- * The windows of node/doc/durability.md are left out. The shard's vote counts only once the daemon
+ * The windows of node/doc/limits.md are left out. The shard's vote counts only once the daemon
  * is connected and has delivered the map. A shard that has stored new writes on a snapshot does not
  * restart before that, and one that has resumed from a snapshot of its memory stores none.
  *

@@ -220,7 +220,7 @@ func (c *Client) Collections(ctx context.Context) ([]Collection, error) {
 }
 
 // Counters returns this client's counters by name, such as "put.applied" or "node.a.connected".
-// It does no I/O. client/doc/observing.md in kho's repository lists the names.
+// It does no I/O. client/doc/connections.md in kho's repository lists the names.
 func (c *Client) Counters(ctx context.Context) (map[string]uint64, error) {
 	call := &call{op: opCounters}
 	err := c.do(ctx, call)

@@ -324,7 +324,7 @@ static int target_add(struct search *search, const struct args *args, const char
     if (status == -EINVAL)
         return report_error(status,
                             "the collection %s has no separator, so it has no groups; give a KEY "
-                            "without --group, or see 'Replace a whole collection' in backup.md",
+                            "without --group, or see 'Replace a whole collection' in records.md",
                             collection);
     if (status != 0)
         return report_error(status,

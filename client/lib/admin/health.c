@@ -148,7 +148,7 @@ static void health_update_shards(const struct client *client, struct health *hea
     }
 }
 
-/* Returns true if the node responded and has none of the conditions of node/doc/health.md. */
+/* Returns true if the node responded and has none of the conditions of node/doc/monitoring.md. */
 static bool node_is_healthy(const struct kho_node_status *node)
 {
     static const enum wire_stat conditions[] = {

@@ -1,7 +1,7 @@
 /* relay.h: any client relays a committed map to the nodes that are behind (R5).
  *
  * A map is normally relayed only with evidence that it is committed: it is marked as committed
- * (map.h), its authority holds it, or a majority of its nodes holds it. client/doc/map-changes.md
+ * (map.h), its authority holds it, or a majority of its nodes holds it. client/doc/protocol.md
  * has the reasons. The exception is an interrupted forced update (relay.c). A client starts to
  * relay with its first read, write, erasure, map refresh or audit call. A client that only requests
  * the status does not relay, so that it reports the state that it found.

@@ -1,4 +1,4 @@
-/* counters.h: a client's named counters. client/doc/observing.md describes each of them. */
+/* counters.h: a client's named counters. client/doc/connections.md describes each of them. */
 #ifndef KHO_CLIENT_LIB_OBSERVE_COUNTERS_H
 #define KHO_CLIENT_LIB_OBSERVE_COUNTERS_H
 

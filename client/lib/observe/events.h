@@ -1,4 +1,4 @@
-/* events.h: a client's log events. client/doc/observing.md describes each of them. */
+/* events.h: a client's log events. client/doc/connections.md describes each of them. */
 #ifndef KHO_CLIENT_LIB_OBSERVE_EVENTS_H
 #define KHO_CLIENT_LIB_OBSERVE_EVENTS_H
 

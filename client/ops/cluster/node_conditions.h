@@ -10,7 +10,7 @@
 
 #include "client/ops/health/codes/codes.h"
 
-/* A way in which a reachable node can be unhealthy; see node/doc/health.md. */
+/* A way in which a reachable node can be unhealthy; see node/doc/monitoring.md. */
 struct node_condition {
     const char *code;          /* a stable name for programs */
     enum finding_code finding; /* the row with its texts */

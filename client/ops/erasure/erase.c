@@ -223,7 +223,7 @@ static int check_groups(const struct erase *erase, const struct kho_collection_i
     if (collection->separator < 0 || (collection->objects && collection->separator == 0))
         return ops_fail(erase->error, OPS_EUSAGE,
                         "the collection '%s' has no separator, so it has no groups; name each key "
-                        "without --group, or see 'Replace a whole collection' in data-modelling.md",
+                        "without --group, or see 'Replace a whole collection' in records.md",
                         erase->collection);
 
     for (size_t i = 0; i < erase->count; i++) {

@@ -21,7 +21,7 @@
 
 enum { BATCH_BYTES_MAX = 1 << 20, BATCH_TRIES_MAX = 4, BATCH_CONFLICTS_MAX = 16 };
 
-/* What a record counts towards a quota besides its value (client/doc/access.md). */
+/* What a record counts towards a quota besides its value (client/doc/records.md). */
 enum { BATCH_RECORD_OVERHEAD_BYTES = 48 };
 
 enum batch_step { BATCH_CREATE, BATCH_STAT, BATCH_GET, BATCH_DELETE, BATCH_PUT };

@@ -1,4 +1,4 @@
-/* import_forecast.c: see import_forecast.h. It repeats the rules of client/doc/access.md with the
+/* import_forecast.c: see import_forecast.h. It repeats the rules of client/doc/records.md with the
  * client's copy of the map. */
 #include "client/ops/transfer/import_forecast.h"
 

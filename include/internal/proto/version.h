@@ -76,7 +76,7 @@ static inline uint64_t version_purge_limit(uint64_t wall_ms, uint64_t age_ms)
  * If `known` is already at the limit that the clock sets, the key must stay writable, so a counter
  * up to KHO_COUNTER_STEP above `known` is accepted too. A replica that lacks `known` refuses such a
  * version only briefly: its limit rises by 2^20 per millisecond, which is faster than writes can
- * raise the counter. See client/doc/protocol-limits.md. */
+ * raise the counter. See client/doc/protocol.md. */
 static inline uint64_t version_counter_limit(uint64_t wall_ms, uint64_t known)
 {
     uint64_t by_clock = version_counter_at(wall_ms) + version_counter_at(KHO_COUNTER_COPY_AHEAD_MS);

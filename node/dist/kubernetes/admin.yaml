@@ -1,5 +1,5 @@
 # A pod for an admin's commands, which must run inside the nodes' network. The admin's key is in no Secret: it is
-# copied into the pod's memory, and the pod ends after eight hours. See node/doc/kubernetes.md.
+# copied into the pod's memory, and the pod ends after eight hours. See node/doc/install.md.
 apiVersion: v1
 kind: Pod
 metadata:

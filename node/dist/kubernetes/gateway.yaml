@@ -1,4 +1,4 @@
-# Two S3 gateways of the service "tax", at https://kho-s3:7790. See node/doc/kubernetes.md.
+# Two S3 gateways of the service "tax", at https://kho-s3:7790. See node/doc/install.md.
 apiVersion: v1
 kind: Service
 metadata:

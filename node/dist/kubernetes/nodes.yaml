@@ -1,4 +1,4 @@
-# Three secured nodes, kho-0 to kho-2, each on a worker of its own. See node/doc/kubernetes.md.
+# Three secured nodes, kho-0 to kho-2, each on a worker of its own. See node/doc/install.md.
 apiVersion: v1
 kind: Service
 metadata:

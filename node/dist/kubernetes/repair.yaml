@@ -1,4 +1,4 @@
-# The repair daemon, which gives a node the writes that it has missed. See node/doc/kubernetes.md.
+# The repair daemon, which gives a node the writes that it has missed. See node/doc/install.md.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

@@ -1,4 +1,4 @@
-# A service that uses kho. Replace the image and its arguments with your own. See node/doc/kubernetes.md.
+# A service that uses kho. Replace the image and its arguments with your own. See node/doc/install.md.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

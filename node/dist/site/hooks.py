@@ -21,8 +21,7 @@ import reference
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 INDEX = "GUIDES.md"
-GUIDES = ("*.md", "bench/*.md", "client/doc/*.md", "client/bindings/**/README.md", "node/doc/*.md", "tests/**/README.md",
-          "client/README.md", "include/README.md", "node/README.md")
+GUIDES = ("*.md", "bench/*.md", "client/doc/*.md", "client/bindings/**/README.md", "node/doc/*.md", "tests/**/README.md")
 # Other files get the suffix .txt, so that browsers show them.
 DISPLAYED = (".md", ".html", ".json", ".png", ".svg")
 # The README says what kho is before its first section, and within the words that fit on a screen.

@@ -3,7 +3,7 @@
  * A node cannot undo a map that it has accepted, and every later map builds on it. If a map set the
  * epoch or the purge watermark to its maximum, the cluster could never change again. The limits are
  * looser for a map that the sender claims is committed, because a lagging node must be able to
- * accept what the others have accepted. client/doc/protocol-limits.md lists the limits with their
+ * accept what the others have accepted. client/doc/protocol.md lists the limits with their
  * reasons. */
 #ifndef KHO_NODE_SERVER_ADMIN_MAP_LIMITS_H
 #define KHO_NODE_SERVER_ADMIN_MAP_LIMITS_H

@@ -111,7 +111,7 @@
  * records, but whose file may still exist. The next start removes the file.
  *
  * Checkpoint (4,096 bytes): how far the log is durable, so that recovery can distinguish a log that
- * has lost its end from a torn write (node/doc/durability.md). It is the only part of the file that
+ * has lost its end from a torn write (node/doc/limits.md). It is the only part of the file that
  * is also overwritten in place, which needs no free space. Its fields lie in one sector, so a power
  * cut leaves either the old or the new values.
  *      0   4 magic "khoD"

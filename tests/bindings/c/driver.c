@@ -1,4 +1,4 @@
-/* driver.c: the conformance driver of the C library. ../README.md describes the protocol.
+/* driver.c: the conformance driver of the C library. tests/README.md describes the protocol.
  *
  * Commands run on a blocking client. A blocking call cannot be cancelled, so the command "cancel"
  * runs on a queue that is opened with the same options. A malformed command ends the program. */

@@ -1,5 +1,5 @@
 """The conformance driver of the blocking client, or with --asyncio of the
-asyncio client. tests/bindings/README.md describes the protocol."""
+asyncio client. tests/README.md describes the protocol."""
 
 import asyncio
 import contextlib

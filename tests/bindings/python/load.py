@@ -1,5 +1,5 @@
 """Keeps calls in flight with the asyncio client, and prints their rate and the
-process's resources. tests/bindings/README.md describes the arguments."""
+process's resources. tests/bindings/python/run describes the arguments."""
 
 import asyncio
 import json

@@ -1,6 +1,6 @@
 /* zeroed_test.c: a replica whose log is overwritten with zeros causes no stale read.
  *
- * There is one exception (node/doc/durability.md): after a crash, the loss of the last second's
+ * There is one exception (node/doc/limits.md): after a crash, the loss of the last second's
  * commits can go undetected, because no checkpoint records them yet. These commits are said to be
  * in the window. The simulator's ledger, its own record of each shard's commits, tracks which they
  * are. It must tolerate the loss of only those. */

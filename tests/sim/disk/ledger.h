@@ -1,6 +1,6 @@
 /* ledger.h: the simulator's own record of the commits that a shard may have acknowledged.
  *
- * node/doc/durability.md promises that a replica never forgets an acknowledged write unnoticed,
+ * node/doc/limits.md promises that a replica never forgets an acknowledged write unnoticed,
  * with one exception. If a commit was acknowledged less than a second before a crash, and reads as
  * zeros at the next start, the loss may go undetected. That second is called the window. The ledger
  * computes the window from the documentation's rule, from the I/O that passes between a shard and

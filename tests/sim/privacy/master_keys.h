@@ -1,6 +1,6 @@
 /* master_keys.h: the admin who rotates the nodes' master keys.
  *
- * The admin follows node/doc/encryption.md, and relies on nothing but the statistics. An old key is
+ * The admin follows node/doc/security.md, and relies on nothing but the statistics. An old key is
  * removed as soon as old_key_files is 0. If a
  * statistic is wrong, a later start fails. */
 #ifndef KHO_TESTS_SIM_PRIVACY_MASTER_KEYS_H

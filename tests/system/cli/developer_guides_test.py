@@ -26,7 +26,7 @@ def test_the_table_has_every_exit_code():
 
 
 def test_the_table_has_every_error_class_with_examples_of_that_class():
-    header, rows = read("include/kho/error.h"), table("outcomes.md", "Errors")
+    header, rows = read("include/kho/error.h"), table("records.md", "Errors")
     assert [row[0] for row in rows] == re.findall(r"^ +KHO_CLASS_(\w+)", header, re.M)
     classes = dict(re.findall(r"X\((\w+), -\d+, (\w+),", header))
     for name, *_, examples in rows:

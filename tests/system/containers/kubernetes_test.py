@@ -1,4 +1,4 @@
-"""A real API server accepts the manifests and the commands of node/doc/kubernetes.md, and the manifests keep the
+"""A real API server accepts the manifests and the commands of node/doc/install.md, and the manifests keep the
 settings that prevent outages. No pod runs, so the readiness probe is tried on nodes outside Kubernetes."""
 
 import json
@@ -68,7 +68,7 @@ def objects():
              kubectl create serviceaccount default
              kubectl label namespace kho pod-security.kubernetes.io/{enforce,warn}=restricted""")
     for heading in "Run three nodes", "Run a service", "Run the gateway":
-        shell(blocks("kubernetes.md", heading)[0])
+        shell(blocks("install.md", heading)[0])
 
     stored = json.loads(shell("kubectl get all,poddisruptionbudgets,secrets,configmaps -o json").text)
     for process in processes:

@@ -121,7 +121,7 @@ class Site:
 
 
 class Client:
-    """A process that keeps one client open (see tests/bindings/README.md for its commands)."""
+    """A process that keeps one client open (see tests/README.md for its commands)."""
 
     def __init__(self, seeds, certs=None):
         self.program = Program(os.path.join(BIN, "conformance_driver"))

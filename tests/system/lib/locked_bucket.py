@@ -1,4 +1,4 @@
-"""A MinIO server with the bucket of node/doc/offsite.md, and the playbook's program that copies to it."""
+"""A MinIO server with the bucket of node/doc/backup.md, and the playbook's program that copies to it."""
 
 import os
 import re
@@ -25,7 +25,7 @@ def start():
     if not shutil.which("rclone") or not os.path.exists(TOOLS + "/minio"):
         pytest.skip("rclone or MinIO is missing; install micromamba, and run tests/lib/install-deps --ci")
     address, console = ("127.0.0.1:%d" % port for port in free_ports(2))
-    settings = re.search(r"```ini\n(.*?)```", Path(GUIDES, "offsite.md").read_text(encoding="utf-8"), re.S)[1]
+    settings = re.search(r"```ini\n(.*?)```", Path(GUIDES, "backup.md").read_text(encoding="utf-8"), re.S)[1]
     settings = textwrap.dedent(settings).replace("PASSWORD", "A" * 64)
     Path(path("offsite.conf")).write_text(re.sub("https://.*", "http://" + address, settings))
     os.environ.update(PATH=TOOLS + os.pathsep + os.environ["PATH"], HOME=path(), RCLONE_CONFIG=path("offsite.conf"),
@@ -33,7 +33,7 @@ def start():
                       MINIO_ROOT_USER="ACCESS_KEY", MINIO_ROOT_PASSWORD="SECRET_KEY")
     start_subprocess(["minio", "server", "minio", "--address", address, "--console-address", console], stdout=subprocess.DEVNULL)
     wait_for("MinIO serves", lambda: run("mc", "ls", "store", expect=None, within=180).code == 0, 180)
-    run("bash", "-ec", blocks("offsite.md", "Ask for a bucket")[0], within=180)
+    run("bash", "-ec", blocks("backup.md", "Ask for a bucket")[0], within=180)
 
 
 def offsite(*args, **options):

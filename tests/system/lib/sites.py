@@ -175,16 +175,16 @@ class Site:
         check(set(changes(output)) == {0}, "a refused run changes nothing:\n" + output)
 
     def create_locked_bucket(self):
-        """Follows offsite.md up to the run of the playbook. The admin's machine stands in for the other team's."""
+        """Follows backup.md up to the run of the playbook. The admin's machine stands in for the other team's."""
         for program in "minio", "mc":
             shutil.copy(os.path.join(MINIO, program), self.admin.root + "/usr/bin")
         self.admin.run("apt install rclone; systemd-run -p User=root -E MINIO_ROOT_USER=ACCESS_KEY -E MINIO_ROOT_PASSWORD=SECRET_KEY "
                        "-E MINIO_UPDATE=off -E MINIO_BROWSER=off minio server /srv/minio")
-        endpoint, page = "http://%s:9000" % self.admin.address, read("node/doc/offsite.md")
+        endpoint, page = "http://%s:9000" % self.admin.address, read("node/doc/backup.md")
         wait_for("MinIO",
                  lambda: self.admin.run("mc alias set store %s ACCESS_KEY SECRET_KEY; mc ls store" % endpoint, None).returncode == 0)
-        self.admin.run(blocks("offsite.md", "Ask for a bucket")[0])
-        password = self.run(blocks("offsite.md", "Start the copies")[0]).split()[-1]
+        self.admin.run(blocks("backup.md", "Ask for a bucket")[0])
+        password = self.run(blocks("backup.md", "Start the copies")[0]).split()[-1]
         settings = textwrap.dedent(re.search(r"```ini\n(.*?)```", page, re.S)[1])
         write(self.admin, self.directory + "/offsite.conf", re.sub("https://.*", endpoint, settings).replace("PASSWORD", password))
         self.edit("inventory.yml", "vault: .*", re.search("vault: {.*", page)[0])

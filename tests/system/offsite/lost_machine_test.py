@@ -74,7 +74,7 @@ def section(page, heading):
 
 
 def test_the_guides_prepare_each_step_before_it_is_needed():
-    offline = section("offsite.md", "Start the copies")
+    offline = section("backup.md", "Start the copies")
     for name in {*os.listdir(ROOT + "/node/dist/ansible/example"), "kho_packages"} - {"policy.conf"}:
         assert f"`{name}`" in offline
 

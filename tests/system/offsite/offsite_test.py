@@ -132,7 +132,7 @@ def test_an_archive_is_copied_as_its_head_describes_it():
 @pytest.mark.slow
 def test_the_guides_rights_suffice_and_cannot_shorten_a_lock():
     def use_key(name):
-        row = re.search(rf"\| For \w+ {name}.*", Path(GUIDES, "offsite.md").read_text(encoding="utf-8"))[0]
+        row = re.search(rf"\| For \w+ {name}.*", Path(GUIDES, "backup.md").read_text(encoding="utf-8"))[0]
         statement = {"Effect": "Allow", "Action": re.findall(r"s3:\w+", row), "Resource": ["arn:aws:s3:::*"]}
         Path(path("rights")).write_text(json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
         run("mc", "admin", "user", "svcacct", "add", "store", "ACCESS_KEY", "--access-key", name, "--secret-key", "SECRET_KEY",

@@ -153,7 +153,7 @@ def test_a_completion_takes_the_headers_and_other_requests_refuse_them(site):
 def test_the_guide_updates_a_record_from_nodejs(site):
     if not os.path.isdir(TOOLS + "/node_modules"):
         pytest.skip("the AWS SDK is missing; run tests/lib/install-deps --s3-tools")
-    guide = Path(ROOT, "client/doc/s3-records.md").read_text(encoding="utf-8")
+    guide = Path(ROOT, "client/doc/objects.md").read_text(encoding="utf-8")
     module, usage = re.findall(r"^```js\n(.*?)^```$", guide, re.M | re.S)
     Path(path("update.cjs")).write_text(module, encoding="utf-8")
     target = "/permits/001099012345"

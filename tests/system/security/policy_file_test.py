@@ -87,7 +87,7 @@ def test_file_takes_effect_in_one_change_and_a_second_run_changes_nothing(cluste
 
 
 def test_example_of_the_guide_applies(cluster):
-    with open(os.path.join(os.path.dirname(__file__), "../../../node/doc/policy.md")) as guide:
+    with open(os.path.join(os.path.dirname(__file__), "../../../node/doc/security.md")) as guide:
         example = guide.read().split("```ini")[1].split("```")[0]
     assert apply(cluster, example, "--json").json()["changes"] == 10
 

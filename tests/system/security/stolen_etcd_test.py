@@ -27,7 +27,7 @@ def test_a_key_can_be_revoked_after_the_guide_has_replaced_etcd(clusters):
     assert "set-authority etcd --force" in cluster.kho("cluster", "set-authority", "a", "--force", expect=6).text
 
     client_port, peer_port = map(str, free_ports(2))
-    script = "".join(blocks("etcd.md", "Replace a stolen etcd"))
+    script = "".join(blocks("configuration.md", "Replace a stolen etcd"))
     start, *commands = map(shlex.split, script.replace("12379", client_port).replace("12380", peer_port).splitlines())
     temporary = Program(*start)
     wait_for("the temporary etcd", lambda: listens(int(client_port)), 60)

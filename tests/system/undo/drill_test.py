@@ -66,7 +66,7 @@ def test_a_bad_release_is_undone(clusters, settings):
             for name in names[:10]:
                 store(office.tax, name, "bad")
             released.set()
-            (command,) = blocks("undo.md", "Run the undo")
+            (command,) = blocks("restore.md", "Run the undo")
             adapted = {"/srv/backup": "backups", "/srv/audit": "audit", "14:05": since}
             result = office.kho(*(adapted.get(word, word) for word in shlex.split(command)[1:]), "--yes", within=600)
         finally:

@@ -105,7 +105,7 @@ def test_every_key_with_a_later_write_is_listed_and_the_guide_restores_them(offi
     with open(path("undo.txt"), "wb") as file:
         file.write(office.kho(*office.words(), "--yes").out)
 
-    extract, restore = blocks("undo.md", "Check the keys with later writes")
+    extract, restore = blocks("restore.md", "Check the keys with later writes")
     run("sh", "-c", extract)
     words = [{"/srv/backup": "backups", "14:05": office.since}.get(word, word) for word in shlex.split(restore)[1:]]
     office.kho(*words, "--take-over", "--yes", expect=USAGE)

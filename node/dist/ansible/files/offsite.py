@@ -62,7 +62,7 @@ def rclone(*args, stdin=b"", check=True, stderr=None):
 def encrypted(remote):
     """Returns a view of `remote` that encrypts the contents. It adds .bin to the names, and has no checksums."""
     if b"encrypted:" not in rclone("listremotes").split():
-        sys.exit("rclone's settings lack the section [encrypted], with the audit archive's password; see offsite.md.")
+        sys.exit("rclone's settings lack the section [encrypted], with the audit archive's password; see 'Start the copies' in backup.md.")
     return f"{ENCRYPTED}'{remote}':"
 
 
@@ -435,7 +435,7 @@ def last_safe_time(history, until_s, margin_s):
     dates = history.dates(MANIFEST, until_s)
     if margin_s > 0 and len(dates) > 1 and seconds(dates[0]) < until_s - margin_s:
         sys.exit(f"No copy in {history.remote} has ended in the {margin_s / 3600:g} hours before TIME, so the last ones may "
-                 "be forged. Give a time at which the copies still worked; see 'Changed locks' in offsite.md.")
+                 "be forged. Give a time at which the copies still worked; see 'Changed locks' in backup.md.")
 
     # The first copy of all follows no genuine one.
     return max(until_s - margin_s, seconds(dates[-1]))
@@ -449,7 +449,7 @@ def manifest_by_succession(history, until_s, lock_days, margin_s):
     for name, dates in history.versions.items():
         if (name.startswith(MANIFEST) or CHECKSUMS.match(name)) and len(set(dates)) < len(dates):
             sys.exit(f"{history.remote}/{name} has several versions with the same date, so a forged one may hide the genuine one. "
-                     "See 'Backdated objects' in offsite.md.")
+                     "See 'Backdated objects' in backup.md.")
 
     latest = history.dates(MANIFEST, until_s)[0]
     limit_s = safe_s = last_safe_time(history, until_s, margin_s)
@@ -468,7 +468,7 @@ def manifest_by_succession(history, until_s, lock_days, margin_s):
         if is_undisputed and not missed_extension(history, date, until_s, lock_days):
             if seconds(latest) > safe_s:
                 warn(f"left out the newer copies up to {latest}, because nothing proves that they are genuine. To get a "
-                     f"newer one with {ACCEPT}=HOURS, see 'Changed locks' in offsite.md")
+                     f"newer one with {ACCEPT}=HOURS, see 'Changed locks' in backup.md")
             elif margin_s == 0:
                 warn(f"without a margin, nothing in the bucket proves that the copy of {date} is genuine")
             return manifest
@@ -491,7 +491,7 @@ def choose_manifest(history, until_s, lock_days, margin_s):
     None unless the locks were changed."""
     locks_changed = margin_s is not None
     if locks_changed and history.versions[MANIFEST] and history.versions[MANIFEST + ".bin"]:
-        sys.exit(f"{history.remote} has both encrypted and plain manifests, so one kind is forged. See 'Changed locks' in offsite.md.")
+        sys.exit(f"{history.remote} has both encrypted and plain manifests, so one kind is forged. See 'Changed locks' in backup.md.")
 
     exists = False
     for suffix in "", ".bin":
@@ -510,9 +510,9 @@ def choose_manifest(history, until_s, lock_days, margin_s):
         sys.exit(f"{history.remote} has no complete copy from before {limit}. Check the path and the time.")
     if locks_changed:
         sys.exit(f"No manifest in {history.remote} from before {limit} can be trusted. Try an earlier time, and see "
-                 "'Changed locks' in offsite.md.")
+                 "'Changed locks' in backup.md.")
     sys.exit(f"{history.remote} has copies that are dated before {limit}, but their locks do not prove that. Check LOCK_DAYS. "
-             f"If the bucket's team has changed the locks, read 'Changed locks' in offsite.md, and add {ACCEPT}. "
+             f"If the bucket's team has changed the locks, read 'Changed locks' in backup.md, and add {ACCEPT}. "
              "Otherwise the skipped copies are forged, so give a time before them.")
 
 

@@ -1,4 +1,4 @@
-// This is the Go binding's conformance driver. tests/bindings/README.md describes its protocol.
+// This is the Go binding's conformance driver. tests/README.md describes its protocol.
 package main
 
 import (

@@ -1,5 +1,5 @@
 // This program measures the Go binding's throughput and its use of resources.
-// tests/bindings/README.md describes its arguments and its output.
+// tests/bindings/python/run describes its arguments and its output.
 package main
 
 import (

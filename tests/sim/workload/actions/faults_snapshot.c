@@ -1,6 +1,6 @@
 /* faults_snapshot.c: see faults_snapshot.h. One admin's client stands for the repair daemon. Once
  * it has seen longer logs, the node returns to the snapshot, one or more times. To stay outside the
- * windows of node/doc/durability.md, the daemon does not crash meanwhile, and the other clients
+ * windows of node/doc/limits.md, the daemon does not crash meanwhile, and the other clients
  * reach the node only once the daemon has reconnected. They may then be new, and know nothing.
  *
  * The node's audit log has forked, which the checks can excuse only for a lost data directory. The

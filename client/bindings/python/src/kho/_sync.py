@@ -515,7 +515,7 @@ class Client:
     def counters(self, *, timeout: float | None = None) -> dict[str, int]:
         """Return this client's counters, such as "put.applied".
 
-        client/doc/observing.md lists the names.
+        client/doc/connections.md lists the names.
         """
         return self._run(calls.ReadCounters(native.OP_COUNTERS, timeout))
 

@@ -134,7 +134,7 @@ static void error_classes(void **state)
     assert_int_equal(kho_error_classify(INT_MIN), KHO_CLASS_OTHER);
 }
 
-/* An error is retryable if it can pass without anybody's help (client/doc/outcomes.md). */
+/* An error is retryable if it can pass without anybody's help (client/doc/records.md). */
 static void errors_retryable(void **state)
 {
     const int transient[] = {KHO_EBUSY,           KHO_EUNAVAILABLE, KHO_EDEADLINE,

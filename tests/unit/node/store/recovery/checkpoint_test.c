@@ -1,5 +1,5 @@
 /* checkpoint_test.c: recovery detects a log that has lost its end, and a shard whose recovery finds
- * any damage does not vote until it is repaired (node/doc/durability.md). */
+ * any damage does not vote until it is repaired (node/doc/limits.md). */
 #include "node/store/store_internal.h"
 #include "tests/lib/node/store_records.h"
 

@@ -677,7 +677,7 @@ public final class Client implements AutoCloseable {
 
     /**
      * Returns the client's counters by name, such as {@code put.applied}. This contacts no node.
-     * {@code client/doc/observing.md} lists the names.
+     * {@code client/doc/connections.md} lists the names.
      */
     public Map<String, Long> counters() {
         return run(new Request(Op.COUNTERS), Completion::counters);
