@@ -2,7 +2,9 @@
 
     spark-submit load_spark.py DATA_SET COLLECTION KEY_COLUMN...
 
-client/doc/recipes.md says how to run this example.
+client/doc/recipes.md says how to run this example. If the collection has
+millions of erasures, first run `kho import` with one record on each executor,
+so that the tasks need not wait for the index of the ledger.
 """
 
 import subprocess

@@ -72,11 +72,13 @@
  * etcd
  *     The addresses of the etcd members, "http://HOST:PORT,https://HOST:PORT". One reachable member
  *     is enough. An address without a scheme has the default port 2379, and uses https if a PEM
- *     file is given. If etcd is the map authority (node/doc/configuration.md), calls that change the
- *     cluster map need this option. Reads and writes never do: they continue under the current map
+ *     file is given. If etcd is the map authority (node/doc/configuration.md), calls that change
+ * the cluster map need this option. Reads and writes never do: they continue under the current map
  *     while etcd is unreachable. A client with this option also watches etcd, and pushes each new
  *     map to the nodes that are behind. libkho loads libcurl.so.4 only for such a client. If that
- *     is impossible, opening the client fails with KHO_ENOLIBCURL.
+ *     is impossible, opening the client fails with KHO_ENOLIBCURL. With libcurl before 7.84, a
+ *     program that uses libcurl itself must call curl_global_init() before it starts a thread or
+ *     opens a client.
  * etcd_user, etcd_password
  *     The credentials for etcd. By default, the client does not authenticate.
  * etcd_ca, etcd_cert, etcd_key

@@ -1,5 +1,5 @@
-"""Runs conformance.toml against a set of drivers on one cluster. README.md describes the format of
-the suite and the drivers' protocol.
+"""Runs conformance.toml against a set of drivers on one cluster. That file describes its format,
+and tests/README.md the drivers' protocol.
 
 All drivers run a step at the same time, and the next step starts when all have finished. They
 therefore share each fault, and a step may use what another driver did in an earlier step. A wrong

@@ -516,7 +516,10 @@ const struct command command_audit_who = {
         "lines say which period was searched, and which gaps the archive has in it. If there is a "
         "gap but no direct access, the exit code is 8. A key without any direct access is refused "
         "if it seems mistyped. The command "
-        "checks no signatures, so run 'kho audit verify' before you rely on its answer.",
+        "checks no signatures, so run 'kho audit verify' before you rely on its answer.\n\n"
+        "With --json, a search that finds over a thousand entries may combine one client's checks "
+        "for changes, or its maintenance listings. 'times' may then be too low, but 'entries' is "
+        "exact.",
     .examples = "kho audit who /var/lib/kho-audit people 001099012345/id\n"
                 "kho audit who audit people,scans --group 001099012345 --html >page.html",
     .options = who_options,

@@ -436,7 +436,8 @@ const struct command command_verify = {
         "A put of the key heals it.\n\n"
         "The erasures since the last check must cover no live record, because a restore would "
         "leave it out. If no recent deletion explains one, the keys are listed. --deep checks all "
-        "erasures against all keys. A monitor or an auditor skips that.\n\n"
+        "erasures against all keys. A monitor or an auditor skips that. With --json, "
+        "'ledgers_partly_checked' names the collections whose earlier erasures were left out.\n\n"
         "The exit code is 5 if there are such records, or if replicas differ or are "
         "damaged, and 3 if one is unreachable.",
     .examples = "kho verify\n"

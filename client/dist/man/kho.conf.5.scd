@@ -24,8 +24,12 @@ value for one name.
 A comment may also follow a value, with a space before and after its # or ;. Enclose a value in
 quotes if it has such characters itself. A line has at most 64 KiB.
 
-If the current directory has a local test cluster in _./kho-local_, *kho* uses
-that cluster instead of the one that the files name.
+*kho* uses the cluster that the first of these names: *--cluster*, *--dir*,
+*KHO_CLUSTER*, a local test cluster in _./kho-local_, the setting *dir* or else
+*cluster* in the user's file, and the same in the system's file. If
+*KHO_CLUSTER* and _./kho-local_ name different clusters, *kho* refuses to guess.
+If _./kho-local_ is stopped or damaged, the command fails, and does not turn to
+the real cluster.
 
 # SETTINGS
 

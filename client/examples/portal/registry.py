@@ -90,7 +90,11 @@ class Registry:
         return self.find(field, *map(date.fromordinal, range(first.toordinal(), last.toordinal() + 1)))
 
     def history(self, citizen: str) -> list[Fields]:
-        """Return the citizen's earlier fields, newest first."""
+        """Return the citizen's earlier fields, newest first.
+
+        After a restore, the history may lack versions, or have newer ones than the record. Each entry keeps the
+        expiry time that the record had in that version.
+        """
         record = self.client.get_record("citizens", _checked(citizen))
         if not record or not record.value:
             return []
@@ -320,7 +324,11 @@ def erase(client: kho.Client, citizen: str, receipts: Path, also: Sequence[str] 
     """Erase the citizen from the registry, and the citizen's group from the collections `also`.
 
     The receipts are stored in the given directory, as CITIZEN.COLLECTION.NONCE.receipt. After a kho.Error or a
-    crash, repeat the call. It reads no value, and does not need the secret.
+    crash, repeat the call. It reads no value, and does not need the secret. Without the right `read`, it may fail
+    after a writer's crash; then repeat it after the next repair.
+
+    The erased keys remain in the receipts, and for a while in tombstones, so whoever has them and the secret can
+    test a guessed value.
     """
     receipts.mkdir(mode=0o700, exist_ok=True)
     eraser = _Eraser(client, _checked(citizen), receipts)

@@ -1,5 +1,9 @@
 /* properties.h: converts an object's metadata, version, expiry, ETag and checksum from and to
- * headers and XML. */
+ * headers and XML.
+ *
+ * In a multipart upload, the x-amz-kho- headers belong to the completing request. The sweep can
+ * give an unchanged object a new version. The response to a copy that takes over three seconds, or
+ * to a repeated completion, has no version. */
 #ifndef KHO_CLIENT_S3_API_PROPERTIES_H
 #define KHO_CLIENT_S3_API_PROPERTIES_H
 

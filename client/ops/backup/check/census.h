@@ -8,7 +8,10 @@
  *
  * A count or a sum over all records could not replace the sample. A point repeats keys, does not
  * tell a creation from an overwrite, and has deletions of keys that no earlier point had. A sample
- * suffices for losses in bulk, and comparison.h finds single ones. */
+ * suffices for losses in bulk, and comparison.h finds single ones.
+ *
+ * The estimate errs towards the alarm. At a threshold of 1 %, it notices a loss of 1 % with a
+ * probability above 99.8 %, and may do so from about 0.8 % on. */
 #ifndef KHO_CLIENT_OPS_BACKUP_CHECK_CENSUS_H
 #define KHO_CLIENT_OPS_BACKUP_CHECK_CENSUS_H
 

@@ -17,7 +17,10 @@
  *    12     per block { offset 8, highest version counter 8, lowest bucket 2, highest bucket 2 }
  *
  * So an index fits only the file for which it was written, and is as authentic as that file. It is
- * optional: whoever cannot use it reads all blocks. */
+ * optional: whoever cannot use it reads all blocks.
+ *
+ * The indexes add 1 to 3 % to a backup. A restore of keys reads about 200 KB per file of the chain,
+ * and for each key another 200 KB and about 0.02 % of the backup. */
 #ifndef KHO_CLIENT_OPS_BACKUP_REPOSITORY_POINT_INDEX_H
 #define KHO_CLIENT_OPS_BACKUP_REPOSITORY_POINT_INDEX_H
 

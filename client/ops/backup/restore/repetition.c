@@ -17,7 +17,8 @@
 
 #define OPTIONS_NAME "options:" /* follows HEALTH_PREFIX_RESTORE, and is no collection's name */
 #define NEW_CLUSTER_ADVICE                                                                         \
-    "restore into a new cluster with empty data directories; see 'Restore after a theft' in restore.md"
+    "restore into a new cluster with empty data directories; see 'Restore after a theft' in "      \
+    "restore.md"
 
 /* --- The records ------------------------------------------------------------------------------ */
 
