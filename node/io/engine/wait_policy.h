@@ -9,6 +9,9 @@
  * active too, the shard therefore *coalesces* its wake-ups, as a network card does with interrupts:
  * it sleeps until several requests have arrived, but for at most WAIT_COALESCE_NS.
  *
+ * A connection is *active* if it was readable in the last period of 2 ms. On a contended CPU, the
+ * shard stops polling from four active connections on, and coalesces from eight on.
+ *
  * It waits for only a quarter of the active connections, because a client may send nothing more
  * until it has its response. A few clients thus never wait for each other. Neither does a shard
  * coalesce if it has its CPU to itself, or if it waits for its disk. */
