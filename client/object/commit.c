@@ -7,6 +7,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include <internal/base/aged_version.h>
 #include <openssl/rand.h>
 
 enum { DISCARD_BATCH = 256 };
@@ -157,6 +158,8 @@ int head_commit(struct object_store *store, struct object_name name, const struc
     struct kho_result written;
     bool has_runs = head != NULL && head->run_count > 0;
     int status;
+    aged_item_set(&item, options->age_of);
+
     /* Without chunks or a condition, there is nothing to check first. The write is repeated if the
      * head has changed since it was examined. */
     do {

@@ -30,6 +30,8 @@ struct object_write_options {
     struct kho_version *ret_version; /* receives the version of the new head; NULL is allowed */
     /* Unless this is zero, `condition` also fails, with KHO_ECHANGED, after a later delete. */
     struct kho_version tombstone;
+    /* Unless this is zero, the head keeps the age of that version. It then needs a `condition`. */
+    struct kho_version age_of;
 };
 
 struct object_writer;

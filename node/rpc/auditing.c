@@ -368,8 +368,7 @@ static void write_add(struct conn *conn, struct access_policy *policy, enum acce
 
     /* A rewrite or a retry has an origin other than its ballot (R8). The entry records that, so
      * that it can be told from the first write of a value. */
-    bool again =
-        kind == ACCESS_WRITE && version_compare(record_origin(record), record->version) != 0;
+    bool again = kind == ACCESS_WRITE && record_has_earlier_origin(record);
     struct audit_key key = auditing_key_of(policy, partition, status == 0 ? entry->hash : hash,
                                            true, auditing_outcome(status, WIRE_PRESENT));
     uint8_t flags = auditing_name_object(policy, record->key, record->key_len, &key);

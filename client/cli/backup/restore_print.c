@@ -232,10 +232,6 @@ void restore_print_plan(FILE *out, const struct restore_plan *plan, const struct
     for (size_t i = 0; i < plan->item_count; i++)
         print_undated(out, &plan->items[i]);
 
-    /* A restore of keys has one item, which is their collection. */
-    if (keys->count > 0 && plan->items[0].settings.retention_s != 0)
-        fprintf(out, "The retention of a restored record starts again, as after any write.\n");
-
     if (restore_distrusts(plan))
         print_distrust(out, plan);
     if (trusts_robbed_ca(plan))

@@ -4,6 +4,7 @@
 
 #include <stdlib.h>
 
+#include <internal/base/aged_version.h>
 #include <internal/base/base.h>
 #include <jansson.h>
 
@@ -12,16 +13,14 @@
 
 #define STORED_MEMBERS "{s:I, s:b, s:s, s:I, s:I}"
 
-enum {
-    COUNTER_TIME_SHIFT = 20,                       /* see struct kho_version */
-    ENTRY_BYTES = sizeof(struct expiry_entry) + 16 /* without the key, with malloc's overhead */
-};
+/* This is without the key, and with malloc's overhead. */
+enum { ENTRY_BYTES = sizeof(struct expiry_entry) + 16 };
 
 uint64_t expiry_due_ms(const struct kho_collection_info *settings, const struct kho_result *record)
 {
-    uint64_t written_ms = record->version.counter >> COUNTER_TIME_SHIFT, due_ms = UINT64_MAX;
+    uint64_t due_ms = UINT64_MAX;
     if (settings->retention_s != 0)
-        due_ms = written_ms + settings->retention_s * UINT64_C(1000);
+        due_ms = aged_born_ms(record->version) + settings->retention_s * UINT64_C(1000);
     if (settings->expiry && record->expires_s != 0)
         due_ms = kho_min(due_ms, record->expires_s * UINT64_C(1000));
     return due_ms;

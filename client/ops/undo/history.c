@@ -9,6 +9,7 @@
  * have states that a restore or a failover has discarded. */
 #include "client/ops/undo/history.h"
 
+#include <internal/base/aged_version.h>
 #include <internal/base/clock.h>
 
 #include "client/ops/audit/archive/sort.h"
@@ -29,6 +30,10 @@ int history_compare(const struct history *history, struct kho_version a, struct 
 {
     if (a.counter != b.counter)
         return compare_numbers(a.counter, b.counter);
+
+    /* The archive has the ballot of an aged version, which differs only in its writer id. */
+    if (aged_is_writer(a.writer) || aged_is_writer(b.writer))
+        return 0;
     bool touched = kho_max(a.writer, b.writer) - kho_min(a.writer, b.writer) < TOUCHES_MAX;
     return history->settings.objects && touched ? 0 : compare_numbers(a.writer, b.writer);
 }

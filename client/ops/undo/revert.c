@@ -5,7 +5,7 @@
  * go to a new upload, because the sweep may have deleted those of the old one.
  *
  * A reverted value has a new version, which no earlier erasure suppresses. Each write therefore
- * takes the steps of guard.h.
+ * takes the steps of guard.h. The version is aged, so the retention does not start again.
  *
  * Failure: a batch is repeated after a transient error, and its look-up then finds the writes that
  * were in doubt. Any other error ends the writes. */
@@ -13,6 +13,7 @@
 
 #include <errno.h>
 
+#include <internal/base/aged_version.h>
 #include <internal/base/clock.h>
 #include <internal/base/placeholder.h>
 
@@ -87,8 +88,8 @@ static bool is_erased(const struct revert *revert, const struct changed_key *key
 static uint32_t end_s_of(const struct revert *revert, const struct changed_key *key)
 {
     const struct kho_collection_info *settings = &revert->history->settings;
-    uint64_t written_s = (object_version_ms(key->saved.version) + 999) / 1000;
-    uint64_t end_s = settings->retention_s != 0 ? written_s + settings->retention_s : UINT32_MAX;
+    uint64_t born_s = (aged_born_ms(key->saved.version) + 999) / 1000;
+    uint64_t end_s = settings->retention_s != 0 ? born_s + settings->retention_s : UINT32_MAX;
     bool expires = settings->expiry && key->saved.expires_s != 0;
     return (uint32_t)kho_min(end_s, expires ? key->saved.expires_s : UINT32_MAX);
 }
@@ -240,7 +241,8 @@ static int head_write(struct revert *revert, struct changed_key *key, const stru
     const struct object_write_options options = {.condition = {commit_check, revert},
                                                  .expires_s = item->expires_s,
                                                  .ret_version = &written,
-                                                 .tombstone = item->version};
+                                                 .tombstone = item->version,
+                                                 .age_of = key->saved.version};
 
     /* If the points have lacked a chunk, the object cannot be brought back whole. */
     struct object_head head;
@@ -292,14 +294,12 @@ static int key_settle(struct revert *revert, size_t index, const struct kho_resu
     }
 
     guard_condition(&revert->guarded[index], &item);
-    /* The record gets back only its own expiry time, and not the end of its former retention. That
-     * would outlast a later update of the record or a longer retention, and so delete a current
-     * record. */
     if (history->settings.expiry)
         item.expires_s = key->saved.expires_s;
 
     if (history->settings.objects)
         return head_write(revert, key, &item, outcome);
+    aged_item_set(&item, key->saved.version);
     batch_add(&revert->puts, key, item, outcome);
     return 0;
 }

@@ -9,7 +9,6 @@
 #include "client/ops/backup/create/recovery_point.h"
 #include "client/ops/base/memory.h"
 #include "client/ops/base/text.h"
-#include "client/ops/cluster/prolonged.h"
 #include "client/ops/repair/repair_run.h"
 #include "client/ops/undo/revert.h"
 
@@ -98,12 +97,7 @@ static int collection_undo(struct history *history, struct ops_error *error)
     struct connection *connection = history->remote->connection;
     struct guard guard = {
         .connection = connection, .collection = settings->name, .view.observer = options->observer};
-    if (settings->retention_s != 0)
-        ops_warn(options->observer,
-                 "the retention of the reverted records in %s starts again, as after any write",
-                 settings->name);
 
-    struct prolonged prolonged = {.count = 0};
     int rc = 0;
     audit_pacer_init(&history->pacer, audit_pace_of(settings));
     while (rc == 0 && (rc = history_next_part(history, error)) > 0) {
@@ -127,13 +121,10 @@ static int collection_undo(struct history *history, struct ops_error *error)
             if (key->outcome == UNDO_PENDING || (!key->affected && key->outcome != UNDO_UNDATED))
                 continue;
             history->result->found |= key->affected;
-            if (key->outcome == UNDO_REVERTED || key->outcome == UNDO_UNDELETED)
-                prolonged_add(&prolonged, settings, object_version_ms(key->saved.version));
             options->report(options->arg, settings->name, key->bytes, key->len, key->outcome);
         }
     }
 
-    prolonged_report(&prolonged, settings->name, options->observer);
     if (rc != 0 && !options->plan)
         ops_detail(error, "the undo is unfinished; run the same command again to continue");
     guard_fini(&guard);

@@ -99,6 +99,13 @@ static inline struct version record_origin(const struct record *r)
 {
     return r->lineage != NULL ? lineage_decode(r->lineage).origin : r->version;
 }
+/* Returns true for a rewrite, and for a write with KHO_IF_NEWER or KHO_IF_VERSION_KEEP_AGE. */
+static inline bool record_has_earlier_origin(const struct record *r)
+{
+    const struct version origin = record_origin(r);
+    return version_compare(origin, r->version) != 0 &&
+           version_compare(origin, version_aged(r->version)) != 0;
+}
 static inline void record_encode_lineage(const struct record *r, uint8_t to[KHO_LINEAGE_SIZE])
 {
     if (r->lineage != NULL)

@@ -8,6 +8,7 @@
 #ifndef KHO_INTERNAL_PROTO_VERSION_H
 #define KHO_INTERNAL_PROTO_VERSION_H
 
+#include <internal/base/aged_version.h>
 #include <internal/base/base.h>
 
 #define KHO_COUNTER_MAX       ((uint64_t)INT64_MAX)
@@ -51,6 +52,17 @@ static inline bool version_is_zero(struct version v)
 static inline struct version version_max(struct version a, struct version b)
 {
     return version_compare(a, b) < 0 ? b : a;
+}
+/* Returns the origin that KHO_IF_VERSION_KEEP_AGE gives a record whose origin was `v`. */
+static inline struct version version_next(struct version v)
+{
+    return (struct version){v.counter + (v.writer == UINT32_MAX),
+                            v.writer + (aged_is_writer(v.writer) ? 2 : 1)};
+}
+/* Returns the origin of a value that is first proposed under `ballot`, and keeps an age (R8.11). */
+static inline struct version version_aged(struct version ballot)
+{
+    return (struct version){ballot.counter, AGED_WRITER};
 }
 
 /* Converts a wall time to a counter whose low 20 bits are 0. Times after 2248 saturate. */

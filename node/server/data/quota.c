@@ -47,12 +47,6 @@ static uint32_t partitions_held(struct server *server, uint32_t replicas)
     return shares->partitions[replicas];
 }
 
-/* Returns true if the record repeats an earlier value under a new ballot. */
-static bool claims_rewrite(const struct record *record)
-{
-    return version_compare(record_origin(record), record->version) != 0;
-}
-
 static struct wire_probe_response stored_state(const struct server *server,
                                                const struct store_entry *entry)
 {
@@ -66,8 +60,8 @@ static struct wire_probe_response stored_state(const struct server *server,
  * value has a higher limit. It is not exempt, because a client can falsely claim a rewrite. */
 static bool exceeds(uint64_t used, uint64_t share, const struct record *record)
 {
-    return used >= share &&
-           (!claims_rewrite(record) || used / 2 >= kho_max(share, QUOTA_REWRITE_MIN_BYTES));
+    return used >= share && (!record_has_earlier_origin(record) ||
+                             used / 2 >= kho_max(share, QUOTA_REWRITE_MIN_BYTES));
 }
 
 static bool values_allow(const struct server *server, const struct store_entry *entry,

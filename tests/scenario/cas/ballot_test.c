@@ -175,6 +175,22 @@ static void test_token_applied(void **state)
     story_end(s);
 }
 
+/* The token of an aged put knows its version, which is not its ballot. */
+static void test_token_of_aged(void **state)
+{
+    (void)state;
+    struct story *s = begin();
+    const struct kho_version old = expect_get(s, 0, ALL_NODES, "old");
+    struct kho_item item = item_if("new", KHO_IF_VERSION, old);
+    aged_item_set(&item, old);
+    const struct kho_result mine = leave_in_doubt(s, 1, item, N0 | N1);
+    const struct kho_result verdict = present(s, 0, "new", &mine);
+    expect_result(verdict, 0, KHO_APPLIED);
+    assert_int_equal(verdict.version.writer, AGED_WRITER);
+    expect_version(expect_get(s, 0, ALL_NODES, "new"), verdict.version);
+    story_end(s);
+}
+
 /* The token of a copy knows the version that the copy keeps. */
 static void test_token_of_copy(void **state)
 {
@@ -684,6 +700,7 @@ int main(void)
         cmocka_unit_test(test_token_not_applied),
         cmocka_unit_test(test_token_after_rewrite),
         cmocka_unit_test(test_token_applied),
+        cmocka_unit_test(test_token_of_aged),
         cmocka_unit_test(test_token_of_copy),
         cmocka_unit_test(test_token_below_watermark),
         cmocka_unit_test(test_token_before_loss),

@@ -119,6 +119,55 @@ static void test_keep_age(void **state)
     story_end(s);
 }
 
+static struct kho_item item_aged(enum kho_condition condition, struct kho_version version,
+                                 uint64_t born_ms)
+{
+    struct kho_item item = item_if("old", condition, version);
+    aged_item_set(&item, (struct kho_version){version_counter_at(born_ms), 0});
+    return item;
+}
+
+/* Expects a version above `previous` whose value was born at `born_ms`, or slightly later. */
+static struct kho_version expect_aged(struct kho_result result, struct kho_version previous,
+                                      uint64_t born_ms)
+{
+    const struct kho_version version = expect_applied(result);
+    const uint64_t age_ms = (version.counter >> KHO_COUNTER_TIME_BITS) - born_ms;
+    assert_true(version.counter > previous.counter);
+    assert_in_range(aged_born_ms(version), born_ms, born_ms + 1000 + age_ms / 32768);
+    return version;
+}
+
+/* An aged put gets a new version with the age of the old value, until the next ordinary put. */
+static void test_aged(void **state)
+{
+    (void)state;
+    struct story *s = cas_begin(3, 1);
+    const uint64_t now_ms = counter_in(s, 0) >> KHO_COUNTER_TIME_BITS;
+    struct kho_version version = expect_applied(write_item(s, 0, item_if_absent("new")));
+    uint64_t born_ms = 0;
+    for (uint64_t age_ms = 1; age_ms < 30 * KHO_YEAR_MS; age_ms *= 3) {
+        born_ms = now_ms - age_ms;
+        version = expect_aged(write_item(s, 0, item_aged(KHO_IF_VERSION, version, born_ms)),
+                              version, born_ms);
+    }
+    expect_version(expect_get(s, 0, ALL_NODES, "old"), version);
+    expect_changed(write_item(s, 0, item_aged(KHO_IF_ABSENT, no_version, born_ms)), version);
+
+    for (unsigned touches = 1; touches < AGED_WRITERS; touches++)
+        version = expect_aged(write_item(s, 0, item_if("old", KHO_IF_VERSION_KEEP_AGE, version)),
+                              no_version, born_ms);
+    version = expect_applied(write_item(s, 0, item_if("new", KHO_IF_VERSION, version)));
+    assert_int_equal(aged_born_ms(version), version.counter >> KHO_COUNTER_TIME_BITS);
+
+    /* A clock fault has put the key's version far ahead, which only an admin may exceed. */
+    sim_client_restart_as(s->client, s->admin->crypto);
+    version = (struct kho_version){counter_in(s, KHO_YEAR_MS), 4};
+    expect_applied(write_item(s, 0, item_if("new", KHO_IF_NEWER, version)));
+    expect_aged(write_item(s, 0, item_aged(KHO_IF_VERSION, version, now_ms)), version, now_ms);
+    story_end(s);
+}
+
 /* If KHO_IF_ABSENT names a tombstone, a later delete makes it false. */
 static void test_absent_since(void **state)
 {
@@ -256,6 +305,7 @@ int main(void)
         cmocka_unit_test(test_no_read),
         cmocka_unit_test(test_if_newer),
         cmocka_unit_test(test_keep_age),
+        cmocka_unit_test(test_aged),
         cmocka_unit_test(test_absent_since),
         cmocka_unit_test(test_batch),
         cmocka_unit_test(test_append),

@@ -304,22 +304,54 @@ def test_a_reverted_record_gets_no_expiry_time_but_its_own(office):
     office.begin(good("name"))
     spoil(office, "name permit")
     office.end()
-    result = office.kho(*office.words(), "--yes")
+    office.undo()
     office.civil.update("people", "name", lambda _: "newer")
     assert [office.civil.stat("people", key).expires for key in ("name", "permit")] == [None, expires]
-    assert "starts again" in result.text
 
 
-def test_a_prolonged_retention_exits_with_8(office):
-    office.begin(good("a b"))
-    spoil(office, "a b")
+def test_reverted_and_restored_records_keep_their_age(office):
+    """They end when their originals would have, whatever the retention is by then, and also in a copy."""
+    def expire(name, retention):
+        office.kho("collection", "set", name, "--retention", "%ds" % retention, "--yes")
+        office.kho("expire", name)
+        return {json.loads(line)["key"] for line in office.kho("ls", name, "--json").out.splitlines()}
+
+    office.kho("collection", "set", "people", "--retention", "30d", "--yes")
+    office.civil.put_batch("people", good("reverted undeleted restored"))
+    store(office.civil, "reverted", "good")
+    store(office.civil, "restored", "good")
+    outwait(office.civil.stat("people", "restored"))
+    born = time.time()
+    office.back_up()
+    time.sleep(4)
+
+    office.civil.put("people", "restored", "bad")
+    store(office.civil, "restored", "bad")
+    for name in "people", "scans":
+        office.kho("restore", "backups", name, "restored", "--point", "1", *KEY_FILE, "--yes")
+    office.since = moment()
+    spoil(office, "reverted")
+    office.tax.delete("people", "undeleted")
+    store(office.tax, "reverted", "bad")
     office.end()
-    office.kho("collection", "set", "people", "--retention", "100s", "--yes")
-    time.sleep(1.1)
-    warning = "the retention of 1 record in people starts again, although the first was due at"
-    assert warning in office.kho("restore", "backups", "people", "a", "--point", "1", *KEY_FILE, "--yes", expect=8).text
-    assert warning in office.kho(*office.words(), "--yes", expect=8).text
-    assert office.people() == good("a b")
+    assert office.undo() == {"reverted": "reverted", "undeleted": "undeleted"}
+    assert office.undo(name="scans") == {"reverted": "reverted"}
+
+    # The sweep writes the heads back, and the next undo brings back a value that was itself reverted.
+    touched = office.civil.stat("scans", "reverted").version
+    office.kho("sweep", "scans", "--grace", "0s")
+    assert office.civil.stat("scans", "reverted").version > touched
+    office.back_up()
+    office.since = moment()
+    spoil(office, "reverted")
+    office.end()
+    assert office.undo() == {"reverted": "reverted"}
+    office.back_up()
+    office.kho("restore", "backups", "people", "--as", "copy", *KEY_FILE, "--yes")
+
+    for name in "people", "copy", "scans":
+        assert {"reverted", "restored"} <= expire(name, time.time() - born + 600)
+        assert expire(name, time.time() - born - 2) == set()
 
 
 def test_no_record_returns_after_the_end_of_its_retention(office):
@@ -333,7 +365,7 @@ def test_no_record_returns_after_the_end_of_its_retention(office):
     assert "its retention or expiry time has passed" in office.kho(*restore, expect=1).text
     assert office.people() == {}
     office.kho("collection", "set", "people", "--retention", "30d", "--yes")
-    assert "starts again" in office.kho(*restore).text
+    office.kho(*restore)
     assert office.people() == good("a")
 
 

@@ -160,6 +160,22 @@ static struct version draw_unique(struct client *client, uint64_t floor, uint64_
     return (struct version){floor + 1, writer};
 }
 
+/* Returns when the put's value was born if the next ballot must show that (R8.11), or else 0. */
+static uint64_t draw_born_ms(const struct key_op *key_op)
+{
+    return ballot_of(key_op)->kind == BALLOT_WRITE ? key_op_condition(key_op).born_ms : 0;
+}
+
+/* Works like draw_unique(), but the counter's low bits have the value's age, so only the random
+ * writer id makes the ballot unique. That id stays above the one of the record's origin. */
+static struct version draw_aged(struct client *client, uint64_t floor, uint64_t wall_ms,
+                                uint64_t born_ms)
+{
+    const uint64_t time_ms = kho_max(wall_ms, (floor >> KHO_COUNTER_TIME_BITS) + 1);
+    return (struct version){aged_counter(time_ms, born_ms),
+                            (uint32_t)kho_random_next(&client->random) | 1u << 30};
+}
+
 /* Returns true if the ballot needs no promises (R8.10). The key must be newly generated, and:
  * - The write did not begin with a read (`own_saved`).
  * - The ballot is not ahead of `wall_ms`, or it could overrule a later delete by a client that
@@ -181,15 +197,19 @@ void draw_ballot(struct client *client, struct key_op *key_op, uint64_t wall_ms,
     /* If writes have lately been too slow for a fence, this one need not find that out again. */
     uint64_t lead_ms =
         kho_min(congestion_lead_ns(client, key_op, now) / CLIENT_MS_NS, DRAW_AHEAD_MAX_MS);
-    ballot->version = draw_unique(client, floor, time_ms + kho_max(ballot->ahead_ms, lead_ms));
+    time_ms += kho_max(ballot->ahead_ms, lead_ms);
+    const uint64_t born_ms = draw_born_ms(key_op);
+    ballot->version = born_ms != 0 ? draw_aged(client, floor, time_ms, born_ms)
+                                   : draw_unique(client, floor, time_ms);
     ballot->version.writer =
         ballot->version.writer << 1 | (ballot->kind == BALLOT_REWRITE ? BALLOT_WRITER_REWRITE : 0);
 
-    /* Any other ballot avoids the reserved writer id, and keeps the bit that marks a rewrite. */
+    /* Any other ballot avoids the reserved writer ids, and keeps the bit that marks a rewrite. */
     if (draw_may_skip_promises(key_op, wall_ms))
         ballot->version.writer = KHO_WRITER_UNPREPARED;
-    else if (ballot->version.writer == KHO_WRITER_UNPREPARED)
-        ballot->version.writer = 0;
+    else if (ballot->version.writer == KHO_WRITER_UNPREPARED ||
+             aged_is_near_writer(ballot->version.writer))
+        ballot->version.writer ^= 1u << 30;
     key_op->fresh_key = false;
 }
 
@@ -254,6 +274,8 @@ bool draw_note_too_far(struct client *client, struct key_op *key_op, uint64_t wa
     uint64_t forced = key_op->highest_version.counter;
     if (condition.kind == KHO_IF_NEWER && !client_is_restricted(client))
         forced = kho_max(forced, condition.version.counter);
+    if (draw_born_ms(key_op) != 0) /* an aged ballot lies anywhere in the next millisecond */
+        forced = (forced | AGED_CODE_MAX) + AGED_CODE_MAX;
     if (counter > forced + 1)
         return ballot->losses < DRAW_CLOCK_RETRIES;
 

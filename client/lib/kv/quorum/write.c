@@ -18,6 +18,8 @@ static void writer_set_lineage(struct key_op *key_op, struct version ballot, str
 {
     struct key_condition condition = key_op_condition(key_op);
     struct version origin = condition.kind == KHO_IF_NEWER ? condition.version : ballot;
+    if (condition.born_ms != 0)
+        origin = version_aged(ballot);
     lineage_encode((struct lineage){origin, parent}, proposer_of(key_op)->lineage);
 }
 

@@ -3,7 +3,7 @@
  *   off len field
  *     0   4 magic      "khoT"
  *     4   1 format     3
- *     5   1 flags      1 for a deletion; 2 for KHO_IF_NEWER
+ *     5   1 flags      1 for a deletion; 2 for KHO_IF_NEWER; 4 for an aged version
  *     6   2 reserved   0
  *     8   8 counter    the version's counter, 1 to KHO_COUNTER_CEILING
  *    16   4 writer
@@ -22,6 +22,7 @@
 #define TOKEN_MAGIC     0x546F686Bu
 #define TOKEN_TOMBSTONE 1u
 #define TOKEN_ORIGIN    2u
+#define TOKEN_AGED      4u
 
 static void token_key(const struct key_op *key_op, uint8_t *to)
 {
@@ -46,6 +47,7 @@ static void token_encode(const struct key_op *key_op, const struct token_fields 
     kho_store32(to, TOKEN_MAGIC);
     to[4] = 3;
     to[5] = record_is_tombstone(&key_op->record) ? TOKEN_TOMBSTONE : 0;
+    to[5] |= fields->condition.born_ms != 0 ? TOKEN_AGED : 0;
 
     kho_store64(to + 8, fields->version.counter);
     kho_store32(to + 16, fields->version.writer);
@@ -81,6 +83,8 @@ int token_check(const struct kho_token *token, struct key_op *key_op)
     if ((from[5] & TOKEN_ORIGIN) != 0)
         fields.condition = (struct key_condition){
             .kind = KHO_IF_NEWER, .version = {kho_load64(from + 44), kho_load32(from + 52)}};
+    else if ((from[5] & TOKEN_AGED) != 0) /* any birth will do, because the ballot has the age */
+        fields.condition.born_ms = 1;
 
     /* Encoding the fields again checks the magic, the checksum, the key and the value at once. */
     struct kho_token expected;

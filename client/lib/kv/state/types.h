@@ -146,6 +146,7 @@ struct key_condition {
     /* KHO_IF_VERSION_KEEP_AGE is a KHO_IF_NEWER with the next version, which also requires that the
      * record has this one. Otherwise this is zero. */
     struct version previous;
+    uint64_t born_ms; /* if this is not 0, the put gets an aged version (aged_version.h) */
 };
 
 enum kv_call_state {

@@ -1,9 +1,10 @@
 /* census.c: see census.h. A point's sample is sorted, and merged with that of the census.
  *
  * A record may go once its expiry time has passed. That time never falls, so a shorter retention
- * excuses nothing. Other deletions add to the deficit, and new records reduce it. The deficit fades
- * only as fast as the remaining records expire, so it also reveals slow deletion. A gap excuses
- * only as many missing records as the collection's usual deletions could explain.
+ * or an aged version excuses nothing. Other deletions add to the deficit, and new records reduce
+ * it. The deficit fades only as fast as the remaining records expire, so it also reveals slow
+ * deletion. A gap excuses only as many missing records as the collection's usual deletions could
+ * explain.
  *
  * A chain has no deletions of chunks, so they get no entries of their own. Instead, a point has
  * each head with its chunks, under one version (follower.h). An object that was whole must stay so.
@@ -17,6 +18,7 @@
 
 #include <stdlib.h>
 
+#include <internal/base/aged_version.h>
 #include <internal/base/base.h>
 #include <internal/base/hash.h>
 
@@ -67,7 +69,8 @@ static uint32_t expires_s_of(const struct kho_collection_info *settings,
     uint64_t expires_s =
         settings->expiry && record->expires_s != 0 ? record->expires_s : UINT32_MAX;
     if (settings->retention_s != 0)
-        expires_s = kho_min(expires_s, written_s_of(record) + settings->retention_s);
+        expires_s =
+            kho_min(expires_s, aged_born_ms(record->version) / 1000 + settings->retention_s);
     return settings->kind == KHO_COLLECTION_HOLD ? UINT32_MAX : (uint32_t)expires_s;
 }
 

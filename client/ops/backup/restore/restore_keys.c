@@ -1,7 +1,7 @@
 /* restore_keys.c: see restore_keys.h.
  *
  * A restored record gets a new version, which no earlier erasure suppresses. Each write
- * therefore takes the steps of guard.h.
+ * therefore takes the steps of guard.h. The version is aged, so the retention does not start again.
  *
  * The plan has only the heads of objects. Their chunks are written in a second pass over the chain,
  * as a new upload, because the sweep may be deleting those of the old one.
@@ -12,6 +12,7 @@
 
 #include <errno.h>
 
+#include <internal/base/aged_version.h>
 #include <internal/base/clock.h>
 
 #include "client/object/commit.h"
@@ -19,7 +20,6 @@
 #include "client/ops/base/escape.h"
 #include "client/ops/base/key_form.h"
 #include "client/ops/base/memory.h"
-#include "client/ops/cluster/prolonged.h"
 
 static struct restore_item *item_of(const struct restore_keys *keys)
 {
@@ -273,13 +273,12 @@ static int ask_guard(struct restore_keys *keys, struct restored_key *first, size
     return rc;
 }
 
-/* A new version would give a record whose retention has ended another full period. */
 static bool is_expired(const struct restore_keys *keys, const struct restored_key *key)
 {
     uint64_t now_ms = wall_clock_ms(),
              kept_ms = item_of(keys)->settings.retention_s * UINT64_C(1000);
     return (key->saved.expires_s != 0 && key->saved.expires_s <= now_ms / 1000) ||
-           (kept_ms != 0 && object_version_ms(key->saved.version) + kept_ms < now_ms);
+           (kept_ms != 0 && aged_born_ms(key->saved.version) + kept_ms < now_ms);
 }
 
 static int fail(const struct restored_key *key, int status, struct ops_error *error)
@@ -469,7 +468,6 @@ int restore_keys_plan(struct restore_keys *keys, struct ops_error *error)
         rc = warn_of_unerased(keys, error);
 
     /* list_absent() has put the absent keys last, and they have nothing to compare. */
-    struct prolonged prolonged = {.count = 0};
     for (size_t i = 0; rc == 0 && i < keys->count && keys->keys[i].action != KEY_ABSENT; i++) {
         struct restored_key *key = &keys->keys[i];
 
@@ -482,11 +480,7 @@ int restore_keys_plan(struct restore_keys *keys, struct ops_error *error)
             key->action = KEY_EXPIRED;
         else
             rc = compare(keys, key, error);
-        if (key->action <= KEY_OVERWRITE)
-            prolonged_add(&prolonged, &item->settings, object_version_ms(key->saved.version));
     }
-    if (rc == 0)
-        prolonged_report(&prolonged, item->name, keys->plan->options->observer);
 
     for (size_t i = 0; rc == 0 && keys->groups && i < keys->wanted_count; i++)
         rc = list_kept(keys, &keys->forms[i].chosen, error);
@@ -555,7 +549,7 @@ static int is_as_planned(const struct object *current, void *arg)
     return counter == key->live_version.counter ? 0 : -ESTALE;
 }
 
-/* Writes an object's head with the present time, so that its retention starts again. */
+/* Writes an object's head with the present time and the new upload. */
 static int write_object(struct restore_keys *keys, struct restored_key *key,
                         struct ops_error *error)
 {
@@ -567,6 +561,7 @@ static int write_object(struct restore_keys *keys, struct restored_key *key,
     guard_condition(&key->guarded, &required);
     const struct object_write_options options = {.condition = {is_as_planned, key},
                                                  .tombstone = required.version,
+                                                 .age_of = key->saved.version,
                                                  .expires_s = key->saved.expires_s};
 
     struct object_head *head = &key->head;
@@ -617,6 +612,7 @@ static int write_key(struct restore_keys *keys, struct restored_key *key, struct
                             .value_len = key->saved.value_len,
                             .expires_s = key->saved.expires_s};
     guard_condition(&key->guarded, &item);
+    aged_item_set(&item, key->saved.version);
     struct kho_completion written;
     int rc = call(keys, KHO_OP_PUT, key, item, &written, error);
     if (rc == KHO_ECHANGED)
