@@ -15,7 +15,7 @@
 #include "client/ops/cluster/topology.h"
 
 /* How long to wait for the map authority to confirm the map. Records can be copied without it. */
-enum { REFRESH_MS = 2000 };
+enum { REFRESH_MS = 2000, REFRESH_PAUSE_MS = 50 };
 
 /* Opens the queue on remote->cluster. After an error, the remote is closed. */
 static int open_queue(struct remote *remote, const struct target *target, struct ops_error *error)
@@ -101,10 +101,42 @@ int remote_call(struct remote *remote, struct kho_request request,
 
 /* --- Collections ------------------------------------------------------------------------------ */
 
-int remote_collections(struct remote *remote, struct kho_completion *ret_completion)
+static int collections_list(struct remote *remote, struct kho_completion *ret_completion)
 {
     const struct kho_request request = {.operation = KHO_OP_COLLECTIONS, .deadline_ms = REFRESH_MS};
     return remote_call(remote, request, ret_completion);
+}
+
+/* Waits until the queue's map is as new as the connection's. If the nodes are slow, a listing
+ * succeeds with the map that the queue has, which may lack the caller's own changes. */
+static int queue_catch_up(struct remote *remote)
+{
+    struct kho_cluster_info own = {0};
+    (void)kho_cluster(remote->connection->client, &own);
+    const uint64_t until_ms = clock_ms() + remote->connection->deadline_ms;
+
+    for (unsigned attempt = 0;; attempt++) {
+        uint64_t epoch = 0;
+        int rc = remote_epoch(remote, &epoch);
+        if (rc != 0 || epoch >= own.epoch)
+            return rc;
+        if (attempt > 0 && clock_ms() >= until_ms)
+            return KHO_EUNAVAILABLE;
+
+        struct kho_completion unused;
+        uv_sleep(attempt > 0 ? REFRESH_PAUSE_MS : 0);
+        rc = collections_list(remote, &unused);
+        kho_completions_release(&unused, 1);
+        if (rc != 0)
+            return rc;
+    }
+}
+
+int remote_collections(struct remote *remote, struct kho_completion *ret_completion)
+{
+    *ret_completion = (struct kho_completion){0};
+    const int rc = remote->connection != NULL ? queue_catch_up(remote) : 0;
+    return rc != 0 ? rc : collections_list(remote, ret_completion);
 }
 
 int remote_find(struct remote *remote, const char *name, struct kho_collection_info *ret_settings)

@@ -40,7 +40,8 @@ int remote_submit(struct remote *remote, struct kho_request request, uint64_t *r
 /* Works like kho_queue_call(), but waits for room without limit, and notes a denial. */
 int remote_call(struct remote *remote, struct kho_request request,
                 struct kho_completion *ret_completion);
-/* Lists the collections in the newest available map. Release *ret_completion in any case. */
+/* Lists the collections in the newest available map, or fails with KHO_EUNAVAILABLE if that stays
+ * older than the connection's. Release *ret_completion in any case. */
 int remote_collections(struct remote *remote, struct kho_completion *ret_completion);
 /* Fetches the newest available map for the connection, and returns the connection's client. */
 struct kho *remote_refresh(struct remote *remote);

@@ -19,7 +19,7 @@ import pytest
 from certs import CA
 from copies import check_equal, collections, load, promote, records, refused
 from guide import Site, blocks
-from harness import AGENT, KHO, PROBE, STATUS, Program, moment, path, run, say, wait_for
+from harness import AGENT, BIN, KHO, PROBE, STATUS, Program, moment, path, run, say, wait_for
 from passing_time import DAY, Clock, Job
 from preloading import clock_ahead, preloaded
 
@@ -1209,3 +1209,8 @@ def test_backup_to_a_share_that_cannot_sync_a_directory(old):
     run("cc", "-shared", "-fPIC", "-o", "share.so", "-x", "c", "-", stdin=source.encode())
     old.back_up(environment=preloaded(path("share.so")))
     assert points() == {"kho.policy.000001.full", "people.000001.full"}
+
+
+def test_a_restore_finds_its_own_new_collection_although_the_node_stalls(clusters):
+    node = Single(clusters, "a", None).node
+    run(os.path.join(BIN, "system_stalled_lookup"), node.address, str(node.process.pid))
