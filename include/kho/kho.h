@@ -472,7 +472,8 @@ KHO_API int kho_cluster(struct kho *client, struct kho_cluster_info *ret_info);
  * map authority and the option etcd is not set. After KHO_EUNAVAILABLE, KHO_EDEADLINE,
  * KHO_EAUTHORITYUNREACHABLE or KHO_EETCDUNREACHABLE, the change may have been committed. In that
  * case a retry reports KHO_ECOLLECTIONEXISTS. -ENOTUNIQ means that a copy or a renamed collection
- * has had the name, which keeps that family's erasures. */
+ * has had the name, which keeps that family's erasures. -EXFULL means that the map has no room for
+ * a new name, which 'kho trash forget' makes. */
 KHO_API int kho_collection_create(struct kho *client, const struct kho_collection_info *settings,
                                   uint32_t deadline_ms, kho_done_cb cb, void *arg);
 

@@ -106,8 +106,8 @@ static void name_cb(struct name_row row, bool in_use, void *map)
 {
     const struct name_owner owner = names_owner(map, row.hash);
     KHO_ASSERT(owner.row.dataset != 0 && (owner.in_use || !in_use));
-    KHO_ASSERT(names_judge(map, row.hash, owner.row.dataset, 0) != NAME_REFUSED);
-    g_sink += names_judge(map, row.hash, row.dataset, NAME_ARRIVES | NAME_FOLLOWS);
+    KHO_ASSERT(names_judge(map, owner, owner.row.dataset, 0) != NAME_REFUSED);
+    g_sink += names_judge(map, owner, row.dataset, NAME_ARRIVES | NAME_FOLLOWS);
 }
 
 /* Checks that each name has an owner, to whom it is not refused, whatever its row says. */
@@ -318,7 +318,7 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
     parts.feature_level = n >= PRIVACY_SEED ? FEATURE_LEVEL : 0;
     uint8_t rows[(NAME_WITHDRAWN + 1) * NAME_ROW_SIZE];
     for (uint8_t role = 0; n >= PRIVACY_SEED && role <= NAME_WITHDRAWN; role++) {
-        const struct name_row row = {role + 1u, map_default_dataset(&parts.cluster, 2), 2, role};
+        const struct name_row row = {role + 1u, map_default_dataset(&parts.cluster, 2), 2, role, 1};
         name_row_encode(row, rows + (size_t)role * NAME_ROW_SIZE);
         parts.names = (struct name_rows){rows, (uint16_t)(role + 1)};
     }

@@ -21,6 +21,9 @@ target_link_libraries(system_contend PRIVATE kho_flags kho Threads::Threads)
 # Looks up a new collection while its node stalls.
 add_executable(system_stalled_lookup lib/stalled_lookup.c)
 target_link_libraries(system_stalled_lookup PRIVATE kho_flags kho_ops)
+# Fills the table of former names.
+add_executable(system_fill_names lib/fill_names.c)
+target_link_libraries(system_fill_names PRIVATE kho_flags kho_ops)
 # Makes the file operations of a program fail. A sanitizer's own calls could block it.
 add_executable(file_faults lib/file_faults.c)
 target_link_libraries(file_faults PRIVATE kho_flags_plain Threads::Threads)

@@ -148,7 +148,7 @@ static const struct option_spec sync_options[] = {
      "go to the trash, and their names keep their grants, except outdated ones."},
     {"accept-erased", NULL,
      "Copy the records whose keys only the target has erased, if the source has stored them "
-     "since. Also copy a hold with such records that only the target has released."},
+     "since. Also copy a hold that only the target has released."},
     {NULL, NULL, NULL},
 };
 

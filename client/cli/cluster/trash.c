@@ -1,5 +1,5 @@
 /* trash.c: the commands that move collections between names and the trash: `collection rename`,
- * `drop` and `undrop`, and `trash ls` and `trash empty`.
+ * `drop` and `undrop`, and `trash ls`, `empty` and `forget`.
  *
  * A drop is one change of the map that needs no new entry, so it works even if the map or a disk is
  * full. This file also has the command that ends a quarantine. */
@@ -19,6 +19,7 @@
 #include "client/ops/cluster/trash.h"
 #include "client/ops/collection/rename.h"
 #include "client/ops/policy/harm.h"
+#include "client/ops/policy/policy.h"
 
 /* Connects and runs `body`, which returns an exit code. If `changes` is set, it first checks that
  * the user is an admin. The nodes would otherwise deny the count of the records, and their error
@@ -345,6 +346,41 @@ static int empty_command(const struct args *args)
     return run_connected(args, true, empty_connected);
 }
 
+static int forget_connected(const struct args *args, struct connection *connection)
+{
+    uint64_t until_ms = 0;
+    struct small_text until, number;
+    struct ops_error error;
+    if (!input_past_time(args, "until", &until_ms))
+        return EXIT_USAGE;
+
+    /* A row has only the second in which it was added, all of which must have passed by then. */
+    const uint32_t until_s = (uint32_t)kho_min(kho_max(until_ms / 1000, 1) - 1, UINT32_MAX);
+    const struct kho_map map = policy_map(connection);
+    const size_t count = kho_map_count_outdated(&map, until_s);
+    human_count(count, &number);
+    if (!confirm(args,
+                 "the cluster would forget %s former name%s or released hold%s; you declare that "
+                 "no backup, export or outdated site from before %s remains",
+                 number.text, plural(count), plural(count), clock_time(until_ms, true, &until)))
+        return EXIT_USAGE;
+
+    if (names_forget(connection, until_s, &error) != 0)
+        return report_failure(&error);
+    print_json_result(json_pack("{s:I, s:b}", "forgotten", (json_int_t)count, "changed", count > 0),
+                      false);
+    if (!args_flag(args, "json"))
+        printf("forgot %s name%s\n", number.text, plural(count));
+    return EXIT_OK;
+}
+
+static int forget_command(const struct args *args)
+{
+    if (!args_flag(args, "until"))
+        return report_error(OPS_EUSAGE, "give --until a time before your oldest backup and export");
+    return run_connected(args, true, forget_connected);
+}
+
 /* --- Quarantine ------------------------------------------------------------------------------- */
 
 static int reopen_connected(const struct args *args, struct connection *connection)
@@ -470,4 +506,25 @@ const struct command command_trash_empty = {
                 "kho trash empty drafts --yes",
     .options = empty_options,
     .run = empty_command,
+};
+
+static const struct option_spec forget_options[] = {
+    {"until", "WHEN", "Forget what has left the cluster before this time, such as 2027-01-31."},
+    YES_OPTION,
+    {NULL, NULL, NULL},
+};
+
+const struct command command_trash_forget = {
+    .words = "trash forget",
+    .arguments = "",
+    .summary = "Forget former names and released holds, to make room for new ones.",
+    .details =
+        "The cluster map remembers about 2,500 names of renamed or deleted collections and of "
+        "released holds. If it is full, it refuses new names and holds.\n\n"
+        "Choose a time before your oldest backup and export. An older export could otherwise bring "
+        "erased people back under a forgotten name, and an older backup a released hold or a "
+        "withdrawn grant. Run the command in a mirror's source first, and then in its target.",
+    .examples = "kho trash forget --until 2027-01-31",
+    .options = forget_options,
+    .run = forget_command,
 };

@@ -24,6 +24,7 @@
     X(command_collection_reopen, NULL)                                                             \
     X(command_trash_ls, NULL)                                                                      \
     X(command_trash_empty, NULL)                                                                   \
+    X(command_trash_forget, NULL)                                                                  \
     X(command_sweep, NULL)                                                                         \
     X(command_backup_create, "Backup and mirror")                                                  \
     X(command_backup_ls, NULL)                                                                     \

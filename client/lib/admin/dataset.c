@@ -80,10 +80,9 @@ static void dataset_relabel(struct map_update_parts *parts, uint64_t from, uint6
 static int name_request(const struct map_update_parts *parts, const char *name, uint64_t dataset,
                         unsigned reasons, uint64_t *ret_named)
 {
-    const struct name_owner owner = names_owner(parts->before, name_hash(name));
+    const struct name_owner owner = names_find(parts->before, name);
     const enum name_verdict verdict =
-        name_is_internal(name) ? NAME_RELATED
-                               : names_judge(parts->before, owner.row.hash, dataset, reasons);
+        name_is_internal(name) ? NAME_RELATED : names_judge(parts->before, owner, dataset, reasons);
     const bool continues = owner.in_use || (owner.is_vacant && !name_is_internal(name));
     *ret_named = verdict != NAME_FREE && continues ? owner.row.dataset : 0;
     return verdict == NAME_REFUSED ? -ENOTUNIQ : 0;
@@ -130,7 +129,7 @@ static int dataset_choose(const struct map_update_parts *parts, struct map_colle
 
     /* Under any other name than the main one, a new collection may be meant for unrelated records,
      * which the family's erasures would delete. */
-    const struct name_owner owner = names_owner(parts->before, name_hash(settings->name));
+    const struct name_owner owner = names_find(parts->before, settings->name);
     *ret_named = settings->dataset = owner.row.dataset;
     return owner.is_vacant && family_is_root(owner.row.dataset) ? 0 : -ENOTUNIQ;
 }
@@ -429,6 +428,20 @@ static void root_supersede(struct map_update_parts *parts, uint64_t copy, uint64
     }
 }
 
+/* The id of a copy of a copy does not show its root, so only a ledger of that root can tell where
+ * the family has gone. This adds one if a row has the root's id. Returns 0 or KHO_ETOOLARGE. */
+static int root_ledger_add(struct map_update_parts *parts, uint64_t copy, uint64_t successor)
+{
+    const struct name_rows rows = parts->parts.names;
+    for (size_t i = 0; family_is_indirect_copy(copy) && i < rows.count; i++) {
+        const uint64_t root = name_row_at(rows, i).dataset;
+        if (family_is_root(root) && family_has_original(copy, root))
+            return map_draft_add_ledger_of(parts, &(struct map_collection){.replicas = 0},
+                                           family_beside(root, successor));
+    }
+    return 0;
+}
+
 int dataset_supersede(struct map_update_parts *parts, uint64_t dataset, uint64_t successor)
 {
     if (!family_supersedes(successor, dataset))
@@ -436,9 +449,10 @@ int dataset_supersede(struct map_update_parts *parts, uint64_t dataset, uint64_t
 
     ledgers_supersede(parts, dataset, successor);
     root_supersede(parts, dataset, successor);
+    const int status = root_ledger_add(parts, dataset, successor);
     dataset_relabel(parts, dataset, successor);
     (void)dataset_quarantine(parts, successor, true);
-    return 0;
+    return status;
 }
 
 void dataset_end_mirroring(struct map_update_parts *parts)

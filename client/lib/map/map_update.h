@@ -21,6 +21,7 @@ struct map_update_parts {
     struct map_node nodes[KHO_MAP_NODES_MAX];
     struct map_collection collections[KHO_MAP_COLLECTIONS_MAX + 1];
     uint8_t name_rows[NAME_ROWS_MAX * NAME_ROW_SIZE];
+    bool lacks_row; /* a row of names did not fit, so name_draft_record() fails */
 };
 
 /* Edits `parts`, a copy of the current map whose epoch is already raised. Returns 0, or why the

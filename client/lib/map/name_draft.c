@@ -17,21 +17,6 @@ static struct map_collection *draft_find(struct map_update_parts *parts, uint32_
 
 /* --- The rows --------------------------------------------------------------------------------- */
 
-enum importance { IMPORTANCE_COPY, IMPORTANCE_PAST, IMPORTANCE_PRESENT, IMPORTANCES };
-
-static enum importance importance_of(const struct map_update_parts *parts, struct name_row row)
-{
-    if (row.role == NAME_RELEASED || row.role == NAME_WITHDRAWN)
-        return IMPORTANCE_PAST;
-    if (!family_is_root(row.dataset))
-        return IMPORTANCE_COPY;
-
-    for (uint32_t i = 0; i < parts->parts.collection_count; i++)
-        if (family_akin(parts->collections[i].dataset, row.dataset))
-            return IMPORTANCE_PRESENT;
-    return IMPORTANCE_PAST;
-}
-
 static void row_remove_at(struct map_update_parts *parts, size_t index)
 {
     uint8_t *row = parts->name_rows + index * NAME_ROW_SIZE;
@@ -44,37 +29,28 @@ static void row_remove(struct map_update_parts *parts, uint64_t hash)
     row_remove_at(parts, name_rows_find(parts->parts.names, hash));
 }
 
-/* Appends a row, which may displace one whose importance is below `limit`. Returns false if there
- * is no room. */
-static bool row_append(struct map_update_parts *parts, struct name_row row, unsigned limit)
-{
-    struct name_rows *rows = &parts->parts.names;
-    for (unsigned importance = 0; importance < limit; importance++)
-        for (size_t i = 0; rows->count == NAME_ROWS_MAX && i < rows->count; i++)
-            if (importance_of(parts, name_row_at(*rows, i)) == importance)
-                row_remove_at(parts, i);
-
-    if (rows->count == NAME_ROWS_MAX)
-        return false;
-    name_row_encode(row, parts->name_rows + (size_t)rows->count++ * NAME_ROW_SIZE);
-    return true;
-}
-
+/* Appends a row in place of the one with its hash. */
 static void row_put(struct map_update_parts *parts, struct name_row row)
 {
+    struct name_rows *rows = &parts->parts.names;
     row_remove(parts, row.hash);
-    (void)row_append(parts, row, importance_of(parts, row) + 1u);
+    if (row.added_s == 0)
+        row.added_s = (uint32_t)(parts->parts.changed_ms / 1000);
+
+    if (rows->count < NAME_ROWS_MAX)
+        name_row_encode(row, parts->name_rows + (size_t)rows->count++ * NAME_ROW_SIZE);
+    else
+        parts->lacks_row = true;
 }
 
-bool name_draft_forget_copy(struct map_update_parts *parts)
+int name_draft_forget(struct map_update_parts *parts, uint32_t until_s)
 {
-    for (size_t i = 0; i < parts->parts.names.count; i++) {
-        if (importance_of(parts, name_row_at(parts->parts.names, i)) == IMPORTANCE_COPY) {
+    struct name_rows *rows = &parts->parts.names;
+    const size_t count = rows->count;
+    for (size_t i = count; i-- > 0;)
+        if (names_is_outdated(parts->before, name_row_at(*rows, i), until_s))
             row_remove_at(parts, i);
-            return true;
-        }
-    }
-    return false;
+    return rows->count < count ? 0 : -EALREADY;
 }
 
 void name_draft_relabel(struct map_update_parts *parts, uint64_t from, uint64_t to)
@@ -96,16 +72,20 @@ void name_draft_keep_orphan(struct map_update_parts *parts, const char *ledger)
 
 int name_draft_adopt(struct map_update_parts *parts, const struct name_row *rows, size_t count)
 {
-    /* The rows leave some room, so that no adoption has to forget what another has added. */
+    /* The rows leave some room, because a restore or a mirror is about to add a collection. */
     const size_t size_max = signing_size_max(&parts->parts) - MAP_HEADROOM_BYTES_MIN;
-    int status = -EALREADY;
-    for (const struct name_row *row = rows; row < rows + count; row++)
-        if (map_size(&parts->parts) < size_max &&
-            name_rows_find(parts->parts.names, row->hash) == parts->parts.names.count &&
-            !names_owner(parts->before, row->hash).is_known &&
-            row_append(parts, *row, importance_of(parts, *row)))
-            status = 0;
-    return status;
+    const size_t room = names_room(parts->before);
+    size_t added = 0;
+    for (const struct name_row *row = rows; row < rows + count; row++) {
+        if (added + NAMES_ROWS_PER_COLLECTION >= room || map_size(&parts->parts) >= size_max)
+            break;
+        if (name_rows_find(parts->parts.names, row->hash) == parts->parts.names.count &&
+            !names_owner(parts->before, row->hash).is_known) {
+            row_put(parts, *row);
+            added++;
+        }
+    }
+    return added > 0 ? 0 : -EALREADY;
 }
 
 /* --- What an edit has changed ----------------------------------------------------------------- */
@@ -122,6 +102,22 @@ static bool row_is_implied(const struct map_update_parts *parts, struct name_row
            row.dataset == name_default_dataset(parts->parts.cluster.bytes, row.hash);
 }
 
+/* Returns the hash under which a copy's name is stored. That is its pattern's if the family has
+ * that pattern, or if nobody has it and the table or the map is crowded. */
+static uint64_t copy_hash_choose(const struct map_update_parts *parts, const char *name,
+                                 uint64_t dataset)
+{
+    const uint64_t pattern = names_pattern_hash(name);
+    const size_t index = name_rows_find(parts->parts.names, pattern);
+    const bool is_crowded =
+        names_room(parts->before) < NAME_ROWS_MAX / 2 ||
+        parts->before->length + MAP_HEADROOM_BYTES > signing_size_max(&parts->parts);
+    const bool shares = index < parts->parts.names.count
+                            ? family_akin(name_row_at(parts->parts.names, index).dataset, dataset)
+                            : is_crowded;
+    return pattern != 0 && shares ? pattern : name_hash(name);
+}
+
 /* Records the name that an ordinary collection had. `now` is NULL if it has left the map. */
 static void name_record(struct map_update_parts *parts, const struct map_collection *old,
                         const struct map_collection *now)
@@ -135,13 +131,32 @@ static void name_record(struct map_update_parts *parts, const struct map_collect
         row.renamed = old->id;
         row.role = family_is_root(old->dataset) ? NAME_FORMER : NAME_OWN;
     }
+    if (!family_is_root(row.dataset))
+        row.hash = copy_hash_choose(parts, names_name_of(old), row.dataset);
+
+    row.added_s = 0; /* an earlier row of the name is outdated */
     if (row_is_implied(parts, row))
         row_remove(parts, row.hash);
     else
         row_put(parts, row);
 }
 
-void name_draft_record(struct map_update_parts *parts)
+/* Returns how many collections and holds the edit has given a name that the map has not known. */
+static size_t new_names_count(const struct map_update_parts *parts)
+{
+    size_t count = 0;
+    for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
+        const struct map_collection *one = &parts->collections[i];
+        const bool is_named = one->kind == KHO_COLLECTION_HOLD
+                                  ? one->state != KHO_COLLECTION_TRASHED
+                                  : map_collection_is_current(one) && !name_is_internal(one->name);
+        count += is_named && map_collection_by_name(parts->before, one->name) < 0 &&
+                 !names_find(parts->before, one->name).is_known;
+    }
+    return count;
+}
+
+int name_draft_record(struct map_update_parts *parts)
 {
     for (uint32_t i = 0; i < parts->before->collection_count; i++) {
         struct map_collection old;
@@ -153,18 +168,21 @@ void name_draft_record(struct map_update_parts *parts)
             continue;
 
         if (old.kind == KHO_COLLECTION_HOLD)
-            row_put(parts, (struct name_row){name_hash(name), old.dataset, 0, NAME_RELEASED});
+            row_put(parts, (struct name_row){name_hash(name), old.dataset, 0, NAME_RELEASED, 0});
         else if (old.kind == KHO_COLLECTION_ORDINARY && !name_is_internal(name))
             name_record(parts, &old, now);
         if (old.withdrawn && now == NULL)
             row_put(parts,
-                    (struct name_row){family_line(old.dataset), old.dataset, 0, NAME_WITHDRAWN});
+                    (struct name_row){family_line(old.dataset), old.dataset, 0, NAME_WITHDRAWN, 0});
     }
 
     for (uint32_t i = 0; parts->parts.names.count > 0 && i < parts->parts.collection_count; i++)
         if (map_collection_is_current(&parts->collections[i]) ||
             map_collection_is_sealed(&parts->collections[i]))
             row_remove(parts, name_hash(parts->collections[i].name));
+
+    const size_t needed = new_names_count(parts) * NAMES_ROWS_PER_COLLECTION;
+    return parts->lacks_row || needed > names_room(parts->before) ? -EXFULL : 0;
 }
 
 static bool grant_is_kept(const struct map_security *security, const uint8_t *encoded,

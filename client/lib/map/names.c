@@ -113,6 +113,51 @@ struct name_owner names_owner(const struct map *map, uint64_t hash)
     return owner;
 }
 
+uint64_t names_pattern_hash(const char *name)
+{
+    char pattern[KHO_NAME_MAX + 1];
+    size_t len = 0;
+    for (const char *at = name; *at != '\0' && len < KHO_NAME_MAX; len++) {
+        const size_t digits = strspn(at, "0123456789");
+        pattern[len] = digits > 0 ? (char)'#' : *at;
+        at += kho_max(digits, 1);
+    }
+    pattern[len] = '\0';
+    return strchr(pattern, '#') != NULL ? name_hash(pattern) : 0;
+}
+
+struct name_owner names_find(const struct map *map, const char *name)
+{
+    const struct name_owner owner = names_owner(map, name_hash(name));
+    const uint64_t pattern = owner.is_known ? 0 : names_pattern_hash(name);
+    if (pattern == 0 || name_rows_find(map->names, pattern) == map->names.count)
+        return owner;
+
+    /* The row's data set is that of only one of the copies, so the name continues none. */
+    return (struct name_owner){.row = names_owner(map, pattern).row, .is_known = true};
+}
+
+size_t names_room(const struct map *map)
+{
+    size_t taken = map->names.count;
+    for (uint32_t i = 0; i < map->collection_count; i++) {
+        struct map_collection one;
+        map_collection(map, i, &one);
+        if (one.kind == KHO_COLLECTION_HOLD)
+            taken += 1;
+        else if (one.kind == KHO_COLLECTION_ORDINARY && one.state != KHO_COLLECTION_FILLING &&
+                 !name_is_internal(names_name_of(&one)))
+            taken += NAMES_ROWS_PER_COLLECTION;
+    }
+    return NAME_ROWS_MAX - kho_min(taken, NAME_ROWS_MAX);
+}
+
+bool names_is_outdated(const struct map *map, struct name_row row, uint32_t until_s)
+{
+    const bool is_main = row.role == NAME_OWN && family_is_root(row.dataset);
+    return row.added_s <= until_s && !(is_main && presence_of(map, row.dataset).has_family);
+}
+
 bool names_has_role(const struct map *map, uint64_t dataset, enum name_role role)
 {
     for (size_t i = 0; i < map->names.count; i++) {
@@ -123,10 +168,9 @@ bool names_has_role(const struct map *map, uint64_t dataset, enum name_role role
     return false;
 }
 
-enum name_verdict names_judge(const struct map *map, uint64_t hash, uint64_t dataset,
+enum name_verdict names_judge(const struct map *map, struct name_owner owner, uint64_t dataset,
                               unsigned reasons)
 {
-    const struct name_owner owner = names_owner(map, hash);
     const uint64_t named = owner.row.dataset;
     if (!owner.is_known)
         return NAME_FREE;
@@ -176,9 +220,9 @@ void names_visit(const struct map *map, uint64_t dataset, kho_name_row_cb cb, vo
         if (one.kind == KHO_COLLECTION_LEDGER && ledger_orphan_hash(name) != 0)
             name_visit(map, ledger_orphan_hash(name), cb, arg);
         else if (one.kind == KHO_COLLECTION_HOLD && one.state == KHO_COLLECTION_TRASHED)
-            cb((struct name_row){name_hash(name), one.dataset, 0, NAME_RELEASED}, false, arg);
+            cb((struct name_row){name_hash(name), one.dataset, 0, NAME_RELEASED, 0}, false, arg);
         else if (map_collection_is_current(&one) && !name_is_internal(name))
-            cb((struct name_row){name_hash(name), one.dataset, 0, NAME_OWN}, true, arg);
+            cb((struct name_row){name_hash(name), one.dataset, 0, NAME_OWN, 0}, true, arg);
         else if (one.state == KHO_COLLECTION_TRASHED && !name_is_internal(name))
             name_visit(map, name_hash(name), cb, arg);
     }

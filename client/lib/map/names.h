@@ -1,5 +1,5 @@
 /* names.h: reads from a map to which family a name belongs. internal/api/names.h has the contracts,
- * except that a name is given by its hash here. */
+ * except that a name is given by its hash here, unless its pattern counts too. */
 #ifndef KHO_CLIENT_LIB_MAP_NAMES_H
 #define KHO_CLIENT_LIB_MAP_NAMES_H
 
@@ -7,10 +7,23 @@
 #include <internal/proto/map.h>
 
 struct name_owner names_owner(const struct map *map, uint64_t hash);
-enum name_verdict names_judge(const struct map *map, uint64_t hash, uint64_t dataset,
+/* Works like names_owner(), but an unknown name belongs to the owner of its pattern. */
+struct name_owner names_find(const struct map *map, const char *name);
+enum name_verdict names_judge(const struct map *map, struct name_owner owner, uint64_t dataset,
                               unsigned reasons);
 bool names_has_role(const struct map *map, uint64_t dataset, enum name_role role);
 void names_visit(const struct map *map, uint64_t dataset, kho_name_row_cb cb, void *arg);
+
+/* Returns the hash of the name's pattern (name_rows.h), or 0 if the name has no digit. */
+uint64_t names_pattern_hash(const char *name);
+
+/* An ordinary collection may leave behind a row for its name, and one for withdrawn grants. */
+enum { NAMES_ROWS_PER_COLLECTION = 2 };
+/* Returns the rows that are neither used nor reserved. Each collection reserves those that it may
+ * leave behind, so that a full table prevents no drop and no release of a hold. */
+size_t names_room(const struct map *map);
+/* Returns true if kho_names_forget() removes the row. */
+bool names_is_outdated(const struct map *map, struct name_row row, uint32_t until_s);
 
 /* Returns the name that a collection has, or that it had before it was dropped. */
 static inline const char *names_name_of(const struct map_collection *collection)

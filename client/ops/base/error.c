@@ -16,6 +16,9 @@ const char *ops_strerror(int status)
     if (status == -ENOTUNIQ)
         return "this name keeps the erasures of a renamed collection or of a copy; choose another "
                "name, or, for the same people, use 'kho collection create --copy-of'";
+    if (status == -EXFULL)
+        return "the cluster map cannot remember more former names and released holds; make room "
+               "with 'kho trash forget'";
     if (status == -EMEDIUMTYPE)
         return "objects cannot replace records, and records cannot replace objects; drop or "
                "rename the collection that has the name";

@@ -49,7 +49,8 @@ int collection_create(struct connection *connection, const struct kho_collection
     if (rc == KHO_ETOOLARGE)
         return ops_fail(error, rc,
                         "%s: the cluster map is full; it holds at most 1,024 collections, "
-                        "including those that 'kho trash empty' deletes",
+                        "including those that 'kho trash empty' deletes; 'kho trash forget' frees "
+                        "the room of former names",
                         settings->name);
     if (rc == -EINVAL && settings->objects && settings->separator == UINT8_MAX)
         return ops_fail(error, rc,

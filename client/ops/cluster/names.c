@@ -146,10 +146,11 @@ int names_refuse_creation(const struct connection *connection, const char *name,
 {
     const struct kho_collection_info *head = family_head(connection, owner->row.dataset);
     return ops_fail(error, -ENOTUNIQ,
-                    "the name '%s' keeps the erasures of %s that has had it; choose another name "
+                    "the name '%s' keeps the erasures of %s that has had it%s; choose another name "
                     "for unrelated records, or, for the same people, run 'kho collection create %s "
                     "--copy-of %s'",
-                    name, owner->row.role == NAME_FORMER ? "a renamed collection" : "a copy", name,
+                    name, owner->row.role == NAME_FORMER ? "a renamed collection" : "a copy",
+                    owner->row.hash != name_hash(name) ? " with these or other numbers" : "", name,
                     head != NULL ? head->name : name);
 }
 
@@ -230,24 +231,40 @@ void names_note_copy(const struct connection *connection, const char *name,
 
 /* --- Other clusters --------------------------------------------------------------------------- */
 
-int names_adopt(struct connection *connection, const struct name_row *rows, size_t count,
-                struct ops_error *error)
+static bool lacks_any(const struct connection *connection, const struct name_row *rows,
+                      size_t count)
 {
     struct kho_map map;
     bool lacks = false;
     for (size_t i = 0; !lacks && i < count && topology_map(connection->client, &map); i++)
         lacks = kho_map_lacks_name(&map, rows[i].hash);
-    if (!lacks)
+    return lacks;
+}
+
+int names_adopt(struct connection *connection, const struct name_row *rows, size_t count,
+                struct ops_error *error)
+{
+    if (!lacks_any(connection, rows, count))
         return 0;
 
     struct waited_status waited = {.done = false};
     int rc = kho_names_adopt(connection->client, rows, count, connection->deadline_ms,
                              waited_status_cb, &waited);
     rc = connection_await(connection, rc, &waited);
-    if (rc == 0 || rc == KHO_ETOOLARGE)
-        return 0;
-    return ops_fail(error, rc, "cannot store the former names of the collections: %s",
-                    ops_strerror(rc));
+    if (rc == KHO_ETOOLARGE || (rc == 0 && lacks_any(connection, rows, count)))
+        rc = -EXFULL;
+    return rc == 0 ? 0
+                   : ops_fail(error, rc, "cannot store the former names of the collections: %s",
+                              ops_strerror(rc));
+}
+
+int names_forget(struct connection *connection, uint32_t until_s, struct ops_error *error)
+{
+    struct waited_status waited = {.done = false};
+    int rc = kho_names_forget(connection->client, until_s, connection->deadline_ms,
+                              waited_status_cb, &waited);
+    rc = connection_await(connection, rc, &waited);
+    return rc == 0 ? 0 : ops_fail(error, rc, "cannot forget the names: %s", ops_strerror(rc));
 }
 
 struct carried {

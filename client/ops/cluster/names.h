@@ -33,10 +33,12 @@ int names_choose_dataset(struct connection *connection, const char *name, const 
 void names_note_copy(const struct connection *connection, const char *name,
                      const struct ops_observer *observer);
 
-/* Adds the rows that the map lacks. A full map gets none, because that must not stop a restore or a
- * mirror. It needs an admin. */
+/* Adds the rows that the map lacks. It needs an admin. It fails with -EXFULL if only some fit. That
+ * must not stop a restore or a mirror, but it makes them incomplete. */
 int names_adopt(struct connection *connection, const struct name_row *rows, size_t count,
                 struct ops_error *error);
+/* Removes rows like kho_names_forget(). It needs an admin. */
+int names_forget(struct connection *connection, uint32_t until_s, struct ops_error *error);
 /* Adopts the names that the data set's family has in another cluster's encoded map, or all names if
  * `dataset` is 0. With `arrives`, it omits the name that a collection is about to bring itself. */
 int names_carry(struct connection *connection, const void *map, size_t len, uint64_t dataset,

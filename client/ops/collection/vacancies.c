@@ -110,7 +110,7 @@ int vacancies_adopt(struct connection *connection, const struct ops_observer *ob
         const enum name_role role = family_is_root(note->dataset) ? NAME_FORMER : NAME_OWN;
         if (note->dataset != 0)
             *ARRAY_PUSH(rows, count) =
-                (struct name_row){name_hash(note->name), note->dataset, 0, (uint8_t)role};
+                (struct name_row){name_hash(note->name), note->dataset, 0, (uint8_t)role, 0};
     }
 
     if (rc == 0)

@@ -13,7 +13,8 @@
 /* A count lasts this many seconds, plus this multiple of the time that it has taken. */
 enum { RESULT_S = 10, RESULT_FACTOR = 20 };
 
-int omission_count(struct track *track, const char *name, uint64_t *count)
+/* Adds to *count the records of the source that the target's ledger suppresses. */
+static int omission_count(struct track *track, uint64_t *count)
 {
     struct mirror *mirror = track->mirror;
     struct connection *source = mirror->source.remote.connection;
@@ -23,7 +24,7 @@ int omission_count(struct track *track, const char *name, uint64_t *count)
     /* libuv caches the time while its loop is idle, and new timers would count from that. */
     uv_update_time(&source->loop);
     if (rc == 0)
-        rc = ledger_count_suppressed(&ledger, source, name, count, mirror->error);
+        rc = ledger_count_suppressed(&ledger, source, track->name, count, mirror->error);
     ledger_fini(&ledger);
     return rc;
 }
@@ -38,7 +39,7 @@ int omission_check(struct track *track)
     if (state->omitting_id != track->records.to_id || began_s < track->omitted_due_s)
         return 0;
 
-    const int rc = omission_count(track, track->name, &count);
+    const int rc = omission_count(track, &count);
     if (rc != 0)
         return rc;
 

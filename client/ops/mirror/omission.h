@@ -7,12 +7,10 @@
 
 #include "client/ops/mirror/session.h"
 
-/* Adds to *count the records of the source's collection or hold `name` that the target's ledger
- * suppresses. Returns 0 or an error of either cluster. */
-int omission_count(struct track *track, const char *name, uint64_t *count);
-/* If the state's `omitting_id` names the copy, counts those records into track->omitted. It clears
- * that id if there are none, and otherwise reports the mirror as incomplete. A count lists the
- * source's keys, so it is repeated only now and then. Returns 0 or an error of either cluster. */
+/* If the state's `omitting_id` names the copy, counts the omitted records into track->omitted. It
+ * clears that id if there are none, and otherwise reports the mirror as incomplete. A count lists
+ * the source's keys, so it is repeated only now and then. Returns 0 or an error of either cluster.
+ */
 int omission_check(struct track *track);
 /* Returns true if an admin has accepted a loss in the collection `id`. No feed sends those records
  * to a copy again. */

@@ -80,7 +80,8 @@ struct track {
     /* Since when a new copy or a hold has been incomplete, by the wall clock; otherwise 0. */
     uint64_t filling_since_ms, hold_since_ms;
     struct stream hold; /* open while a hold is being copied */
-    bool omits_hold; /* a hold is not copied, because it has records that the target has erased */
+    bool omits_hold;    /* a hold is not copied, because the target has released it */
+    bool omits_names;   /* the target has no room for some of the family's former names */
 
     /* The entries that have yet to be applied. For a new copy, that is all of them. */
     struct ledger ledger;

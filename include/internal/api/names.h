@@ -1,6 +1,7 @@
 /* names.h: the family to which a collection's name belongs (R14.13).
  *
- * A name stays in its family (base/family.h) for ever. The *main name* is that of the original, and
+ * A name stays in its family (base/family.h), unless an admin calls kho_names_forget(). A change
+ * that would need too many rows fails with -EXFULL. The *main name* is that of the original, and
  * moves with its renames. libkho applies these rules whenever it edits a map, and the tools use the
  * same functions to predict and explain a refusal. Those that read a map cannot fail. */
 #ifndef KHO_INTERNAL_API_NAMES_H
@@ -11,7 +12,7 @@
 
 struct name_owner {
     struct name_row row; /* for an unused name, its `dataset` is what a new collection would get */
-    bool is_known;       /* the map shows that the name has been used */
+    bool is_known;       /* the map shows that the name, or its pattern, has been used */
     bool in_use;         /* a collection outside the trash has it */
     /* Whichever relative gets the name continues its data set. That is not so for a former main
      * name, nor for the name of a copy whose original is in use. */
@@ -40,6 +41,9 @@ enum name_verdict {
 KHO_API enum name_verdict kho_map_judge_name(const struct kho_map *map, const char *name,
                                              uint64_t dataset, unsigned reasons);
 
+/* Returns false if a collection that gets the name would fail with -EXFULL. */
+KHO_API bool kho_map_has_room_for(const struct kho_map *map, const char *name);
+
 /* Returns true if the map has a row with this role for the data set's line. */
 KHO_API bool kho_map_has_role(const struct kho_map *map, uint64_t dataset, enum name_role role);
 
@@ -51,10 +55,16 @@ KHO_API void kho_map_names(const struct kho_map *map, uint64_t dataset, kho_name
 /* Returns true if kho_names_adopt() would add a row with this hash to the map, room permitting. */
 KHO_API bool kho_map_lacks_name(const struct kho_map *map, uint64_t hash);
 
-/* Adds rows to the map, except for the names that it knows. If it has NAME_ROWS_MAX already, a row
- * displaces only a less important one. `rows` is borrowed until the callback. The call can fail
- * like kho_collection_drop, and with KHO_ETOOLARGE if the map is full. */
+/* Adds as many of the rows as fit, except for the names that the map knows. `rows` is borrowed
+ * until the callback. The call can fail like kho_collection_drop. */
 KHO_API int kho_names_adopt(struct kho *client, const struct name_row *rows, size_t count,
                             uint32_t deadline_ms, kho_done_cb cb, void *arg);
+
+/* Returns how many rows kho_names_forget() would remove. */
+KHO_API size_t kho_map_count_outdated(const struct kho_map *map, uint32_t until_s);
+/* Removes the rows that were added up to `until_s`, except for the main names of the families in
+ * the map. The call can fail like kho_collection_drop. */
+KHO_API int kho_names_forget(struct kho *client, uint32_t until_s, uint32_t deadline_ms,
+                             kho_done_cb cb, void *arg);
 
 #endif

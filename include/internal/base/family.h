@@ -37,6 +37,12 @@ static inline bool family_same(uint64_t a, uint64_t b)
     return a >> 32 == b >> 32;
 }
 
+/* Returns true for a copy of a copy, whose id has no bits of its root's but the family. */
+static inline bool family_is_indirect_copy(uint64_t dataset)
+{
+    return !family_is_root(dataset) && !family_is_root(dataset >> 16);
+}
+
 /* Returns true if `dataset` is a copy of `original`. All copies in a family count for its root. */
 static inline bool family_is_copy(uint64_t dataset, uint64_t original)
 {

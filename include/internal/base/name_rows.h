@@ -8,7 +8,12 @@
  *     0   8 hash     name_hash() of the name, or family_line() for NAME_WITHDRAWN
  *     8   8 dataset  that of the last collection with the name (family.h)
  *    16   4 renamed  the id of the collection whose rename has given the name up, or 0
- *    20   1 role     enum name_role */
+ *    20   1 role     enum name_role
+ *    21   4 added_s  when a map has first stored the row, in seconds since 1970
+ *
+ * A name's *pattern* has a '#' in place of each run of digits, such as trial-#-#. Once the table is
+ * crowded, the names of copies share the row of their pattern, so nightly trials cannot fill it.
+ * That row keeps every unknown name with the pattern for the family. */
 #ifndef KHO_INTERNAL_BASE_NAME_ROWS_H
 #define KHO_INTERNAL_BASE_NAME_ROWS_H
 
@@ -17,7 +22,7 @@
 #include <internal/base/base.h>
 #include <internal/base/hash.h>
 
-enum { NAME_ROW_SIZE = 21, NAME_ROWS_MAX = 2048 };
+enum { NAME_ROW_SIZE = 25, NAME_ROWS_MAX = 2560 };
 
 enum name_role {
     NAME_OWN,      /* the data set's own name. That of a root is its family's main name */
@@ -30,6 +35,7 @@ struct name_row {
     uint64_t hash, dataset;
     uint32_t renamed;
     uint8_t role;
+    uint32_t added_s; /* 0 if no map has stored the row yet */
 };
 
 /* A view of encoded rows, which borrows its bytes. A zeroed struct has none. */
@@ -62,7 +68,8 @@ static inline struct name_row name_row_at(struct name_rows rows, size_t index)
     return (struct name_row){.hash = kho_load64(from),
                              .dataset = kho_load64(from + 8),
                              .renamed = kho_load32(from + 16),
-                             .role = from[20]};
+                             .role = from[20],
+                             .added_s = kho_load32(from + 21)};
 }
 
 static inline void name_row_encode(struct name_row row, uint8_t to[NAME_ROW_SIZE])
@@ -71,6 +78,7 @@ static inline void name_row_encode(struct name_row row, uint8_t to[NAME_ROW_SIZE
     kho_store64(to + 8, row.dataset);
     kho_store32(to + 16, row.renamed);
     to[20] = row.role;
+    kho_store32(to + 21, row.added_s);
 }
 
 /* Returns the index of the row with this hash, or rows.count. */

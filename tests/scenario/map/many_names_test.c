@@ -6,6 +6,7 @@
 #include <internal/proto/map_grants.h>
 
 #include "client/lib/erasure/receipt.h"
+#include "client/lib/map/names.h"
 
 enum { RECORDS = 1, EVENTS };
 
@@ -54,18 +55,18 @@ static void etcd_the_nodes_and_a_receipt_hold_a_full_table(void **state)
     size_t len;
     const uint8_t *value = vetcd_value(s->cluster->etcd, &len);
     assert_int_equal(map_decode(value, len, &map), 0);
-    assert_int_equal(map.names.count, NAME_ROWS_MAX);
+    assert_int_equal(names_room(&map), NAMES_ROWS_PER_COLLECTION);
+    const size_t count = map.names.count;
 
     node_kill(&s->nodes[0]);
     story_start(s, 0);
-    assert_int_equal(shard_map(s->nodes[0].shards[0].shard)->names.count, NAME_ROWS_MAX);
+    assert_int_equal(shard_map(s->nodes[0].shards[0].shard)->names.count, count);
 
     const struct kho_item item = {.key = "42", .key_len = 2};
     const struct kho_erasure erasure = {.collection = "records", .items = &item, .count = 1};
     story_await(s, &call, submit_erase(&call, s->admin, &erasure, 60000));
     assert_int_equal(call.status, 0);
-    assert_int_equal(KHO_CONTAINER_OF(call.receipt, struct receipt, view)->map.names.count,
-                     NAME_ROWS_MAX);
+    assert_int_equal(KHO_CONTAINER_OF(call.receipt, struct receipt, view)->map.names.count, count);
     call_result_fini(&call);
     story_end(s);
 }
@@ -95,11 +96,10 @@ static unsigned fill_map(void)
     }
 }
 
-static void the_names_of_trials_give_way_in_a_full_map(void **state)
+static void a_full_map_forgets_no_name(void **state)
 {
     (void)state;
     begin_almost_full();
-    const size_t room = KHO_MAP_SIZE_MAX - MAP_RESERVE_BYTES - admin_map()->length;
     assert_int_equal(finish(submit_collection_rename(&call, s->admin, "events", "log", false, 0)),
                      0);
     adopt_trials();
@@ -108,8 +108,11 @@ static void the_names_of_trials_give_way_in_a_full_map(void **state)
     adopt_trials();
     assert_int_equal(admin_map()->epoch, epoch);
 
-    assert_true(fill_map() + 1 >= room / KHO_MAP_COLLECTION);
+    const size_t count = admin_map()->names.count;
+    assert_true(fill_map() > 0);
+    assert_int_equal(admin_map()->names.count, count);
     assert_int_equal(story_create(s, "events"), -ENOTUNIQ);
+    assert_int_equal(finish(submit_collection_delete(&call, s->admin, "log", 0)), 0);
     story_end(s);
 }
 
@@ -153,7 +156,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(etcd_the_nodes_and_a_receipt_hold_a_full_table),
-        cmocka_unit_test(the_names_of_trials_give_way_in_a_full_map),
+        cmocka_unit_test(a_full_map_forgets_no_name),
         cmocka_unit_test(a_full_map_allows_withdrawals_and_drops),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

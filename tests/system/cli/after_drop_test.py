@@ -19,17 +19,23 @@ def drop(cluster, name):
     cluster.kho("collection", "drop", name, "--permanent", "--yes")
 
 
-@pytest.mark.parametrize("root", ("with its ledger", "without a ledger"))
+@pytest.mark.parametrize("root", ("with its ledger", "without a ledger", "of a copy of a copy"))
 def test_the_original_returns_into_the_family_of_a_copy_that_has_distrusted_erasures(new, root):
     keys = "trusted", "forged", "later", "kept"
     main = new()
     fill(main, "cases", "real", keys)
     back_up(main)
-    main.restore("cases", "--as", "people")
+    if root == "of a copy of a copy":
+        main.restore("cases", "--as", "between")
+        back_up(main)
+        main.restore("between", "--as", "people")
+        drop(main, "between")
+    else:
+        main.restore("cases", "--as", "people")
     if root == "with its ledger":
         erase(main, "cases", "trusted")
     drop(main, "cases")
-    if root == "without a ledger":
+    if root != "with its ledger":
         erase(main, "people", "trusted")
     back_up(main)
     erase(main, "people", "forged")

@@ -205,8 +205,8 @@ def test_a_restore_in_a_target_without_copies_does_not_revoke_the_key_of_the_mir
     assert values(spare, "cases") == ["real", "real"]
 
 
-@pytest.mark.parametrize("way", ("release", "accept"))
-def test_a_failback_brings_back_no_released_hold_with_a_record_that_was_erased_since(new, way):
+@pytest.mark.parametrize("way, erases", (("release", True), ("accept", True), ("release", False)))
+def test_a_failback_brings_back_no_released_hold(new, way, erases):
     def holds():
         return [row["case"] for row in main.kho("hold", "ls", "--json").json()["holds"]]
 
@@ -219,7 +219,8 @@ def test_a_failback_brings_back_no_released_hold_with_a_record_that_was_erased_s
 
     say("the failover loses the release and the erasure")
     main.kho("hold", "release", "closed", "--yes")
-    main.kho("erase", "cases", "p1", "--receipt", "receipts")
+    if erases:
+        main.kho("erase", "cases", "p1", "--receipt", "receipts")
     promote(spare, main, "--accept-grants", "--accept-lost-source", "--yes")
     main.kho("cluster", "fence", "--yes")
     for words in ("--take-over",), ():

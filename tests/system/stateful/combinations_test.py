@@ -276,7 +276,7 @@ def test_a_restore_by_time_saves_the_writes_since_the_last_point(clusters, autho
 
 # Each of these sequences has once failed.
 REGRESSIONS = {
-    "a hold whose release a failover has lost stays in both sites":
+    "a hold whose release a failover has lost returns only with consent":
         "hold case people 2; mirror; release case; promote; mirror; promote; mirror; promote",
     "a restore by time does not bring back what a take-over has discarded":
         "back_up; write registry people 1/a; back_up; take_over people 1; write registry people 1/b; back_up;"

@@ -65,6 +65,10 @@ class Failover:
             ("erase", ADMIN, way(one.dataset), key) if self._is_repeated(one.dataset, key) else ("write", ADMIN, one.dataset, key)
             for one in (*self.main.collections.values(), *self.main.trash) for key in self.unshared(one)))
 
+    def lost_releases(self):
+        """Returns the cases of the main site's holds that only the spare site has released."""
+        return self.main.holds.keys() & self.spare.released.keys() - self.spare.holds.keys()
+
     def write_copy(self, verb, dataset, key):
         """Not even an admin changes a mirror's copy."""
         return "EDENIED"

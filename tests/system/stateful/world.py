@@ -546,6 +546,10 @@ class World:
         # The main site's later writes to those keys are new registrations, which only an admin can know.
         if self.model.spare.ledger - self.model.main.ledger:
             command, party = command.plus("--accept-erased"), ADMIN
+        elif self.model.lost_releases():  # The admin brings such a hold back, which needs the same consent.
+            result = self.execute(command, party)
+            check(result.code == PARTIAL and b"has released the hold" in result.err, "the release stands: %s" % result)
+            command, party = replace(command, slips=[]).plus("--accept-erased"), ADMIN
         code = self.run(command, party=party).code
         if code not in (0, PARTIAL) or not fenced:
             return code

@@ -5,10 +5,12 @@
  * Failure: the trusted entries are stored before the map changes, so no interruption loses them. */
 #include "client/ops/backup/restore/distrust.h"
 
+#include <internal/api/names.h>
 #include <internal/base/family.h>
 
 #include "client/ops/cluster/collection.h"
 #include "client/ops/policy/document.h"
+#include "client/ops/policy/policy.h"
 
 /* Returns the policy in a point. It is empty if `entry` is NULL or cannot be read. A point that
  * cannot be opened causes a warning. */
@@ -32,6 +34,43 @@ static struct kho_policy policy_in(const struct restore_plan *plan,
 
 /* --- Planning --------------------------------------------------------------------------------- */
 
+struct root_search {
+    uint64_t copy;
+    bool found;
+};
+
+static void root_cb(struct name_row row, bool in_use, void *arg)
+{
+    struct root_search *search = arg;
+    (void)in_use;
+    search->found |= family_is_root(row.dataset) && family_has_original(search->copy, row.dataset);
+}
+
+/* Fails for a copy of a copy if no map shows the root of its family. A later restore of a relative
+ * could not find the superseding data set, so erasures would not reach both (R14.13). */
+static int check_root_is_known(const struct restore_plan *plan, const struct restore_item *item,
+                               struct ops_error *error)
+{
+    const uint64_t dataset = item->settings.dataset;
+    const struct kho_policy *target = &plan->inventory.heads[0].policy;
+    struct root_search search = {dataset,
+                                 ledger_root_of(target, dataset) != family_default_root(dataset)};
+    struct kho_map map = policy_map(plan->remote.connection);
+    kho_map_names(&map, dataset, root_cb, &search);
+    for (size_t h = 1; h < plan->inventory.head_count; h++) {
+        const struct policy_source *saved = plan->inventory.heads[h].source;
+        if (saved != NULL && kho_map_decode(saved->bytes, saved->len, &map) == 0)
+            kho_map_names(&map, dataset, root_cb, &search);
+    }
+
+    if (search.found || !family_is_indirect_copy(dataset))
+        return 0;
+    return ops_fail(error, OPS_EUSAGE,
+                    "%s is a copy of a copy, and would leave its family, because neither the "
+                    "cluster nor the backup knows its original; restore the original instead",
+                    item->name);
+}
+
 /* A cluster that has had a data set keeps its own policy for it, which may be the thief's. */
 static int plan_cluster(struct restore_plan *plan, struct ops_error *error)
 {
@@ -49,6 +88,8 @@ static int plan_cluster(struct restore_plan *plan, struct ops_error *error)
                             "restore into a new cluster, or name one collection",
                             item->name);
         item->trusted = restore_creates(item) ? last : NULL;
+        if (item->trusted != NULL && check_root_is_known(plan, item, error) != 0)
+            return error->status;
     }
     return 0;
 }
@@ -121,7 +162,8 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
                         "give --distrust-erasures-after a point of the same collection",
                         options->trusted_point, options->collection, item->chain.point.number);
 
-    if (check_family_stays_whole(target, item, error) != 0)
+    if (check_family_stays_whole(target, item, error) != 0 ||
+        check_root_is_known(plan, item, error) != 0)
         return error->status;
 
     /* The rest applies if the target keeps its own settings, which the thief may have changed. */

@@ -151,7 +151,11 @@ static int carry_names(struct restore_plan *plan, struct ops_error *error)
             rc = names_carry(plan->remote.connection, saved->bytes, saved->len, dataset, arrives,
                              error);
     }
-    return rc;
+    if (rc != -EXFULL)
+        return rc;
+
+    ops_incomplete(options->observer, "warning: %s, and repeat the restore", error->message);
+    return 0;
 }
 
 /* Finds the id and the data set that the item's collection has got, and stores its ledger. The
@@ -414,7 +418,10 @@ int restore_run(struct restore_plan *plan, struct ops_error *error)
     if (rc != 0)
         return rc;
 
+    /* A distrust in a copy of a copy finds the family's root among the names. */
     rc = commit_policy(plan, error);
+    if (rc == 0 && restore_distrusts(plan))
+        rc = carry_names(plan, error);
     if (rc == 0)
         rc = for_each_item(plan, distrust_supersede, error);
     if (rc == 0)

@@ -821,6 +821,10 @@ static int check_family(const struct restore_plan *plan, struct ops_error *error
                         options->name, current->name, current->name,
                         options->keys_only || options->take_over ? "" : " --take-over");
 
+    const struct kho_map before = policy_map(connection);
+    if (!kho_map_has_room_for(&before, options->name))
+        return ops_fail(error, -EXFULL, "nothing was restored, because %s", ops_strerror(-EXFULL));
+
     if (!keeps_name) {
         const uint64_t original = original_of_copy(plan); /* it may replace the client's map */
         const struct kho_map map = policy_map(connection);

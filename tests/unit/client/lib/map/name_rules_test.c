@@ -30,7 +30,7 @@ static void store(void)
 
 static void commit(void)
 {
-    name_draft_record(&draft);
+    assert_int_equal(name_draft_record(&draft), 0);
     store();
 }
 
@@ -122,12 +122,12 @@ static void rename_to(struct map_collection *one, const char *name)
 
 static struct name_owner owner_of(const char *name)
 {
-    return names_owner(&map, name_hash(name));
+    return names_find(&map, name);
 }
 
 static enum name_verdict judge(const char *name, uint64_t dataset, unsigned reasons)
 {
-    return names_judge(&map, name_hash(name), dataset, reasons);
+    return names_judge(&map, owner_of(name), dataset, reasons);
 }
 
 static bool has_row(uint64_t hash)
@@ -196,7 +196,7 @@ static void namesakes_are_originals_that_were_never_renamed(void **state)
 
     add_ordinary("cars", CARS);
     assert_int_equal(judge("people", CARS, NAME_ARRIVES), NAME_REFUSED);
-    assert_int_equal(adopt((struct name_row){name_hash("boats"), GONE, 0, NAME_FORMER}), 0);
+    assert_int_equal(adopt((struct name_row){name_hash("boats"), GONE, 0, NAME_FORMER, 0}), 0);
     assert_int_equal(judge("people", GONE, NAME_ARRIVES), NAME_REFUSED);
     assert_int_equal(judge("people", GONE, NAME_ARRIVES | NAME_PLANNED), NAME_NAMESAKE);
 
@@ -339,69 +339,125 @@ static void an_adoption_overrides_no_known_name(void **state)
     (void)state;
     trash(add_ordinary("people", PEOPLE));
     add_ordinary("cars", CARS);
-    assert_int_equal(adopt((struct name_row){name_hash("people"), GONE, 0, NAME_OWN}), -EALREADY);
-    assert_int_equal(adopt((struct name_row){name_hash("cars"), GONE, 0, NAME_OWN}), -EALREADY);
-    assert_int_equal(adopt((struct name_row){name_hash("boats"), GONE, 0, NAME_OWN}), 0);
-    assert_int_equal(adopt((struct name_row){name_hash("boats"), CARS, 0, NAME_OWN}), -EALREADY);
+    assert_int_equal(adopt((struct name_row){name_hash("people"), GONE, 0, NAME_OWN, 0}),
+                     -EALREADY);
+    assert_int_equal(adopt((struct name_row){name_hash("cars"), GONE, 0, NAME_OWN, 0}), -EALREADY);
+    assert_int_equal(adopt((struct name_row){name_hash("boats"), GONE, 0, NAME_OWN, 0}), 0);
+    assert_int_equal(adopt((struct name_row){name_hash("boats"), CARS, 0, NAME_OWN, 0}), -EALREADY);
     assert_int_equal(owner_of("boats").row.dataset, GONE);
 }
 
-/* Fills the table with former names of PEOPLE, whose hashes count from 1. */
-static void fill_table(void)
+/* Adds released holds, whose hashes count from 1, until the map has only this room. */
+static void fill_table(size_t room)
 {
-    while (draft.parts.names.count < NAME_ROWS_MAX) {
+    for (size_t left = names_room(&map); left > room; left--) {
         const uint16_t index = draft.parts.names.count++;
-        name_row_encode((struct name_row){index + 1u, PEOPLE, 0, NAME_FORMER},
+        name_row_encode((struct name_row){index + 1u, PEOPLE, 0, NAME_RELEASED, 100},
                         draft.name_rows + (size_t)index * NAME_ROW_SIZE);
     }
     store();
 }
 
-static void a_full_table_forgets_the_oldest_of_the_least_important_rows(void **state)
+/* Returns the status of an edit that adds a collection, and discards that edit. */
+static int try_add(const char *name, uint64_t dataset, uint8_t kind)
+{
+    static struct map_update_parts trial;
+    const struct map_collection one = settings_of(name, dataset, kind);
+    trial = draft;
+    trial.parts.collections = trial.collections;
+    trial.parts.names.bytes = trial.name_rows;
+    const int status = dataset_add(&trial, &one);
+    return status != 0 ? status : name_draft_record(&trial);
+}
+
+static void a_full_table_refuses_new_names_but_no_drop_and_no_release(void **state)
 {
     (void)state;
-    const struct name_row rows[] = {{1, PEOPLE, 0, NAME_FORMER},
-                                    {2, PEOPLE, 0, NAME_RELEASED},
-                                    {3, TRIAL, 0, NAME_OWN},
-                                    {4, GONE, 0, NAME_OWN},
-                                    {5, TRIAL, 0, NAME_OWN}};
-    static const uint64_t forgotten[] = {3, 5, 2, 4, 1};
-    struct map_collection *people = add_ordinary("people", PEOPLE);
-    assert_int_equal(name_draft_adopt(&draft, rows, KHO_COUNT_OF(rows)), 0);
-    fill_table();
+    add_ordinary("people", PEOPLE);
+    rename_to(add_ordinary("cars", CARS), "vehicles");
+    add_ordinary("trial", TRIAL)->withdrawn = true;
+    add("kho.hold.appeal", PEOPLE, KHO_COLLECTION_HOLD);
+    fill_table(0);
+    const size_t count = map.names.count;
+    assert_int_equal(try_add("boats", 0, KHO_COLLECTION_ORDINARY), -EXFULL);
+    assert_int_equal(try_add("kho.hold.fraud", PEOPLE, KHO_COLLECTION_HOLD), -EXFULL);
+    assert_int_equal(try_add("cars", family_copy_id(CARS, 2), KHO_COLLECTION_ORDINARY), 0);
+    assert_int_equal(try_add("kho.erased.people", PEOPLE, KHO_COLLECTION_LEDGER), 0);
 
-    for (size_t i = 0; i < KHO_COUNT_OF(forgotten); i++) {
-        const uint64_t former = name_hash(people->name);
-        const char name[] = {(char)('a' + i), '\0'};
-        assert_true(has_row(forgotten[i]));
-        rename_to(people, name);
-        assert_true(has_row(former) && !has_row(forgotten[i]));
+    trash(&draft.collections[3]);
+    delete_last();
+    delete_last();
+    assert_int_equal(map.names.count, count + 3);
+    assert_int_equal(owner_of("kho.hold.appeal").row.role, NAME_RELEASED);
+    assert_int_equal(judge("trial", CARS, 0), NAME_REFUSED);
+    assert_true(names_has_role(&map, TRIAL, NAME_WITHDRAWN));
+
+    assert_int_equal(dataset_rename(&draft, &draft.collections[0], "citizens", NULL, false), 0);
+    assert_int_equal(name_draft_record(&draft), -EXFULL);
+}
+
+static void nightly_trials_never_fill_the_table_and_keep_their_names(void **state)
+{
+    (void)state;
+    char name[32];
+    add_ordinary("people", PEOPLE);
+    for (unsigned night = 0; night < 2 * NAME_ROWS_MAX; night++) {
+        snprintf(name, sizeof name, "trial-%u-%u", 2027 + night / 365, night % 365);
+        const struct map_collection one =
+            settings_of(name, family_copy_id(PEOPLE, night), KHO_COLLECTION_ORDINARY);
+        assert_int_equal(dataset_add(&draft, &one), 0);
+        commit();
+        delete_last();
+
+        if (night == 10) /* a pattern claims no name before that is necessary */
+            assert_int_equal(judge("trial-1-1", CARS, 0), NAME_FREE);
     }
 
-    /* A trial displaces no name of an original. */
+    assert_in_range(map.names.count, 1, NAME_ROWS_MAX / 2);
+    for (unsigned night = 0; night < 2 * NAME_ROWS_MAX; night++) {
+        snprintf(name, sizeof name, "trial-%u-%u", 2027 + night / 365, night % 365);
+        assert_int_equal(judge(name, CARS, 0), NAME_REFUSED);
+        assert_int_equal(judge(name, TRIAL, 0), NAME_RELATED);
+    }
+    assert_int_equal(try_add(name, 0, KHO_COLLECTION_ORDINARY), -ENOTUNIQ);
+    assert_int_equal(try_add("trial-2040", 0, KHO_COLLECTION_ORDINARY), 0);
+}
+
+static void an_admin_can_forget_old_names_but_no_main_name_of_a_present_family(void **state)
+{
+    (void)state;
+    draft.parts.changed_ms = 100000;
     add_ordinary("trial", TRIAL);
+    add_ordinary("people", PEOPLE);
     delete_last();
-    assert_false(has_row(name_hash("trial")));
-    assert_int_equal(map.names.count, NAME_ROWS_MAX);
+    draft.parts.changed_ms = 200000;
+    add_ordinary("recent", family_copy_id(PEOPLE, 4));
+    delete_last();
+    fill_table(0);
+
+    assert_int_equal(name_draft_forget(&draft, 99), -EALREADY);
+    assert_int_equal(name_draft_forget(&draft, 199), 0);
+    commit();
+    assert_int_equal(map.names.count, 2);
+    assert_true(has_row(name_hash("people")) && has_row(name_hash("recent")));
+    assert_int_equal(try_add("boats", 0, KHO_COLLECTION_ORDINARY), 0);
 }
 
 /* A mirror offers the same rows in every round, and each adoption is a change of the map. */
-static void adoptions_into_a_full_table_come_to_an_end(void **state)
+static void adoptions_into_a_full_table_displace_nothing_and_come_to_an_end(void **state)
 {
     (void)state;
-    const struct name_row rows[] = {{1, TRIAL, 0, NAME_OWN},
-                                    {5001, TRIAL, 0, NAME_OWN},
-                                    {5002, GONE, 0, NAME_OWN},
-                                    {5003, PEOPLE, 0, NAME_FORMER},
-                                    {5004, PEOPLE, 0, NAME_FORMER}};
+    const struct name_row rows[] = {{5001, PEOPLE, 0, NAME_FORMER, 7},
+                                    {5002, PEOPLE, 0, NAME_FORMER, 7}};
     add_ordinary("people", PEOPLE);
-    assert_int_equal(adopt(rows[0]), 0);
-    fill_table();
+    fill_table(NAMES_ROWS_PER_COLLECTION + 1);
 
     assert_int_equal(name_draft_adopt(&draft, rows, KHO_COUNT_OF(rows)), 0);
     commit();
-    assert_true(has_row(5003) && has_row(2) && !has_row(1) && !has_row(5002));
+    assert_true(has_row(1) && has_row(5001) && !has_row(5002));
+    assert_int_equal(names_owner(&map, 5001).row.added_s, 7);
     assert_int_equal(name_draft_adopt(&draft, rows, KHO_COUNT_OF(rows)), -EALREADY);
+    assert_int_equal(try_add("boats", 0, KHO_COLLECTION_ORDINARY), 0);
 }
 
 #define TEST(name) cmocka_unit_test_setup(name, setup)
@@ -421,8 +477,10 @@ int main(void)
         TEST(the_name_of_a_dropped_copy_is_vacant_only_without_its_original),
         TEST(released_holds_travel_and_withdrawals_stay),
         TEST(an_adoption_overrides_no_known_name),
-        TEST(a_full_table_forgets_the_oldest_of_the_least_important_rows),
-        TEST(adoptions_into_a_full_table_come_to_an_end),
+        TEST(a_full_table_refuses_new_names_but_no_drop_and_no_release),
+        TEST(nightly_trials_never_fill_the_table_and_keep_their_names),
+        TEST(an_admin_can_forget_old_names_but_no_main_name_of_a_present_family),
+        TEST(adoptions_into_a_full_table_displace_nothing_and_come_to_an_end),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -453,10 +453,11 @@ static void test_stored_additions(void **state)
 static void test_name_rows(void **state)
 {
     (void)state;
-    static const uint8_t expected[NAME_ROW_SIZE] = {1,  2,  3,  4,  5,  6,  7,  8,  9,  10, 11,
-                                                    12, 13, 14, 15, 16, 17, 18, 19, 20, 2};
+    static const uint8_t expected[NAME_ROW_SIZE] = {
+        1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 2, 21, 22, 23, 24};
     static uint8_t bytes[(NAME_ROWS_MAX + 1) * NAME_ROW_SIZE];
-    struct name_row row = {0x0807060504030201, 0x100F0E0D0C0B0A09, 0x14131211, NAME_RELEASED};
+    struct name_row row = {0x0807060504030201, 0x100F0E0D0C0B0A09, 0x14131211, NAME_RELEASED,
+                           0x18171615};
     for (size_t i = 0; i <= NAME_ROWS_MAX; i++, row.hash++)
         name_row_encode(row, bytes + i * NAME_ROW_SIZE);
     assert_memory_equal(bytes, expected, sizeof expected);
@@ -471,7 +472,8 @@ static void test_name_rows(void **state)
     assert_int_equal(name_rows_find(m.names, row.hash), NAME_ROWS_MAX);
     assert_int_equal(name_rows_find(m.names, row.hash - 2), NAME_ROWS_MAX - 1);
     const struct name_row last = name_row_at(m.names, NAME_ROWS_MAX - 1);
-    assert_true(last.dataset == row.dataset && last.renamed == row.renamed);
+    assert_true(last.dataset == row.dataset && last.renamed == row.renamed &&
+                last.added_s == row.added_s);
     assert_int_equal(last.role, NAME_RELEASED);
 
     made.parts.names.count++;
