@@ -29,8 +29,8 @@ int dataset_rename(struct map_update_parts *parts, struct map_collection *collec
 int dataset_quarantine(struct map_update_parts *parts, uint64_t dataset, bool quarantined);
 /* Moves a data set's collections, holds and copies to `successor`, quarantines that, and removes
  * the superseded ledgers, including those of a root that has left the map. That invalidates all
- * pointers to collections. Returns 0, -EALREADY, or KHO_ECHANGED if `successor` does not supersede
- * the data set. */
+ * pointers to collections. Returns 0, -EALREADY, KHO_ETOOLARGE, or KHO_ECHANGED if `successor` does
+ * not supersede the data set. */
 int dataset_supersede(struct map_update_parts *parts, uint64_t dataset, uint64_t successor);
 /* Call this when a mirror's copy has become LIVE. If it was the last, the copies in the trash count
  * as promoted too. Otherwise their later promotion would apply the source's outdated policy. */

@@ -201,6 +201,16 @@ static void name_visit(const struct map *map, uint64_t hash, kho_name_row_cb cb,
         cb(owner.row, false, arg);
 }
 
+/* Returns true if a row keeps a copy's name for its family already, through its pattern. */
+static bool pattern_covers(const struct map *map, const struct map_collection *one)
+{
+    const uint64_t pattern = names_pattern_hash(names_name_of(one));
+    const size_t index = name_rows_find(map->names, pattern);
+    return one->kind == KHO_COLLECTION_ORDINARY && !family_is_root(one->dataset) && pattern != 0 &&
+           index < map->names.count &&
+           family_akin(name_row_at(map->names, index).dataset, one->dataset);
+}
+
 void names_visit(const struct map *map, uint64_t dataset, kho_name_row_cb cb, void *arg)
 {
     for (size_t i = 0; i < map->names.count; i++) {
@@ -214,7 +224,7 @@ void names_visit(const struct map *map, uint64_t dataset, kho_name_row_cb cb, vo
         struct map_collection one;
         map_collection(map, i, &one);
         const char *name = names_name_of(&one);
-        if (dataset != 0 && !family_akin(one.dataset, dataset))
+        if ((dataset != 0 && !family_akin(one.dataset, dataset)) || pattern_covers(map, &one))
             continue;
 
         if (one.kind == KHO_COLLECTION_LEDGER && ledger_orphan_hash(name) != 0)

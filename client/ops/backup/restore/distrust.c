@@ -52,6 +52,9 @@ static int check_root_is_known(const struct restore_plan *plan, const struct res
                                struct ops_error *error)
 {
     const uint64_t dataset = item->settings.dataset;
+    if (!family_is_indirect_copy(dataset))
+        return 0;
+
     const struct kho_policy *target = &plan->inventory.heads[0].policy;
     struct root_search search = {dataset,
                                  ledger_root_of(target, dataset) != family_default_root(dataset)};
@@ -63,7 +66,7 @@ static int check_root_is_known(const struct restore_plan *plan, const struct res
             kho_map_names(&map, dataset, root_cb, &search);
     }
 
-    if (search.found || !family_is_indirect_copy(dataset))
+    if (search.found)
         return 0;
     return ops_fail(error, OPS_EUSAGE,
                     "%s is a copy of a copy, and would leave its family, because neither the "

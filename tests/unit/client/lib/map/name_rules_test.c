@@ -421,6 +421,12 @@ static void nightly_trials_never_fill_the_table_and_keep_their_names(void **stat
     }
     assert_int_equal(try_add(name, 0, KHO_COLLECTION_ORDINARY), -ENOTUNIQ);
     assert_int_equal(try_add("trial-2040", 0, KHO_COLLECTION_ORDINARY), 0);
+
+    /* A mirror's target would otherwise get a row for each night. */
+    unsigned counts[NAME_WITHDRAWN + 1] = {0};
+    trash(add_ordinary("trial-2050-1", TRIAL));
+    names_visit(&map, PEOPLE, count_cb, counts);
+    assert_int_equal(counts[NAME_OWN], map.names.count);
 }
 
 static void an_admin_can_forget_old_names_but_no_main_name_of_a_present_family(void **state)
