@@ -43,6 +43,7 @@ def test_a_full_table_refuses_new_names_until_an_admin_forgets_old_ones(new):
     main.kho("trash", "forget", "--yes", expect=USAGE)
     assert "no backup, export" in main.kho(*FORGET, expect=USAGE).text
     assert main.kho(*FORGET, "--yes", "--json").json()["forgotten"] > 2500
+    assert main.kho(*FORGET, "--yes", "--json").json() == {"code": "OK", "forgotten": 0, "changed": False}
     main.kho("collection", "create", "cars")
     for name in "citizens", "trial-1":
         assert "keeps the erasures" in main.kho("collection", "create", name, expect=FAILED).text
