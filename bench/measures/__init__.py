@@ -156,6 +156,7 @@ class Bench:
     before: str  # that of an earlier build, or the same
     size: float
     chart: str = None  # the file for a measure's chart
+    states: list = None  # the option --states
 
     def scaled(self, count):
         return max(1, round(count * self.size))

@@ -6,32 +6,37 @@ consumer has "followed" the feed. Failed calls are results. Only bad data, or a 
 
 import collections
 import dataclasses
+import itertools
 import os
 import sys
 import time
 from pathlib import Path
 
 from measures import Row, sustained_chart, version_of
-from measures.sustained_nodes import AUDIT_BYTES, MIB, RESERVE_BYTES, SEGMENT_BYTES, SHARDS, Phase, start_nodes
+from measures.sustained_nodes import NAMES, Phase, start_nodes
+from measures.sustained_plan import Load, plan_node
 
-RECORDS = 1_800_000
-RECORDS_MIN = 12_288  # WORKER_RECORDS_MIN of bench/sustained/worker.h
-STORED_BYTES = 1100  # about what a record of the load takes in the log
 LIVE_SHARE, OVERWRITES, DATA_OVER_CACHE = 0.7, 2, 10
 FRESH_LIVE_SHARE = 0.1
-WARM_UP_S = 10
+WARM_UP_S, LONE_PUTS_S = 10, 10
 SECONDS = {"fresh": 40, "aged": 80, "followed": 80}
 SECONDS_MIN = 4  # On a busy machine, a shorter phase may complete no call.
 
-# What a node needs even without records: for each shard, the segments that it writes, prepares and compacts.
-FIXED_DISK_BYTES = RESERVE_BYTES + AUDIT_BYTES + SHARDS * 3 * SEGMENT_BYTES
-# The formula of node/doc/sizing.md leaves some memory to the cache. A secured shard does not start below the minimum.
-SHARD_MEMORY_BYTES, KEY_MEMORY_BYTES, SHARD_MEMORY_BYTES_MIN = 104 * MIB, 62, 109 * MIB
-
-# The goals are ratios to fresh nodes.
-SENT_GOAL, WRITTEN_GOAL = 1.1, 3.0
+SENT_GOAL = 1.1  # over fresh nodes
 # A put succeeds with two copies, so a build that abandons the third would seem to send and write less.
-STORED_GOAL = 0.99
+REPAIRED_GOAL = 0.01
+
+
+@dataclasses.dataclass(frozen=True)
+class Case:
+    """One measure. Its name starts the names of its rows."""
+    name: str
+    load: Load = Load()
+    live_share: float = LIVE_SHARE  # of the usable space
+    states: tuple = "fresh", "aged"  # unless --states selects others
+    written_goal: float = 2.2  # over fresh nodes
+    cpu_goal: float = 1.3  # over fresh nodes, without a consumer
+    gain_goal: float = 1.35  # the rates of aged nodes, over those of release 0.5.0
 
 
 @dataclasses.dataclass
@@ -41,12 +46,19 @@ class State:
     seconds: int  # after which the workers started no more calls
     hit_percent: float
     written_bytes: int  # by all nodes
-    stored_records: int  # by the node that has stored the fewest
+    cpu_s: float  # of all nodes
+    repaired_records: int  # that a repair has copied afterwards
+    unrepaired_puts: int  # the records that had been put since the previous repair
 
     def timed_totals(self):
         """Returns the totals of each second until the workers were told to stop."""
         end = next(number for number, total in enumerate(self.phase.totals) if total["seconds"] >= self.seconds)
         return self.phase.totals[:end + 1]
+
+    def stalled_seconds(self):
+        """Returns the seconds without any put. The first one does not count, because the workers connect in it."""
+        return sum(round(end["seconds"] - start["seconds"])
+                   for start, end in itertools.pairwise(self.timed_totals()) if end["put"] == start["put"])
 
     def figures(self):
         """Returns the value and the unit of each figure, by its name."""
@@ -58,7 +70,16 @@ class State:
                 "get.p99": (summary["get"]["p99_ms"], "ms"),
                 "hits": (self.hit_percent, "%"),
                 "sent": (summary["sent_bytes"] / put_bytes, "per byte put"),
-                "written": (self.written_bytes / put_bytes, "per byte put")}
+                "written": (self.written_bytes / put_bytes, "per byte put"),
+                "cpu": (self.cpu_s * 1e6 / (summary["put"]["records"] or 1), "µs per put")}
+
+
+@dataclasses.dataclass
+class Results:
+    """What one build has shown."""
+    states: dict = dataclasses.field(default_factory=dict)  # the States by their names
+    delays: dict = dataclasses.field(default_factory=dict)  # of aged nodes: the value and the unit by the figure's name
+    untimed_failures: collections.Counter = dataclasses.field(default_factory=collections.Counter)
 
 
 def check_counters(label, state):
@@ -82,12 +103,12 @@ def check_data(label, summary):
 class Trial:
     """The phases of the load on one cluster. It checks the data that each of them reads."""
 
-    def __init__(self, bench, nodes, name):
+    def __init__(self, bench, nodes, name, untimed_failures):
         self.bench, self.nodes, self.name = bench, nodes, name
         self.empty = nodes.stats()
         self.phases = []
-        self.untimed_failures = collections.Counter()
-        self.cache_bytes = 0
+        self.untimed_failures = untimed_failures
+        self.cache_bytes = self.unrepaired_puts = 0
 
     def run(self, phase, activity, seconds=None):
         label = f"{self.name}, {activity}"
@@ -95,6 +116,7 @@ class Trial:
         check_data(label, result.summary)
 
         self.phases.append(result)
+        self.unrepaired_puts += result.summary["put"]["records"]
         print(f"{label}: {len(result.totals)} s, {sum(result.failures().values()):,} failed calls", file=sys.stderr)
         return result
 
@@ -103,11 +125,24 @@ class Trial:
         self.untimed_failures.update(result.failures())
         return result
 
+    def load(self):
+        library = self.run_untimed("write", "loading").summary["library"]
+        if library not in version_of(self.nodes.programs).split():
+            raise RuntimeError(f"the load has used libkho {library} instead of that of {self.nodes.programs}")
+
+    def repair(self):
+        """Returns the records that a repair copies, and those that have been put since the previous one."""
+        began, (code, copied) = time.monotonic(), self.nodes.repair()
+        print(f"{self.name}, repairing: {time.monotonic() - began:.0f} s, {code}", file=sys.stderr)
+        if code != "OK":
+            self.untimed_failures[f"repair.{code}"] += 1
+
+        puts, self.unrepaired_puts = self.unrepaired_puts, 0
+        return copied, puts
+
     def warm_up(self):
         # A replica that has refused writes is behind. In production, the repair daemon would have seen to that.
-        began, code = time.monotonic(), self.nodes.repair()
-        print(f"{self.name}, repairing: {time.monotonic() - began:.0f} s, {code}", file=sys.stderr)
-
+        self.repair()
         self.run_untimed("mix", "warming up", self.bench.scaled(WARM_UP_S))
 
     def measure(self, state):
@@ -115,32 +150,26 @@ class Trial:
             return sum(new[name] - old[name] for old, new in zip(before, after))
 
         seconds = max(self.bench.scaled(SECONDS[state]), SECONDS_MIN)
-        before, written = self.nodes.stats(), sum(self.nodes.disk_bytes("write"))
+        before, written, cpu_s = self.nodes.stats(), sum(self.nodes.disk_bytes("write")), self.nodes.cpu_seconds()
         if state == "followed":
             phase = self.run("follow", "measuring with a consumer", seconds)
         else:
             phase = self.run("mix", "measuring", seconds)
-        written, after = sum(self.nodes.disk_bytes("write")) - written, self.nodes.stats()
+        written, cpu_s = sum(self.nodes.disk_bytes("write")) - written, self.nodes.cpu_seconds() - cpu_s
+        after = self.nodes.stats()
 
         # The nodes do not report the size of their caches. All memory that they have gained outside the index bounds it.
         for empty, full in zip(self.empty, after):
             gained = (full["memory_bytes"] - full["index_bytes"]) - (empty["memory_bytes"] - empty["index_bytes"])
             self.cache_bytes = max(self.cache_bytes, gained)
 
-        stored = min(new["records_written"] - old["records_written"] for old, new in zip(before, after))
-        result = State(phase, seconds, 100 * growth("cache_hits") / (growth("reads") or 1), written, stored)
+        result = State(phase, seconds, 100 * growth("cache_hits") / (growth("reads") or 1), written, cpu_s, *self.repair())
         check_counters(f"{self.name}, {state}", result)
         return result
 
 
-def start_sized_nodes(bench, programs, live_share):
-    """Returns a context manager for nodes whose records will take that share of their disks. With few records, the
-    disks must be larger than that."""
-    records = max(bench.scaled(RECORDS), RECORDS_MIN)
-    live_bytes = records * STORED_BYTES
-    disk_bytes = max(round(live_bytes / live_share), live_bytes + FIXED_DISK_BYTES)
-    memory_bytes = max(SHARDS * SHARD_MEMORY_BYTES + records * KEY_MEMORY_BYTES, SHARDS * SHARD_MEMORY_BYTES_MIN)
-    return start_nodes(programs, bench.programs, records, memory_bytes, disk_bytes)
+def start_planned_nodes(bench, programs, load, plan, names=NAMES):
+    return start_nodes(programs, bench.programs, plan.records, plan.memory_bytes, plan.disk_bytes, names, plan.shards, load=load)
 
 
 def failure_rows(name, failures, goal):
@@ -149,59 +178,84 @@ def failure_rows(name, failures, goal):
         yield Row(f"{name}.failed.{cause}", calls, "calls")
 
 
-def state_rows(name, states):
-    """Yields the figures of the aged states beside those of the fresh one, and the failed calls of all three."""
-    fresh, goals = states["fresh"].figures(), {"sent": SENT_GOAL, "written": WRITTEN_GOAL}
-    yield from failure_rows(f"{name}.fresh", states["fresh"].phase.failures(), 0)
-
-    for state in "aged", "followed":
-        for figure, (value, unit) in states[state].figures().items():
-            yield Row(f"{name}.{state}.{figure}", value, unit, fresh[figure][0], "fresh nodes", at_most=goals.get(figure))
-        yield from failure_rows(f"{name}.{state}", states[state].phase.failures(), 0)
-
+def state_rows(name, case, states):
+    """Yields the figures of each state. Those of aged nodes have fresh ones as their baseline, if these have run."""
     for state, result in states.items():
-        yield Row(f"{name}.{state}.stored", result.stored_records, "records", result.phase.summary["put"]["records"], "those put",
-                  at_least=STORED_GOAL)
+        goals = {"sent": SENT_GOAL, "written": case.written_goal, "cpu": case.cpu_goal if state == "aged" else None}
+        for figure, (value, unit) in result.figures().items():
+            if state == "fresh" or "fresh" not in states:
+                yield Row(f"{name}.{state}.{figure}", value, unit)
+            else:
+                baseline, _ = states["fresh"].figures()[figure]
+                yield Row(f"{name}.{state}.{figure}", value, unit, baseline, "fresh nodes", at_most=goals.get(figure))
 
-    yield Row(f"{name}.followed.lag", states["followed"].phase.summary["lag_ms"] / 1000, "s")
+        yield from failure_rows(f"{name}.{state}", result.phase.failures(), 0)
+        yield Row(f"{name}.{state}.stalled", result.stalled_seconds(), "s", at_most=0)
+        yield Row(f"{name}.{state}.repaired", result.repaired_records, "records", result.unrepaired_puts, "those put",
+                  at_most=REPAIRED_GOAL)
+        if state == "followed":
+            yield Row(f"{name}.followed.lag", result.phase.summary["lag_ms"] / 1000, "s")
 
 
-def run_build(bench, programs, name):
-    """Yields the rows of one build, whose names start with `name`. Returns its States by their names."""
-    version = version_of(programs)
-    with start_sized_nodes(bench, programs, FRESH_LIVE_SHARE) as nodes:
-        fresh = Trial(bench, nodes, f"{version} on fresh nodes")
-        library = fresh.run_untimed("write", "loading").summary["library"]
-        if library not in version.split():
-            raise RuntimeError(f"the load has used libkho {library} instead of that of {programs}")
+def gain_rows(case, new, old):
+    """Yields the figures of a build over those of an earlier one. Both are Results."""
+    for state in new.states:
+        goal = case.gain_goal if state == "aged" else 1
+        for figure in "puts", "gets":
+            (value, unit), (baseline, _) = new.states[state].figures()[figure], old.states[state].figures()[figure]
+            yield Row(f"{case.name}.gain.{state}.{figure}", value, unit, baseline, "the earlier build", at_least=goal)
 
-        fresh.warm_up()
-        states = {"fresh": fresh.measure("fresh")}
-        fresh.run_untimed("check", "checking")
+    for figure, (value, unit) in new.delays.items():
+        yield Row(f"{case.name}.gain.{figure}", value, unit, old.delays[figure][0], "the earlier build", at_most=1)
 
-    with start_sized_nodes(bench, programs, LIVE_SHARE) as nodes:
-        aged = Trial(bench, nodes, f"{version} on aged nodes")
-        aged.run_untimed("write", "loading")
+
+def run_fresh(bench, programs, case, results):
+    with start_planned_nodes(bench, programs, case.load, plan_node(case.load, bench.size, FRESH_LIVE_SHARE)) as nodes:
+        trial = Trial(bench, nodes, f"{version_of(programs)} on fresh nodes", results.untimed_failures)
+        trial.load()
+        trial.warm_up()
+        results.states["fresh"] = trial.measure("fresh")
+        trial.run_untimed("check", "checking")
+
+
+def run_aged(bench, programs, case, states, name, results):
+    """Measures in `states`, and yields the rows that show whether the nodes really were in their second year."""
+    plan = plan_node(case.load, bench.size, case.live_share)
+    with start_planned_nodes(bench, programs, case.load, plan) as nodes:
+        trial = Trial(bench, nodes, f"{version_of(programs)} on aged nodes", results.untimed_failures)
+        trial.load()
         loaded = min(nodes.stats(), key=lambda stats: stats["segment_bytes"])  # No record is dead yet.
-        passes = [aged.run_untimed("write", f"overwriting ({number + 1} of {OVERWRITES})") for number in range(OVERWRITES)]
+        passes = [trial.run_untimed("write", f"overwriting ({number + 1} of {OVERWRITES})") for number in range(OVERWRITES)]
 
-        aged.warm_up()
-        states.update({state: aged.measure(state) for state in ("aged", "followed")})
-        checked = aged.run_untimed("check", "checking").summary["good"]
+        trial.warm_up()
+        results.states.update({state: trial.measure(state) for state in states})
+        lone = trial.run_untimed("lone", "putting single records", bench.scaled(LONE_PUTS_S))
+        checked = trial.run_untimed("check", "checking").summary["good"]
+        results.delays = {"lone.p99": (lone.summary["put"]["p99_ms"], "ms"), "start-up": (nodes.start_up_seconds() * 1000, "ms")}
 
-    # These rows show whether the nodes really were in their second year.
-    live_bytes, disk_bytes = loaded["segment_bytes"], loaded["disk_total"]
+    live_bytes = loaded["segment_bytes"]
     overwrites = sum(phase.summary["put"]["records"] for phase in passes)
-    fullest_bytes = max(phase.fullest_bytes for phase in aged.phases)
-    yield Row(f"{name}.live", live_bytes / 1e6, "MB", disk_bytes / 1e6, "the disk", at_least=LIVE_SHARE)
-    yield Row(f"{name}.fullest", fullest_bytes / 1e6, "MB", disk_bytes / 1e6, "the disk", at_most=1)
-    yield Row(f"{name}.data", live_bytes / 1e6, "MB", aged.cache_bytes / 1e6, "the cache", at_least=DATA_OVER_CACHE)
+    fullest_bytes = max(phase.fullest_bytes for phase in trial.phases)
+    yield Row(f"{name}.live", live_bytes / 1e6, "MB", plan.usable_bytes / 1e6, "the usable space", at_least=case.live_share)
+    yield Row(f"{name}.fullest", fullest_bytes / 1e6, "MB", loaded["disk_total"] / 1e6, "the disk", at_most=1)
+    yield Row(f"{name}.data", live_bytes / 1e6, "MB", trial.cache_bytes / 1e6, "the cache", at_least=DATA_OVER_CACHE)
     yield Row(f"{name}.overwritten", overwrites, "records", nodes.records, "all records", at_least=OVERWRITES)
     yield Row(f"{name}.checked", checked, "records", nodes.records, "all records", at_least=1)
 
-    yield from failure_rows(f"{name}.untimed", fresh.untimed_failures + aged.untimed_failures, 0)
-    yield from state_rows(name, states)
-    return states
+
+def run_build(bench, programs, case, name):
+    """Yields the rows of one build, whose names start with `name`. Returns its Results."""
+    results, states = Results(), bench.states or case.states
+    if "fresh" in states:
+        run_fresh(bench, programs, case, results)
+    if aged_states := [state for state in states if state != "fresh"]:
+        yield from run_aged(bench, programs, case, aged_states, name, results)
+
+    yield from failure_rows(f"{name}.untimed", results.untimed_failures, 0)
+    yield from state_rows(name, case, results.states)
+    for figure, (value, unit) in results.delays.items():
+        yield Row(f"{name}.{figure}", value, unit)
+    return results
 
 
 def check_builds(bench):
@@ -215,22 +269,54 @@ def check_builds(bench):
             raise RuntimeError(f"there is no {programs}/../lib/libkho.so.1; build all of that directory")
 
 
-def measure_sustained(bench):
-    """Twelve processes write or read with skew, on disks that are 70 % live, hold ten times the cache and have been
-    overwritten twice, without and with a consumer of the feed. The baseline is the same load on fresh nodes. Fails if
-    any record is lost or wrong, or has not reached the consumer. With --before, it also runs with that build. It needs
-    about ten minutes per build and 15 GB of disk, so it runs only if you name it."""
+def run_case(bench, case):
+    """Yields all rows of a Case. Returns the programs and the Results of the build "new", and possibly of "old"."""
     check_builds(bench)
 
     builds = {}
     if bench.before != bench.programs:
-        builds["old"] = bench.before, (yield from run_build(bench, bench.before, "sustained.before"))
-    builds["new"] = bench.programs, (yield from run_build(bench, bench.programs, "sustained"))
+        builds["old"] = bench.before, (yield from run_build(bench, bench.before, case, f"{case.name}.before"))
+    builds["new"] = bench.programs, (yield from run_build(bench, bench.programs, case, case.name))
+
+    if "old" in builds:
+        yield from gain_rows(case, builds["new"][1], builds["old"][1])
+    return builds
+
+
+def measure_sustained(bench):
+    """Twelve processes write or read with skew, on disks whose usable space is 70 % live, and that hold ten times the
+    cache and have been overwritten twice, without and with a consumer of the feed. The baseline is the same load on
+    fresh nodes. Fails if any record is lost or wrong, or has not reached the consumer. With --before, it also runs with
+    that build. It needs about ten minutes per build and 15 GB of disk, so it runs only if you name it."""
+    builds = yield from run_case(bench, Case("sustained", states=tuple(SECONDS)))
 
     if bench.chart:
         versions = {build: version_of(programs) for build, (programs, _) in builds.items()}
-        totals = {build: {name: state.timed_totals() for name, state in states.items()} for build, (_, states) in builds.items()}
+        totals = {build: {name: state.timed_totals() for name, state in results.states.items()}
+                  for build, (_, results) in builds.items()}
         Path(bench.chart).write_text(sustained_chart.render(totals, versions), encoding="utf-8")
 
 
-measure_sustained.only_by_name = True
+def measure_sustained_small_disks(bench):
+    """Like sustained without the consumer, but the usable space is 84 % live. At size 1, that is 70 % of the whole disk."""
+    return run_case(bench, Case("sustained-small-disks", live_share=0.84, written_goal=3, cpu_goal=None, gain_goal=1))
+
+
+def measure_sustained_citizens(bench):
+    """Like sustained without the consumer, but the values are the JSON of citizens, which compresses."""
+    return run_case(bench, Case("sustained-citizens", Load(content="citizens", stored_bytes=570)))
+
+
+def measure_sustained_uniform(bench):
+    """Like sustained without the consumer, but all records are written and read equally often."""
+    return run_case(bench, Case("sustained-uniform", Load(distribution="uniform"), written_goal=3, cpu_goal=None, gain_goal=1))
+
+
+def measure_sustained_large(bench):
+    """Like sustained without the consumer, but the values have 64,000 bytes, and a put has four of them."""
+    return run_case(bench, Case("sustained-large", Load(value_bytes=64_000, stored_bytes=64_400)))
+
+
+for measure in (measure_sustained, measure_sustained_small_disks, measure_sustained_citizens, measure_sustained_uniform,
+                measure_sustained_large):
+    measure.only_by_name = True

@@ -21,10 +21,10 @@ def _rates(totals, figure):
 
 def _columns(totals):
     """Yields each state with its duration and its edges, so that a second is equally wide in all of them."""
-    seconds = {state: round(totals["new"][state][-1]["seconds"]) for state in STATES}
-    scale = (WIDTH - LEFT - RIGHT - (len(STATES) - 1) * COLUMN_GAP) / sum(seconds.values())
+    seconds = {state: round(totals["new"][state][-1]["seconds"]) for state in totals["new"]}
+    scale = (WIDTH - LEFT - RIGHT - (len(seconds) - 1) * COLUMN_GAP) / sum(seconds.values())
     left = LEFT
-    for state in STATES:
+    for state in seconds:
         right = left + seconds[state] * scale
         yield state, seconds[state], left, right
         left = right + COLUMN_GAP
@@ -32,7 +32,7 @@ def _columns(totals):
 
 def _row(totals, row, figure):
     """Yields the commands for the charts of one figure. They share their vertical axis."""
-    rates = {(build, state): _rates(totals[build][state], figure) for build in totals for state in STATES}
+    rates = {(build, state): _rates(totals[build][state], figure) for build in totals for state in totals[build]}
     highest = max(1, *(rate for series in rates.values() for rate in series.values()))
     top = HEIGHT - TOP - row * (CHART_HEIGHT + ROW_GAP)
     is_last = row == len(FIGURES) - 1

@@ -1,7 +1,6 @@
 """Three secured nodes with small disks, and the phases of the load of bench/sustained/ on them.
 
-The nodes are scaled down: their segments and their reserve have an eighth of the default sizes. `kho local up` can set
-neither the reserve nor a node's own variables, so this module starts the nodes itself.
+`kho local up` can set neither the reserve nor a node's own variables, so this module starts the nodes itself.
 """
 
 import contextlib
@@ -9,21 +8,21 @@ import dataclasses
 import json
 import os
 import re
+import statistics
 import subprocess
 import sys
 import time
 from pathlib import Path
 
 from measures import proc_number
+from measures.sustained_plan import AUDIT_BYTES, RESERVE_BYTES, SEGMENT_BYTES, SHARDS, Load
 from script import Nodes, run, scratch_directory
 
-MIB = 1 << 20
 NAMES = "a", "b", "c"
-SHARDS = 4
-SEGMENT_BYTES, RESERVE_BYTES, AUDIT_BYTES = 32 * MIB, 128 * MIB, 16 * MIB
 COLLECTION = "people"  # as in bench/sustained/run.h
 ANY_EXIT_CODE = range(256)  # Nodes that are short of room are a result of the measure, and must not end it.
 PATIENCE_S = 120  # for a node's start, and for a phase in which no call succeeds
+START_POLL_S = 0.002
 
 
 @dataclasses.dataclass
@@ -57,9 +56,10 @@ def files_bytes(directory):
 class SmallNodes(Nodes):
     """start_nodes() creates them. `tools` is the directory of sustained_load."""
 
-    def __init__(self, programs, tools, scratch, records):
+    def __init__(self, programs, tools, scratch, records, load):
         super().__init__(programs, scratch)
-        self.tools, self.records, self.processes = tools, records, []
+        self.tools, self.records, self.load = tools, records, load
+        self.processes, self.commands = {}, {}  # by the node's name
 
     def kho(self, *args, **options):
         return run(f"{self.programs}/kho", "--cluster", self.cluster, "--certs", f"{self.scratch}/pki/admin/bench",
@@ -69,15 +69,20 @@ class SmallNodes(Nodes):
         return self.kho("status", "--json", "--no-probe", "--deadline", "60s", codes=ANY_EXIT_CODE)["nodes"]
 
     def repair(self):
-        """Makes one attempt to repair all records, and returns the name of its result, such as "OK"."""
-        return self.kho("repair", "--json", "--max-rate", "unlimited", codes=ANY_EXIT_CODE)["code"]
+        """Makes one attempt to repair all records. Returns the name of its result, such as "OK", and the records that
+        it has copied."""
+        result = self.kho("repair", "--json", "--max-rate", "unlimited", codes=ANY_EXIT_CODE)
+        return result["code"], result["records_copied"] if result["code"] == "OK" else result.get("records_copied", 0)
 
     def disk_bytes(self, direction):
-        return [proc_number(process.pid, "io", f"\n{direction}_bytes") for process in self.processes]
+        return [proc_number(process.pid, "io", f"\n{direction}_bytes") for process in self.processes.values()]
 
-    def start_node(self, name, shards, memory_bytes, disk_bytes, reserve_bytes):
+    def cpu_seconds(self):
+        return sum(time.clock_gettime(~process.pid << 3 | 2) for process in self.processes.values())
+
+    def create_node(self, name, shards, memory_bytes, disk_bytes, reserve_bytes):
         """Returns the address of the new node, once it serves."""
-        data, log, key = f"{self.scratch}/{name}", Path(self.scratch, f"{name}.log"), f"{self.scratch}/key"
+        data, key = f"{self.scratch}/{name}", f"{self.scratch}/key"
         run(f"{self.programs}/kho-node", "init", data, "--shards", shards, "--segment-size", SEGMENT_BYTES, "--key-file", key)
 
         # LD_PRELOAD cannot have a path with a space.
@@ -86,19 +91,40 @@ class SmallNodes(Nodes):
         command = [f"{self.programs}/kho-node", "run", data, "--listen", "127.0.0.1:0", "--machine", name,
                    "--certs", f"{self.scratch}/pki/node/{name}", "--key-file", key, "--memory", memory_bytes,
                    "--reserve", reserve_bytes, "--audit-max", AUDIT_BYTES]
+        self.commands[name] = [str(word) for word in command], {**os.environ, **small_disk}
+        return self.start_node(name)
+
+    def start_node(self, name):
+        """Returns the node's address, once it serves. Each start chooses another port."""
+        log, (command, variables) = Path(self.scratch, f"{name}.log"), self.commands[name]
         with log.open("wb") as output:
-            self.processes.append(subprocess.Popen([str(word) for word in command], stdin=subprocess.DEVNULL,
-                                                   stdout=output, stderr=output, env={**os.environ, **small_disk}))
+            self.processes[name] = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, env=variables)
 
         deadline = time.monotonic() + PATIENCE_S
         while not (serving := re.search(r"serving on (127\.0\.0\.1:\d+):", log.read_text(errors="replace"))):
-            if self.processes[-1].poll() is not None or time.monotonic() > deadline:
+            if self.processes[name].poll() is not None or time.monotonic() > deadline:
                 raise RuntimeError(f"node {name} has not started:\n{log.read_text(errors='replace')[-4000:]}")
-            time.sleep(0.05)
+            time.sleep(START_POLL_S)
         return serving[1]
 
+    def kill(self):
+        for process in self.processes.values():
+            process.kill()
+            process.wait()
+
+    def start_up_seconds(self):
+        """Kills all nodes, and starts each one alone. Returns the median time until it serves. This ends the cluster."""
+        self.check_running()
+        seconds = []
+        for name in self.commands:
+            self.kill()
+            began = time.monotonic()
+            self.start_node(name)
+            seconds.append(time.monotonic() - began)
+        return statistics.median(seconds)
+
     def check_running(self):
-        for name, process in zip(NAMES, self.processes):
+        for name, process in self.processes.items():
             if process.poll() is not None:
                 log = Path(self.scratch, f"{name}.log").read_text(errors="replace")
                 raise RuntimeError(f"node {name} has exited with code {process.returncode}:\n{log[-4000:]}")
@@ -107,7 +133,7 @@ class SmallNodes(Nodes):
         """Returns the Popen of a phase, which uses the library of the nodes' build."""
         variables = {"KHO_CLUSTER": self.cluster, "KHO_CERTS": f"{self.scratch}/pki/service/portal",
                      "LD_LIBRARY_PATH": f"{self.programs}/../lib"}
-        return subprocess.Popen([f"{self.tools}/sustained_load", phase, f"{self.scratch}/revisions", str(self.records)],
+        return subprocess.Popen([f"{self.tools}/sustained_load", phase, *self.load.arguments(self.scratch, self.records)],
                                 stdin=subprocess.PIPE, stdout=subprocess.PIPE, env={**os.environ, **variables})
 
     def run_phase(self, phase, label, seconds=None):
@@ -152,17 +178,18 @@ class SmallNodes(Nodes):
 
 
 @contextlib.contextmanager
-def start_nodes(programs, tools, records, memory_bytes, disk_bytes, names=NAMES, shards=SHARDS, reserve_bytes=RESERVE_BYTES):
+def start_nodes(programs, tools, records, memory_bytes, disk_bytes, names=NAMES, shards=SHARDS, reserve_bytes=RESERVE_BYTES,
+                load=Load()):
     """Yields SmallNodes with an empty, audited collection and a service that may use it, and then destroys them.
     `programs` and `tools` are the directories bin/ of two builds. The sizes are those of one node."""
     with scratch_directory() as scratch:
-        nodes, pki = SmallNodes(programs, tools, scratch, records), f"{scratch}/pki"
+        nodes, pki = SmallNodes(programs, tools, scratch, records, load), f"{scratch}/pki"
         run(f"{programs}/kho", "ca", "create", pki, "--admin", "bench", "--node", ",".join(names))
         run(f"{programs}/kho", "cert", "issue", "service", "portal", "--ca", pki)
         run(f"{programs}/kho", "key", "add", f"{scratch}/key")
 
         try:
-            addresses = [nodes.start_node(name, shards, memory_bytes, disk_bytes, reserve_bytes) for name in names]
+            addresses = [nodes.create_node(name, shards, memory_bytes, disk_bytes, reserve_bytes) for name in names]
             nodes.cluster = ",".join(addresses)
 
             # This command saves a copy of the map in its working directory.
@@ -171,6 +198,4 @@ def start_nodes(programs, tools, records, memory_bytes, disk_bytes, names=NAMES,
             nodes.kho("grant", "add", "portal", COLLECTION, "read,list,write", "--purpose", "bench", "--until", "30d")
             yield nodes
         finally:
-            for process in nodes.processes:
-                process.kill()
-                process.wait()
+            nodes.kill()

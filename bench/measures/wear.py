@@ -12,7 +12,8 @@ from pathlib import Path
 
 from measures import Row
 from measures.sustained import check_builds
-from measures.sustained_nodes import MIB, PATIENCE_S, SEGMENT_BYTES, start_nodes
+from measures.sustained_nodes import PATIENCE_S, start_nodes
+from measures.sustained_plan import MIB, SEGMENT_BYTES
 from script import run
 
 RECORDS, VALUE_BYTES = 200_000, 4000
@@ -20,7 +21,7 @@ STORED_BYTES = 4150  # about what a record takes in the log
 MEMORY_BYTES = 256 * MIB
 # Like the reserve, these bytes hold no records: the two segments that compaction keeps free, and the log's next one.
 FIXED_DISK_BYTES = 3 * SEGMENT_BYTES
-POLL_S = 1
+POLL_S = 0.25
 
 # A pass has as many puts as there are records. Each load begins with a part of a pass that is not measured.
 SETTLING_PASSES, WARM_UP_PASSES = 2, 0.05
@@ -90,7 +91,7 @@ def loaded_node(bench, live_percent):
     log_bytes = records * STORED_BYTES * 100 // live_percent + FIXED_DISK_BYTES
 
     # kho-bench stops once it has used half of the free space, so most of the disk is the reserve.
-    with start_nodes(bench.programs, bench.tools or bench.programs, records, MEMORY_BYTES, 3 * log_bytes,
+    with start_nodes(bench.programs, bench.programs, records, MEMORY_BYTES, 3 * log_bytes,
                      names=["a"], shards=1, reserve_bytes=2 * log_bytes) as nodes:
         empty = Counters.read(nodes)
         run(*bench_command(nodes, "get", "--keep", "--seconds", "50ms"))  # It loads the records first.
@@ -100,12 +101,13 @@ def loaded_node(bench, live_percent):
         yield nodes, fresh
 
 
-def case_rows(bench, distribution, live_percent):
+def case_rows(bench, distribution, live_percent, loads):
     with loaded_node(bench, live_percent) as (nodes, fresh):
         with overwriting(nodes, distribution, "batches") as load:
             await_passes(nodes, load, SETTLING_PASSES)
 
-        for name, (_, _, passes) in LOADS.items():
+        for name in loads:
+            _, _, passes = LOADS[name]
             with overwriting(nodes, distribution, name) as load:
                 before = await_passes(nodes, load, WARM_UP_PASSES)
                 written, zeros = await_passes(nodes, load, passes).costs_since(before)
@@ -115,13 +117,33 @@ def case_rows(bench, distribution, live_percent):
             yield Row(f"{row}.zeros", zeros, "per byte put")
 
 
+def wear_rows(bench, live_percents, loads):
+    check_builds(bench)
+    for distribution in "uniform", "zipfian":
+        for live_percent in live_percents:
+            yield from case_rows(bench, distribution, live_percent, loads)
+
+
 def measure_wear(bench):
     """The bytes written per byte put, if values of 4,000 bytes are overwritten singly or in batches, on a disk that
     is 50, 70 or 85 % live. It writes about 80 GB in ten minutes, so it runs only if you name it."""
-    check_builds(bench)
-    for distribution in "uniform", "zipfian":
-        for live_percent in 50, 70, 85:
-            yield from case_rows(bench, distribution, live_percent)
+    return wear_rows(bench, [50, 70, 85], LOADS)
 
 
-measure_wear.only_by_name = True
+def measure_wear_50(bench):
+    """Only the batches of the measure wear, at 50 % live."""
+    return wear_rows(bench, [50], ["batches"])
+
+
+def measure_wear_70(bench):
+    """Only the batches of the measure wear, at 70 % live."""
+    return wear_rows(bench, [70], ["batches"])
+
+
+def measure_wear_85(bench):
+    """Only the batches of the measure wear, at 85 % live."""
+    return wear_rows(bench, [85], ["batches"])
+
+
+for measure in measure_wear, measure_wear_50, measure_wear_70, measure_wear_85:
+    measure.only_by_name = True

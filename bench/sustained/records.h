@@ -15,8 +15,21 @@
 
 #include "bench/data/value.h"
 
-/* The values do not compress, so the size of the data does not depend on the build. */
-enum { RECORD_VALUE_BYTES = 1000 };
+/* The arguments that describe the records: the file of revisions, the number of records, the size
+ * of a value, its content, and the distribution by which the workers draw. Random bytes do not
+ * compress, and the JSON of citizens does. */
+#define RECORDS_USAGE "FILE RECORDS VALUE_BYTES random|citizens zipfian|uniform"
+
+enum {
+    RECORDS_ARGUMENTS = 5,
+    RECORDS_EXIT_USAGE = 2,
+    /* A put has as many records as these two bounds allow. */
+    RECORDS_PER_PUT_MAX = 256,
+    RECORDS_PUT_BYTES_MAX = 256000,
+    /* The records must fill this many puts, which is twice those in flight. Otherwise a writer
+     * would hardly find any that it is not already writing. */
+    RECORDS_PUTS_MIN = 48
+};
 
 /* The entry of one record in the file. 0 means that there has been no such put. */
 struct revisions {
@@ -25,6 +38,8 @@ struct revisions {
 
 struct records {
     uint32_t count;
+    uint32_t per_put;
+    bool is_skewed;
     struct revisions *revisions; /* indexed by the record's number */
     struct values values;
 };
@@ -36,9 +51,9 @@ enum verdict {
     VERDICTS
 };
 
-/* Maps the file `path` for the life of the process, and creates it if it is missing. Returns 0 or
- * -errno. */
-int records_init(struct records *records, const char *path, uint32_t count);
+/* Reads RECORDS_ARGUMENTS arguments. Maps the file for the life of the process, and creates it if
+ * it is missing. Exits the process with a message on failure. */
+void records_init(struct records *records, char *const *arguments);
 
 /* Stores the number of a result's record. Returns false if its key is not one of the load. */
 bool records_number(const struct records *records, const struct kho_result *result,

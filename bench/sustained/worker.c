@@ -4,71 +4,37 @@
  * results, and starts again. It ends when it finds no more records to choose. */
 #include "bench/sustained/worker.h"
 
+#include <assert.h>
 #include <stdlib.h>
 
 #include <uv.h>
 
-#include "bench/data/zipf.h"
+#include "bench/sustained/choice.h"
+
+static_assert(RECORDS_PUTS_MIN == 2 * RUN_WRITERS * WORKER_PUTS);
 
 struct worker {
     struct run *run;
-    unsigned index;
     struct tally *tally;
     struct kho *client;
-    struct rng rng;
+    struct choice choice;
     unsigned callers; /* that have not ended */
-
-    /* For worker_write_all(): a stack of the records that still need a put. Otherwise NULL. */
-    uint32_t *unwritten;
-    size_t unwritten_count;
-
-    struct zipf zipf;
-    bool *being_written; /* indexed by the record's number */
 };
 
 struct caller {
     struct worker *worker;
     enum call_kind kind;
+    size_t records_per_call;
     uv_timer_t pause;
 
     /* The call in flight. A put has the revisions that it writes, and a get the lowest ones that it
      * may return. */
     uint64_t began_ns;
     size_t count;
-    uint32_t numbers[WORKER_PUT_RECORDS], revisions[WORKER_PUT_RECORDS];
+    uint32_t numbers[RECORDS_PER_PUT_MAX], revisions[RECORDS_PER_PUT_MAX];
 };
 
 static void caller_continue(struct caller *caller);
-
-/* --- Choosing records ------------------------------------------------------------------------- */
-
-/* Draws one of the writer's own records that it is not writing already. */
-static uint32_t draw_for_put(struct worker *worker)
-{
-    for (;;) {
-        uint32_t rank = (uint32_t)zipf_draw(&worker->zipf, &worker->rng);
-        uint32_t number = worker->run->records->count - 1 - rank;
-        if (number % RUN_WRITERS == worker->index && !worker->being_written[number])
-            return number;
-    }
-}
-
-/* Chooses the next record of a call. Returns false if there is none. */
-static bool choose(struct worker *worker, enum call_kind kind, uint32_t *ret_number)
-{
-    if (worker->unwritten != NULL) {
-        if (worker->unwritten_count == 0)
-            return false;
-        *ret_number = worker->unwritten[--worker->unwritten_count];
-        return true;
-    }
-
-    if (worker->run->stage >= STAGE_STOPPING)
-        return false;
-    *ret_number =
-        kind == CALL_PUT ? draw_for_put(worker) : (uint32_t)zipf_draw(&worker->zipf, &worker->rng);
-    return true;
-}
 
 /* --- Ending a call ---------------------------------------------------------------------------- */
 
@@ -78,11 +44,9 @@ static int end_put(struct caller *caller, size_t i, const struct kho_result *res
     struct worker *worker = caller->worker;
     uint32_t number = caller->numbers[i];
 
-    worker->being_written[number] = false;
+    choice_end_put(&worker->choice, number, result->status == 0);
     if (result->status == 0)
         worker->run->records->revisions[number].acknowledged = caller->revisions[i];
-    else if (worker->unwritten != NULL)
-        worker->unwritten[worker->unwritten_count++] = number;
     return result->status;
 }
 
@@ -133,8 +97,8 @@ static void on_results(struct kho *client, const struct kho_result *results, siz
 static void submit(struct caller *caller)
 {
     /* The library copies the items, so all callers can use the same buffers. */
-    static struct kho_item items[WORKER_PUT_RECORDS];
-    static char keys[WORKER_PUT_RECORDS][VALUE_KEY], values[WORKER_PUT_RECORDS][RECORD_VALUE_BYTES];
+    static struct kho_item items[RECORDS_PER_PUT_MAX];
+    static char keys[RECORDS_PER_PUT_MAX][VALUE_KEY], values[RECORDS_PUT_BYTES_MAX];
     const struct records *records = caller->worker->run->records;
 
     for (size_t i = 0; i < caller->count; i++) {
@@ -147,9 +111,9 @@ static void submit(struct caller *caller)
             continue;
         }
         caller->revisions[i] = ++records->revisions[number].submitted;
-        items[i].value = values[i];
-        items[i].value_len =
-            value_generate(&records->values, number, caller->revisions[i], values[i]);
+        char *value = &values[i * records->values.max];
+        items[i].value = value;
+        items[i].value_len = value_generate(&records->values, number, caller->revisions[i], value);
     }
 
     caller->began_ns = uv_hrtime();
@@ -168,29 +132,22 @@ static void on_caller_closed(uv_handle_t *pause)
 /* Submits the caller's next call, or ends the caller. */
 static void caller_continue(struct caller *caller)
 {
-    struct worker *worker = caller->worker;
-    size_t wanted = caller->kind == CALL_PUT ? WORKER_PUT_RECORDS : WORKER_GET_RECORDS;
-
-    uint32_t number;
-    caller->count = 0;
-    while (caller->count < wanted && choose(worker, caller->kind, &number)) {
-        caller->numbers[caller->count++] = number;
-        if (caller->kind == CALL_PUT)
-            worker->being_written[number] = true;
-    }
-
+    caller->count = choice_next(&caller->worker->choice, caller->kind, caller->records_per_call,
+                                caller->numbers);
     if (caller->count > 0)
         submit(caller);
     else
         uv_close((uv_handle_t *)&caller->pause, on_caller_closed);
 }
 
-static void start_callers(struct worker *worker, enum call_kind kind, unsigned count)
+static void start_callers(struct worker *worker, enum call_kind kind, unsigned count,
+                          size_t records_per_call)
 {
     for (unsigned i = 0; i < count; i++) {
         struct caller *caller = run_allocate(1, sizeof *caller);
         caller->worker = worker;
         caller->kind = kind;
+        caller->records_per_call = records_per_call;
         uv_timer_init(uv_default_loop(), &caller->pause);
         caller->pause.data = caller;
 
@@ -201,15 +158,10 @@ static void start_callers(struct worker *worker, enum call_kind kind, unsigned c
 
 /* --- Interface -------------------------------------------------------------------------------- */
 
-static void worker_init(struct worker *worker, struct run *run, unsigned index)
+static void worker_init(struct worker *worker, struct run *run, unsigned index, bool each_once)
 {
-    *worker = (struct worker){.run = run, .index = index, .tally = &run->tallies[index]};
-
-    /* Each phase needs another order. If a pass repeated the previous one, whole segments would
-     * become dead one after the other, and compaction would have nothing to copy. */
-    worker->rng = rng_from_seed(uv_hrtime() * RUN_WORKERS + index);
-    zipf_init(&worker->zipf, run->records->count);
-    worker->being_written = run_allocate(run->records->count, sizeof(bool));
+    *worker = (struct worker){.run = run, .tally = &run->tallies[index]};
+    choice_init(&worker->choice, run, index, each_once);
     worker->client = run_connect(worker->tally);
 }
 
@@ -220,36 +172,35 @@ static void worker_finish(struct worker *worker)
         uv_run(uv_default_loop(), UV_RUN_ONCE);
 
     run_disconnect(worker->client);
-    free(worker->being_written);
-    free(worker->unwritten);
+    choice_fini(&worker->choice);
 }
 
 void worker_write_all(struct run *run, unsigned index)
 {
     struct worker worker;
-    worker_init(&worker, run, index);
+    worker_init(&worker, run, index, true);
 
-    /* This is the "inside-out" form of the Fisher-Yates shuffle. */
-    worker.unwritten = run_allocate(run->records->count / RUN_WRITERS + 1, sizeof(uint32_t));
-    for (uint32_t number = index; number < run->records->count; number += RUN_WRITERS) {
-        size_t last = worker.unwritten_count++;
-        size_t place = rng_below(&worker.rng, last + 1);
-        worker.unwritten[last] = worker.unwritten[place];
-        worker.unwritten[place] = number;
-    }
-
-    start_callers(&worker, CALL_PUT, WORKER_PUTS);
+    start_callers(&worker, CALL_PUT, WORKER_PUTS, run->records->per_put);
     worker_finish(&worker);
 }
 
 void worker_mix(struct run *run, unsigned index)
 {
     struct worker worker;
-    worker_init(&worker, run, index);
+    worker_init(&worker, run, index, false);
 
     if (index < RUN_WRITERS)
-        start_callers(&worker, CALL_PUT, WORKER_PUTS);
+        start_callers(&worker, CALL_PUT, WORKER_PUTS, run->records->per_put);
     else
-        start_callers(&worker, CALL_GET, WORKER_GETS);
+        start_callers(&worker, CALL_GET, WORKER_GETS, WORKER_GET_RECORDS);
+    worker_finish(&worker);
+}
+
+void worker_put_singly(struct run *run, unsigned index)
+{
+    struct worker worker;
+    worker_init(&worker, run, index, false);
+
+    start_callers(&worker, CALL_PUT, 1, 1);
     worker_finish(&worker);
 }

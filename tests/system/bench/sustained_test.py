@@ -2,6 +2,7 @@
 
 import array
 import importlib
+import itertools
 import json
 import shutil
 import time
@@ -88,18 +89,85 @@ def test_the_load_outlasts_failed_calls_and_notices_what_its_reads_miss(nodes):
     assert summary["sent_bytes"] > 2 * summary["put_bytes"] > 0
 
 
+@pytest.mark.parametrize("size, shards", [(0.2, 1), (0.25, 1), (0.5, 2), (1, 4), (8, 4)])
+@pytest.mark.parametrize("share", [0.7, 0.84])
+def test_the_records_take_their_share_of_the_usable_space_at_each_size(sustained, size, shards, share):
+    load = sustained.Load(content="citizens", stored_bytes=500)
+    plan = sustained.plan_node(load, size, share)
+
+    assert (plan.records, plan.shards) == (4_000_000 * size, shards)
+    assert plan.records * 500 / plan.usable_bytes == pytest.approx(share)
+    assert plan.disk_bytes - plan.usable_bytes >= (128 + 16 + shards * 2 * 32) << 20
+
+
+def test_the_small_disks_are_70_percent_live_with_their_fixed_costs(sustained):
+    plan = sustained.plan_node(sustained.Load(), 1, 0.84)
+    assert plan.records * sustained.Load().stored_bytes / plan.disk_bytes == pytest.approx(0.71, abs=0.01)
+
+
+def state_of(sustained, puts_per_second, cpu_s=1, repaired=0):
+    """Returns a State whose workers were told to stop one second before its end."""
+    totals = [{"seconds": second, "put": puts, "get": 10 * second}
+              for second, puts in enumerate(itertools.accumulate(puts_per_second), 1)]
+    calls = {"records": sum(puts_per_second), "p99_ms": 1, "failures": {}}
+    summary = {"put": calls, "get": calls, "page": calls, "put_bytes": 100, "sent_bytes": 300}
+    return sustained.State(sustained.Phase(totals, summary, 0), len(totals) - 1, 50, 400, cpu_s, repaired, calls["records"])
+
+
+def test_the_rows_show_stalls_repairs_and_cpu_time(sustained):
+    states = {"fresh": state_of(sustained, [20] * 5), "aged": state_of(sustained, [0, 30, 0, 0, 20, 0], repaired=1)}
+    rows = {row.name: row.report() for row in sustained.state_rows("x", sustained.Case("x"), states)}
+
+    assert [(rows[f"x.{state}.stalled"]["value"], rows[f"x.{state}.stalled"]["met"]) for state in states] == [(0, True), (2, False)]
+    assert (rows["x.aged.repaired"]["ratio"], rows["x.aged.repaired"]["met"]) == (0.02, False)
+    assert (rows["x.aged.cpu"]["ratio"], rows["x.aged.cpu"]["goal"]) == (2, 1.3)
+
+
+def test_the_gains_have_the_earlier_build_as_their_baseline(sustained):
+    def results(aged_puts, start_up_ms):
+        states = {"fresh": state_of(sustained, [100] * 3), "aged": state_of(sustained, [aged_puts] * 3)}
+        return sustained.Results(states, {"start-up": (start_up_ms, "ms")})
+
+    rows = [row.report() for row in sustained.gain_rows(sustained.Case("x"), results(30, 200), results(20, 100))]
+    assert {row["name"]: (row["ratio"], row["met"]) for row in rows} == {
+        "x.gain.fresh.puts": (1, True), "x.gain.fresh.gets": (1, True), "x.gain.aged.puts": (1.5, True),
+        "x.gain.aged.gets": (1, False), "x.gain.start-up": (2, False)}
+
+
+def measure(name, *options):
+    """Runs a measure at a tiny size, and returns its rows by the rest of their names."""
+    report = run(ROOT + "/bench/jobs", name, "--build", BIN + "/..", "--size", "0.01", "--json", "-", *options,
+                 environment={"TMPDIR": path()}, within=600).json()
+    return {row["name"].partition(".")[2]: row for row in report["rows"]}
+
+
 @pytest.mark.slow
 def test_sustained_reports_each_state_beside_fresh_nodes():
     chart = ["--chart", path("sustained.svg")] if shutil.which("gnuplot") else []
-    report = run(ROOT + "/bench/jobs", "sustained", "--build", BIN + "/..", "--size", "0.01", "--json", "-", *chart,
-                 environment={"TMPDIR": path()}, within=600).json()
-    rows = {row["name"].removeprefix("sustained."): row for row in report["rows"]}
+    rows = measure("sustained", *chart)
 
     # So few records cannot fill the disks, and the report must say so.
-    assert (rows["live"]["met"], rows["overwritten"]["ratio"], rows["checked"]["value"]) == (False, 2, 18_000)
+    assert (rows["live"]["met"], rows["overwritten"]["ratio"], rows["checked"]["value"]) == (False, 2, 17_857)
     for state in "aged", "followed":
-        for figure in "puts", "gets", "put.p99", "get.p99", "hits", "sent", "written":
+        for figure in "puts", "gets", "put.p99", "get.p99", "hits", "sent", "written", "cpu":
             assert rows[f"{state}.{figure}"]["over"] == "fresh nodes"
-    assert rows["fresh.stored"]["value"] > 0 and rows["fresh.stored"]["goal"] == 0.99
+    assert rows["fresh.repaired"]["baseline"] > 0 and rows["fresh.repaired"]["goal"] == 0.01
+    assert rows["fresh.cpu"]["value"] > 0 and rows["lone.p99"]["value"] > 0 and rows["start-up"]["value"] > 0
     if chart:
         assert "Aged nodes with a consumer" in "".join(ElementTree.parse(chart[1]).getroot().itertext())
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("case", ["small-disks", "citizens", "uniform", "large"])
+def test_each_case_runs_alone_and_stores_as_many_bytes_as_planned(case):
+    rows = measure(f"sustained-{case}", "--states", "aged")
+
+    assert rows["live"]["value"] == pytest.approx(20, rel=0.05)
+    assert rows["checked"]["ratio"] == 1
+    assert rows["aged.written"]["baseline"] is None and "fresh.puts" not in rows
+
+
+@pytest.mark.slow
+def test_wear_runs_for_one_share_of_live_data():
+    rows = measure("wear-70")
+    assert rows["uniform.70.batches"]["value"] > 0 and rows["zipfian.70.batches"]["value"] > 0
