@@ -61,7 +61,7 @@ def ignore_configuration():
         os.environ.pop(name, None)
 
 
-def scratch_directory():
+def scratch_directory() -> "tempfile.TemporaryDirectory[str]":
     """Returns a TemporaryDirectory. /tmp may be in memory, where direct I/O does not work."""
     return tempfile.TemporaryDirectory(
         prefix="kho-bench-", dir=os.path.realpath(os.environ.get("TMPDIR") or "/var/tmp"))

@@ -10,11 +10,13 @@ import itertools
 import os
 import sys
 import time
+from collections.abc import Iterator
+from contextlib import AbstractContextManager
 from pathlib import Path
 
-from measures import Row, sustained_chart, version_of
-from measures.sustained_nodes import NAMES, Phase, start_nodes
-from measures.sustained_plan import Load, plan_node
+from measures import Bench, Row, sustained_chart, version_of
+from measures.sustained_nodes import NAMES, Phase, SmallNodes, start_nodes
+from measures.sustained_plan import Load, Plan, plan_node
 
 LIVE_SHARE, OVERWRITES, DATA_OVER_CACHE = 0.7, 2, 10
 FRESH_LIVE_SHARE = 0.1
@@ -92,7 +94,7 @@ def check_counters(label, state):
             raise RuntimeError(f"{label}: {cause}")
 
 
-def check_data(label, summary):
+def check_data(label: str, summary: dict) -> None:
     faults = {"lost": "reads have missed an acknowledged write", "wrong": "reads have returned a wrong value",
               "missed": "changed records have not reached the consumer"}
     found = [f"{summary[name]:,} {text}" for name, text in faults.items() if summary[name]]
@@ -168,11 +170,12 @@ class Trial:
         return result
 
 
-def start_planned_nodes(bench, programs, load, plan, names=NAMES):
+def start_planned_nodes(bench: Bench, programs: str, load: Load, plan: Plan,
+                        names: tuple[str, ...] = NAMES) -> AbstractContextManager[SmallNodes]:
     return start_nodes(programs, bench.programs, plan.records, plan.memory_bytes, plan.disk_bytes, names, plan.shards, load=load)
 
 
-def failure_rows(name, failures, goal):
+def failure_rows(name: str, failures: dict[str, int], goal: int) -> Iterator[Row]:
     yield Row(f"{name}.failed", sum(failures.values()), "calls", at_most=goal)
     for cause, calls in sorted(failures.items()):
         yield Row(f"{name}.failed.{cause}", calls, "calls")
@@ -258,7 +261,7 @@ def run_build(bench, programs, case, name):
     return results
 
 
-def check_builds(bench):
+def check_builds(bench: Bench) -> None:
     for tool in "sustained_load", "../lib/libsmall_disk.so":
         if not os.path.exists(f"{bench.programs}/{tool}"):
             raise RuntimeError(f"there is no {bench.programs}/{tool}; build all of that directory")

@@ -3,6 +3,7 @@
 `kho local up` can set neither the reserve nor a node's own variables, so this module starts the nodes itself.
 """
 
+import abc
 import contextlib
 import dataclasses
 import json
@@ -28,11 +29,13 @@ START_POLL_S = 0.002
 @dataclasses.dataclass
 class Phase:
     """What one phase of the load has done. bench/sustained/main.c describes the first two members."""
-    totals: list  # one for each second
+    # One for each second, with the files_bytes of the fullest node. Until a timed phase is stopped, they also have the
+    # store's written_bytes and cpu_s.
+    totals: list
     summary: dict
     fullest_bytes: int  # the most that the files of any node have taken
 
-    def failures(self):
+    def failures(self) -> dict[str, int]:
         """Returns the number of failed calls by their kind and code, such as "put.ENOSPACE"."""
         return {f"{kind}.{code}": calls for kind in ("put", "get", "page")
                 for code, calls in self.summary[kind]["failures"].items()}
@@ -53,7 +56,74 @@ def files_bytes(directory):
     return total
 
 
-class SmallNodes(Nodes):
+def cpu_seconds(pids):
+    # These are the ids of clock_getcpuclockid().
+    return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
+
+
+class Target(abc.ABC):
+    """A store on which the phases of a load run. It keeps its files in the directories NAMES under `scratch`."""
+    scratch: str
+    records: int
+
+    @abc.abstractmethod
+    def start_load(self, phase):
+        """Returns the Popen of a phase."""
+
+    @abc.abstractmethod
+    def store_pids(self, load):
+        """Returns the processes that do the store's work while the Popen `load` runs."""
+
+    def check_running(self):
+        """Raises RuntimeError if a server of the store has exited."""
+
+    def run_phase(self, phase: str, label: str, seconds: int | None = None) -> Phase:
+        """Runs a phase to its end, or stops it after `seconds`, and returns the Phase. `label` names it for people."""
+        result = Phase([], None, 0)
+        with self.start_load(phase) as load:
+            try:
+                for line in map(json.loads, load.stdout):
+                    line["files_bytes"] = max(files_bytes(f"{self.scratch}/{name}") for name in NAMES)
+                    result.fullest_bytes = max(result.fullest_bytes, line["files_bytes"])
+                    result.summary = line.get("summary")
+                    if result.summary:
+                        continue
+
+                    result.totals.append(line)
+                    self.watch(result.totals, label, seconds)
+                    if seconds and not load.stdin.closed:
+                        pids = self.store_pids(load)
+                        line["written_bytes"] = sum(proc_number(pid, "io", "\nwrite_bytes") for pid in pids)
+                        line["cpu_s"] = cpu_seconds(pids)
+                        if line["seconds"] >= seconds:
+                            load.stdin.close()
+            except BaseException:
+                load.kill()
+                raise
+            finally:
+                show_progress("")
+
+        if load.returncode != 0:
+            raise RuntimeError(f"{label}: {load.args[0]} exited with code {load.returncode}")
+        return result
+
+    def watch(self, totals, label, seconds):
+        """Shows the progress of a phase, and raises RuntimeError if it cannot end."""
+        def records(total):
+            return total["put"] + total["get"] + total["page"]
+
+        now = totals[-1]
+        share = now["seconds"] / seconds if seconds else records(now) / self.records
+        show_progress(f"{label}: {min(share, 1):.0%}, {records(now) / now['seconds']:,.0f} records/s, "
+                      f"{now['failed']:,} failed calls")
+
+        self.check_running()
+        if len(totals) > PATIENCE_S and records(totals[-1 - PATIENCE_S]) == records(now):
+            raise RuntimeError(f"{label}: no record has been written or read for {PATIENCE_S} s, "
+                               f"and {now['failed']:,} calls have failed")
+
+
+class SmallNodes(Nodes, Target):
     """start_nodes() creates them. `tools` is the directory of sustained_load."""
 
     def __init__(self, programs, tools, scratch, records, load):
@@ -78,7 +148,7 @@ class SmallNodes(Nodes):
         return [proc_number(process.pid, "io", f"\n{direction}_bytes") for process in self.processes.values()]
 
     def cpu_seconds(self):
-        return sum(time.clock_gettime(~process.pid << 3 | 2) for process in self.processes.values())
+        return cpu_seconds(process.pid for process in self.processes.values())
 
     def create_node(self, name, shards, memory_bytes, disk_bytes, reserve_bytes):
         """Returns the address of the new node, once it serves."""
@@ -136,45 +206,8 @@ class SmallNodes(Nodes):
         return subprocess.Popen([f"{self.tools}/sustained_load", phase, *self.load.arguments(self.scratch, self.records)],
                                 stdin=subprocess.PIPE, stdout=subprocess.PIPE, env={**os.environ, **variables})
 
-    def run_phase(self, phase, label, seconds=None):
-        """Runs a phase to its end, or stops it after `seconds`, and returns the Phase. `label` names it for people."""
-        result = Phase([], None, 0)
-        with self.start_load(phase) as load:
-            try:
-                for line in map(json.loads, load.stdout):
-                    result.fullest_bytes = max(result.fullest_bytes, *(files_bytes(f"{self.scratch}/{name}") for name in NAMES))
-                    result.summary = line.get("summary")
-                    if result.summary:
-                        continue
-
-                    result.totals.append(line)
-                    self.watch(result.totals, label, seconds)
-                    if seconds and line["seconds"] >= seconds:
-                        load.stdin.close()
-            except BaseException:
-                load.kill()
-                raise
-            finally:
-                show_progress("")
-
-        if load.returncode != 0:
-            raise RuntimeError(f"{label}: sustained_load exited with code {load.returncode}")
-        return result
-
-    def watch(self, totals, label, seconds):
-        """Shows the progress of a phase, and raises RuntimeError if it cannot end."""
-        def records(total):
-            return total["put"] + total["get"] + total["page"]
-
-        now = totals[-1]
-        share = now["seconds"] / seconds if seconds else records(now) / self.records
-        show_progress(f"{label}: {min(share, 1):.0%}, {records(now) / now['seconds']:,.0f} records/s, "
-                      f"{now['failed']:,} failed calls")
-
-        self.check_running()
-        if len(totals) > PATIENCE_S and records(totals[-1 - PATIENCE_S]) == records(now):
-            raise RuntimeError(f"{label}: no record has been written or read for {PATIENCE_S} s, "
-                               f"and {now['failed']:,} calls have failed")
+    def store_pids(self, load):
+        return [process.pid for process in self.processes.values()]
 
 
 @contextlib.contextmanager

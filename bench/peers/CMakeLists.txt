@@ -1,4 +1,4 @@
-# The programs of bench/compare. A normal build leaves them out.
+# The programs that drive other systems. A normal build leaves them out.
 add_executable(dump_records EXCLUDE_FROM_ALL dump_records.c)
 target_link_libraries(dump_records PRIVATE kho_flags kho_bench_lib)
 
@@ -11,4 +11,12 @@ if(PQ_FOUND)
   kho_sources(POSTGRESQL_LOAD postgresql)
   add_executable(postgresql_load EXCLUDE_FROM_ALL ${POSTGRESQL_LOAD})
   target_link_libraries(postgresql_load PRIVATE kho_flags kho_bench_lib PkgConfig::PQ Threads::Threads)
+endif()
+
+# The load of `bench/jobs sustained-rocksdb`. Its options need version 7 of RocksDB.
+pkg_check_modules(ROCKSDB QUIET IMPORTED_TARGET rocksdb>=7)
+if(ROCKSDB_FOUND)
+  add_executable(rocksdb_load EXCLUDE_FROM_ALL rocksdb_load.c)
+  target_compile_definitions(rocksdb_load PRIVATE ROCKSDB_VERSION="${ROCKSDB_VERSION}")
+  target_link_libraries(rocksdb_load PRIVATE kho_flags sustained_common PkgConfig::ROCKSDB)
 endif()

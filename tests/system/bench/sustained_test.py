@@ -5,6 +5,7 @@ import importlib
 import itertools
 import json
 import shutil
+import subprocess
 import time
 from pathlib import Path
 from xml.etree import ElementTree
@@ -171,3 +172,55 @@ def test_each_case_runs_alone_and_stores_as_many_bytes_as_planned(case):
 def test_wear_runs_for_one_share_of_live_data():
     rows = measure("wear-70")
     assert rows["uniform.70.batches"]["value"] > 0 and rows["zipfian.70.batches"]["value"] > 0
+
+
+@pytest.fixture
+def rocksdb(sustained):
+    return importlib.import_module("measures.sustained_rocksdb")
+
+
+@pytest.fixture
+def rocksdb_load():
+    if subprocess.run(["pkg-config", "--exists", "rocksdb >= 7"], check=False).returncode != 0:
+        pytest.skip("RocksDB is missing; run tests/lib/install-deps --compare")
+    run("cmake", "--build", BIN + "/..", "--target", "rocksdb_load", within=300)
+    return BIN + "/rocksdb_load"
+
+
+def test_the_comparison_with_rocksdb_says_what_to_install(rocksdb, monkeypatch):
+    monkeypatch.setattr(rocksdb, "check_builds", lambda _: None)
+    with pytest.raises(RuntimeError, match="install the package librocksdb-dev, and run .* --target rocksdb_load"):
+        list(rocksdb.measure_sustained_rocksdb(rocksdb.Bench(path("bin"), path("bin"), size=1)))
+
+
+def test_the_comparison_with_rocksdb_leaves_out_the_warm_up(rocksdb):
+    totals = [{"seconds": second, "put": puts, "written_bytes": 30 * puts, "cpu_s": second, "files_bytes": 10 - second}
+              for second, puts in enumerate([900, 1000, 1030, 1060, 1070, 1080, 1090], 1)]
+    calls = {"records": 1090, "p99_ms": 1, "failures": {}}
+    summary = {"put": calls, "get": calls, "page": calls, "put_bytes": 10_900}
+    outcome = rocksdb.outcome_of(rocksdb.Phase(totals, summary, 9), warm_up_s=2, seconds=4)
+
+    assert [outcome.figures[name][0] for name in ("puts", "written", "cpu")] == [20, 3, 50_000]
+    assert (outcome.halves, outcome.fullest_bytes) == ((30, 10), 8)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_blobs", [False, True])
+def test_rocksdb_stores_the_records_and_its_check_finds_an_old_one(rocksdb, rocksdb_load, has_blobs):
+    options = rocksdb.rocksdb_options(rocksdb.plan_node(rocksdb.Load(), 0.01, 0.7), has_blobs)
+    database = rocksdb.RocksDB(rocksdb_load, path(), RECORDS, options)
+    assert database.run_phase("write", "loading").summary["put"]["records"] == RECORDS
+
+    claim_revision(database, [5], 2)
+    summary = database.run_phase("check", "checking").summary
+    assert (summary["good"], summary["lost"], summary["wrong"]) == (RECORDS - 1, 1, 0)
+    assert any(Path(path("a")).glob("*.blob")) == has_blobs
+
+
+@pytest.mark.slow
+def test_one_node_is_reported_beside_rocksdb_and_blobdb(rocksdb_load):
+    rows = measure("sustained-rocksdb")
+    for store in "rocksdb", "blobdb":
+        for figure in "puts", "put.p99", "written", "cpu":
+            assert rows[f"over-{store}.{figure}"]["value"] > 0 and rows[f"over-{store}.{figure}"]["baseline"] > 0
+        assert rows[f"{store}.fullest"]["baseline"] == rows["kho.fullest"]["baseline"]
