@@ -7,6 +7,8 @@ target_link_libraries(sustained_common PRIVATE kho_flags PUBLIC kho kho_bench_li
 
 add_executable(sustained_load main.c consumer.c scan.c worker.c)
 target_link_libraries(sustained_load PRIVATE kho_flags sustained_common)
+# Some linkers write RPATH by default, which would take precedence over LD_LIBRARY_PATH.
+target_link_options(sustained_load PRIVATE LINKER:--enable-new-dtags)
 
 # The nodes preload this library. It has no sanitizers, because their runtime must be loaded first.
 add_library(small_disk SHARED small_disk.c)
