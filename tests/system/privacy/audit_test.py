@@ -263,7 +263,7 @@ def test_archive_stays_complete_through_full_logs_and_cluster_changes(clusters, 
     added = clusters.member("d", certs=path("pki", "node", "d"))
     site.kho("node", "add", "d", added.start().address)
     wait_for("a block of d", lambda: any(shard["node"] == "d" and shard["last_block"] > 0
-                                         for shard in who()["shards"]))
+                                         for shard in who(expect=None)["shards"]))
 
     say("it exits if another auditor's certificate is installed, and has signed nothing with that")
     run(KHO, "cert", "issue", "auditor", "other", "--ca", "pki")
