@@ -514,7 +514,7 @@ const struct command command_audit_who = {
         "'3 times' counts all that the nodes have served, including retries. With "
         "--group, a line is marked as uncertain if it may concern another group. The last "
         "lines say which period was searched, and which gaps the archive has in it. If there is a "
-        "gap but no direct access, the exit code is 8. A key without any direct access is refused "
+        "gap, the exit code is 8. A key without any direct access is refused "
         "if it seems mistyped. The command "
         "checks no signatures, so run 'kho audit verify' before you rely on its answer.\n\n"
         "With --json, a search that finds over a thousand entries may combine one client's checks "
