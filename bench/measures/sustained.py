@@ -20,7 +20,7 @@ from measures.sustained_plan import Load, Plan, plan_node
 
 LIVE_SHARE, OVERWRITES, DATA_OVER_CACHE = 0.7, 2, 10
 FRESH_LIVE_SHARE = 0.1
-WARM_UP_S, LONE_PUTS_S = 10, 10
+WARM_UP_S, SETTLE_S, LONE_PUTS_S = 10, 20, 10
 SECONDS = {"fresh": 40, "aged": 80, "followed": 80}
 SECONDS_MIN = 4  # On a busy machine, a shorter phase may complete no call.
 
@@ -147,6 +147,13 @@ class Trial:
         self.repair()
         self.run_untimed("mix", "warming up", self.bench.scaled(WARM_UP_S))
 
+    def settle(self):
+        """Runs the load until it has put as many records as there are. Before that, compaction still meets the segments
+        that the ageing has left, and not those of this load."""
+        while self.unrepaired_puts < self.nodes.records:
+            if not self.run_untimed("mix", "settling", max(self.bench.scaled(SETTLE_S), SECONDS_MIN)).summary["put"]["records"]:
+                break
+
     def measure(self, state):
         def growth(name):
             return sum(new[name] - old[name] for old, new in zip(before, after))
@@ -231,6 +238,7 @@ def run_aged(bench, programs, case, states, name, results):
         passes = [trial.run_untimed("write", f"overwriting ({number + 1} of {OVERWRITES})") for number in range(OVERWRITES)]
 
         trial.warm_up()
+        trial.settle()
         results.states.update({state: trial.measure(state) for state in states})
         lone = trial.run_untimed("lone", "putting single records", bench.scaled(LONE_PUTS_S))
         checked = trial.run_untimed("check", "checking").summary["good"]
