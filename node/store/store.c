@@ -181,7 +181,7 @@ static uint32_t segments_seal_unusable(struct store *store)
     /* No slot has been reused yet, so the slots are in the order of the log. */
     for (uint32_t i = 0; i < manifest->segments.count; i++) {
         const struct segment *s = manifest_segment(manifest, i);
-        if (s->sealed || s->has_data) {
+        if (!s->cold && (s->sealed || s->has_data)) {
             last_written = i;
             usable_count = 0;
         }
@@ -221,6 +221,8 @@ static void log_resume(struct store *store)
         KHO_MUTATION(sequence_reused) ? replay->expected_sequence - 1 : replay->highest_sequence;
     log->durable = store->durable_at_start = log->sequence;
     log->predecessor = replay->predecessor;
+    for (uint32_t i = 0; i < shared->manifest.segments.count; i++)
+        manifest_segment(&shared->manifest, i)->origin_sequence = log->durable;
 
     /* No empty commit is needed if the log already ends with one, or with a sealed segment. Both
      * show that all earlier commits are durable. */
@@ -304,7 +306,7 @@ static uint64_t working_memory_bytes(const struct store *store)
     const struct store_state *shared = &store->shared;
     uint64_t files = manifest_file_length(&shared->manifest) + shared->map.length +
                      map_indexed_size(shared->map.length);
-    return kho_min(PREALLOC_CHUNK + compaction_memory() + files, store->memory_max / 32);
+    return kho_min(PREALLOC_CHUNK + copier_memory_min() + files, store->memory_max / 32);
 }
 
 /* Returns true if the recovered store fits into the normal memory limit, which is lower than
@@ -634,7 +636,10 @@ static void manifest_written(struct store *store, int status, struct kho_now now
         store->prealloc.generation <= store->writing_generation) {
         store->prealloc.awaiting_manifest = false;
         shared->no_space_logged = false;
-        log_add_segment(&store->log, store->prealloc.slot);
+        if (store->prealloc.cold)
+            cold_add_segment(&store->compaction.copier.cold, store->prealloc.slot);
+        else
+            log_add_segment(&store->log, store->prealloc.slot);
     }
 }
 
@@ -646,8 +651,8 @@ static void manifest_written(struct store *store, int status, struct kho_now now
 static bool segment_affordable(const struct store *store)
 {
     const struct store_state *shared = &store->shared;
-    uint64_t needed = store->compaction.out_of_space ? shared->options.segment_bytes
-                                                     : state_new_segment_bytes(shared);
+    uint64_t needed = store->compaction.copier.out_of_space ? shared->options.segment_bytes
+                                                            : state_new_segment_bytes(shared);
     if (log_recompaction_waits(&store->log))
         needed = kho_min(needed, 2 * shared->options.segment_bytes);
 
@@ -661,9 +666,15 @@ static void segment_preallocate(struct store *store, struct kho_now now)
     /* This also runs before there is a map, so that a joining node has a zeroed segment ready. */
     bool removed_from_map = shared->map.bytes != NULL && shared->self < 0;
     if (removed_from_map || prealloc_busy(&store->prealloc) || store->prealloc.awaiting_manifest ||
-        store->phase != STORE_READY || now.mono_ns < store->prealloc.retry_ns ||
-        !log_wants_segment(&store->log))
+        store->phase != STORE_READY || now.mono_ns < store->prealloc.retry_ns)
         return;
+
+    /* One segment is created at a time, and the log's comes first. */
+    if (!log_wants_segment(&store->log)) {
+        if (cold_wants_segment(&store->compaction.copier.cold))
+            prealloc_start(&store->prealloc, true);
+        return;
+    }
 
     if (!segment_affordable(store)) {
         shared->no_space = true;
@@ -679,7 +690,7 @@ static void segment_preallocate(struct store *store, struct kho_now now)
 
     /* After a lack of space, only space_checked() allows another attempt. */
     if (!shared->no_space)
-        prealloc_start(&store->prealloc);
+        prealloc_start(&store->prealloc, false);
 }
 
 static void segment_throttle(struct store *store, struct kho_now now)
@@ -687,12 +698,12 @@ static void segment_throttle(struct store *store, struct kho_now now)
     if (!prealloc_busy(&store->prealloc))
         return;
     struct prealloc_pace pace = log_prealloc_pace(&store->log, store->prealloc.size, now);
-    if (log_recompaction_waits(&store->log)) {
-        uint64_t due_bytes = prealloc_hurry(&store->prealloc, now);
-        pace.zeroed_bytes = kho_max(pace.zeroed_bytes, due_bytes);
-        if (pace.clear_only && !KHO_MUTATION(erasure_awaits_clearing))
-            pace.cleared_bytes = kho_max(pace.cleared_bytes, due_bytes);
-    }
+    if (log_recompaction_waits(&store->log))
+        pace.zeroed_bytes = kho_max(pace.zeroed_bytes, prealloc_hurry(&store->prealloc, now));
+
+    /* Compaction must not wait for its segment until clients have filled that of the log. */
+    pace.at_once |=
+        cold_wants_segment(&store->compaction.copier.cold) && !KHO_MUTATION(cold_awaits_zeros);
     prealloc_throttle(&store->prealloc, pace, now);
 }
 
@@ -883,13 +894,16 @@ void store_step_end(struct store *store, struct kho_now now)
     if (store->phase == STORE_READY) {
         store_erasure_step(store, now);
         recompaction_step(&store->recompaction, now);
+        store->compaction.copier.cold.segment_ordered =
+            store->prealloc.cold &&
+            (prealloc_busy(&store->prealloc) || store->prealloc.awaiting_manifest);
         compaction_step(&store->compaction, now);
         room_step(&store->room, now);
-        sampling_step(&store->sampling, compaction_victim(&store->compaction), now);
+        sampling_step(&store->sampling, store->compaction.victim, now);
         scrub_step(&store->scrub, now);
         stream_step(&store->stream, now);
 
-        /* Writes start last, so that they include the copies that compaction has just added. */
+        /* Writes start last, so that they include any copies that compaction has just added. */
         log_start_writes(&store->log, true, now);
         log_zero_ahead(&store->log);
     }
@@ -905,6 +919,9 @@ void store_stop(struct store *store, struct kho_now now)
         return;
     store->phase = STORE_STOPPING;
     prealloc_stop(&store->prealloc);
+
+    /* An erasure can rely only on the summary of a segment that was sealed before a restart. */
+    cold_seal_all(&store->compaction.copier.cold);
     continue_shutdown(store, now);
 }
 
@@ -965,6 +982,9 @@ void store_completed(struct store *store, struct op *op, struct kho_now now)
     case PURPOSE_ZERO_AHEAD:
         zero_ahead_completed(&store->log.zero_ahead, op);
         break;
+    case PURPOSE_COLD:
+        copier_completed(&store->compaction.copier, op);
+        break;
     case PURPOSE_FETCH:
         reader_completed(&store->reader, op, now);
         break;
@@ -974,8 +994,8 @@ void store_completed(struct store *store, struct op *op, struct kho_now now)
             store->space_check_ns = now.mono_ns;
         break;
     case PURPOSE_WINDOW:
-        if (op->context == &store->compaction.block_iter.read_window)
-            compaction_completed(&store->compaction, op);
+        if (op->context == &store->compaction.copier.block_iter.read_window)
+            copier_completed(&store->compaction.copier, op);
         else if (op->context == &store->stream.block_iter.read_window)
             stream_completed(&store->stream, op);
         else if (op->context == &store->sampling.block_iter.read_window)

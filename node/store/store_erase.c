@@ -4,8 +4,9 @@
  * Once the index has a key's tombstone, the store accepts no older version of that key. Such a
  * version can still reach the disk in two ways: in a commit that was accepted earlier, and from
  * compaction's buffers. A boundary therefore makes compaction check its buffers again, and waits
- * for those commits. It is then the first segment that has not been written to, and marks the
- * earlier files that may hold the erased collection (recompaction.h).
+ * for those commits. It is then the first segment that the log has not written to and that is
+ * above all cold ones. It marks the earlier files that may hold the erased collection
+ * (recompaction.h).
  *
  * A boundary waits until a recompaction (recompaction.h) starts that covers it. One recompaction
  * serves all boundaries that have arrived by then. It starts when the previous one has ended and
@@ -69,7 +70,7 @@ int store_boundary_begin(struct store *store, uint32_t collection,
     erasure->gained_epoch = shared->epoch;
 
     /* Older versions may still be in compaction's buffers, or in the commits up to `sequence`. */
-    compaction_drop_dead_copies(&store->compaction);
+    copier_drop_dead_copies(&store->compaction.copier);
     *ret_boundary = (struct store_boundary){.generation = erasure->generation,
                                             .collection = collection,
                                             .sequence = store->log.sequence};
@@ -87,11 +88,33 @@ static uint64_t first_unwritten_segment(const struct store *store)
     return manifest->next_segment;
 }
 
+/* Returns an id above all cold segments. Any of them may hold copies of older versions, and the
+ * open one may still receive some from the commit that it is filling. */
+static uint64_t above_cold_segments(const struct manifest *manifest)
+{
+    uint64_t highest = 0;
+    const struct segment *s;
+    if (KHO_MUTATION(boundary_below_cold_segments))
+        return 0;
+
+    for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
+        s = manifest_segment(manifest, i);
+        highest = s->cold ? s->id : highest;
+    }
+
+    /* The file of a reclaimed segment may have been a cold one. */
+    for (uint32_t i = 0; i < manifest->reclaimed.count; i++)
+        if (!KHO_MUTATION(boundary_below_reclaimed))
+            highest = kho_max(highest, manifest_reclaimed(manifest, i)->id);
+    return highest + 1;
+}
+
 static void boundary_set(struct store *store, struct store_boundary *boundary, struct kho_now now)
 {
     struct store_state *shared = &store->shared;
     struct manifest_erasure *erasure = &shared->manifest.erasure;
-    boundary->segment = first_unwritten_segment(store);
+    boundary->segment =
+        kho_max(first_unwritten_segment(store), above_cold_segments(&shared->manifest));
     boundary->manifest = shared->manifest.generation + 1;
     shared->manifest_dirty = true;
     bool marked = recompaction_mark(shared, boundary->segment, boundary->collection);

@@ -106,6 +106,7 @@ static bool partitions_discard(struct store *store, const struct map *map)
             continue;
 
         log_discard(&store->log, KHO_ALL, p);
+        cold_discard(&store->compaction.copier.cold, KHO_ALL, p);
         usage_drop(shared, KHO_ALL, p);
         index_drop_partition(shared->index, p);
         discarded_any = true;
@@ -124,6 +125,7 @@ static void collections_discard(struct store *store, const struct map *map)
         if (map_collection_by_id(map, collection.id) >= 0)
             continue;
         log_discard(&store->log, collection.id, KHO_ALL);
+        cold_discard(&store->compaction.copier.cold, collection.id, KHO_ALL);
         usage_drop(&store->shared, collection.id, KHO_ALL);
         index_drop_collection(store->shared.index, collection.id);
     }
@@ -140,7 +142,7 @@ void store_finish_map_install(struct store *store, int status)
 
         /* Compaction's buffered copies must not bring back discarded records (R5). */
         if (partitions_discard(store, &map_install->map))
-            compaction_restart(&store->compaction);
+            copier_restart(&store->compaction.copier);
         collections_discard(store, &map_install->map);
 
         /* Apply compression changes again: the log may have begun a segment during the install. */

@@ -17,7 +17,7 @@ static bool segment_rescue(struct store *store, uint64_t id)
         return false;
 
     struct segment *segment = manifest_segment(manifest, slot);
-    if (segment->sealed) {
+    if (segment->sealed || segment->cold) {
         segment->needs_recompaction = true;
         segment->read_retried = true; /* a failed read has a known cause, so it is damage at once */
     } else if (slot == store->log.current || slot == store->log.next) {

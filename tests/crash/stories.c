@@ -1,5 +1,5 @@
 /* stories.c: the workloads during which the power is cut. They are named "create", "append",
- * "zero", "seal", "checkpoint", "compact", "recycle" and "rotate".
+ * "zero", "seal", "checkpoint", "compact", "cold", "recycle" and "rotate".
  *
  * Each story prepares the store with power cuts disabled, enables them, and finally asserts that
  * the operation under test did happen. */
@@ -106,7 +106,7 @@ static void zero(struct hunt *hunt, struct runner *runner, struct kho_random *rn
     const struct zero_ahead *ahead = &runner->store->log.zero_ahead;
     for (uint32_t i = 0; ahead->zeroed_bytes == 0 && !runner->over; i++) {
         KHO_ASSERT(i < 1000);
-        hunt->open = ahead->stride_bytes < LARGE_COMMIT_BYTES * 5 / 4;
+        hunt->open = ahead->commit_bytes < LARGE_COMMIT_BYTES * 5 / 4;
         burst(hunt, runner, rng);
     }
 
@@ -206,6 +206,28 @@ static void compact(struct hunt *hunt, struct runner *runner, struct kho_random 
     KHO_ASSERT(runner->over || stat_of(runner, STAT_compacted_segments) >= 2);
 }
 
+/* Several victims fill a cold segment, and their copies go on in the next one (cold.h). */
+static void cold(struct hunt *hunt, struct runner *runner, struct kho_random *rng)
+{
+    begin(runner);
+    for (uint32_t i = 1; i < KEYS && !runner->over; i++) {
+        put(hunt, runner, i, BIG);
+        for (uint32_t dead = 0; dead < 3; dead++)
+            put(hunt, runner, 0, BIG);
+        runner_run(runner);
+    }
+
+    const struct cold *writer = &runner->store->compaction.copier.cold;
+    compaction_on(runner);
+    hunt->open = true;
+    for (uint32_t i = 0; !runner->over && writer->commit_bytes_written <= 1u << 20; i++) {
+        KHO_ASSERT(i < 1000);
+        if (below(rng, 4) == 0)
+            put(hunt, runner, 0, small(rng));
+        runner_advance(runner, 20);
+    }
+}
+
 /* --- A reclaimed file becomes a new segment --------------------------------------------------- */
 
 static void recycle(struct hunt *hunt, struct runner *runner, struct kho_random *rng)
@@ -271,7 +293,8 @@ static void new_key(struct hunt *hunt, struct runner *runner, struct kho_random 
 }
 
 const struct story stories[] = {
-    {"create", create},         {"append", append},   {"zero", zero},       {"seal", seal},
-    {"checkpoint", checkpoint}, {"compact", compact}, {"recycle", recycle}, {"rotate", new_key},
+    {"create", create}, {"append", append},         {"zero", zero},
+    {"seal", seal},     {"checkpoint", checkpoint}, {"compact", compact},
+    {"cold", cold},     {"recycle", recycle},       {"rotate", new_key},
 };
 static_assert(KHO_COUNT_OF(stories) == STORIES, "STORIES must match the table");

@@ -10,6 +10,6 @@ struct story {
 };
 
 extern const struct story stories[];
-enum { STORIES = 8 };
+enum { STORIES = 9 };
 
 #endif

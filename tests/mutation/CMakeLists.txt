@@ -41,7 +41,7 @@ foreach(name ${programs})
   # The control: the program must pass while no mutation is enabled.
   kho_cpu_limited_test(mutation.control.${name} mutation 120 mutated_${name})
 endforeach()
-foreach(name cached_store compression_leak encrypted_store erased_store zeros_store)
+foreach(name cached_store cold_store compression_leak encrypted_store erased_store zeros_store)
   target_sources(mutated_${name}_test PRIVATE ${PROJECT_SOURCE_DIR}/tests/lib/node/store_rig.c
     ${PROJECT_SOURCE_DIR}/tests/lib/node/memory_disk.c)
 endforeach()

@@ -108,9 +108,26 @@
     X(erasure_awaits_space, "an erasure waits for as long as overwrites keep the disk low")        \
     X(outdated_space_trusted, "a put is refused if others took the space since the last check")    \
     X(compression_taken_for_even, "dead data is missed if the live records compress better")       \
-    X(zeros_precede_copies, "segments are filled with zeros although they will get copies")        \
-    X(zeros_run_ahead_of_copies, "zeros are written just ahead of copies and large commits too")   \
-    X(erasure_awaits_clearing, "an erasure waits for puts to advance the clearing of a file")      \
+    X(zeros_precede_large_commits, "zeros are written just ahead of large commits too")            \
+    X(copies_mix_with_puts, "compaction writes its copies to the log although the disk has room")  \
+    X(cold_not_synced, "a manifest covers copies in a cold segment that was not synced")           \
+    X(cold_failure_ignored, "a failed write or sync of a cold segment counts as a success")        \
+    X(cold_footer_taken_as_torn,                                                                   \
+      "recovery takes a damaged footer of a cold segment for a torn one")                          \
+    X(cold_summary_trusted, "an erasure may skip a cold segment that was open at a restart")       \
+    X(boundary_below_cold_segments, "an erasure's boundary lies below the newest cold segments")   \
+    X(boundary_below_reclaimed, "an erasure skips the file of a reclaimed cold segment")           \
+    X(stream_has_later_copies, "a stream has copies of records that were written after it began")  \
+    X(erasure_awaits_cold_segment, "a recompaction waits for an open cold segment to fill up")     \
+    X(cold_awaits_zeros, "compaction waits until the log's next segment has its zeros")            \
+    X(copies_await_cold_segment, "copies wait for a cold segment that the file system refuses")    \
+    X(cold_segment_on_full_disk, "compaction creates cold segments on a disk without room")        \
+    X(cold_segment_hoards_space, "a cold segment stays open although puts need its space")         \
+    X(cached_record_stays, "a cached record does not follow its copy")                             \
+    X(erased_record_follows_copy, "a cached value follows the copy of a later version of its key") \
+    X(victim_age_ignored, "a young segment is compacted as early as an old one")                   \
+    X(compression_given_up, "after a run of raw blocks, compression is never tried again")         \
+    X(collections_share_run, "one collection's raw blocks keep another's from being compressed")   \
     X(commit_races_zeros, "a commit or a footer is written where zeros are in flight")             \
     X(reclaim_before_manifest,                                                                     \
       "a segment file is removed before the manifest that omits it is durable")                    \

@@ -13,7 +13,7 @@ foreach(source ${KHO_SCENARIOS})
 endforeach()
 
 # These scenarios drive a store or an audit log on an in-memory disk instead.
-foreach(name cached_store compression_leak encrypted_store erased_store zeros_store)
+foreach(name cached_store cold_store compression_leak encrypted_store erased_store zeros_store)
   target_sources(scenario_${name}_test PRIVATE ${PROJECT_SOURCE_DIR}/tests/lib/node/store_rig.c
     ${PROJECT_SOURCE_DIR}/tests/lib/node/memory_disk.c)
 endforeach()

@@ -23,7 +23,7 @@ enum {
     AT_ERASURE = 200,
     AT_ENCRYPTED = 248
 };
-enum { FLAG_RECOVERED = 1, FLAG_SEPARATED = 2, FLAG_SHADOWED = 4 };
+enum { FLAG_RECOVERED = 1, FLAG_SEPARATED = 2, FLAG_SHADOWED = 4, FLAG_COLD = 8 };
 
 static uint32_t bitmap_bytes(uint32_t partitions)
 {
@@ -178,24 +178,35 @@ bool manifest_has_segments(const struct manifest *manifest)
     return false;
 }
 
+/* Passes the last sequence of a segment of the log on to its predecessor, or else to the base.
+ * Recovery would otherwise take the missing commits for lost ones. */
+static void bequeath_sequence(struct manifest *manifest, const struct segment *segment)
+{
+    uint32_t slot = segment->older;
+    while (slot != MANIFEST_NO_SLOT && manifest_segment(manifest, slot)->cold)
+        slot = manifest_segment(manifest, slot)->older;
+    if (slot == MANIFEST_NO_SLOT) {
+        manifest->base = segment->last_sequence;
+        manifest->base_checksum = segment->last_checksum;
+        return;
+    }
+
+    struct segment *heir = manifest_segment(manifest, slot);
+    KHO_ASSERT(heir->sealed && heir->last_sequence <= segment->last_sequence);
+    heir->last_sequence = segment->last_sequence;
+    heir->last_checksum = segment->last_checksum;
+}
+
 static void unlist(struct manifest *manifest, struct segment *segment)
 {
     KHO_ASSERT(segment->state == SEGMENT_LISTED && manifest->listed > 0);
+    if (!segment->cold)
+        bequeath_sequence(manifest, segment);
 
-    /* The older neighbour, or else the base, takes over the segment's last sequence. Recovery would
-     * otherwise take the missing commits for lost ones. */
-    if (segment->older == MANIFEST_NO_SLOT) {
+    if (segment->older == MANIFEST_NO_SLOT)
         manifest->oldest = segment->newer;
-        manifest->base = segment->last_sequence;
-        manifest->base_checksum = segment->last_checksum;
-    } else {
-        struct segment *older = manifest_segment(manifest, segment->older);
-        KHO_ASSERT(older->sealed && older->last_sequence <= segment->last_sequence);
-        older->newer = segment->newer;
-        older->last_sequence = segment->last_sequence;
-        older->last_checksum = segment->last_checksum;
-    }
-
+    else
+        manifest_segment(manifest, segment->older)->newer = segment->newer;
     if (segment->newer == MANIFEST_NO_SLOT)
         manifest->newest = segment->older;
     else
@@ -547,11 +558,12 @@ static uint8_t *encode_lists(const struct manifest *manifest, uint8_t *p)
         kho_store32(p + 16, s->alignment);
         p[20] = s->sealed;
         p[22] = (uint8_t)(kho_min(s->loose_bytes, s->size) * 100 / s->size);
-        p[23] = s->has_shadowed ? FLAG_SHADOWED : 0;
+        p[23] = (uint8_t)(s->has_shadowed * FLAG_SHADOWED | s->cold * FLAG_COLD);
 
-        if (s->sealed) {
+        if (s->sealed || s->cold) {
             p[21] = copied_percent(s);
-            p[23] |= (uint8_t)(s->recovered * FLAG_RECOVERED | s->separated * FLAG_SEPARATED);
+            p[23] |= (uint8_t)(s->recovered * FLAG_RECOVERED |
+                               (s->sealed && s->separated) * FLAG_SEPARATED);
             kho_store64(p + 24, s->end);
             kho_store64(p + 32, s->last_sequence);
             kho_store32(p + 40, s->footer);
@@ -690,12 +702,14 @@ static int decode_segments(struct manifest *manifest, const uint8_t **p, uint32_
     uint64_t previous_id = 0, last = manifest->base;
     for (uint32_t i = 0; i < count; i++, *p += MANIFEST_SEGMENT) {
         /* An unsealed segment counts as recovered, because it may hold torn commits of any
-         * collection (R14.4). */
+         * collection (R14.4). So does a cold one, although it is sealed from now on. */
+        bool cold = ((*p)[23] & FLAG_COLD) != 0;
         struct segment s = {
             .id = kho_load64(*p),
             .size = kho_load64(*p + 8),
             .alignment = kho_load32(*p + 16),
-            .sealed = (*p)[20] == 1,
+            .sealed = (*p)[20] == 1 || cold,
+            .cold = cold,
             .end = kho_load64(*p + 24),
             .last_sequence = kho_load64(*p + 32),
             .footer = kho_load32(*p + 40),
@@ -704,7 +718,8 @@ static int decode_segments(struct manifest *manifest, const uint8_t **p, uint32_
             .logical_bytes = kho_load64(*p + 72),
             .checked_ms = kho_load64(*p + 80),
             .erase_by = kho_load64(*p + 88),
-            .recovered = ((*p)[23] & FLAG_RECOVERED) != 0 || (*p)[20] != 1,
+            .recovered = ((*p)[23] & FLAG_RECOVERED) != 0 ||
+                         ((*p)[20] != 1 && !(cold && KHO_MUTATION(cold_summary_trusted))),
             .separated = ((*p)[23] & FLAG_SEPARATED) != 0,
             .has_shadowed = ((*p)[23] & FLAG_SHADOWED) != 0,
             .file = -1,
@@ -735,11 +750,12 @@ static int decode_segments(struct manifest *manifest, const uint8_t **p, uint32_
         if (s.sealed &&
             (s.end < segment_start(s.alignment) || s.end > s.size || s.end % s.alignment != 0))
             return KHO_EMALFORMED;
-        if (!footer_valid(&s) ||
-            (s.sealed && (s.last_sequence < last || s.last_sequence > MONOTONIC_MAX)))
+        bool is_sealed_in_log = s.sealed && !s.cold;
+        if (!footer_valid(&s) || (s.sealed && s.last_sequence > MONOTONIC_MAX) ||
+            (is_sealed_in_log && s.last_sequence < last))
             return KHO_EMALFORMED;
 
-        last = s.sealed ? s.last_sequence : last;
+        last = is_sealed_in_log ? s.last_sequence : last;
         int error = manifest_add_segment(manifest, &s);
         if (error != 0)
             return error;
@@ -841,7 +857,8 @@ static int file_check(const uint8_t *from, size_t available)
     struct kho_id checksum = manifest_checksum(from, length);
     if (memcmp(checksum.bytes, from + 16, 16) != 0)
         return KHO_ECHECKSUM;
-    if (kho_load16(from + 4) != MANIFEST_FORMAT)
+    uint16_t format = kho_load16(from + 4);
+    if (format < MANIFEST_FORMAT_MIN || format > MANIFEST_FORMAT)
         return KHO_EVERSION;
     if (length < MANIFEST_HEADER)
         return KHO_EMALFORMED;

@@ -10,7 +10,7 @@
  * Header (256 bytes)
  *    off len field
  *      0   4 magic "khoN"
- *      4   2 format       10
+ *      4   2 format       11; format 10 is the same without cold segments
  *      6   2 reserved
  *      8   8 length       of the header, the five lists and the envelope
  *     16  16 checksum     XXH3-128, canonical byte order, of the bytes from 32 to `length`,
@@ -65,8 +65,8 @@
  *     21   1 copied       percentage of `stored` that compaction wrote; 0 to 100
  *     22   1 loose        percentage of `size` that is loose (usage.h); 0 to 100. It is also valid
  *                         if the segment is not sealed, but may then be too low
- *     23   1 flags        1 recovered, 2 separated, 4 has_shadowed (struct segment). The last is
- *                         also valid if the segment is not sealed
+ *     23   1 flags        1 recovered, 2 separated, 4 has_shadowed, 8 cold (struct segment). The
+ *                         last two are also valid if the segment is not sealed
  *     24   8 end          offset at which the commits end
  *     32   8 last         the last sequence that this segment accounts for, including commits
  *                         lost or dropped at its end, and reclaimed segments between it and the
@@ -81,6 +81,10 @@
  *     88   8 erase_by     the lowest erasure boundary that needs the file removed, or 0; above `id`
  *                         and at most `boundary`. It is also valid if the segment is not sealed
  *     96  64 collections  its summary (summary.h)
+ *
+ * A cold segment (cold.h) is no part of the log. Its `last` and `last_checksum` are those of its
+ * own chain of commits. All its fields are valid even if it is not sealed. `end` is then how far it
+ * is synced, and a restart seals it there.
  *
  * Damage marker (32 + P / 8 bytes, rounded up to 8)
  *      0   8 id
@@ -138,7 +142,8 @@ struct shard_env;
 
 enum {
     MANIFEST_HEADER = 256,
-    MANIFEST_FORMAT = 10,
+    MANIFEST_FORMAT = 11,
+    MANIFEST_FORMAT_MIN = 10,
     MANIFEST_CHECKPOINT = 4096,
     MANIFEST_SEGMENT = 160,
     MANIFEST_MARKER = 32,
@@ -166,6 +171,7 @@ struct segment {
     uint64_t size;
     uint32_t alignment;
     bool sealed;
+    bool cold; /* it holds only copies, and is no part of the log (cold.h) */
     uint64_t end;
     uint64_t last_sequence; /* the field `last` of a segment (see the top of this file) */
     struct kho_id last_checksum;
@@ -196,6 +202,8 @@ struct segment {
     uint64_t written_end;
     /* If unsealed: where the last zeros that this process wrote into it end (zero_ahead.h). */
     uint64_t zeroed_end;
+    /* If cold: no record in it was first written by a later commit of the log (stream.h). */
+    uint64_t origin_sequence;
     uint32_t readers; /* scrub and stream reads in flight, and a running sample */
     /* The segment is damaged, so compaction must copy its intact records and its file is not
      * reused. */
@@ -229,11 +237,17 @@ struct segment {
     } seen_footer; /* the last footer that recovery saw, whether durable or not */
 };
 
-/* Returns true if the segment must be compacted regardless of how much of it is dead. If it is the
- * current segment, the log then moves on to the next one. */
+/* Returns true if the segment must be compacted regardless of how much of it is dead. If it is
+ * open, its writer then moves on to the next one. */
 static inline bool segment_must_compact(const struct segment *segment)
 {
     return segment->needs_recompaction || segment->has_shadowed;
+}
+
+/* Returns a sequence of the log by which all records of a sealed or cold segment were durable. */
+static inline uint64_t segment_origin_sequence(const struct segment *segment)
+{
+    return segment->cold ? segment->origin_sequence : segment->last_sequence;
 }
 
 struct damage_marker {
@@ -424,7 +438,7 @@ uint32_t manifest_damage_count(const struct manifest *manifest);
 /* Removes all damaged ranges of the segment with this id. */
 void manifest_drop_damage(struct manifest *manifest, uint64_t segment);
 /* Removes a sealed segment without live records from the list, together with its damaged ranges.
- * Its `last_sequence` passes to the preceding segment (or to `base` if there is none), so that
+ * Its `last_sequence` passes to the preceding segment of the log (or to `base`), so that
  * recovery does not mistake the removed commits for lost ones. The slot stays reserved until
  * manifest_free_slot(). Returns 0, or -ENOMEM without changing anything. */
 int manifest_reclaim(struct manifest *manifest, uint32_t slot);

@@ -27,8 +27,9 @@
  *      0   4 magic "khoC"
  *      4   2 format       3
  *      6   2 encrypted    1 in an encrypted segment (encryption.h), else 0
- *      8   8 sequence     increases by one per commit, across all segments; lost and dropped
- *                         commits leave a gap that the manifest records
+ *      8   8 sequence     increases by one per commit, across all segments of the log; lost and
+ *                         dropped commits leave a gap that the manifest records. In a cold segment
+ *                         (cold.h), it starts at 1, and `durable` is 0
  *     16  16 cluster
  *     32  16 incarnation
  *     48   4 shard
@@ -40,7 +41,7 @@
  *     88   4 length       header, blocks and padding: a multiple of the alignment
  *     92   4 zero_sectors number of 512-byte sectors within `length` that were written as zeros
  *     96  16 predecessor  header checksum of the previous commit, which may be in another
- *                         segment; zero for the first commit of a log
+ *                         segment; zero for the first commit of the log or of a cold segment
  *    112  16 headers_hash chained hash of the block headers: starts as zero; for each block, the
  *                         XXH3-128 (canonical) of the hash so far (16) and the header (192)
  *    128   8 written_ms   wall time, informational only

@@ -2,8 +2,8 @@
  *
  * An appended record is encoded into the open block. When that block is full, it is packed and
  * added to the filling commit, each collection apart. A record that is too large for a packed block
- * gets a block of its own. To start a commit, the log chooses its position in a segment, encodes
- * the headers and queues the write, followed by a footer if one is due. log_apply.c handles
+ * gets a block of its own. To start a commit, the log chooses its position in a segment, has it
+ * encoded (commit.h) and queues the write, followed by a footer if one is due. log_apply.c handles
  * completions, log_inflight.c tracks the keys in flight, and log_space.c checks capacity.
  *
  * If no commit is free, the result is -EAGAIN (backpressure). If the disk is full, the record is
@@ -15,31 +15,7 @@
 #include "node/store/log/log_space.h"
 #include "node/store/state/usage.h"
 
-#include <assert.h>
-
-static_assert(sizeof(struct pending_record) <= 80, "keep it small: 100,000 may be in flight");
-
-static uint32_t commit_slots_memory(uint32_t slots)
-{
-    return slots *
-           (LOG_COMMIT_BUFFER + LOG_COMMIT_RECORDS * (uint32_t)sizeof(struct pending_record) +
-            LOG_COMMIT_BLOCKS * (uint32_t)sizeof(struct commit_block));
-}
-
 /* --- Lifecycle -------------------------------------------------------------------------------- */
-
-static int commit_init(struct log *log, struct commit *commit, uint32_t slot)
-{
-    struct shard_env *env = log->shared->env;
-    *commit = (struct commit){.slot = slot};
-    queue_push(&log->free, &commit->link);
-    commit->permanent_buffer =
-        env_allocate(env, LOG_COMMIT_BUFFER, state_buffer_alignment(log->shared));
-    commit->blocks = env_allocate(env, LOG_COMMIT_BLOCKS * sizeof *commit->blocks, 0);
-    commit->entries = env_allocate(env, LOG_COMMIT_RECORDS * sizeof *commit->entries, 0);
-    bool ok = commit->permanent_buffer != NULL && commit->blocks != NULL && commit->entries != NULL;
-    return ok ? 0 : -ENOMEM;
-}
 
 int log_init(struct log *log, struct store_state *shared)
 {
@@ -50,7 +26,7 @@ int log_init(struct log *log, struct store_state *shared)
     KHO_ASSERT(shared->options.commits_max >= 1 && slots <= LOG_SLOTS_MAX);
 
     /* Commit buffers should use at most a fifth of the memory, but the log needs three. */
-    while (slots > 3 && commit_slots_memory(slots) > shared->options.memory_max / 5)
+    while (slots > 3 && slots * commit_memory(LOG_COMMIT_BUFFER) > shared->options.memory_max / 5)
         slots--;
 
     *log = (struct log){.shared = shared,
@@ -77,19 +53,14 @@ int log_init(struct log *log, struct store_state *shared)
         return -ENOMEM;
 
     memset(log->buckets, 0, LOG_BUCKETS * sizeof *log->buckets);
-    for (uint32_t i = 0; i < slots; i++)
-        if (commit_init(log, &log->commits[i], i) != 0)
+    for (uint32_t i = 0; i < slots; i++) {
+        struct commit *c = &log->commits[i];
+        if (commit_init(c, shared, LOG_COMMIT_BUFFER) != 0)
             return -ENOMEM;
-    return 0;
-}
-
-void log_buffer_release(struct log *log, struct commit *commit)
-{
-    if (commit->buffer != NULL && commit->buffer != commit->permanent_buffer) {
-        log->shared->env->transient_bytes -= commit->buffer_bytes;
-        env_release(log->shared->env, commit->buffer, commit->buffer_bytes);
+        c->slot = i;
+        queue_push(&log->free, &c->link);
     }
-    commit->buffer = NULL;
+    return 0;
 }
 
 void log_fini(struct log *log)
@@ -98,13 +69,8 @@ void log_fini(struct log *log)
         return;
     struct shard_env *env = log->shared->env;
 
-    for (uint32_t i = 0; log->commits != NULL && i < log->slots; i++) {
-        struct commit *c = &log->commits[i];
-        log_buffer_release(log, c);
-        env_release(env, c->permanent_buffer, LOG_COMMIT_BUFFER);
-        env_release(env, c->blocks, LOG_COMMIT_BLOCKS * sizeof *c->blocks);
-        env_release(env, c->entries, LOG_COMMIT_RECORDS * sizeof *c->entries);
-    }
+    for (uint32_t i = 0; log->commits != NULL && i < log->slots; i++)
+        commit_fini(&log->commits[i]);
 
     zero_ahead_fini(&log->zero_ahead);
     env_release(env, log->commits, log->slots * sizeof *log->commits);
@@ -127,73 +93,8 @@ uint32_t log_areas(const struct log *log, struct io_area *ret_areas)
 static void commit_open(struct log *log)
 {
     KHO_ASSERT(log->filling == NULL && !queue_empty(&log->free));
-    struct commit *c = KHO_CONTAINER_OF(queue_pop(&log->free), struct commit, link);
-    KHO_ASSERT(c->state == COMMIT_FREE);
-    c->state = COMMIT_FILLING;
-    c->sequence = ++log->sequence;
-    c->epoch = log->shared->epoch;
-    c->buffer = c->permanent_buffer;
-    c->buffer_bytes = LOG_COMMIT_BUFFER;
-    c->used = COMMIT_HEADER;
-    c->block_count = 0;
-    c->entry_count = 0;
-    c->applied = 0;
-    c->logical_bytes = 0;
-    c->copied_bytes = 0;
-    log->filling = c;
-}
-
-/* Ensures that the filling commit's buffer has space for `bytes` more bytes, and for the commit's
- * padding. Returns 0 or -ENOMEM. */
-static int commit_grow(struct log *log, uint64_t bytes)
-{
-    struct shard_env *env = log->shared->env;
-    uint32_t alignment = log->shared->options.alignment;
-    struct commit *c = log->filling;
-    uint64_t needed = kho_round_up(c->used + bytes, alignment) + segment_extra_padding(alignment);
-    if (needed <= c->buffer_bytes)
-        return 0;
-
-    KHO_ASSERT(needed <= COMMIT_BYTES_MAX);
-    uint8_t *buffer = env_allocate(env, needed, state_buffer_alignment(log->shared));
-    if (buffer == NULL)
-        return -ENOMEM;
-
-    /* This buffer is freed with the commit, so the store must not take it for a lasting lack of
-     * memory. */
-    env->transient_bytes += needed;
-
-    memcpy(buffer, c->buffer, c->used);
-    log_buffer_release(log, c);
-    c->buffer = buffer;
-    c->buffer_bytes = (uint32_t)needed;
-    return 0;
-}
-
-static void block_add(struct log *log, uint32_t collection, uint32_t raw_len, uint32_t stored_len,
-                      uint32_t records, uint8_t codec)
-{
-    struct commit *c = log->filling;
-    uint32_t end = c->used + (uint32_t)block_span(stored_len);
-    uint32_t body_end = c->used + BLOCK_HEADER + stored_len;
-    KHO_ASSERT(c->block_count < LOG_COMMIT_BLOCKS);
-    KHO_ASSERT(body_end <= end && end <= c->buffer_bytes);
-
-    struct commit_block *block = &c->blocks[c->block_count++];
-    *block = (struct commit_block){.offset = c->used,
-                                   .collection = collection,
-                                   .raw_len = raw_len,
-                                   .stored_len = stored_len,
-                                   .records = records,
-                                   .codec = codec};
-
-    /* Hash the body while it is in the CPU cache. block_encrypt() hashes an encrypted body. */
-    if (!manifest_encrypts(&log->shared->manifest))
-        block->hash = content_hash(c->buffer + c->used + BLOCK_HEADER, stored_len);
-
-    /* The buffer is reused, and recovery treats padding that is not zero as damage. */
-    memset(c->buffer + body_end, 0, end - body_end);
-    c->used = end;
+    log->filling = KHO_CONTAINER_OF(queue_pop(&log->free), struct commit, link);
+    commit_begin(log->filling, ++log->sequence);
 }
 
 /* Packs those records of the open block that have the collection of entries[0], and gives their
@@ -216,11 +117,12 @@ static bool pack_collection(struct log *log, struct pending_record *entries, uin
         raw += size;
     }
 
-    uint32_t stored = block_pack(NULL, gathered, raw_len, packed, &codec);
+    uint32_t stored =
+        packer_pack(&log->packer, entries[0].collection, gathered, raw_len, packed, &codec);
     if (c->used + block_span(stored) > end)
         return false;
-    memcpy(c->buffer + c->used + BLOCK_HEADER, packed, stored);
-    block_add(log, entries[0].collection, raw_len, stored, records, codec);
+    memcpy(commit_next_body(c), packed, stored);
+    commit_add_block(c, entries[0].collection, raw_len, stored, records, codec);
     return true;
 }
 
@@ -242,7 +144,7 @@ static void close_mixed_block(struct log *log)
     /* Half of the commit's blocks stay free for those that log_check_capacity() has counted. */
     for (uint32_t i = 0; i < count && fits; i++) {
         if (entries[i].block == unpacked)
-            fits = c->block_count < LOG_COMMIT_BLOCKS / 2 &&
+            fits = c->block_count < COMMIT_BLOCKS_MAX / 2 &&
                    pack_collection(log, entries + i, count - i, raw,
                                    start + block_span(log->raw_used));
         raw += record_size_from_header(raw, &compressed_bytes);
@@ -255,7 +157,7 @@ static void close_mixed_block(struct log *log)
     for (uint32_t i = 0; i < count; i++)
         entries[i].block = (uint16_t)first_block;
     memcpy(c->buffer + start + BLOCK_HEADER, log->raw, log->raw_used);
-    block_add(log, 0, log->raw_used, log->raw_used, count, KHO_CODEC_NONE);
+    commit_add_block(c, 0, log->raw_used, log->raw_used, count, KHO_CODEC_NONE);
 }
 
 /* Packs the open block into the filling commit. commit_add_record() has ensured that it fits. */
@@ -270,9 +172,9 @@ static void close_open_block(struct log *log)
     if (log->raw_collection == 0 && !KHO_MUTATION(collections_share_block)) {
         close_mixed_block(log);
     } else {
-        uint32_t stored =
-            block_pack(NULL, log->raw, log->raw_used, c->buffer + c->used + BLOCK_HEADER, &codec);
-        block_add(log, log->raw_collection, log->raw_used, stored, log->raw_records, codec);
+        uint32_t stored = packer_pack(&log->packer, log->raw_collection, log->raw, log->raw_used,
+                                      commit_next_body(c), &codec);
+        commit_add_block(c, log->raw_collection, log->raw_used, stored, log->raw_records, codec);
     }
     log->raw_used = 0;
     log->raw_records = 0;
@@ -295,15 +197,15 @@ static int commit_add_record(struct log *log, const struct record *record)
     struct commit *c = log->filling;
     uint32_t size = (uint32_t)record_size(record);
     /* In the worst case, the open block is closed and this record becomes a block of its own. */
-    int error = commit_grow(log, block_span(BLOCK_RAW_MAX) + block_span(size));
+    int error = commit_grow(c, block_span(BLOCK_RAW_MAX) + block_span(size));
     if (error != 0)
         return error;
 
     if (log->raw_used + size > BLOCK_RAW_MAX)
         close_open_block(log);
     if (size > BLOCK_RAW_MAX) {
-        record_encode(record, c->buffer + c->used + BLOCK_HEADER);
-        block_add(log, record->collection, size, size, 1, KHO_CODEC_NONE);
+        record_encode(record, commit_next_body(c));
+        commit_add_block(c, record->collection, size, size, 1, KHO_CODEC_NONE);
         return 0;
     }
 
@@ -397,7 +299,7 @@ int log_append_block(struct log *log, const struct store_entry *entries,
 
     /* The commit needs room for two blocks: the open one and this one. */
     struct commit *c = commit_for_append(log, count, 2, now);
-    if (c == NULL || commit_grow(log, block_span(BLOCK_RAW_MAX) + block_span(stored_len)) != 0)
+    if (c == NULL || commit_grow(c, block_span(BLOCK_RAW_MAX) + block_span(stored_len)) != 0)
         return -EAGAIN;
 
     /* The open block is closed first, because its records already refer to the next block
@@ -410,21 +312,13 @@ int log_append_block(struct log *log, const struct store_entry *entries,
                     e->new_key);
     }
 
-    memcpy(c->buffer + c->used + BLOCK_HEADER, block->stored, stored_len);
-    block_add(log, collection, raw_len, stored_len, count, KHO_CODEC_LZ4);
+    memcpy(commit_next_body(c), block->stored, stored_len);
+    commit_add_block(c, collection, raw_len, stored_len, count, KHO_CODEC_LZ4);
     *ret_sequence = c->sequence;
     return 0;
 }
 
 /* --- Copies made by compaction ---------------------------------------------------------------- */
-
-bool log_accepts_copies(const struct log *log)
-{
-    /* The log has `in_flight_max` + 2 commit buffers. If fewer than `in_flight_max` are in flight
-     * and none waits in `ready`, a buffer is always available for the copies. */
-    return !log->shared->read_only && log->in_flight_count < log->in_flight_max &&
-           queue_empty(&log->ready);
-}
 
 uint64_t log_pending_copy_bytes(const struct log *log)
 {
@@ -434,80 +328,30 @@ uint64_t log_pending_copy_bytes(const struct log *log)
     return bytes;
 }
 
-int log_copy(struct log *log, struct zstd_encoder *zstd, uint32_t collection, const uint8_t *raw,
-             uint32_t raw_len, const struct log_copy *copies, uint32_t count, struct kho_now now,
+int log_copy(struct log *log, const struct copy_block *block, struct kho_now now,
              uint64_t *ret_sequence)
 {
-    uint8_t codec;
-    uint64_t bytes = block_span(raw_len) + BLOCK_ALIGN + log_bytes_kept_for_deletes(log);
-    int error = log_check_space(log, bytes, count, true);
+    uint64_t bytes = block_span(block->raw_len) + BLOCK_ALIGN + log_bytes_kept_for_deletes(log);
+    int error = log_check_space(log, bytes, block->count, true);
     if (error != 0)
         return error;
 
     /* The commit needs room for two blocks: the open one and this one. */
-    struct commit *c = commit_for_append(log, count, 2, now);
+    struct commit *c = commit_for_append(log, block->count, 2, now);
     if (c == NULL)
         return -EAGAIN;
-    if (commit_grow(log, block_span(BLOCK_RAW_MAX) + block_span(raw_len)) != 0)
+    if (commit_grow(c, block_span(BLOCK_RAW_MAX) + block_span(block->raw_len)) != 0)
         return KHO_EFULL;
 
-    /* The open block is closed first, because its records already refer to the next block
-     * number. */
+    /* The open block is closed first, because its records already refer to the next block number.
+     * Space is short, so the copies must not miss a chance to be compressed. */
     close_open_block(log);
-    uint32_t stored = block_pack(zstd, raw, raw_len, c->buffer + c->used + BLOCK_HEADER, &codec);
-
-    for (uint32_t i = 0; i < count; i++) {
-        const struct log_copy *copy = &copies[i];
-        c->entries[c->entry_count++] = (struct pending_record){.collection = collection,
-                                                               .partition = copy->partition,
-                                                               .fingerprint = copy->fingerprint,
-                                                               .version = copy->version,
-                                                               .old_location = copy->old_location,
-                                                               .value_bytes = copy->value_bytes,
-                                                               .block = (uint16_t)c->block_count,
-                                                               .copy = true,
-                                                               .tombstone = copy->tombstone};
-        c->logical_bytes += usage_logical_size(copy->value_bytes);
-    }
-
-    block_add(log, collection, raw_len, stored, count, codec);
-
-    /* commit_loose_bytes() reads these flags. `zstd` is set even if the block did not shrink, so
-     * that it is not repacked again in vain. */
-    c->blocks[c->block_count - 1].copy = true;
-    c->blocks[c->block_count - 1].zstd = zstd != NULL;
-    c->copied_bytes += (uint32_t)block_span(stored);
-
+    commit_add_copies(c, NULL, block);
     *ret_sequence = c->sequence;
     return 0;
 }
 
 /* --- Footers ---------------------------------------------------------------------------------- */
-
-/* Adds the records of a commit to the pending footer. The commit's segment and offset must have
- * been chosen. */
-static void add_commit_to_footer(struct log *log, const struct commit *c)
-{
-    KHO_ASSERT(c->segment == log->current);
-    struct footer_builder *pending_footer = &log->shared->pending_footer;
-    footer_builder_add_commit(pending_footer, c->offset, c->sequence, c->epoch);
-    footer_builder_add_stored_bytes(pending_footer, c->used - COMMIT_HEADER);
-    for (uint32_t i = 0; i < c->entry_count; i++) {
-        const struct pending_record *p = &c->entries[i];
-        const struct commit_block *b = &c->blocks[p->block];
-
-        /* A footer stores locations within its own segment, so the slot is 0. */
-        uint64_t location = location_encode(0, c->offset + b->offset, BLOCK_HEADER + b->stored_len);
-        struct footer_entry entry = {.collection = p->collection,
-                                     .partition = (uint16_t)p->partition,
-                                     .fingerprint = p->fingerprint,
-                                     .version = p->version,
-                                     .value_bytes = p->value_bytes,
-                                     .location = (uint32_t)location,
-                                     .tombstone = p->tombstone};
-        footer_builder_add(pending_footer, &entry);
-    }
-}
 
 /* Starts writing the pending footer, or skips it if the segment has no space for it or already has
  * FOOTERS_MAX footers. Returns false if it must wait for the previous footer's write. */
@@ -566,6 +410,7 @@ static void switch_segment(struct log *log)
         struct segment *old = manifest_segment(manifest, log->current);
         old->end = log->position;
         old->last_checksum = log->predecessor;
+        log->unsealed_count++;
     }
     log->current = log->next;
     log->next = LOG_NO_SEGMENT;
@@ -584,30 +429,14 @@ static bool must_leave_current(const struct log *log)
            (log_recompaction_waits(log) && log->position > segment_start(current->alignment));
 }
 
-/* Estimates the bytes that repacking a commit would save (usage.h). `c->length` must be set. */
-static uint32_t commit_loose_bytes(const struct log *log, const struct commit *c)
-{
-    const struct map *map = &log->shared->map;
-    uint32_t loose = 0, client_bodies = 0;
-    for (uint32_t i = 0; i < c->block_count; i++) {
-        const struct commit_block *b = &c->blocks[i];
-        bool wants_zstd =
-            b->collection == 0 ? map->has_zstd : map_collection_is_zstd(map, b->collection);
-        if (b->raw_len <= BLOCK_RAW_MAX && b->zstd != wants_zstd)
-            loose += b->stored_len / 4;
-        client_bodies += b->copy ? 0 : b->stored_len;
-    }
-    return client_bodies > 0 ? loose + c->length - c->copied_bytes - client_bodies : loose;
-}
-
 static bool zeros_in_flight(const struct log *log)
 {
     return zero_ahead_limit(&log->zero_ahead) != UINT64_MAX;
 }
 
-/* Chooses the segment and offset of a commit, and first writes a footer if one is required. Returns
- * false if no segment has space, or if the commit or that footer cannot be written yet. */
-static bool choose_location(struct log *log, struct commit *c)
+/* Moves the log to where a commit can be written, and first writes a footer if one is required.
+ * Returns false if no segment has space, or if the commit or that footer cannot be written yet. */
+static bool advance_to_space(struct log *log, const struct commit *c)
 {
     struct store_state *shared = log->shared;
     const struct space_demand demand = log_commit_demand(log, c);
@@ -637,105 +466,26 @@ static bool choose_location(struct log *log, struct commit *c)
         return false;
     if (!fits)
         switch_segment(log);
-
-    c->segment = log->current;
-    c->offset = log->position;
-    log->position = segment_padded_end(c->offset, c->used, shared->options.alignment,
-                                       c->used >= LARGE_COMMIT_BYTES);
-    c->length = (uint32_t)(log->position - c->offset);
-    log_account_commit(log, c);
-
-    struct segment *segment = manifest_segment(&shared->manifest, log->current);
-    segment->stored += c->used - COMMIT_HEADER;
-    segment->logical_bytes += c->logical_bytes;
-    segment->copied_bytes += c->copied_bytes;
-    segment->loose_bytes += commit_loose_bytes(log, c);
-    segment->last_sequence = c->sequence;
     return true;
-}
-
-/* Encodes the block headers, and returns their chained hash. In an encrypted segment, the bodies
- * are encrypted in place, so the commit's records cannot be read from its buffer afterwards. */
-static struct kho_id encode_blocks(struct commit *c, const struct identity *identity,
-                                   uint64_t segment)
-{
-    struct kho_id headers_hash = {{0}};
-    for (uint32_t i = 0; i < c->block_count; i++) {
-        const struct commit_block *b = &c->blocks[i];
-        struct block_header header = {.sequence = c->sequence,
-                                      .segment = segment,
-                                      .offset = c->offset + b->offset,
-                                      .collection = b->collection,
-                                      .raw_len = b->raw_len,
-                                      .stored_len = b->stored_len,
-                                      .records = b->records,
-                                      .codec = b->codec,
-                                      .body_hash = b->hash};
-        if (identity_encrypts(identity))
-            block_encrypt(&header, identity, c->buffer + b->offset);
-        else
-            block_header_encode(&header, identity, c->buffer + b->offset);
-        commit_hash_block_header(&headers_hash, c->buffer + b->offset);
-    }
-    return headers_hash;
-}
-
-/* Adds the collections of a commit to a summary. This precedes the write, because a write that
- * fails may leave its bytes in the file too (R14). */
-static void add_commit_to_summary(struct summary *summary, const struct commit *c,
-                                  struct kho_now now)
-{
-    for (uint32_t i = 0; i < c->entry_count; i++) {
-        struct summary_entry *entry = summary_add(summary, c->entries[i].collection);
-        if (!c->entries[i].copy)
-            entry->written_ns = now.mono_ns;
-    }
 }
 
 static bool commit_start(struct log *log, struct commit *c, struct kho_now now)
 {
-    if (!choose_location(log, c))
+    if (!advance_to_space(log, c))
         return false;
 
-    struct segment *segment = manifest_segment(&log->shared->manifest, c->segment);
-    add_commit_to_summary(&segment->summary, c, now);
+    log->position = commit_place(c, log->current, log->position, now);
+    manifest_segment(&log->shared->manifest, log->current)->last_sequence = c->sequence;
+    log_account_commit(log, c);
 
-    KHO_ASSERT(c->length <= c->buffer_bytes);
-    memset(c->buffer + c->used, 0, c->length - c->used);
-    struct commit_header header = {.sequence = c->sequence,
-                                   .segment = segment->id,
-                                   .offset = c->offset,
-                                   .durable = log->durable,
-                                   .epoch = c->epoch,
-                                   .written_ms = now.wall_ms,
-                                   .blocks = c->block_count,
-                                   .length = c->length,
-                                   .records = c->entry_count,
-                                   .predecessor = log->predecessor};
-
-    /* The commit's header is encoded last, because it describes the blocks as they are stored. Its
-     * checksum becomes the predecessor of the next commit (R3). */
-    struct identity identity = manifest_segment_identity(&log->shared->manifest, segment);
-    KHO_ASSERT(identity_encrypts(&identity) == manifest_encrypts(&log->shared->manifest));
-    header.headers_hash = encode_blocks(c, &identity, segment->id);
-    /* The first sector holds the header, so it is never zero. */
-    header.zero_sectors = zero_sectors(c->buffer + SECTOR, c->length - SECTOR);
-    commit_header_encode(&header, &identity, c->buffer, &log->predecessor);
-
-    c->state = COMMIT_IN_FLIGHT;
-    c->started_ns = now.mono_ns;
+    commit_encode(c, log->durable, &log->predecessor, now);
+    c->op.flags = KHO_MUTATION(commit_not_synced) ? 0 : OP_WRITE_DURABLE;
     queue_push(&log->in_flight, &c->link);
     log->in_flight_count++;
-    c->op = (struct op){.flags = KHO_MUTATION(commit_not_synced) ? 0 : OP_WRITE_DURABLE,
-                        .file = segment->file,
-                        .conn = -1,
-                        .offset = c->offset,
-                        .data = c->buffer,
-                        .len = c->length};
     state_push_op(log->shared, &c->op, OP_WRITE, PURPOSE_COMMIT, c);
 
     /* If a footer is due while another or zeros are in flight, a later commit starts it. */
-    add_commit_to_footer(log, c);
+    commit_add_to_footer(c, &log->shared->pending_footer);
     (void)KHO_MUTATION_RUN(index_before_durable, log, c);
     if (footer_due(&log->shared->pending_footer, log->position) && !zeros_in_flight(log))
         footer_start(log);

@@ -16,6 +16,7 @@
 #ifndef KHO_NODE_STORE_LOG_LOG_H
 #define KHO_NODE_STORE_LOG_LOG_H
 
+#include "node/store/log/commit.h"
 #include "node/store/log/commit_latency.h"
 #include "node/store/log/zero_ahead.h"
 #include "node/store/state/state.h"
@@ -23,75 +24,8 @@
 enum {
     LOG_COMMIT_TARGET = 1 << 20, /* a commit of this size accepts no more records */
     LOG_COMMIT_BUFFER = 3 << 19, /* size of each commit's permanent buffer */
-    LOG_COMMIT_RECORDS = 4096,
-    LOG_COMMIT_BLOCKS = 1024,
     LOG_SLOTS_MAX = 18, /* the largest options.commits_max, plus one filling and one ready commit */
     LOG_BUCKETS = 1 << 13
-};
-
-/* A link in a hash chain of the records in flight (log_inflight.c). `filter` is 0 at its end. */
-struct pending_link {
-    uint32_t sequence; /* the low bits of the sequence of the record's commit */
-    uint32_t slot : 5;
-    uint32_t entry : 12;
-    uint32_t filter : 15; /* a Bloom filter of the keys in the rest of the chain */
-};
-
-/* A record that the log has accepted but not yet applied, with the fields of its future index
- * entry. If `copy` is set, compaction is relocating a record that is already in the index. The
- * entry is then updated only if it still points to the old location or has lost its value.
- * log_lookup() does not see such copies, because they bring no new version. */
-struct pending_record {
-    struct pending_link older; /* the next record in the hash chain */
-    uint32_t collection, partition;
-    struct key_fingerprint fingerprint;
-    struct version version;
-    union {
-        struct kho_id hash;    /* for a write: record_identity() (R6) */
-        uint64_t old_location; /* for a copy: the old location */
-    };
-    uint32_t value_bytes;
-    uint16_t block;
-    bool copy;
-    bool tombstone;
-    bool reserved; /* memory for an index entry was reserved */
-    /* Its partition or collection has since been discarded, so it must not be applied. */
-    bool dead;
-};
-
-struct commit_block {
-    uint32_t offset; /* offset of the block's header within the commit */
-    uint32_t collection, raw_len, stored_len, records;
-    uint8_t codec;
-    bool copy;          /* compaction wrote it */
-    bool zstd;          /* zstd was requested, even if the block did not compress */
-    struct kho_id hash; /* hash of the body; unused if the shard encrypts */
-};
-
-enum commit_state { COMMIT_FREE, COMMIT_FILLING, COMMIT_READY, COMMIT_IN_FLIGHT, COMMIT_DONE };
-
-struct commit {
-    struct queue link;
-    uint8_t state;
-    uint32_t slot;
-    uint64_t sequence, epoch;
-    uint8_t *buffer; /* `permanent_buffer`, or a temporary larger buffer for a large record */
-    uint32_t buffer_bytes;
-    uint32_t used; /* bytes of the header and the closed blocks */
-    uint8_t *permanent_buffer;
-    struct commit_block *blocks;
-    struct pending_record *entries;
-    uint32_t block_count, entry_count;
-    /* The number of entries applied so far. If applying stopped early, the rest are waiting for
-     * index memory. */
-    uint32_t applied;
-    uint64_t logical_bytes; /* total logical size of its records (usage.h) */
-    uint32_t copied_bytes;  /* bytes of the blocks that compaction wrote */
-    uint32_t segment;       /* slot of the segment that the commit is written to */
-    uint64_t offset;
-    uint32_t length;
-    uint64_t started_ns; /* when its write began */
-    struct op op;
 };
 
 /* The footer that is being written. Only one is written at a time, so the presence of a later
@@ -115,6 +49,7 @@ struct log {
     struct commit *filling;
     uint8_t *raw; /* the open block: records that are not yet packed */
     uint32_t raw_used, raw_records, raw_collection;
+    struct packer packer;
     struct pending_link *buckets; /* the heads of LOG_BUCKETS hash chains */
     uint64_t sequence;            /* the highest sequence assigned to a commit */
     uint64_t durable;
@@ -123,17 +58,16 @@ struct log {
     /* The sequence of the last empty commit. No new one is needed while this equals `durable`. */
     uint64_t empty_sequence;
     struct kho_id predecessor;
-    uint32_t current, next; /* segment slots, or LOG_NO_SEGMENT */
-    uint64_t position;      /* write offset in the current segment */
+    uint32_t current, next;  /* segment slots, or LOG_NO_SEGMENT */
+    uint32_t unsealed_count; /* of the segments that it has left */
+    uint64_t position;       /* write offset in the current segment */
     struct log_footer footer;
     struct zero_ahead zero_ahead;
     uint32_t commit_bytes_mean; /* moving average of the commit size, excluding copies */
     /* Bytes of the current segment that were written while `commit_bytes_mean` was at least
-     * LARGE_COMMIT_BYTES, the bandwidth was short, or copies were expected. They do not count
-     * when zero-filling is paced (log_prealloc_pace()). */
+     * LARGE_COMMIT_BYTES, or the bandwidth was short. They do not count when zero-filling is paced
+     * (log_prealloc_pace()). */
     uint64_t unzeroed_bytes;
-    /* More of compaction's copies are expected until the log has grown this much without any. */
-    uint64_t copies_expected_bytes;
     bool bandwidth_is_short; /* set by store_set_bandwidth_short() */
     uint64_t idle_since_ns;
     uint64_t first_segment_wait_ns; /* when a write began to wait for the first segment, or 0 */
@@ -169,27 +103,13 @@ int log_append(struct log *log, uint32_t partition, struct key_fingerprint finge
 int log_append_block(struct log *log, const struct store_entry *entries,
                      const struct received_block *block, struct kho_now now,
                      uint64_t *ret_sequence);
-/* A record that compaction relocates. */
-struct log_copy {
-    uint32_t partition;
-    struct key_fingerprint fingerprint;
-    struct version version;
-    uint32_t value_bytes;
-    bool tombstone;
-    uint64_t old_location; /* its current location in the index */
-};
-/* Returns true if a block of compaction's copies appended now would be submitted at the end of this
- * step, so that it would not delay any client write. */
-bool log_accepts_copies(const struct log *log);
 /* Returns the bytes of copies in the commits that are not durable yet. */
 uint64_t log_pending_copy_bytes(const struct log *log);
-/* Appends `count` copies from one collection as a separate block. `raw` is borrowed, and holds
- * their records in `raw_len` bytes: either small records or one large record. Copies have the
- * highest priority for disk space (R4): if no further segment can be created, the last one is
+/* Appends a block of compaction's copies, for which there is no cold segment (cold.h). Copies have
+ * the highest priority for disk space (R4): if no further segment can be created, the last one is
  * reserved for them. Returns the same codes as log_check_capacity(), or KHO_EFULL if there is
- * currently no memory for a large record. `zstd` is passed to block_pack(). */
-int log_copy(struct log *log, struct zstd_encoder *zstd, uint32_t collection, const uint8_t *raw,
-             uint32_t raw_len, const struct log_copy *copies, uint32_t count, struct kho_now now,
+ * currently no memory for a large record. */
+int log_copy(struct log *log, const struct copy_block *block, struct kho_now now,
              uint64_t *ret_sequence);
 /* Closes the filling commit, so that later records go into a new one, for example when the epoch
  * changes. */
@@ -221,7 +141,5 @@ bool log_wants_empty_commit(const struct log *log);
 void log_write_empty_commit(struct log *log, struct kho_now now);
 /* Gives the log a preallocated segment as its next one, or as its current one if it has none. */
 void log_add_segment(struct log *log, uint32_t slot);
-/* Frees the commit's temporary large buffer, if it has one. */
-void log_buffer_release(struct log *log, struct commit *commit);
 
 #endif

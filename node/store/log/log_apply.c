@@ -8,36 +8,6 @@
 
 #include "node/store/state/usage.h"
 
-/* Points the index at a copy that compaction wrote. This happens only if the key's entry still has
- * the copy's version, and either points to the old location or has lost its value. */
-static void apply_copy(struct log *log, const struct commit *c, const struct pending_record *p)
-{
-    struct index_entry old;
-    struct manifest *manifest = &log->shared->manifest;
-    const struct commit_block *b = &c->blocks[p->block];
-    uint64_t location =
-        location_encode(c->segment, c->offset + b->offset, BLOCK_HEADER + b->stored_len);
-    if (!index_get(log->index, p->collection, p->partition, p->fingerprint, &old))
-        return;
-
-    bool replaces_entry = version_compare(old.version, p->version) == 0 &&
-                          (old.location == p->old_location || old.location == LOCATION_UNKNOWN);
-    if (!replaces_entry && !KHO_MUTATION(compact_repoints_blindly))
-        return;
-
-    index_set_location(log->index, p->collection, p->partition, p->fingerprint, location);
-    usage_remove(manifest, p->collection, old.location, old.value_bytes);
-    if (KHO_MUTATION(compact_drops_deletes) && p->tombstone &&
-        index_remove(log->index, p->collection, p->partition, p->fingerprint))
-        return;
-    usage_add(manifest, p->collection, location, old.value_bytes);
-
-    /* The original was found damaged after compaction had read it, so the copy restores the
-     * value. */
-    if (old.location == LOCATION_UNKNOWN && log->shared->damaged_values > 0)
-        log->shared->damaged_values--;
-}
-
 static const uint64_t APPLY_RETRY_NS = 100000000ull;
 
 bool log_apply_entry(struct log *log, const struct commit *c, const struct pending_record *p)
@@ -45,11 +15,9 @@ bool log_apply_entry(struct log *log, const struct commit *c, const struct pendi
     struct index_entry old, entry = {.fingerprint = p->fingerprint,
                                      .version = p->version,
                                      .tombstone = p->tombstone,
+                                     .location = commit_location(c, p),
                                      .value_bytes = p->value_bytes};
-    const struct commit_block *b = &c->blocks[p->block];
     bool exists;
-    entry.location =
-        location_encode(c->segment, c->offset + b->offset, BLOCK_HEADER + b->stored_len);
 
     int put = index_put_if_newer(log->index, p->collection, p->partition, &entry, &exists, &old);
     if (put < 0)
@@ -82,20 +50,6 @@ bool log_apply_entry(struct log *log, const struct commit *c, const struct pendi
     return true;
 }
 
-/* Prefetches what applying the next INDEX_GROUP entries of the commit will touch. Returns the
- * position of the first entry that was not prefetched. */
-static uint32_t apply_prefetch(const struct log *log, const struct commit *c)
-{
-    struct index_key keys[INDEX_GROUP];
-    uint32_t count = (uint32_t)kho_min(INDEX_GROUP, c->entry_count - c->applied);
-    for (uint32_t i = 0; i < count; i++) {
-        const struct pending_record *p = &c->entries[c->applied + i];
-        keys[i] = (struct index_key){p->collection, p->partition, p->fingerprint};
-    }
-    index_prefetch_puts(log->index, keys, count);
-    return c->applied + count;
-}
-
 /* Advances the offset up to which a segment can be read back. It stops before a footer that is
  * still in flight. */
 static void advance_written_end(const struct log *log, uint32_t slot, uint64_t end)
@@ -114,13 +68,13 @@ static bool apply_commit(struct log *log, struct commit *c)
     for (uint32_t prefetched = c->applied; c->applied < c->entry_count; c->applied++) {
         struct pending_record *p = &c->entries[c->applied];
         if (c->applied == prefetched)
-            prefetched = apply_prefetch(log, c);
+            prefetched = commit_prefetch(c);
 
         /* log_discard() has removed the partition or the collection of a dead entry. */
         if (p->dead)
             continue;
         if (p->copy) {
-            apply_copy(log, c, p);
+            commit_apply_copy(c, p);
             continue;
         }
         if (!log_apply_entry(log, c, p))
@@ -140,8 +94,7 @@ static bool apply_commit(struct log *log, struct commit *c)
 
     queue_remove(&c->link);
     log->in_flight_count--;
-    log_buffer_release(log, c);
-    c->state = COMMIT_FREE;
+    commit_end(c);
     queue_push_front(&log->free, &c->link); /* reuse it first, while it is still cached */
     return true;
 }
@@ -157,14 +110,16 @@ static void seal_segments(struct log *log)
 {
     struct manifest *manifest = &log->shared->manifest;
     struct segment *s = manifest_segment(manifest, log->current);
-    while (s->older != MANIFEST_NO_SLOT) {
+    for (uint32_t left = log->unsealed_count; left > 0;) {
         s = manifest_segment(manifest, s->older);
-        if (s->sealed)
-            break;
+        if (s->cold || s->sealed)
+            continue;
+        left--;
         if (s->last_sequence > log->durable ||
             (log->footer.in_flight && segment_of_footer(log) == s))
             continue;
         s->sealed = true;
+        log->unsealed_count--;
         manifest->durable = log->durable;
         log->shared->manifest_dirty = true;
     }

@@ -12,7 +12,7 @@
 #include <assert.h>
 
 enum { FILTER_BITS = 15 };
-static_assert(LOG_SLOTS_MAX <= 1 << 5 && LOG_COMMIT_RECORDS <= 1 << 12,
+static_assert(LOG_SLOTS_MAX <= 1 << 5 && COMMIT_RECORDS_MAX <= 1 << 12,
               "a link can name any record");
 
 static struct pending_link *bucket_of(const struct log *log, uint32_t collection,
@@ -108,8 +108,7 @@ void log_discard(struct log *log, uint32_t collection, uint32_t partition)
     for (uint32_t i = 0; i < log->slots; i++) {
         struct commit *c = &log->commits[i];
         for (uint32_t k = c->applied; c->state != COMMIT_FREE && k < c->entry_count; k++)
-            if ((collection == KHO_ALL || c->entries[k].collection == collection) &&
-                (partition == KHO_ALL || c->entries[k].partition == partition))
+            if (commit_entry_is_of(&c->entries[k], collection, partition))
                 pending_discard(log, &c->entries[k]);
     }
 }

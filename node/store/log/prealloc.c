@@ -98,7 +98,7 @@ static uint64_t choose_size(struct store_state *shared)
     return size - (kho_random_below(&shared->env->random, size / 2 >> 20) << 20);
 }
 
-void prealloc_start(struct prealloc *prealloc)
+void prealloc_start(struct prealloc *prealloc, bool cold)
 {
     struct store_state *shared = prealloc->shared;
     KHO_ASSERT(!prealloc_busy(prealloc) && !prealloc->awaiting_manifest);
@@ -112,12 +112,13 @@ void prealloc_start(struct prealloc *prealloc)
 
     memset(prealloc->buffer, 0, PREALLOC_CHUNK);
     prealloc->id = shared->manifest.next_segment++;
+    prealloc->cold = cold;
     prealloc->file = state_segment_file(prealloc->slot);
     prealloc->zeroed = 0;
 
     /* prealloc_completed() writes the first chunk of zeros at once. The rest waits for
      * prealloc_throttle(). */
-    prealloc->pace = (struct prealloc_pace){.zeroed_bytes = PREALLOC_CHUNK};
+    prealloc->pace = (struct prealloc_pace){.zeroed_bytes = PREALLOC_CHUNK, .at_once = cold};
     prealloc->hurried_ns = 0;
     prealloc->waiting = false;
     prealloc->error = 0;
@@ -258,8 +259,7 @@ static void continue_zeroing(struct prealloc *prealloc, struct kho_now now)
     const struct prealloc_pace *pace = &prealloc->pace;
     bool left_as_is = KHO_MUTATION(recycled_not_zeroed) && prealloc->recycled_id != 0;
     bool finishing = pace->at_once || pace->unzeroed;
-    bool unwritten =
-        !finishing && !pace->clear_only && prealloc->zeroed < prealloc->size && !left_as_is;
+    bool unwritten = !finishing && prealloc->zeroed < prealloc->size && !left_as_is;
     bool stale = prealloc->zeroed < prealloc->stale_end && !left_as_is;
 
     prealloc->waiting = false;
@@ -319,6 +319,8 @@ static void finish_segment(struct prealloc *prealloc, struct kho_now now,
         .size = prealloc->size,
         .alignment = shared->options.alignment,
         .end = segment_start(shared->options.alignment),
+        .written_end = segment_start(shared->options.alignment),
+        .cold = prealloc->cold,
         .checked_ms = now.wall_ms,
         .zeroed_end = prealloc->zeroed,
         .file = prealloc->file,

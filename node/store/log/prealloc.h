@@ -25,8 +25,8 @@
  * from corruption. A synced write there takes about twice as long because of file system
  * journaling, which is better than waiting.
  *
- * While compaction writes copies, segments are left unwritten too. Small commits then get their
- * zeros just in time (zero_ahead.h), as they do in any other unwritten part. */
+ * Small commits in such a part get their zeros just in time (zero_ahead.h). A cold segment (cold.h)
+ * is always left unwritten, because nobody waits for its commits. */
 #ifndef KHO_NODE_STORE_LOG_PREALLOC_H
 #define KHO_NODE_STORE_LOG_PREALLOC_H
 
@@ -40,13 +40,13 @@ struct prealloc_pace {
     uint64_t cleared_bytes; /* cleared, from the end of a reused file */
     bool at_once;           /* the segment is needed now, so no more zeros are written */
     bool unzeroed;          /* the same, but only until the next pace is set */
-    bool clear_only;        /* no zeros are written, so the file is ready once it is cleared */
 };
 
 struct prealloc {
     struct store_state *shared;
     uint8_t step; /* the current STEP_* of prealloc.c; 0 if idle */
     uint64_t id;
+    bool cold;                  /* the file becomes a cold segment */
     uint64_t recycled_id;       /* id of the reclaimed segment whose file is reused, or 0 */
     uint64_t recycled_segments; /* number of files reused since startup */
     uint32_t slot;              /* the slot reserved for the new segment in the segment table */
@@ -74,9 +74,9 @@ static inline bool prealloc_busy(const struct prealloc *prealloc)
 {
     return prealloc->step != 0;
 }
-/* Starts creating a segment. If there is no memory, it does nothing, and the caller tries again
- * later. */
-void prealloc_start(struct prealloc *prealloc);
+/* Starts creating a segment for the log, or a cold one. If there is no memory, it does nothing, and
+ * the caller tries again later. */
+void prealloc_start(struct prealloc *prealloc, bool cold);
 /* Handles a completed op. Returns true if the file is complete and synced; *ret_segment then
  * describes it. */
 bool prealloc_completed(struct prealloc *prealloc, struct op *op, struct kho_now now,

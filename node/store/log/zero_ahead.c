@@ -4,16 +4,16 @@
 #include "node/store/log/zero_ahead.h"
 
 enum {
-    STRIDE_COMMITS = 16, /* about this many commits make up the moving average */
-    /* A longer stride counts as this, so that the average soon forgets a burst of copies. */
-    STRIDE_BYTES_MAX = 8 * LARGE_COMMIT_BYTES,
+    MEAN_COMMITS = 16, /* about this many commits make up the moving average */
+    /* A larger commit counts as this, so that the average soon forgets it. */
+    COMMIT_BYTES_COUNTED = 8 * LARGE_COMMIT_BYTES,
     /* New zeros begin at least this far ahead, so that the next commits need not wait for them. */
     GAP_BYTES = LARGE_COMMIT_BYTES
 };
 
 void zero_ahead_init(struct zero_ahead *ahead, struct store_state *shared)
 {
-    *ahead = (struct zero_ahead){.shared = shared, .stride_bytes = STRIDE_BYTES_MAX};
+    *ahead = (struct zero_ahead){.shared = shared, .commit_bytes = COMMIT_BYTES_COUNTED};
 }
 
 static void buffer_release(struct zero_ahead *ahead)
@@ -30,23 +30,16 @@ void zero_ahead_fini(struct zero_ahead *ahead)
         buffer_release(ahead);
 }
 
-void zero_ahead_note_commit(struct zero_ahead *ahead, uint32_t bytes, bool awaited)
+void zero_ahead_note_commit(struct zero_ahead *ahead, uint32_t bytes)
 {
-    ahead->passed_bytes += bytes;
-    if (!awaited)
-        return;
-
-    ahead->stride_bytes -= ahead->stride_bytes / STRIDE_COMMITS;
-    ahead->stride_bytes += kho_min(ahead->passed_bytes, STRIDE_BYTES_MAX) / STRIDE_COMMITS;
-    ahead->passed_bytes = 0;
+    ahead->commit_bytes -= ahead->commit_bytes / MEAN_COMMITS;
+    ahead->commit_bytes += kho_min(bytes, COMMIT_BYTES_COUNTED) / MEAN_COMMITS;
 }
 
-/* Returns true if the zeros that are spent on each awaited commit cost less than they save it. The
- * average stands still while only copies are written, so those must end the zeros by themselves. */
+/* Returns true if the zeros that are spent on each commit cost less than they save it. */
 static bool pays_off(const struct zero_ahead *ahead)
 {
-    return (ahead->stride_bytes < LARGE_COMMIT_BYTES && ahead->passed_bytes < LARGE_COMMIT_BYTES) ||
-           KHO_MUTATION(zeros_run_ahead_of_copies);
+    return ahead->commit_bytes < LARGE_COMMIT_BYTES || KHO_MUTATION(zeros_precede_large_commits);
 }
 
 void zero_ahead_step(struct zero_ahead *ahead, uint32_t slot, uint64_t position, bool idle)

@@ -2,11 +2,10 @@
  * was not filled with zeros in advance (prealloc.h).
  *
  * A synced write to an unwritten part of a file waits for the file system's journal. Zeros spare
- * small commits that wait, but double the bytes written. Compaction writes its copies in bursts,
- * and nobody can tell in advance where in a segment those will lie. So the log of an aged shard
- * gets unwritten segments, and zeros are written only between the bursts:
+ * small commits that wait, but double the bytes written. So a segment that follows large commits,
+ * or was needed in a hurry, stays unwritten, and gets zeros only if small commits come:
  *
- *      | copies .......... | small commits | zeros | zeros in flight | unwritten ...
+ *      | large commits ... | small commits | zeros | zeros in flight | unwritten ...
  *                                          ^ the log's position
  *
  * The file reads as zeros there anyway, so recovery sees no difference (R3). But a write of zeros
@@ -21,9 +20,7 @@ enum { ZERO_AHEAD_CHUNK = 256 << 10 };
 
 struct zero_ahead {
     struct store_state *shared;
-    /* A moving average of the bytes by which the log advances from one commit of clients' records
-     * to the next, and the bytes since the last such commit. Both include compaction's copies. */
-    uint64_t stride_bytes, passed_bytes;
+    uint64_t commit_bytes; /* a moving average of the sizes of the last few commits */
     uint64_t zeroed_bytes; /* since startup */
     uint32_t segment;      /* slot of the segment that is being written to */
     struct op op;          /* `data` is NULL unless a write is in flight */
@@ -31,8 +28,8 @@ struct zero_ahead {
 
 void zero_ahead_init(struct zero_ahead *ahead, struct store_state *shared);
 void zero_ahead_fini(struct zero_ahead *ahead);
-/* Takes note of a commit of `bytes` bytes. `awaited` means that it has records of clients. */
-void zero_ahead_note_commit(struct zero_ahead *ahead, uint32_t bytes, bool awaited);
+/* Takes note of a commit of `bytes` bytes that has records. */
+void zero_ahead_note_commit(struct zero_ahead *ahead, uint32_t bytes);
 /* Starts a write of zeros if one is due. The log has reached `position` in the segment in `slot`.
  * `idle` means that it is writing nothing. Without memory, nothing happens. */
 void zero_ahead_step(struct zero_ahead *ahead, uint32_t slot, uint64_t position, bool idle);

@@ -60,7 +60,7 @@ void recluster_fini(struct recluster *recluster)
 }
 
 bool recluster_add(struct recluster *recluster, uint32_t collection, const uint8_t *bytes,
-                   uint32_t size, const struct log_copy *copy)
+                   uint32_t size, const struct record_copy *copy)
 {
     if (recluster->count == recluster->items_max || size > recluster->raw_max - recluster->used)
         return false;

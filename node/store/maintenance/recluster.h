@@ -10,13 +10,13 @@
 #ifndef KHO_NODE_STORE_MAINTENANCE_RECLUSTER_H
 #define KHO_NODE_STORE_MAINTENANCE_RECLUSTER_H
 
-#include "node/store/log/log.h"
+#include "node/store/log/commit.h"
 
 struct recluster_item {
     uint32_t next; /* index + 1 of the next item in the partition, or 0 */
     uint32_t collection;
     uint32_t offset, size; /* the record's bytes in `raw` */
-    struct log_copy copy;
+    struct record_copy copy;
 };
 
 struct recluster {
@@ -41,7 +41,7 @@ void recluster_init(struct recluster *recluster, struct shard_env *env, uint32_t
 void recluster_fini(struct recluster *recluster);
 /* Copies a record into the buffer. Returns false if the buffer is full. */
 bool recluster_add(struct recluster *recluster, uint32_t collection, const uint8_t *bytes,
-                   uint32_t size, const struct log_copy *copy);
+                   uint32_t size, const struct record_copy *copy);
 /* Returns the next item in partition order, and its bytes. Both are valid until the next
  * recluster_add(). If no item is left, resets the buffer and returns NULL. */
 const struct recluster_item *recluster_peek(struct recluster *recluster, const uint8_t **ret_bytes);

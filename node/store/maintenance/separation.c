@@ -1,7 +1,7 @@
 /* separation.c: finds mixed segments, and orders the passes over them (see separation.h).
  *
- * Other compactions and clients' writes may run between two victims. They can only leave some
- * records mixed. Erasures stay correct, because they rely on the summaries alone. */
+ * Other compactions may run between two victims. They can only leave some records mixed. Erasures
+ * stay correct, because they rely on the summaries alone. */
 #include "node/store/maintenance/separation.h"
 
 #include "node/store/maintenance/victim.h"
@@ -11,7 +11,7 @@ enum {
     MIXED_DIVISOR = 8,   /* a collection with this part of a segment can make it mixed */
     SEAL_DIVISOR = 4,    /* one with this part of the current segment has it sealed early */
     LARGE_DIVISOR = 2,   /* one with this part of a segment's size in a batch is large */
-    NEWEST_SEGMENTS = 4, /* the segments that are searched for recent writes */
+    NEWEST_SEGMENTS = 4, /* the segments of the log that are searched for recent writes */
     BATCH_SPACE_MIN = 4  /* batches with space for fewer segments would leave too many half empty */
 };
 
@@ -39,23 +39,41 @@ static uint32_t main_collection(const struct segment *s, uint32_t divisor)
                                                                                 : 0;
 }
 
-/* Returns true if clients have written the collection after `written_ns`. */
-static bool is_being_written(const struct manifest *manifest, uint32_t collection,
-                             uint64_t written_ns)
+/* The log's newest segments, whose summaries show what clients have written after `after_ns`. */
+struct recent_segments {
+    const struct segment *segments[NEWEST_SEGMENTS];
+    uint32_t count;
+    uint64_t after_ns;
+};
+static const struct recent_segments NO_WRITES = {0};
+
+static struct recent_segments recent_segments(const struct manifest *manifest, uint64_t after_ns)
 {
-    uint32_t slot = manifest->newest;
-    for (uint32_t n = 0; n < NEWEST_SEGMENTS && slot != MANIFEST_NO_SLOT; n++) {
-        const struct segment *s = manifest_segment(manifest, slot);
-        slot = s->older;
-        for (uint32_t i = 0; i < s->summary.count; i++)
-            if (s->summary.entries[i].collection == collection &&
-                s->summary.entries[i].written_ns > written_ns)
+    struct recent_segments recent = {.after_ns = after_ns};
+    const struct segment *s;
+    for (uint32_t i = manifest->newest; i != MANIFEST_NO_SLOT && recent.count < NEWEST_SEGMENTS;
+         i = s->older) {
+        s = manifest_segment(manifest, i);
+        if (!s->cold)
+            recent.segments[recent.count++] = s;
+    }
+    return recent;
+}
+
+static bool is_being_written(const struct recent_segments *recent, uint32_t collection)
+{
+    for (uint32_t n = 0; n < recent->count; n++) {
+        const struct summary *summary = &recent->segments[n]->summary;
+        for (uint32_t i = 0; i < summary->count; i++)
+            if (summary->entries[i].collection == collection &&
+                summary->entries[i].written_ns > recent->after_ns)
                 return true;
     }
     return false;
 }
 
-static bool is_mixed(const struct store_state *shared, const struct segment *s, uint64_t written_ns)
+static bool is_mixed(const struct store_state *shared, const struct segment *s,
+                     const struct recent_segments *recent)
 {
     uint32_t main_id = main_collection(s, MIXED_DIVISOR);
     if (main_id == 0 || s->separated || !s->open || s->uncompactable || s->partly_unread)
@@ -63,7 +81,7 @@ static bool is_mixed(const struct store_state *shared, const struct segment *s, 
     for (uint32_t i = 0; i < s->summary.count; i++) {
         uint32_t other = s->summary.entries[i].collection;
         if (other != main_id && !state_collection_is_reserved(&shared->map, other) &&
-            !is_being_written(&shared->manifest, other, written_ns))
+            !is_being_written(recent, other))
             return true;
     }
 
@@ -110,7 +128,8 @@ static uint32_t next_large(const struct separation *separation, const struct sto
 
 /* Returns the next batch, which is empty if it would have no large collection. The copies of all
  * shards may take half of the disk space above the reserve. */
-static struct separation batch_plan(const struct store_state *shared, uint64_t written_ns)
+static struct separation batch_plan(const struct store_state *shared,
+                                    const struct recent_segments *recent)
 {
     const struct shard_options *options = &shared->options;
     uint64_t space = shared->disk_free - kho_min(state_reserve_bytes(shared), shared->disk_free);
@@ -125,48 +144,41 @@ static struct separation batch_plan(const struct store_state *shared, uint64_t w
     for (uint32_t i = shared->manifest.oldest; i != MANIFEST_NO_SLOT && batch.count < count_max;
          i = s->newer) {
         s = manifest_segment(&shared->manifest, i);
-        if (is_mixed(shared, s, written_ns))
+        if (is_mixed(shared, s, recent))
             batch.slots[batch.count++] = i;
     }
     return next_large(&batch, shared) != KHO_ALL ? batch : (struct separation){0};
 }
 
-/* Returns the segment that the log writes, or NULL. */
-static struct segment *current_segment(const struct log *log)
+static void pass_begin(struct separation *separation, struct cold *cold)
 {
-    return log->current != LOG_NO_SEGMENT ? manifest_segment(&log->shared->manifest, log->current)
-                                          : NULL;
-}
-
-static void pass_begin(struct separation *separation, struct log *log)
-{
-    struct segment *current = current_segment(log);
-    separation->collection = next_large(separation, log->shared);
+    const struct segment *output = cold_current(cold);
+    separation->collection = next_large(separation, cold->shared);
     separation->next = 0;
-    if (current != NULL && (current->stored > 0 || current->recovered))
-        current->seal_early = true;
+    if (output != NULL && output->stored > 0)
+        cold_seal(cold);
 }
 
-void separation_start(struct separation *separation, struct log *log, uint64_t written_ns,
-                      bool under_load)
+void separation_start(struct separation *separation, struct cold *cold, uint64_t written_ns)
 {
     KHO_ASSERT(separation->count == 0);
-    *separation = batch_plan(log->shared, written_ns);
-    separation->under_load = under_load && separation->count > 0;
-    for (uint32_t k = 0; k < separation->count; k++)
-        manifest_segment(&log->shared->manifest, separation->slots[k])->separating = true;
+    const struct recent_segments recent = recent_segments(&cold->shared->manifest, written_ns);
+    *separation = batch_plan(cold->shared, &recent);
+    for (uint32_t k = 0; k < separation->count; k++) {
+        struct segment *s = manifest_segment(&cold->shared->manifest, separation->slots[k]);
+        s->separating = true;
+        s->seal_early |= !s->sealed;
+    }
     if (separation->count > 0)
-        pass_begin(separation, log);
+        pass_begin(separation, cold);
 }
 
-uint32_t separation_next_victim(struct separation *separation, struct log *log)
+uint32_t separation_next_victim(struct separation *separation, struct cold *cold)
 {
-    /* A pass waits until the log has left the segment that pass_begin() has flagged. */
-    while (separation->count > 0 &&
-           (current_segment(log) == NULL || !current_segment(log)->seal_early)) {
+    while (separation->count > 0) {
         for (; separation->next < separation->count; separation->next++) {
             uint32_t slot = separation->slots[separation->next];
-            struct segment *s = manifest_segment(&log->shared->manifest, slot);
+            struct segment *s = manifest_segment(&cold->shared->manifest, slot);
 
             /* If another compaction has freed the slot since the batch began, `separating` is
              * clear. */
@@ -175,56 +187,52 @@ uint32_t separation_next_victim(struct separation *separation, struct log *log)
             /* If the last pass fails to empty the segment, no later batch tries again. */
             s->separated = separation->collection == KHO_ALL;
 
-            /* A batch can include the segment that the log has just left. That is sealed only once
-             * its last writes have completed. */
+            /* A batch can include the log's current segment. That is sealed only once the log has
+             * left it, and its last writes have completed. */
             return s->sealed ? slot : MANIFEST_NO_SLOT;
         }
 
         if (separation->collection != KHO_ALL)
-            pass_begin(separation, log);
+            pass_begin(separation, cold);
         else
-            separation_stop(separation, log);
+            separation_stop(separation, cold);
     }
     return MANIFEST_NO_SLOT;
 }
 
-void separation_flag_output(struct log *log)
+void separation_flag_output(struct cold *cold)
 {
-    struct segment *current = current_segment(log);
-    if (current != NULL)
-        current->separated = current->copied_bytes >= current->stored / 2;
+    struct segment *output = cold_current(cold);
+    if (output != NULL)
+        output->separated = true;
 }
 
-void separation_stop(struct separation *separation, struct log *log)
+void separation_stop(struct separation *separation, struct cold *cold)
 {
-    /* The current segment will receive other records too, so it may become mixed. If the batch
-     * itself has left it mixed, it keeps its flag, because another batch would do the same. */
-    struct segment *current = current_segment(log);
-    if (separation->under_load && current != NULL) {
-        current->seal_early =
-            true; /* clients would soon mix it, and cause one batch after another */
-    } else if (separation->count > 0 && current != NULL && current->separated) {
-        current->separated = false; /* is_mixed() ignores a flagged segment */
-        current->separated = is_mixed(log->shared, current, UINT64_MAX);
+    /* The open segment will receive other copies too, so it may become mixed. If the batch itself
+     * has left it mixed, it keeps its flag, because another batch would do the same. */
+    struct segment *output = cold_current(cold);
+    if (separation->count > 0 && output != NULL && output->separated) {
+        output->separated = false; /* is_mixed() ignores a flagged segment */
+        output->separated = is_mixed(cold->shared, output, &NO_WRITES);
     }
 
     for (uint32_t k = 0; k < separation->count; k++)
-        manifest_segment(&log->shared->manifest, separation->slots[k])->separating = false;
+        manifest_segment(&cold->shared->manifest, separation->slots[k])->separating = false;
     separation->count = 0;
-    separation->under_load = false;
 }
 
 uint64_t separation_pending_bytes(const struct separation *separation,
                                   const struct store_state *shared)
 {
-    bool more = batch_plan(shared, UINT64_MAX).count > 0;
+    bool more = batch_plan(shared, &NO_WRITES).count > 0;
     uint64_t bytes = 0;
     const struct segment *s;
     if (!more && separation->count == 0)
         return 0;
     for (uint32_t i = shared->manifest.oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
         s = manifest_segment(&shared->manifest, i);
-        if ((s->separating || is_mixed(shared, s, UINT64_MAX)) && !victim_is_unclustered(s))
+        if ((s->separating || is_mixed(shared, s, &NO_WRITES)) && !victim_is_unclustered(s))
             bytes += usage_live_bytes(s);
     }
     return bytes;

@@ -48,11 +48,10 @@ static bool has_small_records(const struct segment *s)
            usage_live_bytes(s) / s->live_records < SMALL_RECORD_BYTES;
 }
 
-bool victim_is_loose(const struct segment *s, bool clients_write)
+bool victim_is_loose(const struct segment *s)
 {
-    uint32_t percent = clients_write ? LOOSE_PERCENT_WHILE_WRITING : LOOSE_PERCENT;
     uint64_t used = s->sealed ? s->end : s->written_end;
-    return has_small_records(s) && s->loose_bytes * 100 >= used * percent &&
+    return has_small_records(s) && s->loose_bytes * 100 >= used * LOOSE_PERCENT &&
            (s->sealed || s->loose_bytes >= s->size / OPEN_LOOSE_DIVISOR);
 }
 
@@ -62,7 +61,7 @@ uint64_t victim_loose_bytes(const struct store_state *shared)
     uint64_t bytes = 0;
     for (uint32_t i = shared->manifest.oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
         s = manifest_segment(&shared->manifest, i);
-        bytes += victim_is_loose(s, false) ? usage_live_bytes(s) : 0;
+        bytes += victim_is_loose(s) ? usage_live_bytes(s) : 0;
     }
     return bytes;
 }
@@ -143,7 +142,7 @@ static uint64_t space_for_copies(const struct store_state *shared)
 {
     uint64_t segment_bytes = shared->options.segment_bytes;
     uint64_t segments = kho_min(shared->disk_free / segment_bytes, 2);
-    return shared->log_unwritten_bytes + (segments + state_has_spare_file(shared)) * segment_bytes;
+    return shared->unwritten_bytes + (segments + state_has_spare_file(shared)) * segment_bytes;
 }
 
 bool victim_may_fit(const struct store_state *shared, const struct segment *s)
@@ -159,6 +158,8 @@ uint64_t victim_reclaimable_bytes(const struct store_state *shared, struct kho_n
     uint64_t bytes = 0;
     for (uint32_t i = shared->manifest.oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
         s = manifest_segment(&shared->manifest, i);
+        if (s->cold && !s->sealed)
+            bytes += s->size - s->written_end;
         if (!s->sealed || s->uncompactable || now.mono_ns < s->retry_ns)
             continue;
         if (s->live_records == 0)
@@ -232,6 +233,15 @@ uint32_t victim_choose_empty(const struct store_state *shared, struct kho_now no
     return found;
 }
 
+/* Returns the square of dead / live * sqrt(age). The age is counted in segments, because records
+ * die by writes and not by time. */
+static double ripeness(const struct manifest *manifest, const struct segment *s)
+{
+    double gain = (double)reclaimable_bytes(s) / (double)(usage_live_bytes(s) + 1);
+    uint64_t age = KHO_MUTATION(victim_age_ignored) ? 1 : manifest->next_segment - s->id;
+    return gain * gain * (double)age;
+}
+
 uint32_t victim_choose_for_space(const struct store_state *shared, struct kho_now now)
 {
     const struct manifest *manifest = &shared->manifest;
@@ -241,8 +251,9 @@ uint32_t victim_choose_for_space(const struct store_state *shared, struct kho_no
 
     /* A segment without live records comes first, because it frees the most for the least work. */
     uint32_t best = victim_choose_empty(shared, now);
-    uint32_t very_loose = MANIFEST_NO_SLOT, worthwhile = MANIFEST_NO_SLOT;
+    uint32_t very_loose = MANIFEST_NO_SLOT, ripest = MANIFEST_NO_SLOT;
     uint64_t best_dead = 0;
+    double best_ripeness = 0;
     if (best != MANIFEST_NO_SLOT)
         return best;
 
@@ -261,22 +272,26 @@ uint32_t victim_choose_for_space(const struct store_state *shared, struct kho_no
          * dead bytes. */
         if (has_small_records(s) && s->loose_bytes * 100 >= s->size * VERY_LOOSE_PERCENT)
             very_loose = i;
-        if (is_worth_copying(s))
-            worthwhile = i;
+        if (is_worth_copying(s) && ripeness(manifest, s) > best_ripeness) {
+            ripest = i;
+            best_ripeness = ripeness(manifest, s);
+        }
         if (s->open && reclaimable_bytes(s) > best_dead) {
             best = i;
             best_dead = reclaimable_bytes(s);
         }
     }
 
+    if (ripest != MANIFEST_NO_SLOT && state_disk_roomy(shared))
+        best = ripest;
     if (best != MANIFEST_NO_SLOT &&
         dead_percent(shared, now) >= shared->options.compact_dead_percent)
         return best;
 
     /* If disk space is low, a much smaller gain is worth the copying. A short segment may offer
      * that although the best one does not. */
-    if (state_disk_low(shared) && worthwhile != MANIFEST_NO_SLOT)
-        return is_worth_copying(manifest_segment(manifest, best)) ? best : worthwhile;
+    if (state_disk_low(shared) && ripest != MANIFEST_NO_SLOT)
+        return is_worth_copying(manifest_segment(manifest, best)) ? best : ripest;
     return very_loose != MANIFEST_NO_SLOT ? very_loose : victim_choose_for_scraps(shared, now);
 }
 
@@ -322,14 +337,13 @@ uint64_t victim_unclustered_bytes(const struct store_state *shared)
     return bytes;
 }
 
-uint32_t victim_choose_for_reclustering(const struct store_state *shared, bool clients_write,
-                                        struct kho_now now)
+uint32_t victim_choose_for_reclustering(const struct store_state *shared, struct kho_now now)
 {
     const struct manifest *manifest = &shared->manifest;
     const struct segment *s;
     for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
         s = manifest_segment(manifest, i);
-        if (s->sealed && (victim_is_unclustered(s) || victim_is_loose(s, clients_write)) &&
+        if (s->sealed && (victim_is_unclustered(s) || victim_is_loose(s)) &&
             !held_for_repair(shared, s) && now.mono_ns >= s->retry_ns)
             return i;
     }

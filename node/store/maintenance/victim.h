@@ -8,7 +8,8 @@
 /* Returns the dead bytes and the total size of the sealed segments. */
 void victim_dead_bytes(const struct store_state *shared, uint64_t *ret_dead, uint64_t *ret_total);
 /* Returns the disk space that victim_choose_for_space() would have compaction free on a low disk.
- * That leaves out the segments with so few dead bytes that copying the rest is not worth it. */
+ * That leaves out the segments with so few dead bytes that copying the rest is not worth it. It
+ * includes the unused ends of open cold segments, which are sealed if their space is needed. */
 uint64_t victim_reclaimable_bytes(const struct store_state *shared, struct kho_now now);
 /* Returns true if a segment can be reclaimed without reading it. A readable segment with recorded
  * damage is read first, because the affected blocks may be intact after all. */
@@ -19,8 +20,12 @@ bool victim_is_urgent(const struct store_state *shared, struct kho_now now);
  * space for copies. One that need not be read is preferred. */
 uint32_t victim_choose_empty(const struct store_state *shared, struct kho_now now);
 /* Returns the next segment to compact for space, or MANIFEST_NO_SLOT. Empty segments come first,
- * then those that must be compacted, then the one with the most dead bytes, then one that
- * repacking would shrink a lot, and last that of victim_choose_for_scraps(). */
+ * then those that must be compacted, then the best one with dead bytes, then one that repacking
+ * would shrink a lot, and last that of victim_choose_for_scraps().
+ *
+ * The best one has the highest dead / live * sqrt(age). A young segment still loses records by
+ * itself, whereas the dead bytes of an old one would stay for long (Rosenblum and Ousterhout, SOSP
+ * 1991). On a disk without the room for cold segments, it is the one with the most dead bytes. */
 uint32_t victim_choose_for_space(const struct store_state *shared, struct kho_now now);
 /* Returns the segment with the most dead records if the disk's room is used up, or
  * MANIFEST_NO_SLOT. Such *scraps* may be as little as a hundredth of it. Freeing them is too slow
@@ -37,14 +42,11 @@ uint32_t victim_choose_for_recompaction(const struct store_state *shared, struct
 bool victim_is_unclustered(const struct segment *s);
 /* Returns the bytes of small live records that compaction has not yet sorted by partition. */
 uint64_t victim_unclustered_bytes(const struct store_state *shared);
-/* Returns the oldest segment whose records should be sorted or repacked, or MANIFEST_NO_SLOT. If
- * `clients_write` is true, repacking must promise a larger saving (usage.h). */
-uint32_t victim_choose_for_reclustering(const struct store_state *shared, bool clients_write,
-                                        struct kho_now now);
+/* Returns the oldest segment whose records should be sorted or repacked, or MANIFEST_NO_SLOT. */
+uint32_t victim_choose_for_reclustering(const struct store_state *shared, struct kho_now now);
 /* Returns true if packing the records of a segment again is worth the effort (usage.h). */
-bool victim_is_loose(const struct segment *s, bool clients_write);
-/* Returns the live bytes in the segments that are worth repacking once clients stop writing,
- * including the current segment. */
+bool victim_is_loose(const struct segment *s);
+/* Returns the live bytes in the segments that are worth repacking, including open ones. */
 uint64_t victim_loose_bytes(const struct store_state *shared);
 
 #endif

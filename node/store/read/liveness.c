@@ -8,11 +8,11 @@ static void fill_copy_info(const struct store_state *shared, struct record_liven
     const struct record *record = &found->record;
     struct key_hash hash;
     uint32_t partition = state_locate(shared, record, &hash);
-    found->copy = (struct log_copy){.partition = partition,
-                                    .fingerprint = key_fingerprint(hash),
-                                    .version = record->version,
-                                    .value_bytes = record->raw_len,
-                                    .tombstone = record_is_tombstone(record)};
+    found->copy = (struct record_copy){.partition = partition,
+                                       .fingerprint = key_fingerprint(hash),
+                                       .version = record->version,
+                                       .value_bytes = record->raw_len,
+                                       .tombstone = record_is_tombstone(record)};
 }
 
 uint32_t liveness_decode(const struct store_state *shared, const uint8_t *raw, uint32_t raw_len,

@@ -16,10 +16,10 @@
 enum { LIVENESS_BATCH_MAX = INDEX_GROUP }; /* records per index lookup */
 
 struct record_liveness {
-    struct record record; /* points into the block */
-    struct log_copy copy; /* identifies the index entry; liveness_lookup() sets `old_location` */
-    uint32_t end;         /* offset of the record's end in the block */
-    bool current;         /* the index has exactly this version of the key */
+    struct record record;    /* points into the block */
+    struct record_copy copy; /* identifies the index entry; liveness_lookup() sets `old_location` */
+    uint32_t end;            /* offset of the record's end in the block */
+    bool current;            /* the index has exactly this version of the key */
 };
 
 /* Decodes up to LIVENESS_BATCH_MAX records of a decompressed block, starting at `offset`. Returns

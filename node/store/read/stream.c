@@ -139,6 +139,14 @@ uint64_t stream_deadline(const struct stream *stream)
 
 /* --- Segments --------------------------------------------------------------------------------- */
 
+/* Returns true if a cold segment may have records that became durable after `until`. Its blocks do
+ * not show which those are, so all of it is omitted. */
+static bool has_later_copies(const struct stream *stream, const struct segment *s)
+{
+    return s->cold && s->origin_sequence > stream->position.until &&
+           !KHO_MUTATION(stream_has_later_copies);
+}
+
 /* Opens the first readable segment whose id is at least `position.segment`, and that may have
  * wanted records. Returns false if there is none. */
 static bool segment_open(struct stream *stream)
@@ -148,7 +156,7 @@ static bool segment_open(struct stream *stream)
     const struct segment *s;
     for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
         s = manifest_segment(manifest, i);
-        if (s->id < stream->position.segment || !s->open ||
+        if (s->id < stream->position.segment || !s->open || has_later_copies(stream, s) ||
             !summary_has_live(&s->summary, collection))
             continue;
 
@@ -345,9 +353,12 @@ static enum store_stream_result next_block(struct stream *stream, uint32_t *reco
     stream->aligned &= !stream->block_iter.jumped;
     stream->block_iter.jumped = false;
 
-    /* Sequences increase along the log, so all later blocks are beyond `until` too. */
-    stream->done = found == BLOCK_ITER_FOUND && block.header.sequence > stream->position.until;
-    if (found == BLOCK_ITER_FOUND && !stream->done) {
+    /* Sequences increase along the log, so all later blocks of the segment are beyond `until` too.
+     * For a cold segment, segment_open() has decided that. */
+    if (found == BLOCK_ITER_FOUND && block.header.sequence > stream->position.until &&
+        !manifest_segment(&stream->shared->manifest, stream->slot)->cold)
+        found = BLOCK_ITER_END;
+    if (found == BLOCK_ITER_FOUND) {
         uint32_t cost;
         forward_as_stored = process_block(stream, &block, &cost);
         if (forward_as_stored)

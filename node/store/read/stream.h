@@ -12,9 +12,10 @@
  * - records too large to share a block
  * - values compressed by their writer (a scan may receive some)
  * - records that do not compress or cannot be read
- * - records that became durable after the stream began, because records copied by compaction would
- *   otherwise arrive twice
- * - records that compaction moved before the stream reached them
+ * - records that became durable after the stream began, which a backfill must not take for
+ *   chosen (R8.8), and all others in a cold segment that has copies of such records
+ * - records that compaction moved before the stream reached them. Others that it moves may arrive
+ *   twice
  *
  * A scan tolerates duplicates, and continues to the end of the log. If it wants all partitions, and
  * a segment's counters (usage.h) show that all its records are live, the node forwards the
@@ -60,9 +61,9 @@ struct stream {
 void stream_init(struct stream *stream, struct store_state *shared);
 void stream_fini(struct stream *stream);
 /* Starts a response at request->from (segment 0 means the start of the log). It covers about
- * request->limit bytes of the log, and no commit with a sequence above request->from.until. `owner`
- * identifies the requester. Returns 0, -ENOMEM, or KHO_EBUSY if another response or its disk read
- * is still in flight. */
+ * request->limit bytes of the log, and no record that was written after the sequence
+ * request->from.until. `owner` identifies the requester. Returns 0, -ENOMEM, or KHO_EBUSY if
+ * another response or its disk read is still in flight. */
 int stream_begin(struct stream *stream, void *owner, const uint8_t *wanted,
                  const struct wire_stream_request *request);
 /* Produces the next block, which is valid until the next call. `*record_budget` is the number of

@@ -51,7 +51,7 @@ static uint32_t slot_count(const struct replay *replay)
 void replay_start(struct replay *replay, struct kho_now now)
 {
     replay->now = now;
-    replay->prescanning = true;
+    replay->pass = REPLAY_PRESCAN;
     replay->durable = kho_max(replay->shared->manifest.durable, replay->shared->manifest.base);
     replay->durable = kho_max(replay->durable, replay->shared->manifest.checkpoint.durable);
     if (KHO_MUTATION(checkpoint_ignored))
@@ -59,7 +59,7 @@ void replay_start(struct replay *replay, struct kho_now now)
 
     for (uint32_t i = 0; i < slot_count(replay); i++) {
         const struct segment *s = replay_segment(replay, i);
-        if (s->sealed)
+        if (s->sealed && !s->cold)
             replay->durable = kho_max(replay->durable, s->last_sequence);
         /* Estimate the bytes to read. Footers usually take less than an eighth of a segment. */
         replay->total_bytes += !s->sealed ? s->size : s->footer != 0 ? s->end / 8 : s->end;
@@ -67,6 +67,14 @@ void replay_start(struct replay *replay, struct kho_now now)
 
     replay->highest_sequence = replay->durable;
     index_load_start(&replay->index_load);
+}
+
+/* Returns the first slot from `slot` on that holds a segment of the log, or slot_count(). */
+static uint32_t log_slot_from(const struct replay *replay, uint32_t slot)
+{
+    while (slot < slot_count(replay) && replay_segment(replay, slot)->cold)
+        slot++;
+    return slot;
 }
 
 /* The steps for one segment: check its header, load its footers, then read the blocks that no
@@ -359,7 +367,7 @@ static int truncate_log(struct replay *replay, uint64_t position, bool torn)
     uint64_t marker;
     struct store_state *shared = replay->shared;
     struct segment *s = replay_segment(replay, replay->slot);
-    KHO_ASSERT(!replay->prescanning && !replay->truncated);
+    KHO_ASSERT(replay->pass != REPLAY_PRESCAN && !s->cold && !replay->truncated);
     replay->truncated = true;
     replay->end_unknown |= !torn;
 
@@ -516,9 +524,10 @@ static int footer_scan(struct replay *replay, const struct footer_header *header
  * incomplete. */
 static bool next_segment_continues(const struct replay *replay)
 {
-    if (replay->slot + 1 >= slot_count(replay))
+    uint32_t slot = log_slot_from(replay, replay->slot + 1);
+    if (slot == slot_count(replay))
         return false;
-    const struct segment *next = replay_segment(replay, replay->slot + 1);
+    const struct segment *next = replay_segment(replay, slot);
     return next->open && !next->sealed &&
            next->first_commit.sequence == replay->expected_sequence &&
            kho_id_equal(&next->first_commit.predecessor, &replay->predecessor);
@@ -750,6 +759,18 @@ static int replay_step(struct replay *replay)
     uint8_t *bytes;
     const struct segment *s = replay_segment(replay, replay->slot);
 
+    if (s->cold != (replay->pass == REPLAY_COLD)) {
+        slot_next(replay);
+        return 0;
+    }
+
+    /* All of a cold segment is durable, so nothing in it can be a torn write (R3). */
+    if (s->cold && replay->step == SLOT_NEW) {
+        replay->durable = MONOTONIC_MAX;
+        replay->expected_sequence = 1;
+        replay->predecessor = (struct kho_id){{0}};
+    }
+
     if (replay->truncated)
         return segment_skip(replay);
     if (!s->open)
@@ -785,15 +806,30 @@ static int replay_step(struct replay *replay)
     return 0;
 }
 
-/* Returns the slot of the last segment that was ever written to. Returns 0 if all are unused, or
- * UINT32_MAX if there are no segments. */
-static uint32_t last_written_slot(const struct replay *replay)
+/* Returns the last segment of the log that was ever written to. Returns the first one if all are
+ * unused, or NULL if the log has no segments. */
+static struct segment *last_written_segment(const struct replay *replay)
 {
-    uint32_t slot = slot_count(replay);
-    while (slot-- > 0)
-        if (replay_segment(replay, slot)->has_data || replay_segment(replay, slot)->sealed)
-            return slot;
-    return slot_count(replay) > 0 ? 0 : UINT32_MAX;
+    struct segment *last = NULL;
+    for (uint32_t slot = log_slot_from(replay, 0); slot < slot_count(replay);
+         slot = log_slot_from(replay, slot + 1)) {
+        struct segment *s = replay_segment(replay, slot);
+        if (last == NULL || s->has_data || s->sealed)
+            last = s;
+    }
+    return last;
+}
+
+/* Makes the shard suspect after damage to bytes that hold no record. */
+static int mark_if_suspect(struct replay *replay)
+{
+    uint64_t marker;
+
+    /* A new loss has already given all partitions a stricter marker. */
+    if (!replay->suspect || replay->new_losses > 0 || KHO_MUTATION(damaged_metadata_votes))
+        return 0;
+    return state_mark_all_partitions(replay->shared, &replay->shared->map, WIRE_MARKER_SUSPECT,
+                                     replay->now, &marker);
 }
 
 /* Completes the replay. Commits that were known to be durable but were not found are recorded as
@@ -801,15 +837,12 @@ static uint32_t last_written_slot(const struct replay *replay)
  * sequence ever seen, so that none is reused. */
 static int replay_finish(struct replay *replay)
 {
-    uint32_t last_slot = last_written_slot(replay);
-    int error = 0;
-    replay->finished = true;
-    if (last_slot == UINT32_MAX)
-        return 0;
-
-    struct segment *s = replay_segment(replay, last_slot);
     struct store_state *shared = replay->shared;
-    uint64_t marker;
+    struct segment *s = last_written_segment(replay);
+    int error = 0;
+    if (s == NULL)
+        return mark_if_suspect(replay);
+
     if (shared->manifest.checkpoint_damaged) {
         env_log(shared->env, EVENT_WARNING,
                 "the checkpoint in the file 'manifest' is damaged, so the end of the log cannot "
@@ -827,11 +860,8 @@ static int replay_finish(struct replay *replay)
         replay->end_unknown = true;
     }
 
-    /* A new loss has already given all partitions a stricter marker. */
-    if (error == 0 && replay->suspect && replay->new_losses == 0 &&
-        !KHO_MUTATION(damaged_metadata_votes))
-        error = state_mark_all_partitions(shared, &shared->map, WIRE_MARKER_SUSPECT, replay->now,
-                                          &marker);
+    if (error == 0)
+        error = mark_if_suspect(replay);
 
     /* New commits must not overwrite the place where the lost ones may be (R3). */
     s->sealed |= replay->end_unknown;
@@ -855,26 +885,54 @@ static int replay_finish(struct replay *replay)
     return error;
 }
 
+/* Ends a pass, and begins the next one. Returns 0 or a fatal error. */
+static int pass_next(struct replay *replay)
+{
+    replay->step = SLOT_NEW;
+    switch (++replay->pass) {
+    case REPLAY_SEALED:
+        /* The prescan has found what was durable, so the replay can now tell torn writes from
+         * corruption (R3). The log's chain of commits continues from `base`, the end of the
+         * reclaimed segments before it. */
+        replay->slot = 0;
+        replay->expected_sequence = replay->shared->manifest.base + 1;
+        replay->predecessor = replay->shared->manifest.base_checksum;
+        return 0;
+    case REPLAY_COLD:
+        replay->log = (struct replay_bookmark){.slot = replay->slot,
+                                               .durable = replay->durable,
+                                               .highest_sequence = replay->highest_sequence,
+                                               .expected_sequence = replay->expected_sequence,
+                                               .predecessor = replay->predecessor};
+        replay->slot = 0;
+        return 0;
+    case REPLAY_TAIL:
+        replay->slot = replay->log.slot;
+        replay->durable = replay->log.durable;
+        replay->highest_sequence = replay->log.highest_sequence;
+        replay->expected_sequence = replay->log.expected_sequence;
+        replay->predecessor = replay->log.predecessor;
+        return 0;
+    default:
+        return replay_finish(replay);
+    }
+}
+
+static bool pass_has_ended(const struct replay *replay)
+{
+    return replay->slot == slot_count(replay) ||
+           (replay->pass == REPLAY_SEALED && !replay_segment(replay, replay->slot)->sealed);
+}
+
 int replay_run(struct replay *replay, struct kho_now now)
 {
     replay->now = now;
-    while (!replay->finished) {
+    while (replay->pass != REPLAY_FINISHED) {
         int state;
-        if (replay->slot < slot_count(replay)) {
-            state = replay->prescanning ? prescan_step(replay) : replay_step(replay);
-        } else if (replay->prescanning) {
-            /* The prescan has found what was durable, so the replay can now tell torn writes from
-             * corruption (R3). It starts again at the first segment, whose chain of commits
-             * continues from `base`, the end of the reclaimed segments before it. */
-            replay->prescanning = false;
-            replay->slot = 0;
-            replay->step = SLOT_NEW;
-            replay->expected_sequence = replay->shared->manifest.base + 1;
-            replay->predecessor = replay->shared->manifest.base_checksum;
-            state = 0;
-        } else {
-            state = replay_finish(replay);
-        }
+        if (pass_has_ended(replay))
+            state = pass_next(replay);
+        else
+            state = replay->pass == REPLAY_PRESCAN ? prescan_step(replay) : replay_step(replay);
         if (state != 0)
             return state;
     }

@@ -1,10 +1,14 @@
 /* replay.h: reads the log at startup, and distinguishes torn writes from corruption (R3).
  *
  * First, a prescan reads the commit headers of the unsealed segments to find the highest sequence
- * that is known to be durable. Then all segments are replayed in order. Valid footers are loaded
- * into the index. Commits that no valid footer covers are verified, and their records are inserted
- * into the index and into the pending footer (store_state.pending_footer), which is the next footer
- * that the log will write.
+ * that is known to be durable. Then the log is replayed in order. Between its sealed segments and
+ * its tail come the cold segments (cold.h), each of which is a chain of its own, and durable up to
+ * its end. Of two identical records, the index keeps the later one, so this order preserves the
+ * copies of an interrupted compaction.
+ *
+ * Valid footers are loaded into the index. Commits that no valid footer covers are verified, and
+ * their records are inserted into the index and into the pending footer
+ * (store_state.pending_footer), which is the next footer that the log will write.
  *
  * A missing or invalid commit at or below the durable sequence is corruption. It is recorded in the
  * manifest and gets a damage marker, and the log is not truncated. Above that sequence, the first
@@ -21,12 +25,14 @@
 #include "node/store/recovery/footer_load.h"
 #include "node/store/recovery/readahead.h"
 
+enum replay_pass { REPLAY_PRESCAN, REPLAY_SEALED, REPLAY_COLD, REPLAY_TAIL, REPLAY_FINISHED };
+
 struct replay {
     struct store_state *shared;
     struct readahead readahead;
     struct index_load index_load;
     struct footer_load footer_load;
-    bool prescanning, finished;
+    uint8_t pass; /* enum replay_pass */
     uint32_t slot;
     struct identity identity; /* the identity that the current segment's headers must have */
     uint8_t step;             /* progress within the current segment (SLOT_*) */
@@ -39,6 +45,12 @@ struct replay {
     uint64_t highest_sequence;  /* highest sequence that may have been used */
     uint64_t expected_sequence; /* the sequence that the next commit must have */
     struct kho_id predecessor;  /* header checksum of the last accepted commit */
+    /* Where the log goes on after the cold segments. */
+    struct replay_bookmark {
+        uint32_t slot;
+        uint64_t durable, highest_sequence, expected_sequence;
+        struct kho_id predecessor;
+    } log;
     uint64_t gap_start; /* start of the current run of bytes that are not a commit, or UINT64_MAX */
     bool gap_has_data;  /* the gap contains non-zero bytes */
     bool gap_has_footer; /* the gap contains a footer, whose commits are therefore missing */

@@ -84,7 +84,9 @@ void replay_damage_check_footer(struct replay *replay, uint64_t offset)
     const struct segment *s = replay_segment(replay, replay->slot);
     if (manifest_damage_known(manifest, s->id, offset, 0))
         return;
-    if (replay->expected_sequence <= manifest->checkpoint.footers) {
+    /* No crash can have interrupted a footer that a cold segment's end covers. */
+    if ((s->cold && !KHO_MUTATION(cold_footer_taken_as_torn)) ||
+        replay->expected_sequence <= manifest->checkpoint.footers) {
         replay_damage_record_metadata(replay, offset, "a footer");
         return;
     }

@@ -23,6 +23,7 @@ enum store_purpose {
     PURPOSE_COMMIT,          /* context: struct commit */
     PURPOSE_FOOTER,          /* context: struct log */
     PURPOSE_ZERO_AHEAD,      /* context: struct zero_ahead */
+    PURPOSE_COLD,            /* context: struct cold */
     PURPOSE_FETCH,           /* a block read for the reader (block_fetch.h) */
     PURPOSE_RECOVER,
     PURPOSE_WINDOW, /* a sequential read of a segment (read_window.h) */
@@ -52,18 +53,18 @@ struct store_state {
     struct footer_builder
         pending_footer; /* records of the current segment that no footer covers yet */
     uint32_t ops_in_flight;
-    bool read_only;               /* a write or sync failed; permanent (R4) */
-    bool metadata_failed;         /* writing the manifest or map failed; neither is written again */
-    bool manifest_dirty;          /* the manifest has changed since its last write began */
-    uint64_t durable_generation;  /* newest manifest generation written since startup */
-    uint64_t disk_free;           /* free bytes at the last check; UINT64_MAX before the first */
-    uint64_t disk_total;          /* the file system's size at the last check, or 0 */
-    uint64_t disk_reclaimable;    /* what all its shards could free at that check (room.h) */
-    uint64_t log_unwritten_bytes; /* what the current and the next segment can still take */
-    bool compacts_scraps;         /* compaction is freeing thinly spread dead data (victim.h) */
-    struct map map;               /* the current map; `bytes` is NULL if there is none */
-    int self;                     /* this node's index in the map, or -1 */
-    uint64_t epoch;               /* epoch of the current map, or 0 */
+    bool read_only;              /* a write or sync failed; permanent (R4) */
+    bool metadata_failed;        /* writing the manifest or map failed; neither is written again */
+    bool manifest_dirty;         /* the manifest has changed since its last write began */
+    uint64_t durable_generation; /* newest manifest generation written since startup */
+    uint64_t disk_free;          /* free bytes at the last check; UINT64_MAX before the first */
+    uint64_t disk_total;         /* the file system's size at the last check, or 0 */
+    uint64_t disk_reclaimable;   /* what all its shards could free at that check (room.h) */
+    uint64_t unwritten_bytes;    /* what the open segments can still take */
+    bool compacts_scraps;        /* compaction is freeing thinly spread dead data (victim.h) */
+    struct map map;              /* the current map; `bytes` is NULL if there is none */
+    int self;                    /* this node's index in the map, or -1 */
+    uint64_t epoch;              /* epoch of the current map, or 0 */
     /* Set if some partition's purge watermark is higher than the map's, which is unusual. Writes
      * are then checked against both watermarks. */
     bool watermark_above_map;
@@ -127,6 +128,16 @@ static inline bool state_disk_low(const struct store_state *shared)
            shared->disk_free < state_reserve_bytes(shared) + state_headroom_bytes(shared);
 }
 
+/* Returns true if the disk has so much room that each shard can keep a cold segment open (cold.h),
+ * and compaction can still reach its headroom. */
+static inline bool state_disk_roomy(const struct store_state *shared)
+{
+    uint64_t cold_bytes = shared->options.shard_count * shared->options.segment_bytes;
+    return shared->disk_free + shared->disk_reclaimable >=
+               state_reserve_bytes(shared) + state_headroom_bytes(shared) + cold_bytes ||
+           KHO_MUTATION(cold_segment_on_full_disk);
+}
+
 /* Returns the free space that a new segment needs, unless compaction waits for it (R4). It must
  * leave two segments for compaction's copies, and the audit log's eighth of the reserve. */
 static inline uint64_t state_new_segment_bytes(const struct store_state *shared)
@@ -159,6 +170,14 @@ static inline bool state_room_is_used_up(const struct store_state *shared)
     uint64_t reserve_bytes = state_reserve_bytes(shared);
     return (shared->no_space || shared->disk_free < reserve_bytes) &&
            !state_compaction_will_free(shared, reserve_bytes);
+}
+
+/* Returns the memory limit for accepting new keys. The rest is kept for what must go on working
+ * when the index is full: maps, damage markers, reads and connections. The cache is shrunk before a
+ * key is refused. */
+static inline uint64_t state_memory_for_keys(const struct shard_env *env)
+{
+    return env->memory_max - env->memory_max / 16;
 }
 
 /* Returns the alignment for large I/O buffers. They start on a page boundary, because otherwise the

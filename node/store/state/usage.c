@@ -58,8 +58,7 @@ void usage_mark_all_loose(struct manifest *manifest)
     for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
         s = manifest_segment(manifest, i);
         if (s->stored > 0)
-            s->loose_bytes =
-                kho_max(s->loose_bytes, s->size * LOOSE_PERCENT_WHILE_WRITING / 100 + 1);
+            s->loose_bytes = kho_max(s->loose_bytes, s->size * (LOOSE_PERCENT + 1) / 100 + 1);
     }
 }
 

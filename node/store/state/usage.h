@@ -24,13 +24,8 @@
 #include "node/store/format/location.h"
 #include "node/store/state/state.h"
 
-enum {
-    /* A segment is worth packing again if at least this percentage of it is loose. */
-    LOOSE_PERCENT = 5,
-    /* Replaces LOOSE_PERCENT while clients write. Their commits land between the copies and make
-     * the new segment loose too, so a low threshold would repack the same records repeatedly. */
-    LOOSE_PERCENT_WHILE_WRITING = 20
-};
+/* A segment is worth packing again if at least this percentage of it is loose. */
+enum { LOOSE_PERCENT = 5 };
 
 static inline uint64_t usage_logical_size(uint32_t value_bytes)
 {
@@ -78,8 +73,7 @@ void usage_recount(struct store_state *shared);
 /* Subtracts the records of a collection (or KHO_ALL) in a partition (or KHO_ALL) from the live
  * counts of their segments. Call this before dropping them from the index. */
 void usage_drop(struct store_state *shared, uint32_t collection, uint32_t partition);
-/* Raises `loose_bytes` of every segment that has records, so that compaction repacks it even while
- * clients write. */
+/* Raises `loose_bytes` of every segment that has records, so that compaction repacks it. */
 void usage_mark_all_loose(struct manifest *manifest);
 /* Estimates the stored bytes of some records of a segment, from their logical size. */
 uint64_t usage_stored_bytes(const struct segment *segment, uint64_t logical_bytes);

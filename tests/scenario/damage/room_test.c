@@ -890,6 +890,7 @@ static void compressed_dead_data_is_no_room(void **state)
 {
     (void)state;
     struct cluster_options options = small_options(1);
+    options.segment_bytes = MIB; /* the unused end of a cold segment is room */
     struct story *s = story_begin(&options, 1);
     uint64_t live_bytes = put_mixed(s, false);
     story_run_ms(s, 10000);

@@ -133,7 +133,7 @@ static void overwrite_one(struct rig *rig, uint64_t pause_ms)
     rig_pass(rig, pause_ms);
 }
 
-/* Nearly all small overwrites land on zeros, but the many copies between them get hardly any. */
+/* Nearly all small overwrites land on zeros, but the many copies beside them get hardly any. */
 static void no_zeros_for_copies(void **state)
 {
     enum { COMMIT_BYTES = 4096 };
@@ -154,20 +154,20 @@ static void no_zeros_for_copies(void **state)
     copied_bytes = rig_stat(rig, STAT_compaction_copied_bytes) - copied_bytes;
 
     const uint64_t put_bytes = (uint64_t)RECORDS * COMMIT_BYTES;
-    assert_in_range(copied_bytes, 4 * put_bytes, UINT64_MAX);
+    assert_in_range(copied_bytes, 2 * put_bytes, UINT64_MAX);
     assert_in_range(zeroed_bytes, 0, 2 * put_bytes);
     assert_in_range(puts_on_zeros, RECORDS * 9 / 10, RECORDS);
     expect_recovery(rig);
 }
 
-/* A reused file is cleared as the log grows. But if the log must leave its segment, as it must for
+/* A reused file is prepared as the log grows. But if the log must leave its segment, as it must for
  * an erasure, a trickle of puts does not keep it waiting for that file (R14.4). */
 static void clearing_hurries_for_an_erasure(void **state)
 {
     struct rig *rig = begin_compacting(state);
     const struct prealloc *prealloc = &rig->store->prealloc;
     for (int i = 0; prealloc->recycled_id == 0 || !prealloc->waiting ||
-                    !prealloc->pace.clear_only || prealloc->stale_end < prealloc->size / 2;
+                    prealloc->stale_end - prealloc->zeroed < prealloc->size / 2;
          i++) {
         assert_in_range(i, 0, RECORDS);
         overwrite_one(rig, 1);

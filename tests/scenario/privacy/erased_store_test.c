@@ -251,7 +251,7 @@ static void buffered_copies_are_dropped(void **state)
     manifest_segment(&rig->store->shared.manifest, 0)->erase_by = 2;
     rig->store->shared.manifest.erasure = (struct manifest_erasure){.generation = 1, .boundary = 2};
     recompaction_extend(&rig->store->recompaction, 2);
-    for (int i = 0; rig->store->compaction.recluster.used == 0; i++) {
+    for (int i = 0; rig->store->compaction.copier.recluster.used == 0; i++) {
         assert_true(i < 100);
         rig_pass(rig, 100);
     }
@@ -716,6 +716,154 @@ static void an_aged_disk_delays_nothing(void **state)
     release(rig);
 }
 
+/* --- Cold segments ---------------------------------------------------------------------------- */
+
+enum { SURVIVOR_BYTES = 20000 };
+
+/* Writes a record of the first collection that stays live, and then a segment of dead ones. */
+static void write_survivor(struct rig *rig, uint32_t number, uint32_t len)
+{
+    struct rig_key survivor = rig_key(1, number), filler = rig_key(1, 0);
+    assert_int_equal(rig_put(rig, &survivor, T0, number, len, false, NULL), 0);
+    for (uint32_t i = 0; i < 60; i++) {
+        rig_run(rig);
+        uint64_t counter = T0 + rig->store->log.records_accepted;
+        assert_int_equal(rig_put(rig, &filler, counter, 0, SURVIVOR_BYTES, false, NULL), 0);
+    }
+    rig_run(rig);
+}
+
+static void expect_survivor(struct rig *rig, uint32_t number, uint32_t len)
+{
+    struct rig_key survivor = rig_key(1, number);
+    assert_int_equal(rig_check(rig, &survivor, T0, number, len), 0);
+}
+
+static struct segment *open_cold_segment(const struct rig *rig)
+{
+    return cold_current(&rig->store->compaction.copier.cold);
+}
+
+/* A value is erased although its copy is in an open cold segment, above all segments of the log. */
+static void copy_in_a_cold_segment(void **state)
+{
+    struct rig *rig = *state;
+    rig_ready(rig);
+    assert_int_equal(put_secret(rig, SECRET_BYTES, false), 0);
+    write_survivor(rig, 1, SURVIVOR_BYTES);
+    enable_compaction(rig);
+    settle(rig);
+    assert_int_not_equal(rig->store->log.next, LOG_NO_SEGMENT);
+    assert_true(disk_has_secret(rig, open_cold_segment(rig)->id));
+
+    write_newer(rig, T0 + 1, RIG_TOMBSTONE);
+    await_erased(rig, boundary_of(rig));
+    expect_survivor(rig, 1, SURVIVOR_BYTES);
+}
+
+/* So is a copy in the kept file of such a segment. */
+static void copy_in_a_reclaimed_cold_segment(void **state)
+{
+    struct rig *rig = *state;
+    struct rig_key survivor = rig_key(1, 1);
+    rig_ready(rig);
+    assert_int_equal(put_secret(rig, SECRET_BYTES, false), 0);
+    write_survivor(rig, 1, SURVIVOR_BYTES);
+    enable_compaction(rig);
+    settle(rig);
+
+    /* Only one file is kept for reuse, so that of the first segment must go. */
+    struct store_state *shared = &rig->store->shared;
+    reclaim_remove_file(&rig->store->compaction.reclaim, shared->spare_segment_id);
+    shared->spare_segment_id = 0;
+
+    uint64_t id = open_cold_segment(rig)->id;
+    open_cold_segment(rig)->seal_early = true;
+    assert_int_equal(rig_put(rig, &survivor, T0 + 1, 0, RIG_TOMBSTONE, false, NULL), 0);
+    write_newer(rig, T0 + 1, RIG_TOMBSTONE);
+    settle(rig);
+    assert_int_equal(shared->spare_segment_id, id);
+
+    struct store_boundary boundary = boundary_of(rig);
+    assert_in_range(boundary.segment, id + 1, UINT64_MAX);
+    await_erased(rig, boundary);
+}
+
+static bool holds_cold_syncs(const struct op *op)
+{
+    return op->purpose == PURPOSE_COLD && op->kind == OP_SYNC;
+}
+
+/* So is a copy beyond the end of a cold segment, whose summary lacks it after a crash. */
+static void copy_beyond_a_cold_end(void **state)
+{
+    struct rig *rig = *state;
+    rig_ready(rig);
+    enable_compaction(rig);
+    write_survivor(rig, 1, SURVIVOR_BYTES);
+    settle(rig);
+
+    store_tune(rig->store, &(struct shard_tuning){.compact_rate = 0});
+    assert_int_equal(put_secret(rig, SECRET_BYTES, false), 0);
+    write_survivor(rig, 2, SURVIVOR_BYTES);
+    settle(rig);
+    rig->holds = holds_cold_syncs;
+    store_tune(rig->store, &(struct shard_tuning){.compact_rate = 1 << 30});
+    settle(rig);
+    assert_true(disk_has_secret(rig, open_cold_segment(rig)->id));
+
+    rig->holds = NULL;
+    rig->options.compact_rate = 0;
+    rig_kill(rig);
+    write_newer(rig, T0 + 1, RIG_TOMBSTONE);
+    await_erased(rig, boundary_of(rig));
+    expect_survivor(rig, 1, SURVIVOR_BYTES);
+}
+
+static bool holds_manifests(const struct op *op)
+{
+    return op->purpose == PURPOSE_ATOMIC_FILE;
+}
+
+/* An erasure loses nothing if it covers a cold segment that compaction has yet to receive. */
+static void cold_segment_is_being_listed(void **state)
+{
+    struct rig *rig = *state;
+    rig_ready(rig);
+    put_and_delete_secret(rig);
+    write_survivor(rig, 1, SURVIVOR_BYTES);
+    settle(rig);
+    rig->holds = holds_manifests;
+    enable_compaction(rig);
+    settle(rig);
+    assert_true(rig->store->prealloc.cold && rig->store->prealloc.awaiting_manifest);
+
+    struct store_boundary boundary = boundary_begin(rig, secret_key().collection);
+    assert_int_equal(store_boundary_advance(rig->store, &boundary, rig->now), -EAGAIN);
+    settle(rig);
+    rig->holds = NULL;
+    rig_release(rig);
+    await_erased(rig, boundary_await(rig, boundary));
+    rig_crash(rig);
+    expect_survivor(rig, 1, SURVIVOR_BYTES);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
+}
+
+/* An erasure finishes although each copy is too large for the rest of the cold segment. */
+static void copies_that_do_not_fit(void **state)
+{
+    enum { COUNT = 4, LARGE_BYTES = 600000 };
+    struct rig *rig = *state;
+    rig_ready(rig);
+    put_and_delete_secret(rig);
+    for (uint32_t i = 1; i <= COUNT; i++)
+        write_survivor(rig, i, LARGE_BYTES);
+
+    await_erased(rig, boundary_in(rig, KHO_ALL));
+    for (uint32_t i = 1; i <= COUNT; i++)
+        expect_survivor(rig, i, LARGE_BYTES);
+}
+
 int main(void)
 {
 #define ERASED_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -744,6 +892,11 @@ int main(void)
         ERASED_TEST(wider_erasures_skip_nothing),
         ERASED_TEST(erasures_are_independent),
         ERASED_TEST(an_aged_disk_delays_nothing),
+        ERASED_TEST(copy_in_a_cold_segment),
+        ERASED_TEST(copy_in_a_reclaimed_cold_segment),
+        ERASED_TEST(copy_beyond_a_cold_end),
+        ERASED_TEST(cold_segment_is_being_listed),
+        ERASED_TEST(copies_that_do_not_fit),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -243,6 +243,38 @@ static void test_records_end_with_their_segments(void **state)
     assert_int_equal(hot_records_in_memory(rig), 0);
 }
 
+/* Compacts all segments, as an erasure does. */
+static void recompact(struct rig *rig)
+{
+    struct store_boundary boundary;
+    assert_int_equal(store_boundary_begin(rig->store, KHO_ALL, &boundary), 0);
+    while (store_boundary_advance(rig->store, &boundary, rig->now) != 0)
+        rig_run(rig);
+    for (int i = 0; recompaction_progress(&rig->store->shared) < boundary.segment; i++) {
+        assert_in_range(i, 0, 10000);
+        rig_pass(rig, 20);
+    }
+}
+
+/* The hot records stay in memory when compaction moves them, but not when they are erased. */
+static void test_records_follow_their_copies(void **state)
+{
+    struct rig *rig = *state;
+    enable_compaction(rig);
+    warm_up(rig);
+    uint32_t cached = hot_records_in_memory(rig);
+    recompact(rig);
+    assert_int_equal(hot_records_in_memory(rig), cached);
+    assert_in_range(get_hot(rig), 0, HOT / 10);
+
+    for (uint32_t i = 0; i < HOT; i++) {
+        struct rig_key key = rig_key(1, i * HOT_STRIDE);
+        assert_int_equal(rig_put(rig, &key, T0 + RECORDS, 0, RIG_TOMBSTONE, false, NULL), 0);
+    }
+    recompact(rig);
+    assert_int_equal(hot_records_in_memory(rig), 0);
+}
+
 /* The single records give their memory up if the rest of the shard needs it. */
 static void test_memory_is_given_back(void **state)
 {
@@ -274,6 +306,7 @@ int main(void)
         CACHE_TEST(test_overwritten_and_deleted),
         CACHE_TEST(test_colliding_key),
         CACHE_TEST(test_records_end_with_their_segments),
+        CACHE_TEST(test_records_follow_their_copies),
         CACHE_TEST(test_memory_is_given_back),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -84,8 +84,8 @@ void ledger_completed(struct ledger *ledger, const struct op *op)
     if (op->name.kind == FILE_MANIFEST || op->name.kind == FILE_MAP)
         ledger->io_failed |= op->kind != OP_READ && op->result < 0 && op->result != -ENOSPC;
     else if (op->kind == OP_WRITE && op->result == (int32_t)op->len && op->len >= LEDGER_SECTOR &&
-             memcmp(op->data, "khoC", 4) == 0)
-        add_commit(ledger, op);
+             memcmp(op->data, "khoC", 4) == 0 && (op->flags & OP_WRITE_DURABLE) != 0)
+        add_commit(ledger, op); /* the others go to cold segments, and acknowledge nothing */
 }
 
 void ledger_process_ended(struct ledger *ledger, bool clean)

@@ -23,6 +23,8 @@ enum {
     S_ID = 0,
     S_SIZE = 8,
     S_SEALED = 20,
+    S_FLAGS = 23,
+    S_FLAG_COLD = 8,
     S_END = 24,
     S_FOOTER = 40,
     E_MAP_KEY = 0,

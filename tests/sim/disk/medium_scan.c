@@ -290,15 +290,17 @@ static bool is_commit_header(const uint8_t *header, uint64_t segment, uint64_t o
            medium_hash_matches(header, C_CHECKSUM, 0, header + C_CHECKSUM);
 }
 
-/* Scans the blocks of a segment. In a sealed segment it stops at the recorded end, because the node
- * has discarded the rest. `segment` is the manifest's entry, and `key` its data key or NULL. */
+/* Scans the blocks of a segment. In a sealed or cold segment it stops at the recorded end, because
+ * a restart discards the rest. `segment` is the manifest's entry, and `key` its data key or NULL.
+ */
 static void segment_scan(struct medium_scan *scan, const struct vdisk *disk,
                          const struct medium_owner *owner, const uint8_t *segment,
                          const struct cipher_key *key)
 {
     bool sealed = segment[S_SEALED] != 0;
     uint64_t id = kho_load64(segment + S_ID);
-    uint64_t end = sealed ? kho_load64(segment + S_END) : UINT64_MAX;
+    bool has_end = sealed || (segment[S_FLAGS] & S_FLAG_COLD) != 0;
+    uint64_t end = has_end ? kho_load64(segment + S_END) : UINT64_MAX;
     struct file_name name = {.kind = FILE_SEGMENT, .id = id};
     size_t len;
     /* medium_read_file() stops at the last non-zero byte, but a block's body may end with zeros.

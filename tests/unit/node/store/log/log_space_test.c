@@ -85,7 +85,7 @@ static void blocks_of_a_commit(void **state)
         assert_true(store_has_capacity(rig->store, 100, 1));
         assert_true(block_put(rig, blocks * 2, ONES));
     }
-    assert_in_range(blocks, LOG_COMMIT_BLOCKS - 3, LOG_COMMIT_BLOCKS);
+    assert_in_range(blocks, COMMIT_BLOCKS_MAX - 3, COMMIT_BLOCKS_MAX);
     rig_run(rig);
     rig_crash(rig);
     for (uint32_t i = 0; i < blocks * 2; i++)
@@ -135,7 +135,7 @@ static void records_of_a_commit(void **state)
         assert_true(store_has_capacity(rig->store, 20000, 300));
         assert_int_equal(put(rig, count, 3), 0);
     }
-    assert_int_equal(count, LOG_COMMIT_RECORDS + 1);
+    assert_int_equal(count, COMMIT_RECORDS_MAX + 1);
     rig_run(rig);
     for (uint32_t i = 0; i < count; i += 11)
         assert_int_equal(check(rig, i, 3), 0);

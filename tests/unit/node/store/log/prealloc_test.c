@@ -26,7 +26,7 @@ static int setup(void **state)
     b->shared.map.bytes = (const uint8_t *)"map";
     manifest_init(&b->shared.manifest, &b->env);
     prealloc_init(&b->prealloc, &b->shared);
-    prealloc_start(&b->prealloc);
+    prealloc_start(&b->prealloc, false);
     *state = b;
     return 0;
 }
@@ -149,7 +149,7 @@ static void needed_immediately(void **state)
     allow(b, SEGMENT, true);
     expect_zeros(b, 0, PREALLOC_CHUNK);
     expect_end(b);
-    prealloc_start(&b->prealloc);
+    prealloc_start(&b->prealloc, false);
     expect(b, OP_OPEN);
     expect(b, OP_ALLOCATE);
     expect_zeros(b, 0, PREALLOC_CHUNK);
@@ -207,7 +207,7 @@ static void recycle(struct fixture *b, uint64_t id)
     assert_int_equal(manifest_add_segment(&b->shared.manifest, &segment), 0);
     assert_int_equal(manifest_reclaim(&b->shared.manifest, b->shared.manifest.newest), 0);
     b->shared.spare_segment_id = id;
-    prealloc_start(&b->prealloc);
+    prealloc_start(&b->prealloc, false);
     assert_int_equal(b->shared.spare_segment_id, 0);
 }
 
@@ -286,7 +286,7 @@ static void first_segment_is_shorter(void **state)
                 most = kho_max(most, b->made.size);
                 assert_int_equal(manifest_add_segment(&b->shared.manifest, &b->made), 0);
             }
-            prealloc_start(&b->prealloc);
+            prealloc_start(&b->prealloc, false);
         }
         assert_int_equal(b->made.size, SIZE);
         teardown(state);
@@ -306,7 +306,7 @@ static void not_recycled(void **state)
     assert_int_equal(step_fail(b, -ENOENT), OP_RENAME);
     assert_int_equal(step(b, &op), 0);
     assert_false(prealloc_busy(&b->prealloc));
-    prealloc_start(&b->prealloc);
+    prealloc_start(&b->prealloc, false);
     expect(b, OP_OPEN);
     recycle_until_clearing(b, 78);
     assert_int_equal(step_fail(b, -EOPNOTSUPP), OP_ALLOCATE);
@@ -315,7 +315,7 @@ static void not_recycled(void **state)
     assert_false(prealloc_busy(&b->prealloc));
     assert_true(b->shared.recycling_fails);
     assert_false(b->shared.read_only);
-    prealloc_start(&b->prealloc);
+    prealloc_start(&b->prealloc, false);
     assert_int_equal(step(b, &op), OP_OPEN);
     assert_int_equal(op.flags, OP_OPEN_CREATE | OP_OPEN_DIRECT);
     assert_int_equal(b->prealloc.recycled_segments, 0);
@@ -334,7 +334,7 @@ static void reuse_error_is_not_fatal(void **state)
     assert_true(b->shared.recycling_fails);
     assert_false(b->shared.read_only);
     b->shared.recycling_fails = false;
-    prealloc_start(&b->prealloc);
+    prealloc_start(&b->prealloc, false);
     expect(b, OP_OPEN);
     recycle(b, 78);
     assert_int_equal(step_fail(b, -ENOSPC), OP_RENAME);
@@ -342,7 +342,7 @@ static void reuse_error_is_not_fatal(void **state)
     assert_false(prealloc_busy(&b->prealloc));
     assert_int_equal(b->shared.spare_segment_id, 78);
     assert_false(b->shared.read_only);
-    prealloc_start(&b->prealloc);
+    prealloc_start(&b->prealloc, false);
     assert_int_equal(step(b, &op), OP_OPEN);
     assert_int_equal(op.flags, OP_OPEN_CREATE | OP_OPEN_DIRECT);
     assert_int_equal(b->shared.spare_segment_id, 78);
@@ -379,7 +379,7 @@ static void recycled_fails(void **state)
     assert_int_equal(step_fail(b, -EIO), OP_RENAME);
     assert_int_equal(b->shared.spare_segment_id, 99);
     assert_false(b->shared.recycling_fails);
-    prealloc_start(&b->prealloc);
+    prealloc_start(&b->prealloc, false);
     prealloc_stop(&b->prealloc);
     expect(b, OP_RENAME);
     assert_false(prealloc_busy(&b->prealloc));
@@ -394,10 +394,10 @@ static void no_handle(void **state)
     assert_int_equal(step_fail(b, -EMFILE), OP_OPEN);
     assert_false(prealloc_busy(&b->prealloc));
     assert_int_equal(b->prealloc.retry_ns, 1000000000);
-    prealloc_start(&b->prealloc);
+    prealloc_start(&b->prealloc, false);
     assert_int_equal(step_fail(b, -EMFILE), OP_OPEN);
     assert_int_equal(b->env.event_count, 1);
-    prealloc_start(&b->prealloc);
+    prealloc_start(&b->prealloc, false);
     recycle(b, 77);
     expect(b, OP_RENAME);
     assert_int_equal(step_fail(b, -ENFILE), OP_OPEN);
@@ -419,7 +419,7 @@ static void passing_shortage_is_not_logged(void **state)
     assert_int_equal(b->env.event_count, 0);
 
     b->shared.disk_reclaimable = 0;
-    prealloc_start(&b->prealloc);
+    prealloc_start(&b->prealloc, false);
     assert_int_equal(step_fail(b, -ENOSPC), OP_OPEN);
     assert_int_equal(b->env.event_count, 1);
 }
@@ -463,10 +463,10 @@ static void fails(void **state)
                 /* Preallocation can be tried again, and the lack of space is logged only once. */
                 uint32_t events = b->env.event_count;
                 if (no_space) {
-                    prealloc_start(&b->prealloc);
+                    prealloc_start(&b->prealloc, false);
                     assert_int_equal(step_fail(b, errors[e]), OP_OPEN);
                     assert_int_equal(b->env.event_count, events);
-                    prealloc_start(&b->prealloc);
+                    prealloc_start(&b->prealloc, false);
                     expect(b, OP_OPEN);
                 }
             }
@@ -516,10 +516,10 @@ static void no_memory(void **state)
     while (!b->done)
         assert_true(step(b, &op) != 0);
     b->env.memory_max = b->env.memory_bytes;
-    prealloc_start(&b->prealloc);
+    prealloc_start(&b->prealloc, false);
     assert_false(prealloc_busy(&b->prealloc));
     b->env.memory_max = 64 << 20;
-    prealloc_start(&b->prealloc);
+    prealloc_start(&b->prealloc, false);
     expect(b, OP_OPEN);
 }
 
@@ -540,14 +540,14 @@ static void no_memory_for_a_slot(void **state)
         manifest_init(&b->shared.manifest, &b->env);
         b->prealloc.stopping = false;
         b->env.memory_max = b->env.memory_bytes + PREALLOC_CHUNK + headroom;
-        prealloc_start(&b->prealloc);
+        prealloc_start(&b->prealloc, false);
         begun += prealloc_busy(&b->prealloc);
         slots += b->shared.manifest.segments.count;
         if (!prealloc_busy(&b->prealloc))
             assert_int_equal(b->env.memory_bytes + PREALLOC_CHUNK + headroom, b->env.memory_max);
         b->env.memory_max = 64 << 20;
         if (!prealloc_busy(&b->prealloc))
-            prealloc_start(&b->prealloc);
+            prealloc_start(&b->prealloc, false);
         expect(b, OP_OPEN);
         teardown(state);
     }

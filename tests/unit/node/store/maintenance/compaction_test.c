@@ -48,7 +48,7 @@ static void rate_changes(void **state)
     const struct compaction *compaction = &rig->store->compaction;
     rig_pass(rig, 100000); /* A high recent rate of writes would lift the throttle. */
     store_tune(rig->store, &(struct shard_tuning){.compact_rate = 1u << 20});
-    for (uint32_t i = 0; compaction->next_ns <= rig->now.mono_ns; i++) {
+    for (uint32_t i = 0; compaction->pace.next_ns <= rig->now.mono_ns; i++) {
         assert_true(i < 1000);
         rig_pass(rig, 20);
     }
@@ -59,7 +59,7 @@ static void rate_changes(void **state)
     settle(rig);
     assert_int_equal(compaction->started_count, begun);
     assert_int_equal(compaction->segments, begun);
-    assert_null(compaction->memory);
+    assert_null(compaction->copier.memory);
     store_tune(rig->store, &(struct shard_tuning){.compact_rate = 1u << 30});
     settle(rig);
     assert_true(compaction->segments > begun);
@@ -266,6 +266,11 @@ static void reads_in_flight(void **state)
     check_all(rig, &model);
 }
 
+static bool holds_copies(const struct op *op)
+{
+    return op->purpose == PURPOSE_COLD;
+}
+
 /* A write that races with compaction's copy of the same key wins, whichever is applied first. */
 static void overwritten_meanwhile(void **state)
 {
@@ -282,6 +287,7 @@ static void overwritten_meanwhile(void **state)
         rig_kill(rig);
         enable_compaction(rig);
         rig->hold_commits = true;
+        rig->holds = holds_copies;
         if (early == 1)
             for (uint32_t i = 0; i < KEYS; i += 2)
                 put(rig, &model, 1, i, 77);
@@ -291,6 +297,8 @@ static void overwritten_meanwhile(void **state)
         for (uint32_t i = 0; i < KEYS; i += 3)
             put(rig, &model, 1, i, 99);
         rig->hold_commits = false;
+        rig->holds = NULL;
+        rig->reversed = early == 1;
         rig_release(rig);
         settle(rig);
         check_all(rig, &model);
@@ -489,10 +497,10 @@ static void kept_file_deleted(void **state)
  * *ret_key to the key of one of them. */
 static uint32_t copies_in_flight(const struct rig *rig, struct rig_key *ret_key)
 {
-    const struct log *log = &rig->store->log;
+    const struct cold *cold = &rig->store->compaction.copier.cold;
     uint32_t copies = 0;
-    for (uint32_t i = 0; i < log->slots; i++) {
-        const struct commit *c = &log->commits[i];
+    for (uint32_t i = 0; i < KHO_COUNT_OF(cold->commits); i++) {
+        const struct commit *c = &cold->commits[i];
         for (uint32_t k = 0; c->state != COMMIT_FREE && k < c->entry_count; k++)
             for (uint32_t n = 0; c->entries[k].copy && n < KEYS; n++) {
                 struct rig_key key = rig_key(1, n);
@@ -515,7 +523,7 @@ static void copies_hold(struct rig *rig, struct model *model)
     rig_stop(rig);
     rig_kill(rig);
     enable_compaction(rig);
-    rig->hold_commits = true;
+    rig->holds = holds_copies;
     for (uint32_t i = 0; i < 20; i++)
         rig_pass(rig, 20);
     assert_true(rig->held_count > 0);
@@ -546,7 +554,7 @@ static void corrupted_while_copied(void **state)
     store_read_end(rig->store, &read);
     assert_int_equal(rig_probe(rig, &key, NULL), WIRE_VALUE_UNKNOWN);
     assert_true(rig_stat(rig, STAT_damaged_values) > 0);
-    rig->hold_commits = false;
+    rig->holds = NULL;
     rig_release(rig);
     settle(rig);
     assert_int_equal(rig_stat(rig, STAT_damaged_values), 0);
@@ -569,7 +577,7 @@ static void discarded_while_copied(void **state)
         rig_map_build(rig, epoch, 0, epoch);
         assert_int_equal(rig_map_set(rig), 0);
     }
-    rig->hold_commits = false;
+    rig->holds = NULL;
     rig_release(rig);
     settle(rig);
     for (uint32_t pass = 0; pass < 2; pass++) {
@@ -594,14 +602,14 @@ static bool holds_walk(const struct op *op)
  * yet in a commit. */
 static uint32_t copies_buffered(const struct rig *rig)
 {
-    const struct compaction *compaction = &rig->store->compaction;
-    const struct recluster *recluster = &compaction->recluster;
+    const struct copier *copier = &rig->store->compaction.copier;
+    const struct recluster *recluster = &copier->recluster;
     uint32_t odd = 0;
     for (uint32_t p = 1; recluster->memory != NULL && p < RIG_PARTITIONS; p += 2)
         odd += recluster->heads[p] != 0;
-    for (uint32_t i = 0; compaction->memory != NULL && i < COMPACT_OUTPUTS; i++)
-        for (uint32_t k = 0; k < compaction->outputs[i].count; k++)
-            odd += compaction->outputs[i].copies[k].partition % 2;
+    for (uint32_t i = 0; copier->memory != NULL && i < COPIER_OUTPUTS; i++)
+        for (uint32_t k = 0; k < copier->outputs[i].count; k++)
+            odd += copier->outputs[i].copies[k].partition % 2;
     return odd;
 }
 
@@ -747,19 +755,14 @@ static void little_memory_for_long(void **state)
     left_for_memory(state, 4u << 20); /* Too little memory to write one. */
 }
 
-/* While the maximum number of commits is in flight, compaction waits and client writes take
- * priority. */
-static void writes_first(void **state)
+/* Compaction takes no commit from the clients, and goes on while all of theirs are in flight. */
+static void beside_writes(void **state)
 {
     struct rig *rig = *state;
     struct model model = {0};
     rig_ready(rig);
     fill(rig, &model, 8);
-    /* Set the threshold just below the dead fraction, because urgent compaction would take
-     * priority. */
-    uint64_t dead_percent = rig_stat(rig, STAT_dead_bytes) * 100 / rig_stat(rig, STAT_sealed_bytes);
     rig_stop(rig);
-    rig->options.compact_dead_percent = (uint32_t)dead_percent - 3;
     rig_kill(rig);
     rig->hold_commits = true;
     for (uint32_t i = 0; i < 8; i++) {
@@ -770,9 +773,8 @@ static void writes_first(void **state)
     uint64_t taken = store_sequence_accepted(rig->store);
     for (uint32_t i = 0; i < 20; i++)
         rig_pass(rig, 20);
-    struct rig_key key;
     assert_int_equal(store_sequence_accepted(rig->store), taken);
-    assert_int_equal(copies_in_flight(rig, &key), 0);
+    assert_true(rig_stat(rig, STAT_compaction_copied_bytes) > 0);
     rig->hold_commits = false;
     rig_release(rig);
     settle(rig);
@@ -892,7 +894,7 @@ int main(void)
         COMPACT_TEST(discarded_while_buffered),
         COMPACT_TEST(little_memory),
         COMPACT_TEST(little_memory_for_long),
-        COMPACT_TEST(writes_first),
+        COMPACT_TEST(beside_writes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

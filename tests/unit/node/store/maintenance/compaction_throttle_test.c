@@ -133,7 +133,7 @@ static uint64_t reclustered_under_load(struct rig *rig, uint32_t reads)
 {
     uint64_t before = 0;
     for (uint32_t second = 0; second < 2; second++) {
-        before = rig->store->compaction.bytes_in;
+        before = rig->store->compaction.copier.bytes_in;
         for (uint32_t k = 0; k < reads; k++) {
             struct rig_key key = rig_key(1, k);
             assert_int_equal(rig_check(rig, &key, T0, k, SMALL_LEN), 0);
@@ -141,7 +141,7 @@ static uint64_t reclustered_under_load(struct rig *rig, uint32_t reads)
         for (uint32_t i = 0; i < 1000; i++)
             rig_pass(rig, 1);
     }
-    return rig->store->compaction.bytes_in - before;
+    return rig->store->compaction.copier.bytes_in - before;
 }
 
 /* A light application load slows reclustering down, and without load it runs at its configured
@@ -168,14 +168,15 @@ static void recluster_yields_to_burst(void **state)
     enable_compaction(rig);
     assert_true(reclustered_under_load(rig, 0) > 0);
     const struct compaction *compaction = &rig->store->compaction;
-    for (uint64_t sampled_ns = compaction->sampled_ns; compaction->sampled_ns == sampled_ns;)
+    for (uint64_t sampled_ns = compaction->pace.clients.sampled_ns;
+         compaction->pace.clients.sampled_ns == sampled_ns;)
         rig_pass(rig, 1);
     for (uint32_t i = 0; i < 6000; i++)
         assert_int_equal(rig_check(rig, &key, T0, 0, SMALL_LEN), 0);
-    uint64_t before = compaction->bytes_in;
+    uint64_t before = compaction->copier.bytes_in;
     for (uint32_t i = 0; i < 90; i++)
         rig_pass(rig, 10);
-    assert_int_equal(compaction->bytes_in, before);
+    assert_int_equal(compaction->copier.bytes_in, before);
     assert_true(reclustered_under_load(rig, 0) + reclustered_under_load(rig, 0) > 0);
 }
 
@@ -222,7 +223,7 @@ static bool has_buffers_after_writing(struct rig *rig, struct model *model, uint
         put(rig, model, 1, i % KEYS, 100);
         rig_pass(rig, 1000);
     }
-    return rig->store->compaction.memory != NULL;
+    return rig->store->compaction.copier.memory != NULL;
 }
 
 /* Checks that compaction keeps its buffers between victims while clients write. */
@@ -245,7 +246,7 @@ static void buffers_freed_after_writes(void **state)
     write_between_victims(rig, &model);
     for (uint32_t i = 0; i < 35; i++)
         rig_pass(rig, 1000);
-    assert_null(rig->store->compaction.memory);
+    assert_null(rig->store->compaction.copier.memory);
 }
 
 static void buffers_freed_in_a_shortage(void **state)
@@ -311,7 +312,7 @@ static void reclusters_with_warm_cache(void **state)
     enable_compaction(rig);
     for (uint32_t i = 0; i < 1000; i++) {
         rig_pass(rig, 20);
-        sorts |= rig->store->compaction.recluster.memory != NULL;
+        sorts |= rig->store->compaction.copier.recluster.memory != NULL;
     }
     env_release(&rig->env, others.memory, others.bytes);
     assert_int_equal(rig_stat(rig, STAT_unclustered_bytes), 0);

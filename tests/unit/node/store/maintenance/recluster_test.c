@@ -17,9 +17,9 @@ static uint32_t fill(struct recluster *recluster, struct kho_random *random, uin
     uint32_t number = first;
     for (;; number++) {
         uint32_t size = 1 + (uint32_t)kho_random_below(random, SIZE_MAX_DRAWN);
-        struct log_copy copy = {.partition = (uint32_t)kho_random_below(random, PARTITIONS),
-                                .value_bytes = size,
-                                .old_location = number};
+        struct record_copy copy = {.partition = (uint32_t)kho_random_below(random, PARTITIONS),
+                                   .value_bytes = size,
+                                   .old_location = number};
         memset(bytes, byte_of(number), size);
         if (!recluster_add(recluster, 1 + number % 3, bytes, size, &copy))
             return number - first;

@@ -52,7 +52,7 @@ static void without_compaction(void **state)
     fill(rig, &model, 12);
     settle(rig);
     assert_int_equal(rig_stat(rig, STAT_compacted_segments), compacted);
-    assert_null(rig->store->compaction.memory);
+    assert_null(rig->store->compaction.copier.memory);
     rig_crash(rig);
     check_all(rig, &model);
 }

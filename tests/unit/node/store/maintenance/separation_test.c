@@ -142,8 +142,8 @@ static void one_after_the_other(void **state)
     assert_in_range(erasure_cost(rig), 8 * 20000, 8 * 20100);
 }
 
-/* Reclustering waits for the end of a bulk load. Otherwise it would spread the small collection
- * over the new segments, which would all have to be separated. */
+/* Reclustering during a bulk load does not spread the small collection over the new segments, which
+ * would all have to be separated. Only the first segment is copied, to sort and to separate it. */
 static void bulk_loads_stay_unmixed(void **state)
 {
     struct rig *rig = *state;
@@ -156,33 +156,9 @@ static void bulk_loads_stay_unmixed(void **state)
         write_record(rig, LARGE, i, LARGE_BYTES);
         rig_pass(rig, 5);
     }
-    assert_int_equal(copied(rig), 0);
+    assert_in_range(mixed_segments(rig), 0, 2);
     settle_for_good(rig);
-    assert_in_range(copied(rig), 2 * SEGMENT, 5 * SEGMENT);
-}
-
-/* A bucket that receives an object every 20 s delays reclustering for only an hour. */
-static void steady_loads_are_not_awaited(void **state)
-{
-    enum { PER_HOUR = 180 };
-    struct rig *rig = *state;
-    start(rig);
-    for (uint32_t i = 0; i < 8000; i++) {
-        write_record(rig, SMALL, i, 300);
-        if (i % 500 == 499)
-            rig_run(rig);
-    }
-    for (uint32_t object = 0; object < PER_HOUR + 10; object++) {
-        if (object == PER_HOUR - 10)
-            assert_true(victim_unclustered_bytes(&rig->store->shared) > SEGMENT);
-        for (uint32_t i = 0; i < 12; i++) {
-            struct rig_key key = rig_key(LARGE, i);
-            assert_int_equal(rig_put(rig, &key, T0 + object, i, 200000, false, NULL), 0);
-            rig_run(rig);
-        }
-        pass_seconds(rig, 20);
-    }
-    assert_int_equal(victim_unclustered_bytes(&rig->store->shared), 0);
+    assert_in_range(copied(rig), 2 * SEGMENT, 9 * SEGMENT);
 }
 
 /* The open segment of a large collection is sealed, although nothing is mixed. */
@@ -250,6 +226,7 @@ static void it_waits_for_writers(void **state)
         pass_seconds(rig, 10);
     }
     assert_int_equal(copied(rig), 0);
+    rig_pass(rig, 3600 * 1000); /* those single writes are packed only once per hour */
     settle_for_good(rig);
     assert_int_equal(mixed_segments(rig), 0);
 }
@@ -393,7 +370,6 @@ int main(void)
         SEPARATION_TEST(two_large_collections),
         SEPARATION_TEST(one_after_the_other),
         SEPARATION_TEST(bulk_loads_stay_unmixed),
-        SEPARATION_TEST(steady_loads_are_not_awaited),
         SEPARATION_TEST(open_segment_is_sealed),
         SEPARATION_TEST(many_small_collections_stay),
         SEPARATION_TEST(it_does_not_fight_for_space),

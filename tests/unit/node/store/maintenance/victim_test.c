@@ -31,7 +31,7 @@ static void check_records(struct rig *rig)
 }
 
 /* Leaves the store idle for two hours, checks that compaction has ended, and returns the size of
- * the log. */
+ * the segments, with the footers of all records. */
 static uint64_t settled_bytes(struct rig *rig)
 {
     uint64_t copied = 0;
@@ -44,6 +44,14 @@ static uint64_t settled_bytes(struct rig *rig)
     }
     assert_int_equal(rig_stat(rig, STAT_compaction_copied_bytes), copied);
     assert_int_equal(rig_stat(rig, STAT_loose_bytes) + rig_stat(rig, STAT_unclustered_bytes), 0);
+
+    /* The first commit of a new epoch has the log write its pending footer. */
+    struct rig_key key = rig_key(2, 0);
+    uint64_t epoch = rig->store->shared.epoch + 1;
+    rig_map_build(rig, epoch, 0, 1);
+    assert_int_equal(rig_map_set(rig), 0);
+    assert_int_equal(rig_put(rig, &key, T0 + epoch, 0, LEN, false, NULL), 0);
+    rig_run(rig);
     return rig_stat(rig, STAT_segment_bytes);
 }
 
@@ -90,8 +98,8 @@ static uint64_t write_slowly(struct rig *rig, uint32_t first, uint32_t count)
     return rig_stat(rig, STAT_compaction_copied_bytes) - before;
 }
 
-/* Single writes get between the copies, and make the segments that compaction fills slightly loose.
- * Packing those again would only fill further such segments, so it waits until the writes stop. */
+/* Single writes do not make the segments that compaction fills loose, so it does not pack those
+ * again. */
 static void light_writes_do_not_keep_compaction_running(void **state)
 {
     struct rig *rig = *state;
@@ -113,10 +121,10 @@ static void light_writes_do_not_keep_compaction_running(void **state)
     check_records(rig);
 }
 
-static void set_compression(struct rig *rig, uint64_t epoch, bool zstd)
+static void set_compression(struct rig *rig, bool zstd)
 {
     rig->zstd = zstd;
-    rig_map_build(rig, epoch, 0, 1);
+    rig_map_build(rig, rig->store->shared.epoch + 1, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
 }
 
@@ -127,14 +135,14 @@ static void compression_changes(void **state)
     start(rig);
     write_records(rig, 500);
     uint64_t lz4 = settled_bytes(rig);
-    set_compression(rig, 2, true);
+    set_compression(rig, true);
     rig_crash(rig);
     assert_true(rig_stat(rig, STAT_loose_bytes) > 0);
     uint64_t zstd = settled_bytes(rig);
     assert_in_range(zstd, 1, lz4 - 16 * RECORDS);
     rig_crash(rig);
     check_records(rig);
-    set_compression(rig, 3, false);
+    set_compression(rig, false);
     assert_in_range(settled_bytes(rig), lz4 * 9 / 10, lz4 * 11 / 10);
     rig_crash(rig);
     check_records(rig);

@@ -128,11 +128,35 @@ static void test_growth(void **state)
     }
 }
 
+/* A record follows only its own copy. Another version or location of its key stays behind, and so
+ * leaves memory with the segment that holds it. */
+static void test_move(void **state)
+{
+    struct fixture *f = *state;
+    struct record_hit hit;
+    uint64_t copy_location = id_of(7, 2).location;
+    struct version version = {.counter = 5}, newer = {.counter = 6};
+    struct record record = record_of(7, 0);
+    record.version = version;
+    record_cache_add(&f->cache, id_of(7, 0), &record);
+
+    record_cache_move(&f->cache, id_of(7, 0), newer, copy_location);
+    record_cache_move(&f->cache, id_of(7, 1), version, copy_location);
+    assert_true(record_cache_find(&f->cache, id_of(7, 0), &hit));
+
+    record_cache_move(&f->cache, id_of(7, 0), version, copy_location);
+    record_cache_invalidate_segment(&f->cache, 0, 0);
+    assert_true(record_cache_find(&f->cache, id_of(7, 2), &hit));
+    record_cache_invalidate_segment(&f->cache, 2, 0);
+    assert_false(record_cache_find(&f->cache, id_of(7, 2), &hit));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(test_random_use, setup, teardown),
         cmocka_unit_test_setup_teardown(test_growth, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_move, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
