@@ -6,6 +6,7 @@
  * its number. */
 #include "tests/sim/workload/fill.h"
 
+#include "client/lib/base/context.h"
 #include "tests/sim/workload/actions/consumers.h"
 #include "tests/sim/workload/actions/faults_disk.h"
 #include "tests/sim/workload/verdict.h"
@@ -135,6 +136,16 @@ static uint32_t note_puts(struct fill *fill, const struct batch *batch)
     return refused;
 }
 
+/* Waits until slow replicas lag by less than a segment. A reserve covers only the puts that are
+ * under way, and a client's default limit for those is less than a segment of the default size. */
+static void await_slow_replicas(struct fill *fill)
+{
+    struct cluster *cluster = fill->w->cluster;
+    while (fill->admin->client->retained_bytes > cluster->options.segment_bytes &&
+           !fill->w->sim->failed)
+        cluster_run(cluster, SIM_S / 100);
+}
+
 /* Puts records until most of them are refused. */
 static void load(struct fill *fill, struct batch batches[DEPTH])
 {
@@ -142,6 +153,7 @@ static void load(struct fill *fill, struct batch batches[DEPTH])
     for (uint32_t refused = 0; refused <= DEPTH * BATCH / 2 && !sim->failed;) {
         if (fill->count + (DEPTH + 2) * BATCH > RECORDS_MAX)
             sim_fail(sim, "full cluster: the disks do not fill");
+        await_slow_replicas(fill);
         refused = 0;
         for (uint32_t i = 0; i < DEPTH; i++, fill->count += BATCH)
             batch_start(fill, &batches[i], CLIENT_PUT, fill->count, 1);
