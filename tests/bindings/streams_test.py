@@ -388,3 +388,84 @@ def test_asyncio_iterates_over_lines(site):
 
     store(site, b"one\ntwo")
     in_asyncio(site, main)
+
+
+@pytest.fixture
+def trips(monkeypatch):
+    """Grows by one entry whenever an asyncio client passes a call to a thread."""
+    submit, calls = _async_objects.ObjectThreads._submit, []
+    monkeypatch.setattr(_async_objects.ObjectThreads, "_submit", lambda *both: calls.append(1) or submit(*both))
+    return calls
+
+
+@pytest.mark.parametrize("method, size", [("read", 8000), ("readline", -1), ("readline", 200)])
+def test_small_reads_of_asyncio_rarely_need_a_thread(site, trips, method, size):
+    """They need one now and then even within the buffer, so that the other tasks run."""
+    async def main(client):
+        async with await client.open_object("scans", "1/a") as file:
+            twin, calls = io.BytesIO(DATA), 0
+            while expected := getattr(twin, method)(size):
+                assert await getattr(file, method)(size) == expected
+                calls += 1
+            assert calls / 130 <= len(trips) <= 10 + calls / 100
+
+    store(site, DATA)
+    in_asyncio(site, main)
+
+
+def test_concurrent_reads_of_asyncio_get_whole_pieces(site):
+    async def main(client):
+        async with await client.open_object("scans", "1/a") as file:
+            first = await file.read(1)
+            pieces = await asyncio.gather(*(file.read(30000) for _ in range(80)))
+        assert first + b"".join(sorted(filter(None, pieces), key=DATA.index)) == DATA
+        with pytest.raises(ValueError, match="closed"):
+            await file.read(0)
+
+    store(site, DATA)
+    in_asyncio(site, main)
+
+
+def test_a_small_read_of_asyncio_after_a_seek_fetches_one_chunk(site):
+    async def main(client):
+        async with await client.open_object("scans", "1/a") as file:
+            await file.seek(11 * CHUNK)
+            await file.read(1)
+            before = (await client.counters())["get.calls"]
+            await file.seek(CHUNK + 1000)
+            assert await file.read(10) == DATA[CHUNK + 1000:][:10]
+            assert (await client.counters())["get.calls"] - before == 1
+
+    store(site, (DATA * 6)[:12 * CHUNK])
+    in_asyncio(site, main)
+
+
+def test_small_writes_of_asyncio_are_gathered_and_committed(site, trips):
+    """The program reuses its buffer, and a second call races with the commit."""
+    async def main(client):
+        file, piece = await client.create_object("scans", "1/a"), bytearray()
+        for at in range(0, len(DATA), 8000):
+            piece[:] = DATA[at:at + 8000]
+            assert await file.write(piece) == len(piece)
+        assert len(trips) <= 6
+        position, info = await asyncio.gather(file.tell(), file.commit())
+        assert position == info.size == len(DATA)
+
+    in_asyncio(site, main)
+    assert reopen(site).read() == DATA
+
+
+def test_gathered_writes_of_asyncio_end_with_a_failure(site):
+    async def main(client):
+        file = await client.create_object("scans", "1/a")
+        await file.write(b"first")
+        await file.write(b"gathered")
+        with pytest.raises(TypeError):
+            await file.write("text")
+        await file.write(b"last")
+        with pytest.raises(kho.Error, match="ECANCELED"):
+            await file.commit()
+
+    store(site, b"previous")
+    in_asyncio(site, main)
+    assert reopen(site).read() == b"previous"

@@ -29,7 +29,7 @@ from . import _retries as retries
 from ._async_objects import AsyncObject, ObjectThreads, async_listing
 from ._errors import Error
 from ._native import CData, ffi, library
-from ._objects import Handle, ObjectReader, ObjectWriter
+from ._objects import BufferingReader, Handle, ObjectWriter
 from ._pages import FeedPager, Pager, RecordPager
 from ._queue import Option, event_logger, open_queue
 from ._sync import Client
@@ -309,7 +309,7 @@ class AsyncClient:
         """See Client.open_object()."""
         handle = Handle(self._dispatcher.queue, collection, name, timeout)
         reader = await self._threads.run(
-            handle, lambda: ObjectReader(handle, offset, length)
+            handle, lambda: BufferingReader(handle, offset, length)
         )
         return AsyncObject(reader, self._threads)
 

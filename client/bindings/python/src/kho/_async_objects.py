@@ -2,6 +2,10 @@
 
 libkho's calls on objects block, so each client runs them in its own threads.
 The event loop's default threads stay free, because name look-ups need them.
+
+The trip to a thread costs much more than a small read or write. A read that
+the file's buffer can answer therefore stays in the loop's thread, and small
+writes are gathered there until the file's next trip.
 """
 
 import asyncio
@@ -16,13 +20,17 @@ from typing import Any, Self, TypeVar
 
 from . import _native as native
 from ._errors import Error
-from ._objects import Handle, ObjectReader, ObjectWriter
+from ._objects import BufferingReader, Handle, ObjectReader, ObjectWriter
 from ._types import ObjectInfo
 
 T = TypeVar("T")
 
 _THREADS_MAX = 64
 _WAITED = f"it waited for {_THREADS_MAX} other calls on objects"
+
+# After this many calls of a file without a thread, the other tasks get a turn.
+_SHORTCUTS_MAX = 128
+_GATHERED_BYTES_MAX = 512 << 10
 
 
 class ObjectThreads:
@@ -131,6 +139,11 @@ class AsyncObject:
             self, _close_forgotten, loop, threads, self._handle
         )
         self._open.atexit = False
+        self._running = 0  # the calls that a thread may have
+        self._shortcuts = 0  # the calls without a thread since the last with one
+        self._failed = False  # after a failure, the file must judge each write
+        self._gathered = bytearray()
+        self._may_gather = False  # the latest call with a thread wrote bytes
 
     @property
     def info(self) -> ObjectInfo | None:
@@ -141,18 +154,36 @@ class AsyncObject:
         return not self._open.alive or self._file.closed
 
     async def read(self, size: int | None = -1) -> bytes:
+        file = self._file
+        if isinstance(file, BufferingReader) and self._take_shortcut():
+            if type(size) is int and 0 <= size <= file.buffered():
+                return file.read(size)
         return await self._run(lambda: self._file.read(size))
 
     async def readline(self, size: int | None = -1) -> bytes:
+        file = self._file
+        if isinstance(file, BufferingReader) and self._take_shortcut():
+            line = file.buffered_line(size) if type(size) is int else None
+            if line is not None:
+                return line
         return await self._run(lambda: self._file.readline(size))
 
     async def write(self, data: bytes | bytearray | memoryview) -> int:
         writer = self._writer()
+        if self._may_gather and type(data) in (bytes, bytearray):
+            fits = len(self._gathered) + len(data) <= _GATHERED_BYTES_MAX
+            if fits and self._take_shortcut():
+                self._gathered += data
+                return len(data)
+
         try:
-            return await self._run(lambda: writer.write(data))
+            size = await self._run(lambda: writer.write(data))
         except Error:
             self._handle.cancel()  # The write may not have reached the file.
             raise
+        # The file now warns if it is forgotten, and no other call has failed.
+        self._may_gather = size > 0 and not self._failed
+        return size
 
     async def seek(self, offset: int, whence: int = io.SEEK_SET) -> int:
         return await self._run(lambda: self._file.seek(offset, whence))
@@ -197,6 +228,23 @@ class AsyncObject:
             raise io.UnsupportedOperation("the object is open for reading")
         return self._file
 
+    def _take_shortcut(self) -> bool:
+        """Return whether the loop's thread may use the file for one call."""
+        self._shortcuts += 1
+        idle = self._open.alive and not self._running
+        return idle and self._shortcuts <= _SHORTCUTS_MAX
+
+    def _after_gathered(self, call: Callable[[], T]) -> T:
+        """Make a call in a thread. No call overtakes the gathered bytes."""
+        if self._gathered:
+            with self._handle.calling:
+                try:
+                    if self._gathered:
+                        self._file.write(self._gathered)
+                finally:
+                    self._gathered = bytearray()
+        return call()
+
     def _release(self) -> None:
         """End the transfer, without waiting for a thread or for the nodes."""
         if isinstance(self._file, ObjectWriter):
@@ -207,7 +255,20 @@ class AsyncObject:
     async def _run(self, call: Callable[[], T]) -> T:
         if not self._open.alive:
             raise ValueError("the object is closed")
-        return await self._threads.run(self._handle, call, transfer=True)
+
+        # A cancelled call stays counted, because its thread may continue.
+        self._running += 1
+        self._shortcuts, self._may_gather = 0, False
+        try:
+            result = await self._threads.run(
+                self._handle, lambda: self._after_gathered(call), transfer=True
+            )
+        except Exception:
+            self._failed = True
+            self._running -= 1
+            raise
+        self._running -= 1
+        return result
 
 
 def _close_forgotten(

@@ -329,6 +329,27 @@ class _RawReader(io.RawIOBase):
         super().close()
 
 
+class _GrowingReader(_RawReader):
+    """Fills a large buffer only as far as the reads have been sequential.
+
+    libkho fetches whatever a read asks for, so the whole buffer would cost a
+    program that seeks a further chunk after each seek.
+    """
+
+    def __init__(self, handle: Handle, start: int, end: int) -> None:
+        super().__init__(handle, start, end)
+        self._streak = range(start, start)
+
+    def readinto(self, buffer: Any) -> int:
+        if self._position != self._streak.stop:
+            self._streak = range(self._position, self._position)
+        limit = max(len(self._streak), io.DEFAULT_BUFFER_SIZE)
+        with memoryview(buffer)[:limit] as part:
+            count = super().readinto(part)
+        self._streak = range(self._streak.start, self._position)
+        return count
+
+
 class ObjectReader(io.BufferedReader):
     """A seekable binary file with one version of an object.
 
@@ -349,5 +370,33 @@ class ObjectReader(io.BufferedReader):
 
         length = info.size if length is None else length
         end = unsigned(start, "offset", 63) + unsigned(length, "length", 63)
-        super().__init__(_RawReader(handle, start, min(end, info.size)))
+        self._open(handle, start, min(end, info.size))
         self.info, self._handle = info, handle
+
+    def _open(self, handle: Handle, start: int, end: int) -> None:
+        super().__init__(_RawReader(handle, start, end))
+
+
+class BufferingReader(ObjectReader):
+    """A reader with a large buffer, for a caller that must not block."""
+
+    def _open(self, handle: Handle, start: int, end: int) -> None:
+        self._raw = _GrowingReader(handle, start, end)
+        size = min(max(end - start, 1), _PIECE)
+        io.BufferedReader.__init__(self, self._raw, size)
+
+    def buffered(self) -> int:
+        """Return how many bytes can be read without a call of libkho."""
+        return self._raw._position - self.tell()
+
+    def buffered_line(self, size: int) -> bytes | None:
+        """Work like readline(), or return None if that might call libkho."""
+        # A seek stays within the buffer only if that is not exhausted.
+        available = max(self.buffered() - 1, 0)
+        if 0 <= size <= available:
+            return self.readline(size)
+        line = self.readline(available)
+        if line.endswith(b"\n"):
+            return line
+        self.seek(-len(line), io.SEEK_CUR)
+        return None
