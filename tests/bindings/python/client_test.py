@@ -383,6 +383,27 @@ class ClientTest(Checks, unittest.TestCase):
         self.assert_not_written(caught.exception)
         self.assertEqual(self.client.get(NOTES, "key"), b"value")
 
+    def test_a_batch_stores_the_same_however_it_is_packed(self):
+        """Only many small records without options are joined."""
+        for count, size, expires in (
+            (3, 5, None), (40, 5, None), (40, 3000, None), (40, 5, 2**31),
+        ):
+            values = {
+                b"%d\0" % i * (i % 3 + 1): os.urandom(i % 4 * size)
+                for i in range(count)
+            }
+            first, *rest = values.items()
+            entries = [kho.Item(*first, expires=expires) if expires else first]
+            written = self.client.put_batch(CAS, entries + rest)
+            read = self.client.get_batch(CAS, [b"absent", *values])
+            self.assertIsNone(read.pop(0))
+            self.assertEqual({r.key: r.value for r in read}, values)
+            self.assertEqual(read[0].expires, expires)
+            self.assertEqual(read[1], self.client.get_record(CAS, rest[0][0]))
+            for record in read:
+                record.value = record.expires = None
+            self.assertEqual(written, read)
+
     def test_a_second_interruption_does_not_hide_a_stored_write(self):
         with interruptions_in_decoding(2):
             with self.assertRaises(SystemExit) as caught:

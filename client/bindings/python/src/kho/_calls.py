@@ -16,7 +16,9 @@ import errno
 import functools
 import itertools
 import math
+import sys
 import time
+from array import array
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
@@ -82,7 +84,19 @@ _pointer = ffi.from_buffer
 _buffer = ffi.buffer
 _unpack_result = native.RESULT.unpack
 _RESULT_SIZE = native.RESULT.size
-_ADDRESS_ZERO = ffi.cast("char *", 0)
+
+# The process's address space. A slice of it is the cheapest way to copy the
+# bytes at an address that is a plain integer.
+_memory = ffi.buffer(ffi.cast("char *", 0), sys.maxsize)
+
+# From this number of records and up to this mean size, joining a batch's keys
+# and values costs less than making a cffi pointer to each.
+_JOINED_ROWS_MIN = 8
+_JOINED_BYTES_MAX = 1024
+
+# A struct kho_item as 64-bit words. The first four are key, key_len, value and
+# value_len.
+_ITEM_WORDS = ffi.sizeof("struct kho_item") // 8
 
 
 @contextmanager
@@ -158,7 +172,15 @@ def _pair_row(entry: tuple[Data, Data] | Item) -> Row:
 def pair_rows(records: Pairs) -> list[Row]:
     """Convert the argument of put_batch()."""
     entries = records.items() if isinstance(records, Mapping) else records
-    return [_pair_row(entry) for entry in entries]
+    return [
+        (entry[0], entry[1], ())
+        if type(entry) is tuple
+        and len(entry) == 2
+        and type(entry[0]) is bytes
+        and type(entry[1]) is bytes
+        else _pair_row(entry)
+        for entry in entries
+    ]
 
 
 def _key_row(key: Data | Item) -> Row:
@@ -177,7 +199,10 @@ def key_rows(keys: Iterable[Data | Item]) -> list[Row]:
 
 def value_rows(values: Iterable[Data]) -> list[Row]:
     """Convert the argument of append_batch()."""
-    return [_row(b"", value) for value in _checked_batch(values)]
+    return [
+        (b"", value, ()) if type(value) is bytes else _row(b"", value)
+        for value in _checked_batch(values)
+    ]
 
 
 def _checked_batch(batch: Iterable[T]) -> Iterable[T]:
@@ -217,10 +242,29 @@ def _item_array(rows: list[Row]) -> CData:
     return ffi.new(native.ITEMS, members)
 
 
-def _results(completion: CData) -> list[CData]:
-    """Return a pointer to each struct kho_result of a completion."""
-    first = completion.records
-    return [first + index for index in range(completion.count)]
+def _batch_array(rows: list[Row]) -> tuple[CData, bytes]:
+    """Work like _item_array(), but faster for many small records.
+
+    The array may also point into the bytes that are returned with it.
+    """
+    if len(rows) < _JOINED_ROWS_MIN:
+        return _item_array(rows), b""
+    keys, values, options = zip(*rows)
+    pieces = keys + values
+    lengths = array("Q", [*map(len, pieces)])
+    if any(options) or sum(lengths) > _JOINED_BYTES_MAX * len(rows):
+        return _item_array(rows), b""
+
+    joined = b"".join(pieces)
+    first = int(ffi.cast("uintptr_t", _pointer(joined)))
+    addresses = array("Q", [*itertools.accumulate(lengths, initial=first)])
+
+    # Each assignment sets one member of all items.
+    count, step = len(rows), _ITEM_WORDS
+    words = array("Q", [0]) * (count * step)
+    words[0::step], words[1::step] = addresses[:count], lengths[:count]
+    words[2::step], words[3::step] = addresses[count:-1], lengths[count:]
+    return _pointer(native.ITEMS, words), joined
 
 
 def _value(result: CData) -> bytes:
@@ -247,11 +291,55 @@ def _record(
     )
 
 
-def _change(result: CData) -> Record:
-    """Copy a struct kho_result of a feed."""
-    record = _record(result, not result.deleted)
-    record.deleted = bool(result.deleted)
-    return record
+def _records(
+    completion: CData,
+    with_values: bool,
+    rows: list[Row] | None = None,
+    *,
+    changes: bool = False,
+) -> list[Record | Error | None]:
+    """Copy all results of a completion. A result that has failed is None.
+
+    `rows` saves the copies of their keys. This does without _record() and even
+    Record(), because each call and each access through cffi would cost about
+    as much as libkho needs for the record.
+    """
+    results: list[Record | Error | None] = []
+    if not completion.count:
+        return results
+    layout, memory = native.WHOLE_RESULT, _memory
+    new_object, new_tuple = object.__new__, tuple.__new__
+    raw = _buffer(completion.records, completion.count * layout.size)
+
+    for (
+        status, counter, writer, key, key_length, value, length, digest,
+        expires, deleted,
+    ) in layout.iter_unpack(raw):
+        if status:
+            results.append(None)
+            continue
+        record = new_object(Record)
+        known = rows and rows[len(results)][0]  # An append's key is empty.
+        record.key = known or memory[key:key + key_length]
+        record.deleted = deleted = changes and deleted != 0
+        has_value = with_values and not deleted
+        record.value = memory[value:value + length] if has_value else None
+        record.length = length
+        record.version = new_tuple(Version, (counter, writer))
+        record.hash = digest
+        record.expires = expires or None
+        results.append(record)
+    return results
+
+
+def _failures(
+    completion: CData, results: list[Record | Error | None]
+) -> list[tuple[int, CData]]:
+    """Return the index and the struct kho_result of each None of _records()."""
+    if completion.status == 0:
+        return []
+    first = completion.records
+    return [(i, first + i) for i, each in enumerate(results) if each is None]
 
 
 def _error(source: CData) -> Error:
@@ -391,7 +479,8 @@ class _GeneralCall(Call[T]):
 
     def _set_rows(self, rows: list[Row]) -> None:
         self._rows = rows
-        self.request.items = self._array = _item_array(rows)
+        self._array, self._joined = _batch_array(rows)
+        self.request.items = self._array
         self.request.count = len(rows)
 
 
@@ -658,32 +747,11 @@ class _BatchCall(_GeneralCall[T]):
 class ReadBatch(_BatchCall[list[Record | None]]):
     def _decode(self, completion: CData) -> list[Record | None] | Error:
         with_values = self._operation == native.OP_GET
-        unpack, new_tuple = ffi.unpack, tuple.__new__
-        layout = native.READ_RESULT
-        raw = _buffer(completion.records, completion.count * layout.size)
-
-        # This loop does without _record(), because each call and each access
-        # through cffi would cost about as much as libkho needs for the get.
-        results: list[Record | Error | None] = []
+        results = _records(completion, with_values, self._rows)
         failed = False
-        for row, members in zip(self._rows, layout.iter_unpack(raw)):
-            status, counter, writer, address, length, digest, expires = members
-            if status:
-                failure = _read_failure(completion.records + len(results))
-                failed = failed or failure is not None
-                results.append(failure)
-                continue
-
-            value = b"" if with_values else None
-            if with_values and length:
-                # `address` is a plain integer. The addition makes it a
-                # pointer.
-                value = unpack(_ADDRESS_ZERO + address, length)
-            version = new_tuple(Version, (counter, writer))
-            results.append(
-                Record(row[0], value, length, version, digest, expires or None)
-            )
-
+        for index, result in _failures(completion, results):
+            results[index] = _read_failure(result)
+            failed |= results[index] is not None
         if failed:
             return BatchError(results)
         return cast(list[Record | None], results)
@@ -704,14 +772,11 @@ class WriteBatch(_BatchCall[list[Record]]):
         attach_results(interruption, cast(list[Record | Error], results))
 
     def _decode(self, completion: CData) -> list[Record] | Error:
-        results: list[Record | Error] = [
-            _write_failure(result, self._operation, self._collection, value)
-            if result.status
-            else _record(result, False, key)
-            for result, (key, value, _) in zip(
-                _results(completion), self._rows
+        results = _records(completion, False, self._rows)
+        for index, result in _failures(completion, results):
+            results[index] = _write_failure(
+                result, self._operation, self._collection, self._rows[index][1]
             )
-        ]
         if completion.status > 0:
             return BatchError(results)
         return cast(list[Record], results)
@@ -808,10 +873,9 @@ class ReadPage(_GeneralCall[Page]):
             self.request.flags |= native.REQUEST_REVERSE if order.reverse else 0
 
     def _decode(self, completion: CData) -> Page:
-        results: list[Record | Error] = [
-            _error(record) if record.status else _record(record, self._values)
-            for record in _results(completion)
-        ]
+        results = _records(completion, self._values)
+        for index, result in _failures(completion, results):
+            results[index] = _error(result)
         self.page = Page(
             BatchError(results)
             if completion.status > 0
@@ -843,7 +907,7 @@ class ReadChanges(_GeneralCall[Page]):
 
     def _decode(self, completion: CData) -> Page:
         self.page = Page(
-            [_change(result) for result in _results(completion)],
+            cast(list[Record], _records(completion, True, changes=True)),
             ffi.unpack(completion.feed_cursor, native.FEED_CURSOR_SIZE),
             bool(completion.done),
         )

@@ -200,12 +200,13 @@ CHARS = ffi.typeof("char[]")
 RESULT = struct.Struct(
     "8x QI0Q {0}xN {0}xN 16s 64x {0}x I".format(ffi.sizeof("char *"))
 )
-# The status, version, value, value_len, hash and expires_s. This format covers
-# the whole struct, so that one pass can unpack all results of a batch.
-READ_RESULT = struct.Struct(
-    "i4x QI0Q {0}x{0}x PN 16s 64x {0}x I4x 0Q24x".format(ffi.sizeof("char *"))
+# The status, version, key, key_len, value, value_len, hash, expires_s and
+# deleted. This format covers the whole struct, so that one pass can unpack all
+# results of a batch or a page.
+WHOLE_RESULT = struct.Struct(
+    "i4x QI0Q PN PN 16s 64x {0}x Ii 0Q24x".format(ffi.sizeof("char *"))
 )
-assert READ_RESULT.size == ffi.sizeof("struct kho_result")
+assert WHOLE_RESULT.size == ffi.sizeof("struct kho_result")
 
 OP_PUT = 1
 OP_DEL = 2
