@@ -65,6 +65,7 @@ set_property(TEST unit.api_test unit.completion_queue_test unit.queue_backpressu
 
 # This test also covers the node table that the CLI prints.
 target_link_libraries(unit_status_test PRIVATE kho_commands)
+target_link_libraries(unit_record_line_test PRIVATE kho_commands)
 # The policy file belongs to the CLI, because it is read with inih.
 target_link_libraries(unit_policy_file_test PRIVATE kho_commands)
 

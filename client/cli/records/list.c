@@ -11,6 +11,7 @@
 #include "client/cli/common/named_keys.h"
 #include "client/cli/output/print.h"
 #include "client/cli/output/record_json.h"
+#include "client/cli/output/record_line.h"
 #include "client/object/list.h"
 #include "client/ops/base/key_form.h"
 #include "client/ops/base/memory.h"
@@ -45,7 +46,10 @@ static void print_result(struct listing *listing, const struct kho_result *resul
     listing->records_left--;
     listing->exit = more_serious_exit_code(listing->exit, exit_code_for_status(result->status));
 
-    if (args_flag(listing->args, "json"))
+    bool json = args_flag(listing->args, "json");
+    if (json && object == NULL && result->status == 0)
+        record_line_print(result, RECORD_LINE_LISTED);
+    else if (json)
         print_json_line(object != NULL ? object_json(result, false, object)
                                        : result_json(result, false));
     else if (result->status != 0)

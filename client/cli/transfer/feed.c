@@ -23,6 +23,7 @@
 #include "client/cli/output/print.h"
 #include "client/cli/output/progress.h"
 #include "client/cli/output/record_json.h"
+#include "client/cli/output/record_line.h"
 #include "client/object/head.h"
 #include "client/ops/base/atomic_file.h"
 #include "client/ops/base/directory.h"
@@ -32,6 +33,7 @@ enum {
     CURSOR_DIGITS = 2 * sizeof(struct kho_feed_cursor),
     PART_TEXT_SIZE = sizeof "1024/1024",
     LINE_SIZE = CURSOR_DIGITS + 1 + PART_TEXT_SIZE + 1,
+    OUTPUT_BUFFER_BYTES = 64 << 10,
     RETRY_MS = 500
 };
 
@@ -150,20 +152,14 @@ static void end_incomplete_line(void)
         close(fd);
 }
 
-static void print_change(const struct following *f, const struct kho_result *result)
+static void print_object_change(const struct kho_result *result)
 {
     struct object_info info;
-    if (f->objects && !object_key_is_head(result->key, result->key_len))
+    if (!object_key_is_head(result->key, result->key_len))
         return;
-    const struct kho_result shown = f->objects ? head_decode(result, &info) : *result;
-    json_t *json = f->objects ? object_json(&shown, false, &info) : result_json(result, false);
+    const struct kho_result shown = head_decode(result, &info);
+    json_t *json = object_json(&shown, false, &info);
     json_object_set_new(json, "deleted", json_boolean(result->deleted));
-    if (result->deleted) {
-        json_object_del(json, "length");
-        json_object_del(json, "hash");
-    } else if (!f->objects) {
-        result_json_add_value(json, result);
-    }
     print_json_line(json);
 }
 
@@ -175,7 +171,10 @@ static void page_cb(struct kho *client, int status, const struct kho_result *res
     if (status != 0)
         return;
     for (size_t i = 0; i < count; i++) {
-        print_change(f, &results[i]);
+        if (f->objects)
+            print_object_change(&results[i]);
+        else
+            record_line_print(&results[i], RECORD_LINE_CHANGE);
         f->progress.bytes += results[i].value_len;
     }
     f->progress.records += count;
@@ -256,6 +255,9 @@ static int feed_run(const struct args *args)
     if (connection == NULL)
         return code;
 
+    /* Each page is flushed, so a large buffer delays nothing. */
+    static char output_buffer[OUTPUT_BUFFER_BYTES];
+    setvbuf(stdout, output_buffer, _IOFBF, sizeof output_buffer);
     end_incomplete_line();
     f.progress.what = "feed";
     connection_on_interrupt(connection, interrupted_cb, &f);

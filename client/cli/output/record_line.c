@@ -1,0 +1,111 @@
+/* record_line.c: see record_line.h. A line is assembled in a buffer that fits its longest form.
+ * Each add_ function writes at `to`, and returns the end of what it has written. */
+#include "client/cli/output/record_line.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include <internal/base/base.h>
+
+#include "client/cli/output/print.h"
+#include "client/object/store.h"
+#include "client/ops/format/format_encoding.h"
+
+/* The names, the numbers and the hash of a line take fewer bytes than this. */
+enum { FIXED_BYTES_MAX = 320 };
+
+static inline char *add_text(char *to, const char *text)
+{
+    return mempcpy(to, text, strlen(text));
+}
+
+static char *add_number(char *to, uint64_t number)
+{
+    char digits[sizeof "18446744073709551615"], *end = digits + sizeof digits, *first = end;
+    do {
+        *--first = (char)('0' + number % 10);
+        number /= 10;
+    } while (number > 0);
+    return mempcpy(to, first, (size_t)(end - first));
+}
+
+static char *add_hex(char *to, const uint8_t *bytes, size_t len)
+{
+    hex_encode(bytes, len, to);
+    return to + 2 * len;
+}
+
+/* Adds the content of a JSON string. Returns NULL if the bytes have a control character other than
+ * a tab or a line break. */
+static char *add_escaped(char *to, const uint8_t *bytes, size_t len)
+{
+    for (size_t i = 0; i < len; i++) {
+        uint8_t c = bytes[i];
+        bool needs_backslash = c == '"' || c == '\\';
+        if (c < 0x20) {
+            c = c == '\n' ? 'n' : c == '\r' ? 'r' : c == '\t' ? 't' : 0;
+            needs_backslash = true;
+            if (c == 0)
+                return NULL;
+        }
+
+        /* Values are often JSON, whose quotes would defeat the prediction of a branch. */
+        *to = '\\';
+        to += needs_backslash;
+        *to++ = (char)c;
+    }
+    return to;
+}
+
+static char *add_version(char *to, struct kho_version version)
+{
+    const uint8_t writer[] = {(uint8_t)(version.writer >> 24), (uint8_t)(version.writer >> 16),
+                              (uint8_t)(version.writer >> 8), (uint8_t)version.writer};
+    to = add_number(add_text(to, ",\"version\":\""), version.counter);
+    to = add_hex(add_text(to, "-"), writer, sizeof writer);
+    return add_number(add_text(to, "\",\"written_ms\":"), object_version_ms(version));
+}
+
+static char *add_value(char *to, const uint8_t *value, size_t len)
+{
+    bool is_utf8 = value != NULL && detect_utf8_prefix(value, len) == len;
+    char *end = is_utf8 ? add_escaped(add_text(to, ",\"value\":\""), value, len) : NULL;
+    if (end == NULL)
+        end = add_hex(add_text(to, ",\"value_hex\":\""), value, len);
+    return add_text(end, "\"");
+}
+
+void record_line_print(const struct kho_result *result, enum record_line_form form)
+{
+    KHO_ASSERT(result->status == 0 && result->detail == NULL);
+    bool deleted = form == RECORD_LINE_CHANGE && result->deleted;
+    bool with_value = form == RECORD_LINE_CHANGE && !deleted;
+    struct key_text key;
+    size_t key_len = strlen(key_escape(result->key, result->key_len, &key));
+    char *line = abort_if_null(
+        malloc(FIXED_BYTES_MAX + 2 * key_len + (with_value ? 2 * result->value_len : 0)));
+
+    char *to = add_text(line, "{\"code\":\"OK\",\"key\":\"");
+    to = add_escaped(to, (const uint8_t *)key.text, key_len);
+    KHO_ASSERT(to != NULL); /* key_escape() leaves no control character. */
+    to = add_text(to, "\"");
+
+    if (result->version.counter != 0)
+        to = add_version(to, result->version);
+    if (result->version.counter != 0 && !deleted) {
+        to = add_number(add_text(to, ",\"length\":"), result->value_len);
+        to = add_hex(add_text(to, ",\"hash\":\""), result->hash, sizeof result->hash);
+        to = add_text(to, "\"");
+    }
+    if (result->expires_s != 0)
+        to = add_number(add_text(to, ",\"expires_at_ms\":"), result->expires_s * UINT64_C(1000));
+
+    if (form == RECORD_LINE_CHANGE)
+        to = add_text(to, deleted ? ",\"deleted\":true" : ",\"deleted\":false");
+    if (with_value)
+        to = add_value(to, result->value, result->value_len);
+    to = add_text(to, "}\n");
+
+    print_bytes(line, (size_t)(to - line));
+    free(line);
+}
