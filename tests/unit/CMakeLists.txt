@@ -29,7 +29,7 @@ endif()
 add_library(kho_test_driver STATIC $<TARGET_OBJECTS:kho_driver>)
 target_link_libraries(kho_test_driver PUBLIC kho_client_core kho_security PkgConfig::UV
   PkgConfig::JANSSON Threads::Threads)
-foreach(name net resolver etcd_json named_options map_view preview_memory)
+foreach(name certs net resolver etcd_json named_options map_view preview_memory)
   target_link_libraries(unit_${name}_test PRIVATE kho_test_driver)
 endforeach()
 foreach(name io_engine disk datadir capacity tls_handshake wait_policy)
@@ -86,8 +86,9 @@ target_compile_definitions(unit_wire_vectors_test PRIVATE
 # This test sets a limit on threads.
 target_link_options(unit_resolver_test PRIVATE LINKER:--wrap=uv_thread_create LINKER:--wrap=uv_thread_join)
 
-# This test has a clock of its own.
+# These tests have a clock of their own.
 target_link_options(unit_peers_test PRIVATE LINKER:--wrap=clock_gettime)
+target_link_options(unit_certs_test PRIVATE LINKER:--wrap=clock_gettime)
 
 # This test chooses the number of CPUs.
 target_link_options(unit_tls_handshake_test PRIVATE LINKER:--wrap=resources_get)

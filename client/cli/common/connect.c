@@ -6,6 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include <internal/api/certs_reuse.h>
 #include <internal/base/base.h>
 #include <internal/security/credentials.h>
 
@@ -76,6 +77,9 @@ static void closing_cb(const struct connection *connection)
 void connect_init(void)
 {
     connection_set_hooks((struct connection_hooks){.slow = slow_cb, .closing = closing_cb});
+
+    /* The check of the options, the connection and each lane would all load the certificate. */
+    kho_certs_enable_reuse();
 }
 
 char *cluster_options_text(const struct args *args)
@@ -112,7 +116,7 @@ static void note_limit(const struct args *args, struct kho *client)
     char error[CREDENTIALS_ERROR_SIZE];
     struct principal own;
     struct kho_map map;
-    if (certs == NULL || !topology_map(client, &map) ||
+    if (certs == NULL || !topology_map(client, &map) || rules_counts(&map).limit_count == 0 ||
         credentials_read_principal(certs, &own, error) != 0 || own.role != KHO_ROLE_SERVICE)
         return;
     for (uint32_t i = 0; i < rules_counts(&map).limit_count; i++) {

@@ -5,7 +5,8 @@
 #include "client/ops/cluster/connection.h"
 #include "client/program/target_args.h"
 
-/* Installs hooks that save a connection's errors, so that a failed command can explain them. */
+/* Installs hooks that save a connection's errors, so that a failed command can explain them.
+ * Also lets all connections share their credentials. */
 void connect_init(void);
 
 /* Opens the cluster that the arguments name and waits for its map. The caller closes the

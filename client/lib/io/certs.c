@@ -1,10 +1,61 @@
 /* certs.c: loads a client's certificate directory (certs.h). */
 #include "client/lib/io/certs.h"
 
+#include <pthread.h>
 #include <unistd.h>
 
+#include <internal/api/certs_reuse.h>
 #include <internal/base/clock.h>
 #include <kho/error.h>
+
+/* The latest successful load, which holds a reference. It is kept only if `reuse` is set. */
+static struct certs latest;
+static pthread_mutex_t latest_mutex = PTHREAD_MUTEX_INITIALIZER;
+static bool reuse;
+
+void kho_certs_enable_reuse(void)
+{
+    reuse = true;
+}
+
+/* Returns a reference to the credentials that loading `wanted` would give, or NULL. */
+static struct credentials *latest_find(const struct certs *wanted, uint64_t time_s)
+{
+    struct credentials *found = NULL;
+    pthread_mutex_lock(&latest_mutex);
+    if (latest.credentials != NULL && latest.stamp == wanted->stamp &&
+        strcmp(latest.directory, wanted->directory) == 0) {
+        const struct principal *self = &credentials_crypto(latest.credentials)->self;
+        if (self->not_before_s <= time_s && time_s <= self->not_after_s)
+            found = credentials_ref(latest.credentials);
+    }
+    pthread_mutex_unlock(&latest_mutex);
+    return found;
+}
+
+static void latest_replace(const struct certs *loaded)
+{
+    pthread_mutex_lock(&latest_mutex);
+    struct credentials *old = latest.credentials;
+    latest = *loaded;
+    credentials_ref(latest.credentials);
+    pthread_mutex_unlock(&latest_mutex);
+    credentials_unref(old);
+}
+
+/* Sets loaded->credentials. `directory` is the path as the user has written it, for errors. */
+static int credentials_get(struct certs *loaded, const char *directory, char *ret_error)
+{
+    /* The exact clock is needed, because a certificate may have been issued a moment ago. */
+    uint64_t time_s = wall_clock_ms() / 1000;
+    if (reuse && (loaded->credentials = latest_find(loaded, time_s)) != NULL)
+        return 0;
+
+    int status = credentials_load(directory, NULL, time_s, &loaded->credentials, ret_error);
+    if (reuse && status == 0)
+        latest_replace(loaded);
+    return status;
+}
 
 int certs_load(struct certs *certs, const char *directory, enum kho_role role,
                char ret_error[CREDENTIALS_ERROR_SIZE])
@@ -23,9 +74,7 @@ int certs_load(struct certs *certs, const char *directory, enum kho_role role,
         return pem_error(ret_error, KHO_ECERTFILES, directory,
                          "the path is too long; move the directory");
 
-    /* The exact clock is needed, because a certificate may have been issued a moment ago. */
-    int status =
-        credentials_load(directory, NULL, wall_clock_ms() / 1000, &loaded.credentials, ret_error);
+    int status = credentials_get(&loaded, directory, ret_error);
     if (status != 0)
         return status;
 
