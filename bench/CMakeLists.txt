@@ -29,5 +29,9 @@ kho_man_page(kho-bench.1.scd kho-bench)
 add_executable(thread_load threads/main.c)
 target_link_libraries(thread_load PRIVATE kho_flags kho_bench_lib kho_static Threads::Threads)
 
+# The baseline of `bench/bindings --features`.
+add_executable(features_load features/main.c)
+target_link_libraries(features_load PRIVATE kho_flags kho)
+
 add_subdirectory(peers)
 add_subdirectory(sustained)
