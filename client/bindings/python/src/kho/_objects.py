@@ -340,6 +340,9 @@ class _GrowingReader(_RawReader):
         super().__init__(handle, start, end)
         self._streak = range(start, start)
 
+    def tell(self) -> int:
+        return self._position  # faster than the default, which seeks
+
     def readinto(self, buffer: Any) -> int:
         if self._position != self._streak.stop:
             self._streak = range(self._position, self._position)
