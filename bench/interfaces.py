@@ -154,9 +154,11 @@ class CommandLine:
             case "group":
                 return [["ls", "--group", keys[0], "--json"]], len(keys[:GROUP_KEYS])
             case "put-batch":
-                # An import skips the records that it finds stored, so the values differ in each run.
+                # An import skips the records that it finds stored, so the values differ in each run. It also refuses a
+                # value that begins or ends within a character.
                 stamp = b"%d" % time.time_ns()
-                lines = (stamp + value[len(stamp):].replace(b"\n", b" ") for value in task.values(self.data))
+                text = self.data.translate(bytes(byte if 32 <= byte < 127 else ord("?") for byte in range(256)))
+                lines = (stamp + value[len(stamp):] for value in task.values(text))
                 command = ["import", self._file(b"\n".join(lines)), "--format", "lines", "--yes"]
             case "stat-batch":
                 command = ["stat", *keys, "--json"]

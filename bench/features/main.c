@@ -121,14 +121,17 @@ static size_t groups(const struct command *c)
 {
     size_t seen = 0;
     for (size_t first = 0; first < c->count; first += GROUP_KEYS) {
-        const struct kho_item bounds[4] = {item_of(c, first)};
+        /* The items are the group, its start and end, and the key after which to continue. */
+        struct kho_item bounds[4] = {item_of(c, first)};
         const struct kho_request request = {.operation = KHO_OP_LIST_GROUP,
                                             .flags = KHO_REQUEST_ORDERED | KHO_REQUEST_WITH_VALUES,
                                             .collection = c->collection,
                                             .items = bounds,
                                             .count = PAGE};
-        struct kho_completion page;
-        seen += perform(c, &request, &page);
+        for (struct kho_completion page = {0}; !page.done;) {
+            seen += perform(c, &request, &page);
+            bounds[3] = seen > first ? item_of(c, seen - 1) : bounds[3];
+        }
     }
     return seen;
 }
