@@ -381,11 +381,11 @@ static void refused_segment_is_not_awaited(void **state)
     for (uint32_t i = 0; rig->store->log.next == LOG_NO_SEGMENT; i++)
         write_record(rig, 2 * i + 1);
     rig->disk.fail_kind = OP_ALLOCATE;
-    rig->disk.fail_count = UINT32_MAX;
+    rig->disk.fail_count = 1000;
     rig->disk.fail_error = -EDQUOT;
     enable_compaction(rig);
     settle(rig);
-    assert_true(compacted(rig) > 0);
+    assert_true(compacted(rig) > 0 && rig->disk.fail_count > 0);
     expect_all_records(rig);
 }
 

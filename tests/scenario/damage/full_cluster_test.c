@@ -333,6 +333,7 @@ static void full_indexes(void **state)
         status = claim_rewrite(s, key);
     }
     assert_int_equal(status, KHO_EFULL);
+    assert_int_equal(raw_write(&s->nodes[1], "copied", "1", next_counter(s), true), 0);
     expect_only_new_data_refused(s, KHO_EFULL);
     story_end(s);
 }

@@ -846,12 +846,14 @@ static void a_free_segment_lets_deletes_go_on(void **state)
 /* --- Uneven compression ----------------------------------------------------------------------- */
 
 /* Writes batches that mix lasting records with a quarter of short-lived ones. Only one kind
- * compresses. Returns the bytes of the incompressible values. */
+ * compresses. Reclustering is off, because it would drop all dead records. Returns the bytes of the
+ * incompressible values. */
 static uint64_t put_mixed(struct story *s, bool lasting_compress)
 {
     enum { SMALL_BYTES = 1000, COUNT = 64, ROUNDS = 600 };
     static uint8_t values[COUNT][SMALL_BYTES];
     uint64_t random_bytes = 0;
+    set_compact_rate(s, 64 * (uint64_t)MIB, RESERVE_BYTES);
     for (uint32_t round = 0; round < ROUNDS; round++) {
         struct kho_item items[COUNT];
         uint32_t numbers[COUNT];
@@ -890,7 +892,6 @@ static void compressed_dead_data_is_no_room(void **state)
 {
     (void)state;
     struct cluster_options options = small_options(1);
-    options.segment_bytes = MIB; /* the unused end of a cold segment is room */
     struct story *s = story_begin(&options, 1);
     uint64_t live_bytes = put_mixed(s, false);
     story_run_ms(s, 10000);
