@@ -520,7 +520,8 @@ const struct command command_trash_forget = {
     .summary = "Forget former names and released holds, to make room for new ones.",
     .details =
         "The cluster map remembers about 2,500 names of renamed or deleted collections and of "
-        "released holds. If it is full, it refuses new names and holds.\n\n"
+        "released holds. If it is full, it refuses new names and holds. It never forgets the first "
+        "name of a renamed collection.\n\n"
         "Choose a time before your oldest backup and export. An older export could otherwise bring "
         "erased people back under a forgotten name, and an older backup a released hold or a "
         "withdrawn grant. Run the command in a mirror's source first, and then in its target.",

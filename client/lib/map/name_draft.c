@@ -103,7 +103,8 @@ static bool row_is_implied(const struct map_update_parts *parts, struct name_row
 }
 
 /* Returns the hash under which a copy's name is stored. That is its pattern's if the family has
- * that pattern, or if nobody has it and the table or the map is crowded. */
+ * that pattern, or if nobody has it and the table or the map is crowded. A name that leads to a
+ * root keeps its own. */
 static uint64_t copy_hash_choose(const struct map_update_parts *parts, const char *name,
                                  uint64_t dataset)
 {
@@ -115,7 +116,9 @@ static uint64_t copy_hash_choose(const struct map_update_parts *parts, const cha
     const bool shares = index < parts->parts.names.count
                             ? family_akin(name_row_at(parts->parts.names, index).dataset, dataset)
                             : is_crowded;
-    return pattern != 0 && shares ? pattern : name_hash(name);
+    const uint64_t hash = name_hash(name);
+    return pattern != 0 && shares && !names_leads_to_root(parts->before, hash, dataset) ? pattern
+                                                                                        : hash;
 }
 
 /* Records the name that an ordinary collection had. `now` is NULL if it has left the map. */

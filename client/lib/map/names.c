@@ -137,6 +137,26 @@ struct name_owner names_find(const struct map *map, const char *name)
     return (struct name_owner){.row = names_owner(map, pattern).row, .is_known = true};
 }
 
+bool names_leads_to_root(const struct map *map, uint64_t hash, uint64_t dataset)
+{
+    /* Only these bits survive every copy and distrust. A chance match merely keeps a row. */
+    const uint64_t derived = name_default_dataset(map->cluster.bytes, hash);
+    if (family_same(family_line(derived), family_line(dataset)))
+        return true;
+
+    for (uint32_t i = 0; i < map->collection_count; i++) {
+        struct map_collection one;
+        map_collection(map, i, &one);
+        const bool has_trace =
+            one.kind == KHO_COLLECTION_LEDGER
+                ? ledger_orphan_hash(one.name) == hash
+                : one.state == KHO_COLLECTION_TRASHED && name_hash(one.former_name) == hash;
+        if (family_akin(one.dataset, derived) || (has_trace && family_is_root(one.dataset)))
+            return true;
+    }
+    return false;
+}
+
 size_t names_room(const struct map *map)
 {
     size_t taken = map->names.count;
@@ -154,8 +174,17 @@ size_t names_room(const struct map *map)
 
 bool names_is_outdated(const struct map *map, struct name_row row, uint32_t until_s)
 {
-    const bool is_main = row.role == NAME_OWN && family_is_root(row.dataset);
-    return row.added_s <= until_s && !(is_main && presence_of(map, row.dataset).has_family);
+    if (row.added_s > until_s)
+        return false;
+    if (row.role == NAME_RELEASED || row.role == NAME_WITHDRAWN)
+        return true;
+    if (family_is_root(row.dataset) && presence_of(map, row.dataset).has_family)
+        return false;
+
+    /* A main name that implies its data set continues that with or without its row. */
+    const bool is_implied =
+        row.role == NAME_OWN && row.dataset == name_default_dataset(map->cluster.bytes, row.hash);
+    return is_implied || !names_leads_to_root(map, row.hash, row.dataset);
 }
 
 bool names_has_role(const struct map *map, uint64_t dataset, enum name_role role)

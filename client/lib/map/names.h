@@ -17,6 +17,12 @@ void names_visit(const struct map *map, uint64_t dataset, kho_name_row_cb cb, vo
 /* Returns the hash of the name's pattern (name_rows.h), or 0 if the name has no digit. */
 uint64_t names_pattern_hash(const char *name);
 
+/* Returns true if the name, which was last used for `dataset`, must have a row of its own. Without
+ * one, it would count as a main name, and an unrelated new collection would join an old family.
+ * That is so if the family's id is derived from the name, even if only a backup has the family. It
+ * is also so while the trash or a ledger shows the name as that of a root. */
+bool names_leads_to_root(const struct map *map, uint64_t hash, uint64_t dataset);
+
 /* An ordinary collection may leave behind a row for its name, and one for withdrawn grants. */
 enum { NAMES_ROWS_PER_COLLECTION = 2 };
 /* Returns the rows that are neither used nor reserved. Each collection reserves those that it may

@@ -62,8 +62,9 @@ KHO_API int kho_names_adopt(struct kho *client, const struct name_row *rows, siz
 
 /* Returns how many rows kho_names_forget() would remove. */
 KHO_API size_t kho_map_count_outdated(const struct kho_map *map, uint32_t until_s);
-/* Removes the rows that were added up to `until_s`, except for the main names of the families in
- * the map. The call can fail like kho_collection_drop. */
+/* Removes the rows that were added up to `until_s`, except for the present and former main names of
+ * the families in the map. A name also stays if a new collection would join an old family through
+ * it, as through a family's first name. The call can fail like kho_collection_drop. */
 KHO_API int kho_names_forget(struct kho *client, uint32_t until_s, uint32_t deadline_ms,
                              kho_done_cb cb, void *arg);
 

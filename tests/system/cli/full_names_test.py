@@ -1,10 +1,11 @@
 """A map that is full of former names forgets none by itself. It refuses new ones, and names the remedy."""
 
 import os
+import time
 
 import pytest
 
-from harness import BIN, run, say
+from harness import BIN, moment, run, say
 from restore_test import DIR, KEY, ca, new  # noqa: F401 (fixtures)
 
 USAGE, FAILED, PARTIAL = 2, 6, 8
@@ -47,6 +48,20 @@ def test_a_full_table_refuses_new_names_until_an_admin_forgets_old_ones(new):
     main.kho("collection", "create", "cars")
     for name in "citizens", "trial-1":
         assert "keeps the erasures" in main.kho("collection", "create", name, expect=FAILED).text
+
+
+def test_no_unrelated_collection_joins_a_family_through_a_forgotten_name(new):
+    main = new()
+    main.kho("collection", "create", "citizens")
+    main.kho("collection", "rename", "citizens", "people")
+    main.kho("collection", "create", "keep", "--copy-of", "people")
+    main.kho("collection", "create", "trial", "--copy-of", "people")
+    for name in "trial", "people":
+        main.kho("collection", "drop", name, "--permanent", "--yes")
+
+    time.sleep(1)  # A name is forgotten only after the second in which it was given up.
+    assert main.kho("trash", "forget", "--until", moment(), "--yes", "--json").json()["changed"]
+    assert "keeps the erasures" in main.kho("collection", "create", "citizens", expect=FAILED).text
 
 
 @pytest.mark.parametrize("way", ("restore", "mirror"))

@@ -449,6 +449,71 @@ static void an_admin_can_forget_old_names_but_no_main_name_of_a_present_family(v
     assert_int_equal(try_add("boats", 0, KHO_COLLECTION_ORDINARY), 0);
 }
 
+/* --- Names that lead back to a family --------------------------------------------------------- */
+
+static void forget_all(void)
+{
+    (void)name_draft_forget(&draft, UINT32_MAX);
+    commit();
+}
+
+/* A backup can bring a relative back at any time, so the family need not be in the map. */
+static void the_first_name_of_a_family_is_never_forgotten(void **state)
+{
+    (void)state;
+    assert_int_equal(create("citizens"), 0);
+    const uint64_t copy = family_copy_id(draft.collections[0].dataset, 2);
+    rename_to(&draft.collections[0], "people");
+    delete_last();
+    forget_all();
+    assert_false(has_row(name_hash("people")));
+    assert_int_equal(create("citizens"), -ENOTUNIQ);
+
+    add_ordinary("citizens", copy);
+    delete_last();
+    forget_all();
+    assert_int_equal(create("citizens"), -ENOTUNIQ);
+}
+
+static void no_pattern_replaces_the_row_of_a_first_name(void **state)
+{
+    (void)state;
+    assert_int_equal(create("logs-1"), 0);
+    const uint64_t copy = family_copy_id(draft.collections[0].dataset, 2);
+    rename_to(&draft.collections[0], "logs");
+    delete_last();
+    add_ordinary("keep", family_copy_id(copy, 4));
+    fill_table(10);
+
+    add_ordinary("logs-1", copy);
+    commit();
+    delete_last();
+    assert_int_equal(create("logs-1"), -ENOTUNIQ);
+}
+
+static void a_name_is_not_forgotten_while_the_trash_or_a_ledger_gives_it_to_a_root(void **state)
+{
+    (void)state;
+    trash(add_ordinary("people", PEOPLE));
+    add_ledger_named_after("cars", CARS);
+    add_ordinary("people", TRIAL);
+    add_ordinary("cars", family_copy_id(CARS, 2));
+    delete_last();
+    delete_last();
+
+    forget_all();
+    assert_int_equal(create("people"), -ENOTUNIQ);
+    assert_int_equal(create("cars"), -ENOTUNIQ);
+}
+
+static void a_present_family_keeps_the_former_names_of_its_root(void **state)
+{
+    (void)state;
+    rename_to(add_ordinary("people", PEOPLE), "citizens");
+    forget_all();
+    assert_int_equal(create("people"), -ENOTUNIQ);
+}
+
 /* A mirror offers the same rows in every round, and each adoption is a change of the map. */
 static void adoptions_into_a_full_table_displace_nothing_and_come_to_an_end(void **state)
 {
@@ -486,6 +551,10 @@ int main(void)
         TEST(a_full_table_refuses_new_names_but_no_drop_and_no_release),
         TEST(nightly_trials_never_fill_the_table_and_keep_their_names),
         TEST(an_admin_can_forget_old_names_but_no_main_name_of_a_present_family),
+        TEST(the_first_name_of_a_family_is_never_forgotten),
+        TEST(no_pattern_replaces_the_row_of_a_first_name),
+        TEST(a_name_is_not_forgotten_while_the_trash_or_a_ledger_gives_it_to_a_root),
+        TEST(a_present_family_keeps_the_former_names_of_its_root),
         TEST(adoptions_into_a_full_table_displace_nothing_and_come_to_an_end),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
