@@ -102,6 +102,12 @@ static bool row_is_implied(const struct map_update_parts *parts, struct name_row
            row.dataset == name_default_dataset(parts->parts.cluster.bytes, row.hash);
 }
 
+static bool is_crowded(const struct map_update_parts *parts)
+{
+    return names_room(parts->before) < NAME_ROWS_MAX / 2 ||
+           parts->before->length + MAP_HEADROOM_BYTES > signing_size_max(&parts->parts);
+}
+
 /* Returns the hash under which a copy's name is stored. That is its pattern's if the family has
  * that pattern, or if nobody has it and the table or the map is crowded. A name that leads to a
  * root keeps its own. */
@@ -110,12 +116,9 @@ static uint64_t copy_hash_choose(const struct map_update_parts *parts, const cha
 {
     const uint64_t pattern = names_pattern_hash(name);
     const size_t index = name_rows_find(parts->parts.names, pattern);
-    const bool is_crowded =
-        names_room(parts->before) < NAME_ROWS_MAX / 2 ||
-        parts->before->length + MAP_HEADROOM_BYTES > signing_size_max(&parts->parts);
     const bool shares = index < parts->parts.names.count
                             ? family_akin(name_row_at(parts->parts.names, index).dataset, dataset)
-                            : is_crowded;
+                            : is_crowded(parts);
     const uint64_t hash = name_hash(name);
     return pattern != 0 && shares && !names_leads_to_root(parts->before, hash, dataset) ? pattern
                                                                                         : hash;
@@ -144,8 +147,8 @@ static void name_record(struct map_update_parts *parts, const struct map_collect
         row_put(parts, row);
 }
 
-/* Returns how many collections and holds the edit has given a name that the map has not known. */
-static size_t new_names_count(const struct map_update_parts *parts)
+/* Returns the room that the collections and holds need to which the edit has given a name. */
+static size_t rows_needed(const struct map_update_parts *parts)
 {
     size_t count = 0;
     for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
@@ -153,8 +156,8 @@ static size_t new_names_count(const struct map_update_parts *parts)
         const bool is_named = one->kind == KHO_COLLECTION_HOLD
                                   ? one->state != KHO_COLLECTION_TRASHED
                                   : map_collection_is_current(one) && !name_is_internal(one->name);
-        count += is_named && map_collection_by_name(parts->before, one->name) < 0 &&
-                 !names_find(parts->before, one->name).is_known;
+        if (is_named && map_collection_by_name(parts->before, one->name) < 0)
+            count += names_rows_needed(parts->before, one->name, one->dataset);
     }
     return count;
 }
@@ -184,8 +187,8 @@ int name_draft_record(struct map_update_parts *parts)
             map_collection_is_sealed(&parts->collections[i]))
             row_remove(parts, name_hash(parts->collections[i].name));
 
-    const size_t needed = new_names_count(parts) * NAMES_ROWS_PER_COLLECTION;
-    return parts->lacks_row || needed > names_room(parts->before) ? -EXFULL : 0;
+    const size_t needed = rows_needed(parts);
+    return parts->lacks_row || (needed > 0 && needed > names_room(parts->before)) ? -EXFULL : 0;
 }
 
 static bool grant_is_kept(const struct map_security *security, const uint8_t *encoded,

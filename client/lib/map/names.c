@@ -157,6 +157,23 @@ bool names_leads_to_root(const struct map *map, uint64_t hash, uint64_t dataset)
     return false;
 }
 
+/* Returns true if a row keeps a copy's name for its family already, through its pattern. */
+static bool pattern_covers(const struct map *map, const struct map_collection *one)
+{
+    const uint64_t pattern = names_pattern_hash(names_name_of(one));
+    const size_t index = name_rows_find(map->names, pattern);
+    return one->kind == KHO_COLLECTION_ORDINARY && !family_is_root(one->dataset) && pattern != 0 &&
+           index < map->names.count &&
+           family_akin(name_row_at(map->names, index).dataset, one->dataset);
+}
+
+/* Returns true if a copy's name will need no row but that of its pattern. */
+static bool shares_row(const struct map *map, const struct map_collection *one)
+{
+    return pattern_covers(map, one) &&
+           !names_leads_to_root(map, name_hash(names_name_of(one)), one->dataset);
+}
+
 size_t names_room(const struct map *map)
 {
     size_t taken = map->names.count;
@@ -167,9 +184,26 @@ size_t names_room(const struct map *map)
             taken += 1;
         else if (one.kind == KHO_COLLECTION_ORDINARY && one.state != KHO_COLLECTION_FILLING &&
                  !name_is_internal(names_name_of(&one)))
-            taken += NAMES_ROWS_PER_COLLECTION;
+            taken += NAMES_ROWS_PER_COLLECTION - shares_row(map, &one);
     }
     return NAME_ROWS_MAX - kho_min(taken, NAME_ROWS_MAX);
+}
+
+size_t names_rows_needed(const struct map *map, const char *name, uint64_t dataset)
+{
+    const struct name_owner owner = names_owner(map, name_hash(name));
+    const bool is_root = family_is_root(dataset);
+    if (!owner.is_known) {
+        const struct name_owner pattern = names_find(map, name);
+        const bool shares =
+            !is_root && pattern.is_known && family_akin(pattern.row.dataset, dataset);
+        return NAMES_ROWS_PER_COLLECTION - (size_t)shares;
+    }
+
+    /* Each further copy under a known name can still leave a row for withdrawn grants. */
+    const bool continues =
+        is_root || owner.in_use || owner.is_vacant || family_same_line(owner.row.dataset, dataset);
+    return continues ? 0 : 1;
 }
 
 bool names_is_outdated(const struct map *map, struct name_row row, uint32_t until_s)
@@ -228,16 +262,6 @@ static void name_visit(const struct map *map, uint64_t hash, kho_name_row_cb cb,
     const struct name_owner owner = names_owner(map, hash);
     if (owner.is_known && !owner.in_use && name_rows_find(map->names, hash) == map->names.count)
         cb(owner.row, false, arg);
-}
-
-/* Returns true if a row keeps a copy's name for its family already, through its pattern. */
-static bool pattern_covers(const struct map *map, const struct map_collection *one)
-{
-    const uint64_t pattern = names_pattern_hash(names_name_of(one));
-    const size_t index = name_rows_find(map->names, pattern);
-    return one->kind == KHO_COLLECTION_ORDINARY && !family_is_root(one->dataset) && pattern != 0 &&
-           index < map->names.count &&
-           family_akin(name_row_at(map->names, index).dataset, one->dataset);
 }
 
 void names_visit(const struct map *map, uint64_t dataset, kho_name_row_cb cb, void *arg)

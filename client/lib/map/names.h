@@ -28,6 +28,9 @@ enum { NAMES_ROWS_PER_COLLECTION = 2 };
 /* Returns the rows that are neither used nor reserved. Each collection reserves those that it may
  * leave behind, so that a full table prevents no drop and no release of a hold. */
 size_t names_room(const struct map *map);
+/* Returns the room that a collection or a hold of this data set needs to get the name. It needs
+ * none to continue a data set under a known name, so that a full table prevents no such restore. */
+size_t names_rows_needed(const struct map *map, const char *name, uint64_t dataset);
 /* Returns true if kho_names_forget() removes the row. */
 bool names_is_outdated(const struct map *map, struct name_row row, uint32_t until_s);
 

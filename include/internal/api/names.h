@@ -41,8 +41,8 @@ enum name_verdict {
 KHO_API enum name_verdict kho_map_judge_name(const struct kho_map *map, const char *name,
                                              uint64_t dataset, unsigned reasons);
 
-/* Returns false if a collection that gets the name would fail with -EXFULL. */
-KHO_API bool kho_map_has_room_for(const struct kho_map *map, const char *name);
+/* Returns false if a collection of this data set that gets the name would fail with -EXFULL. */
+KHO_API bool kho_map_has_room_for(const struct kho_map *map, const char *name, uint64_t dataset);
 
 /* Returns true if the map has a row with this role for the data set's line. */
 KHO_API bool kho_map_has_role(const struct kho_map *map, uint64_t dataset, enum name_role role);

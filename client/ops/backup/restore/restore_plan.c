@@ -822,7 +822,8 @@ static int check_family(const struct restore_plan *plan, struct ops_error *error
                         options->keys_only || options->take_over ? "" : " --take-over");
 
     const struct kho_map before = policy_map(connection);
-    if (!kho_map_has_room_for(&before, options->name))
+    const uint64_t restored = keeps_name ? dataset : family_copy_id(dataset, 0);
+    if (!kho_map_has_room_for(&before, options->name, restored))
         return ops_fail(error, -EXFULL, "nothing was restored, because %s", ops_strerror(-EXFULL));
 
     if (!keeps_name) {

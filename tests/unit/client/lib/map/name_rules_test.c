@@ -377,11 +377,14 @@ static void a_full_table_refuses_new_names_but_no_drop_and_no_release(void **sta
     rename_to(add_ordinary("cars", CARS), "vehicles");
     add_ordinary("trial", TRIAL)->withdrawn = true;
     add("kho.hold.appeal", PEOPLE, KHO_COLLECTION_HOLD);
+    add_ordinary("ships", GONE);
+    delete_last();
     fill_table(0);
     const size_t count = map.names.count;
     assert_int_equal(try_add("boats", 0, KHO_COLLECTION_ORDINARY), -EXFULL);
     assert_int_equal(try_add("kho.hold.fraud", PEOPLE, KHO_COLLECTION_HOLD), -EXFULL);
-    assert_int_equal(try_add("cars", family_copy_id(CARS, 2), KHO_COLLECTION_ORDINARY), 0);
+    assert_int_equal(try_add("cars", family_copy_id(CARS, 2), KHO_COLLECTION_ORDINARY), -EXFULL);
+    assert_int_equal(try_add("ships", GONE, KHO_COLLECTION_ORDINARY), 0);
     assert_int_equal(try_add("kho.erased.people", PEOPLE, KHO_COLLECTION_LEDGER), 0);
 
     trash(&draft.collections[3]);
@@ -514,6 +517,55 @@ static void a_present_family_keeps_the_former_names_of_its_root(void **state)
     assert_int_equal(create("people"), -ENOTUNIQ);
 }
 
+/* --- Room ------------------------------------------------------------------------------------- */
+
+static void a_root_needs_room_for_a_name_that_only_a_pattern_covers(void **state)
+{
+    (void)state;
+    struct map_collection *logs = add_ordinary("logs-2026", PEOPLE);
+    fill_table(2);
+    add_ordinary("logs-20260131", TRIAL);
+    delete_last();
+    assert_true(has_row(names_pattern_hash("logs-1")));
+
+    assert_int_equal(dataset_rename(&draft, logs, "logs-1", NULL, false), 0);
+    assert_int_equal(name_draft_record(&draft), -EXFULL);
+}
+
+/* Adds and deletes trials that have lost a grant until one is refused, and then their original. */
+static void exhaust_with_withdrawals(bool is_numbered)
+{
+    enum { ROOM = 6 };
+    add_ordinary("people", PEOPLE)->withdrawn = true;
+    fill_table(ROOM);
+    for (unsigned night = 1;; night++) {
+        char name[32];
+        snprintf(name, sizeof name, is_numbered ? "trial-%u" : "trial", night);
+        const uint64_t copy = family_copy_id(PEOPLE, UINT64_C(2) * night);
+        assert_int_equal(try_add(name, copy, KHO_COLLECTION_ORDINARY), night < ROOM ? 0 : -EXFULL);
+        if (night == ROOM)
+            break;
+
+        add_ordinary(name, copy)->withdrawn = true;
+        commit();
+        delete_last();
+    }
+    delete_last();
+    assert_int_equal(map.names.count, NAME_ROWS_MAX);
+}
+
+static void numbered_trials_need_room_for_their_withdrawals(void **state)
+{
+    (void)state;
+    exhaust_with_withdrawals(true);
+}
+
+static void trials_of_one_name_need_room_for_their_withdrawals(void **state)
+{
+    (void)state;
+    exhaust_with_withdrawals(false);
+}
+
 /* A mirror offers the same rows in every round, and each adoption is a change of the map. */
 static void adoptions_into_a_full_table_displace_nothing_and_come_to_an_end(void **state)
 {
@@ -555,6 +607,9 @@ int main(void)
         TEST(no_pattern_replaces_the_row_of_a_first_name),
         TEST(a_name_is_not_forgotten_while_the_trash_or_a_ledger_gives_it_to_a_root),
         TEST(a_present_family_keeps_the_former_names_of_its_root),
+        TEST(a_root_needs_room_for_a_name_that_only_a_pattern_covers),
+        TEST(numbered_trials_need_room_for_their_withdrawals),
+        TEST(trials_of_one_name_need_room_for_their_withdrawals),
         TEST(adoptions_into_a_full_table_displace_nothing_and_come_to_an_end),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
