@@ -31,9 +31,13 @@ int history_compare(const struct history *history, struct kho_version a, struct 
     if (a.counter != b.counter)
         return compare_numbers(a.counter, b.counter);
 
-    /* The archive has the ballot of an aged version, which differs only in its writer id. */
-    if (aged_is_writer(a.writer) || aged_is_writer(b.writer))
-        return 0;
+    /* The archive has the ballot of an aged version, which differs only in its writer id. The
+     * ballot stands for the first origin, which a write-back may have raised since. */
+    if (aged_is_near_writer(a.writer) && b.writer >= AGED_BALLOT_WRITER_MIN)
+        b.writer = AGED_WRITER;
+    else if (aged_is_near_writer(b.writer) && a.writer >= AGED_BALLOT_WRITER_MIN)
+        a.writer = AGED_WRITER;
+
     bool touched = kho_max(a.writer, b.writer) - kho_min(a.writer, b.writer) < TOUCHES_MAX;
     return history->settings.objects && touched ? 0 : compare_numbers(a.writer, b.writer);
 }

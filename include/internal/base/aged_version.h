@@ -29,6 +29,9 @@ enum {
     AGED_CODE_MAX = (1 << AGED_CODE_BITS) - 1
 };
 
+/* The ballot of an aged version has a random writer id that is at least this. */
+#define AGED_BALLOT_WRITER_MIN (UINT32_C(1) << 31)
+
 static inline bool aged_is_writer(uint32_t writer)
 {
     return writer % 2 == 1 && (writer - AGED_WRITER) / 2 < AGED_WRITERS;
