@@ -11,10 +11,14 @@
  * Backups, mirrors and holds copy versions, so they keep the age. The next put replaces it. The age
  * is rounded down, by less than a second plus 1/32,768 of it, so no retention ends early.
  *
- * A put's own version has an even writer id, so it is never aged. KHO_IF_VERSION_KEEP_AGE makes
- * such an id odd, so ballots avoid the ids near AGED_WRITER. Those of 0.5.0 and earlier do not: a
- * record that such a library has put, and that has been written back since, looks aged with a
- * probability of 2^-25. */
+ * A put's own version has an even writer id, so it is never aged. KHO_IF_VERSION_KEEP_AGE raises
+ * that id, but skips the aged ones (version_next()). Ballots also avoid the ids near AGED_WRITER.
+ *
+ * Libraries of 0.5.0 and earlier do neither. A value can look aged if such a library has put it,
+ * and such a library has also written it back, as the sweep does with an object's head. The
+ * probability is 2^-25 per writer id, which a client keeps for up to 2^20 ballots, so it is shared
+ * by all those values. The low bits of their counters are a serial number with a random start. They
+ * would give an age of up to 68 years, so the value's retention could end at once. */
 #ifndef KHO_INTERNAL_BASE_AGED_VERSION_H
 #define KHO_INTERNAL_BASE_AGED_VERSION_H
 

@@ -56,8 +56,9 @@ static inline struct version version_max(struct version a, struct version b)
 /* Returns the origin that KHO_IF_VERSION_KEEP_AGE gives a record whose origin was `v`. */
 static inline struct version version_next(struct version v)
 {
-    return (struct version){v.counter + (v.writer == UINT32_MAX),
-                            v.writer + (aged_is_writer(v.writer) ? 2 : 1)};
+    /* An aged origin stays aged, and no other becomes so. */
+    const bool skips = aged_is_writer(v.writer) || aged_is_writer(v.writer + 1);
+    return (struct version){v.counter + (v.writer == UINT32_MAX), v.writer + (skips ? 2 : 1)};
 }
 /* Returns the origin of a value that is first proposed under `ballot`, and keeps an age (R8.11). */
 static inline struct version version_aged(struct version ballot)

@@ -138,6 +138,21 @@ static struct kho_version expect_aged(struct kho_result result, struct kho_versi
     return version;
 }
 
+/* An earlier release can have put a value under any even writer id, with any serial number. */
+static void test_write_back_adds_no_age(void **state)
+{
+    (void)state;
+    struct story *s = cas_begin(3, 1);
+    struct kho_version version = {counter_in(s, 0) | AGED_CODE_MAX, AGED_WRITER - 3};
+    expect_applied(write_item(s, 0, item_if("new", KHO_IF_NEWER, version)));
+    for (unsigned touches = 0; touches < AGED_WRITERS + 4; touches++) {
+        version =
+            expect_applied(write_item(s, 0, item_if("new", KHO_IF_VERSION_KEEP_AGE, version)));
+        assert_int_equal(aged_born_ms(version), version.counter >> KHO_COUNTER_TIME_BITS);
+    }
+    story_end(s);
+}
+
 /* An aged put gets a new version with the age of the old value, until the next ordinary put. */
 static void test_aged(void **state)
 {
@@ -305,6 +320,7 @@ int main(void)
         cmocka_unit_test(test_no_read),
         cmocka_unit_test(test_if_newer),
         cmocka_unit_test(test_keep_age),
+        cmocka_unit_test(test_write_back_adds_no_age),
         cmocka_unit_test(test_aged),
         cmocka_unit_test(test_absent_since),
         cmocka_unit_test(test_batch),
