@@ -338,7 +338,7 @@ static void line_cancel_scan(struct kho_queue *q, uint64_t scan)
     for (size_t i = 0; i < KHO_COUNT_OF(lists); i++) {
         QUEUE_FOREACH_SAFE (link, lists[i]) {
             struct ticket *ticket = KHO_CONTAINER_OF(link, struct ticket, line_link);
-            if (ticket_has_scan(ticket->completion.operation) && ticket->request.scan == scan)
+            if (operation_has_scan(ticket->completion.operation) && ticket->request.scan == scan)
                 line_leave(q, ticket, KHO_ECANCELED);
         }
     }

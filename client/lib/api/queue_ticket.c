@@ -85,38 +85,9 @@ void kho_completions_release(struct kho_completion *completions, size_t count)
 
 /* --- Requests --------------------------------------------------------------------------------- */
 
-static bool is_erasure(const struct kho_request *request)
-{
-    return request->operation == KHO_OP_ERASE || request->operation == KHO_OP_ERASE_GROUPS;
-}
-
 bool ticket_deletes(const struct kho_request *request)
 {
-    return request->operation == KHO_OP_DEL || is_erasure(request);
-}
-
-static bool has_items(const struct kho_request *request)
-{
-    return (request->operation >= KHO_OP_PUT && request->operation <= KHO_OP_STAT) ||
-           is_erasure(request);
-}
-
-/* Returns the number of items that the request points to. */
-static size_t item_count(const struct kho_request *request)
-{
-    if (has_items(request))
-        return request->count;
-    if (request->operation == KHO_OP_LIST_GROUP)
-        return (request->flags & KHO_REQUEST_ORDERED) != 0 ? 4 : 1;
-    return request->operation == KHO_OP_RECEIPT_ADVANCE;
-}
-
-static bool has_collection(const struct kho_request *request)
-{
-    return request->operation <= KHO_OP_LIST || ticket_has_scan(request->operation) ||
-           request->operation == KHO_OP_COLLECTION_CREATE || request->operation == KHO_OP_USAGE ||
-           (request->operation == KHO_OP_COLLECTIONS_GRANTED && request->collection != NULL) ||
-           request->operation == KHO_OP_LIST_GROUP || is_erasure(request);
+    return request->operation == KHO_OP_DEL || request_is_erasure(request);
 }
 
 static bool has_values(const struct kho_request *request)
@@ -146,7 +117,7 @@ static int group_check(const struct kho_request *request)
 {
     int error = 0;
     uint64_t bytes;
-    for (size_t i = 0; error == 0 && i < item_count(request); i++)
+    for (size_t i = 0; error == 0 && i < request_item_count(request); i++)
         if (i == 0 || request->items[i].key_len > 0)
             error = items_check(CLIENT_STAT, request->collection, &request->items[i], 1, &bytes);
     return error;
@@ -176,9 +147,9 @@ int ticket_check(const struct kho_request *request, uint64_t *ret_cost)
     if (request->operation == KHO_OP_RECEIPT_ADVANCE)
         return receipt_check(request->items, ret_cost);
     /* ticket_problem() refuses an erasure without items, and can explain why. */
-    if (has_items(request) && (request->count > 0 || !is_erasure(request))) {
+    if (request_counts_items(request) && (request->count > 0 || !request_is_erasure(request))) {
         uint64_t bytes;
-        int verb = is_erasure(request) ? CLIENT_DEL : request->operation;
+        int verb = request_is_erasure(request) ? CLIENT_DEL : request->operation;
         int error = items_check((enum client_verb)verb, request->collection, request->items,
                                 request->count, &bytes);
         if (error == 0)
@@ -186,13 +157,13 @@ int ticket_check(const struct kho_request *request, uint64_t *ret_cost)
         return error;
     }
 
-    if ((has_collection(request) && request->collection == NULL) ||
+    if ((request_has_collection(request) && request->collection == NULL) ||
         (group && request->items == NULL) ||
         ((request->operation == KHO_OP_LIST || group) &&
          (request->count < 1 || request->count > PAGE_MAX)) ||
-        (ticket_has_scan(request->operation) && request->scan == 0))
+        (operation_has_scan(request->operation) && request->scan == 0))
         return -EINVAL;
-    if (has_collection(request) &&
+    if (request_has_collection(request) &&
         !key_name_valid(request->collection, strlen(request->collection)))
         return KHO_ECOLLECTIONNAME;
 
@@ -217,7 +188,7 @@ static const void *bytes_copy(uint8_t **at, const void *bytes, size_t len)
 /* Copies the items, then their keys, values and tokens, to `items`. Returns the end of the copy. */
 static uint8_t *items_copy(const struct kho_request *request, struct kho_item *items)
 {
-    size_t count = item_count(request);
+    size_t count = request_item_count(request);
     uint8_t *at = (uint8_t *)(items + count);
     for (size_t i = 0; i < count; i++) {
         const struct kho_item *from = &request->items[i];
@@ -243,16 +214,16 @@ int ticket_copy_request(struct ticket *ticket, const struct kho_heap *heap,
     ticket->actor_invalid = !label_actor_valid(request->actor);
     if (request->actor != NULL && !ticket->actor_invalid)
         ticket->request.actor = memcpy(ticket->actor, request->actor, strlen(request->actor) + 1);
-    if (!has_collection(request) && item_count(request) == 0)
+    if (!request_has_collection(request) && request_item_count(request) == 0)
         return 0;
 
     /* One block holds the remaining inputs. The byte after the name is for the separator of a new
      * collection. */
-    const char *name = has_collection(request) ? request->collection : "";
+    const char *name = request_has_collection(request) ? request->collection : "";
     size_t name_size = strlen(name) + 1;
     size_t input_size = name_size + 1, results_size = 0;
     input_size += request->operation == KHO_OP_FEED ? sizeof *request->feed_cursor : 0;
-    for (size_t i = 0, count = item_count(request); i < count; i++) {
+    for (size_t i = 0, count = request_item_count(request); i < count; i++) {
         const struct kho_item *item = &request->items[i];
         input_size += sizeof *item + item->key_len +
                       (copies_values(request) ? item->value_len : 0) +
@@ -340,7 +311,7 @@ const char *ticket_problem(const struct ticket *ticket, uint64_t wall_ms)
         return expiry_problem(request, wall_ms);
     if (request->operation == KHO_OP_COLLECTION_CREATE)
         return settings_problem(request);
-    return is_erasure(request) ? erasure_problem(request) : NULL;
+    return request_is_erasure(request) ? erasure_problem(request) : NULL;
 }
 
 /* --- Results ---------------------------------------------------------------------------------- */

@@ -14,6 +14,8 @@
 #include <internal/base/base.h>
 #include <internal/base/object_access.h>
 
+#include "client/lib/base/request_shape.h"
+
 /* A ticket has "room" once its cost is reserved within inflight_bytes_max. It then goes through
  * COPYING, ACCEPTED and ENDED. If it must wait, IN_LINE, OFFERED and RESERVED come first. */
 enum ticket_state {
@@ -67,12 +69,6 @@ enum {
     TICKET_SMALL_INPUT_SIZE = 512,
     TICKET_SIZE = sizeof(struct ticket) + TICKET_SMALL_INPUT_SIZE
 };
-
-/* Returns true if requests of this operation fetch the pages of the scan or feed `request.scan`. */
-static inline bool ticket_has_scan(enum kho_operation operation)
-{
-    return operation == KHO_OP_SCAN || operation == KHO_OP_FEED;
-}
 
 /* Returns true for a delete or an erasure. */
 bool ticket_deletes(const struct kho_request *request);
