@@ -1,6 +1,6 @@
 # libkho consists of the core (kho_client_core), which does no I/O, and the libuv driver with the
 # public API. The command line uses only the public API, and kho_security for certificates.
-kho_sources(KHO_CLIENT_DRIVER lib/api lib/io)
+kho_sources(KHO_CLIENT_DRIVER lib/api lib/host_relay lib/io)
 kho_sources(KHO_CLIENT_CORE lib)
 list(REMOVE_ITEM KHO_CLIENT_CORE ${KHO_CLIENT_DRIVER})
 
@@ -75,6 +75,25 @@ add_library(kho_static STATIC ${KHO_OBJECT})
 set_target_properties(kho_static PROPERTIES OUTPUT_NAME kho LINKER_LANGUAGE C)
 target_link_libraries(kho_static PRIVATE $<BUILD_INTERFACE:kho_flags> ${KHO_LIBRARIES})
 target_include_directories(kho_static PUBLIC ${KHO_INCLUDES})
+
+# libkho starts the host relay, and finds it in kho/ beside the shared library. The static library
+# looks where that is installed, or in the build of a project that includes kho.
+kho_sources(KHO_RELAY_SOURCES host_relay)
+add_executable(kho-relay ${KHO_RELAY_SOURCES} ${KHO_OBJECTS})
+set_target_properties(kho-relay PROPERTIES INTERPROCEDURAL_OPTIMIZATION ${KHO_WITH_LTO}
+  RUNTIME_OUTPUT_DIRECTORY $<TARGET_FILE_DIR:kho>/kho)
+target_link_libraries(kho-relay PRIVATE kho_flags ${KHO_LIBRARIES})
+add_dependencies(kho-relay ${KHO_PARTS})
+add_dependencies(kho kho-relay)
+add_dependencies(kho_static kho-relay)
+install(TARGETS kho-relay RUNTIME DESTINATION ${CMAKE_INSTALL_LIBDIR}/kho)
+if(PROJECT_IS_TOP_LEVEL)
+  set(KHO_LIBRARY_DIRECTORY ${CMAKE_INSTALL_FULL_LIBDIR})
+else()
+  set(KHO_LIBRARY_DIRECTORY $<TARGET_FILE_DIR:kho>)
+endif()
+set_source_files_properties(lib/host_relay/uplink.c PROPERTIES
+  COMPILE_DEFINITIONS KHO_LIBRARY_DIRECTORY="${KHO_LIBRARY_DIRECTORY}")
 
 if(KHO_TOOLS)
   include(tools.cmake)

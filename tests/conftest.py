@@ -18,6 +18,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(__file__), "system", "lib"))
 
 import harness  # noqa: E402
 from clusters import Clusters  # noqa: E402
+from host_relays import HostRelays  # noqa: E402
 from stalls import stall_lock, stalling_replicas  # noqa: E402
 
 # These directories have long files. If one of those began last, a single worker would finish the run alone.
@@ -132,6 +133,18 @@ def gateway(cluster):
     """An S3 gateway of `cluster` with the service's certificate. `gateway.s3` is a boto3 client."""
     from gateway import Gateway  # Only the tests of S3 need boto3.
     return Gateway(cluster)
+
+
+@pytest.fixture
+def host_relays(sandbox):
+    """Lets the test's services use host relays. Name it before any fixture that starts a service."""
+    return HostRelays()
+
+
+@pytest.fixture(params=["own", "relayed"])
+def client_mode(request, sandbox):
+    """Runs a test with clients of their own, and again through a host relay. Returns true in that case."""
+    return request.param == "relayed" and bool(request.getfixturevalue("host_relays"))
 
 
 @pytest.fixture

@@ -69,6 +69,14 @@
  *     The zone in which this client runs, named as in the cluster map. Reads prefer the replicas in
  *     this zone unless they are slow, and still need a quorum. By default, reads rotate among all
  *     replicas.
+ * relay ("on", "off", or the absolute path of kho-relay; default "off")
+ *     For services with many worker processes. A completion queue or a blocking client then sends
+ *     its calls to the *host relay*, a process that runs one client for all such workers that have
+ *     the same user id, release, certificate and other options. The first worker starts the relay,
+ *     which exits 10 s after the last has closed. If it cannot start, calls fail with the cause.
+ *     "on" runs kho/kho-relay in the directory of libkho.so, or, with the static library, in the
+ *     directory for which that was configured. kho_open and a client with bulk_rate never use a
+ *     relay. queue.h lists what differs with one.
  * etcd
  *     The addresses of the etcd members, "http://HOST:PORT,https://HOST:PORT". One reachable member
  *     is enough. An address without a scheme has the default port 2379, and uses https if a PEM
@@ -111,9 +119,9 @@ KHO_API void kho_options_destroy(struct kho_options *options);
  * The options remember the first error, and opening a client with them returns it. A program may
  * therefore set several options and check only the open call. */
 KHO_API int kho_options_set(struct kho_options *options, const char *name, const char *value);
-/* Sets the options cluster and certs, unless they are set already, from the environment variables
- * KHO_CLUSTER and KHO_CERTS. An empty variable counts as unset. Returns like kho_options_set, and
- * -EINVAL if the cluster is still unknown. */
+/* Sets the options cluster, certs and relay, unless they are set already, from the environment
+ * variables KHO_CLUSTER, KHO_CERTS and KHO_RELAY. An empty variable counts as unset. Returns like
+ * kho_options_set, and -EINVAL if the cluster is still unknown. */
 KHO_API int kho_options_use_environment(struct kho_options *options);
 /* Returns a sentence that explains why no client can be opened with these options, or NULL if one
  * can. The sentence names the option and the remedy, and is valid until the options change. */

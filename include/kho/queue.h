@@ -40,7 +40,19 @@
  * write in the other line may have one of its keys, and has yet to be submitted again. An erasure
  * of groups may have any key of its collection. A delete that waits for such a write holds up no
  * other delete. The line of the deletes also takes the requests that connect, list or create
- * collections, or advance a receipt. */
+ * collections, or advance a receipt.
+ *
+ * The host relay. With the option relay, the client runs in another process, and serves other
+ * queues too. The guarantees stay the same, with these differences:
+ * - inflight_bytes_max is at most 4 MiB, so that one queue cannot crowd out the others.
+ * - The counters and the events are those of the shared client.
+ * - A flush also waits for the other queues' earlier writes, and can fail because of them.
+ * - Closing does not wait for lagging replicas, because the relay goes on sending to them.
+ * - If the relay is stopped, a request ends about 100 ms after its deadline or its cancellation.
+ * - If the relay dies, a write that it has proposed ends in doubt, with its token. Other requests
+ *   are repeated in a new relay, except for these, which fail with KHO_EUNAVAILABLE: an erasure,
+ *   the creation of a collection, a write that a later one has passed, and the first flush that
+ *   covers earlier writes. A feed continues, but all further pages of a scan fail with -ESTALE. */
 #ifndef KHO_QUEUE_H
 #define KHO_QUEUE_H
 

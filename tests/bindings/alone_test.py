@@ -32,7 +32,7 @@ def without_libraries(*command, **options):
     return run("unshare", "--mount", "sh", "-ec", hide + 'exec "$@"', "sh", *command, **options)
 
 
-def test_wheel_and_jar_work_without_libkho(bindings, clusters, settings):
+def test_wheel_and_jar_work_without_libkho(bindings, clusters, settings, client_mode):
     bindings.script("python")
     if os.geteuid() != 0 or not shutil.which("patchelf"):
         pytest.skip("it needs root and the tools of tests/lib/install-deps --packages")

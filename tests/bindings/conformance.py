@@ -146,7 +146,7 @@ class Step:
         if self.call == "open":
             certs = self.step["certs"].get(self.step.get("as", "service"))
             return ["open", self.step["cluster"], *([f"certs={certs}"] if certs else []),
-                    *(option.replace("{pki}", path("pki")) for option in self.argument)]
+                    *(option.replace("{pki}", path("pki")).replace("{me}", self.text("{me}")) for option in self.argument)]
         if self.call in ("close", "flush", "collections", "counters"):
             return [self.call]
         if self.call == "create":

@@ -22,7 +22,7 @@ def assert_conformance(clusters, drivers):
 
 
 @pytest.mark.slow
-def test_c_client_conforms(clusters):
+def test_c_client_conforms(clusters, client_mode):
     """This test needs no other runtime, so it also runs under sanitizers."""
     assert_conformance(clusters, [Driver(name, "c", C_DRIVER) for name in ("c0", "c1")])
 
@@ -31,7 +31,8 @@ def test_c_client_conforms(clusters):
 @pytest.mark.unsanitized
 @pytest.mark.timeout(1200)  # It may have to build all languages.
 @pytest.mark.lengthy
-def test_clients_conform_together(clusters, bindings, settings):
+@pytest.mark.parametrize("client_mode", ["own", pytest.param("relayed", marks=pytest.mark.slow)], indirect=True)
+def test_clients_conform_together(clusters, bindings, settings, client_mode):
     """If a language is missing, the others must still pass before the test counts as skipped."""
     drivers, missing = [], set()
     for i, name in enumerate(settings(drivers=",".join(["c", *BINDINGS])).drivers.split(",")):

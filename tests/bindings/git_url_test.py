@@ -64,7 +64,8 @@ def test_cmake(published):
     run("cmake", "--build", path("build"), "-j2", within=600)
     assert run(path("build/service")).text == VERSION + "\n"
     run("cmake", "--install", path("build"), "--prefix", path("usr"))
-    assert sorted(name for _, _, names in os.walk(path("usr")) for name in names) == ["libkho.so.1", "libkho.so.1.0.0"]
+    assert sorted(name for _, _, names in os.walk(path("usr")) for name in names) == [
+        "kho-relay", "libkho.so.1", "libkho.so.1.0.0"]
 
 
 def test_pip(published, python, clusters):

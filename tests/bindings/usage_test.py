@@ -37,7 +37,8 @@ def test_example_can_run_twice(script, clusters):
 
 @pytest.mark.unsanitized
 @pytest.mark.lengthy
-def test_binding_passes_its_own_tests(script, clusters):
+@pytest.mark.parametrize("client_mode", ["own", pytest.param("relayed", marks=pytest.mark.slow)], indirect=True)
+def test_binding_passes_its_own_tests(script, clusters, client_mode):
     """The tests create collections, so they run as an admin."""
     cluster = clusters.local(None)
     pids = " ".join(str(cluster.pid(name)) for name in cluster.names)
@@ -66,7 +67,7 @@ def test_binding_uses_the_environment_and_the_versions_of_the_command_line(scrip
 
 @pytest.mark.unsanitized
 @pytest.mark.lengthy
-def test_each_call_names_its_own_actor_in_the_audit_log(script, language, clusters):
+def test_each_call_names_its_own_actor_in_the_audit_log(script, language, clusters, client_mode):
     cluster = clusters.local("notes")
     cluster.grant(cluster.SERVICE, "notes", "list,write,erase")
     notes, key = b"notes".hex(), b"k".hex()

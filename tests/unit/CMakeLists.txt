@@ -29,7 +29,7 @@ endif()
 add_library(kho_test_driver STATIC $<TARGET_OBJECTS:kho_driver>)
 target_link_libraries(kho_test_driver PUBLIC kho_client_core kho_security PkgConfig::UV
   PkgConfig::JANSSON Threads::Threads)
-foreach(name certs net resolver etcd_json named_options map_view preview_memory)
+foreach(name certs net resolver etcd_json named_options map_view preview_memory relay_channel)
   target_link_libraries(unit_${name}_test PRIVATE kho_test_driver)
 endforeach()
 foreach(name io_engine disk datadir capacity tls_handshake wait_policy)
@@ -62,6 +62,13 @@ set_property(TEST unit.api_test unit.completion_queue_test unit.queue_backpressu
 # These tests have deadlines on the real clock, so the quick tier leaves them out.
 set_property(TEST unit.api_test unit.completion_queue_test unit.queue_backpressure_test
   unit.net_test APPEND PROPERTY LABELS realtime)
+
+# The queue's tests run again with a host relay.
+foreach(name completion_queue queue_backpressure)
+  kho_cpu_limited_test(unit.${name}_relayed_test unit 120 unit_${name}_test)
+  set_property(TEST unit.${name}_relayed_test APPEND PROPERTY LABELS threads realtime)
+  set_property(TEST unit.${name}_relayed_test APPEND PROPERTY ENVIRONMENT KHO_TEST_RELAY=$<TARGET_FILE:kho-relay>)
+endforeach()
 
 # This test also covers the node table that the CLI prints.
 target_link_libraries(unit_status_test PRIVATE kho_commands)

@@ -73,8 +73,8 @@ const (
 
 // Open connects to a cluster and waits for its map. cluster lists seed addresses, as in
 // "HOST:PORT,HOST:PORT", and one reachable seed is enough. If it is empty, KHO_CLUSTER applies, and
-// KHO_CERTS is the default of the option "certs". The context applies only to this call. The caller
-// must close the client.
+// KHO_CERTS and KHO_RELAY are the defaults of the options "certs" and "relay". The context applies
+// only to this call. The caller must close the client.
 //
 // The error is [ErrLibrary] if libkho cannot be loaded, and [ErrInvalid] for a wrong option.
 // Otherwise it explains why no seed could be used.

@@ -8,6 +8,7 @@
 #include <errno.h>
 #include <stdarg.h>
 #include <string.h>
+#include <unistd.h>
 
 #include <internal/base/address.h>
 #include <internal/base/base.h>
@@ -70,6 +71,19 @@ static const char *parse_actor(struct setting *s)
 {
     if (!label_actor_valid(s->text))
         return "an actor has at most 255 bytes of UTF-8, and no control characters";
+    return parse_text(s);
+}
+
+static const char *parse_relay(struct setting *s)
+{
+    if (strcmp(s->text, "on") != 0 && strcmp(s->text, "off") != 0 && s->text[0] != '/')
+        return "write 'on', 'off' or the absolute path of kho-relay";
+    return parse_text(s);
+}
+
+/* It differs from parse_text() only for options_export(). */
+static const char *parse_path(struct setting *s)
+{
     return parse_text(s);
 }
 
@@ -171,12 +185,13 @@ static const struct option {
     OPTION(refuse_objects, parse_on_or_off),
     OPTION(compress_min, parse_value_size_or_off),
     OPTION(zone, parse_zone),
+    OPTION(relay, parse_relay),
     OPTION(etcd, parse_etcd),
     OPTION(etcd_user, parse_text),
-    OPTION(etcd_password, parse_text),
-    OPTION(etcd_ca, parse_text),
-    OPTION(etcd_cert, parse_text),
-    OPTION(etcd_key, parse_text),
+    OPTION(etcd_ca, parse_path),
+    OPTION(etcd_cert, parse_path),
+    OPTION(etcd_key, parse_path),
+    OPTION(etcd_password, parse_text), /* options_export() needs it last */
 };
 
 struct kho_options {
@@ -347,6 +362,8 @@ int kho_options_use_environment(struct kho_options *options)
                              "set KHO_CLUSTER");
     if (error == 0 && options->values.certs == NULL)
         error = options_set_from(options, "certs", "KHO_CERTS");
+    if (error == 0 && options->values.relay == NULL)
+        error = options_set_from(options, "relay", "KHO_RELAY");
     return error;
 }
 
@@ -396,6 +413,32 @@ int options_resolve(const struct kho_options *options, struct client_options *re
     if (kho_options_error(options) != NULL)
         return options->error != 0 ? options->error : -EINVAL;
     *ret = options->values;
+    return 0;
+}
+
+int options_export(const struct kho_options *options, struct relay_settings *ret)
+{
+    ret->len = 0;
+    for (size_t i = 0; i < KHO_COUNT_OF(OPTIONS); i++) {
+        const char *value = options->texts[i];
+        ret->public_len = ret->len;
+        if (OPTIONS[i].parse == NULL && options->values.certs != NULL)
+            value = options->certs.directory;
+        if (value == NULL || OPTIONS[i].parse == parse_relay)
+            continue;
+
+        char base[PATH_MAX] = "";
+        bool is_relative = OPTIONS[i].parse == parse_path && value[0] != '/';
+        if (is_relative && getcwd(base, sizeof base) == NULL)
+            return -errno;
+
+        size_t room = sizeof ret->pairs - 2 - ret->len;
+        size_t len = (size_t)snprintf(ret->pairs + ret->len, room, "%s%c%s%s%s", OPTIONS[i].name,
+                                      '\0', base, is_relative ? "/" : "", value);
+        if (len >= room)
+            return -E2BIG;
+        ret->len += (uint32_t)len + 1;
+    }
     return 0;
 }
 

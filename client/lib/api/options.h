@@ -5,6 +5,7 @@
 #include <stdbool.h>
 
 #include "client/lib/base/options.h"
+#include "client/lib/host_relay/rendezvous.h"
 
 /* Sets every option to its default. The default heap uses malloc() and free(). */
 void options_defaults(struct client_options *ret);
@@ -16,5 +17,9 @@ int options_resolve(const struct kho_options *options, struct client_options *re
 /* Like options_resolve(), but takes only the certificate, and the defaults for
  * everything else. NULL is allowed. Returns 0 or the first error of kho_options_set. */
 int options_resolve_identity(const struct kho_options *options, struct client_options *ret);
+
+/* Stores the options that are set, except for `relay`, in the form in which a host relay gets them.
+ * Their paths become absolute. Returns 0, -E2BIG, or -errno if the working directory is unknown. */
+int options_export(const struct kho_options *options, struct relay_settings *ret);
 
 #endif

@@ -4,7 +4,8 @@
  * kho_queue_submit() reserves room under the lock, copies the request outside it, and hands the
  * ticket to the client's thread (queue_thread.c). That thread collects all accepted tickets at
  * once, and publishes all tickets that end in one step at once. A busy queue therefore makes only a
- * few system calls per batch, and none per request.
+ * few system calls per batch, and none per request. With the option relay, queue_relay.c takes the
+ * place of that thread.
  *
  * A program usually answers a burst of completions with a burst of requests. If the first of them
  * woke the client's thread, the burst would break into many small frames and commits. After it has
@@ -33,6 +34,7 @@
 
 #include "client/lib/api/options.h"
 #include "client/lib/api/queue_internal.h"
+#include "client/lib/api/queue_relay.h"
 #include "client/lib/io/os.h"
 
 enum {
@@ -69,6 +71,8 @@ static void unlock(struct kho_queue *q)
     q->wake_written |= wake;
     q->ready_written |= ready;
     pthread_mutex_unlock(&q->lock);
+    if (q->hosted)
+        return;
     if (wake)
         eventfd_write(q->wake_fd, 1);
     if (ready)
@@ -188,8 +192,11 @@ static bool ticket_await(struct kho_queue *q, struct ticket *ticket, const struc
     pthread_cond_t announced;
     condition_init_monotonic(&announced);
 
+    bool attends = q->relay != NULL && ticket->state == TICKET_ACCEPTED;
     ticket->waiter = &announced;
     unlock(q); /* unlike the wait below, unlock() also wakes the threads that have new work */
+    if (attends)
+        queue_relay_attend(q, ticket->tag, until);
     lock(q);
 
     int error = 0;
@@ -436,7 +443,10 @@ static void submit_accept(struct kho_queue *q, struct ticket *ticket)
     if (ticket->cancelled)
         queue_push(&q->cancelled, &ticket->cancel_link);
     q->burst_expected -= q->burst_expected > 0;
-    q->wake_wanted |= q->burst_expected == 0 || ticket->private;
+
+    /* With a relay, kho_queue_submit() itself sends the ticket. */
+    q->wake_wanted |=
+        q->relay != NULL ? ticket->tag == 0 : q->burst_expected == 0 || ticket->private;
 
     /* The client starts the accepted tickets in order, so later writes of these keys may follow. */
     if (!queue_empty(&ticket->order_link)) {
@@ -483,6 +493,9 @@ int kho_queue_submit(struct kho_queue *q, const struct kho_request *request)
         lines_advance(q);
     }
     unlock(q);
+
+    if (status == 0 && q->relay != NULL)
+        queue_relay_send(q);
     return status;
 }
 
@@ -528,10 +541,6 @@ void kho_queue_scan_close(struct kho_queue *q, uint64_t scan)
 void queue_collect_work(struct kho_queue *q, struct queue_work *ret_work)
 {
     uint64_t now_ns = os_now().mono_ns;
-    eventfd_t count;
-
-    /* Reset the descriptor before taking the work, so that no wake-up for later work is lost. */
-    eventfd_read(q->wake_fd, &count);
     queue_init(&ret_work->accepted);
     queue_init(&ret_work->cancelled);
 
@@ -547,6 +556,16 @@ void queue_collect_work(struct kho_queue *q, struct queue_work *ret_work)
     ret_work->shutting_down = q->shutting_down;
     q->wake_wanted = q->wake_written = false;
     unlock(q);
+}
+
+struct ticket *queue_find_accepted(struct kho_queue *q, uint64_t tag)
+{
+    lock(q);
+    struct ticket *ticket = *table_find(q, tag);
+    if (ticket != NULL && ticket->state != TICKET_ACCEPTED)
+        ticket = NULL;
+    unlock(q);
+    return ticket;
 }
 
 void queue_end_burst(struct kho_queue *q)
@@ -648,7 +667,7 @@ static int take_available(struct kho_queue *q, struct kho_completion *ret, int c
 
     /* The descriptor is written outside the lock, so it can be readable although `ready_written` is
      * false. Reading it whenever nothing remains keeps a poller from spinning. */
-    if (!is_ready(q)) {
+    if (!is_ready(q) && !q->hosted) {
         eventfd_t written;
         eventfd_read(q->ready_fd, &written);
         q->ready_written = false;
@@ -735,7 +754,21 @@ static void queue_free(struct kho_queue *q)
     os_release(&heap, q);
 }
 
-int kho_queue_open(const struct kho_options *options, struct kho_queue **ret_queue)
+static int queue_start(struct kho_queue *q, const struct kho_options *options,
+                       struct client_options *resolved)
+{
+    if (!table_resize(q, BUCKET_BITS_MIN))
+        return -ENOMEM;
+    if (q->hosted)
+        q->bytes_max = resolved->inflight_bytes_max = INT64_MAX;
+
+    /* A rate applies to one client, and makes calls outlast their deadlines. */
+    bool is_relayed =
+        resolved->relay != NULL && strcmp(resolved->relay, "off") != 0 && resolved->bulk_rate == 0;
+    return is_relayed ? queue_relay_start(q, options, resolved) : queue_thread_start(q, resolved);
+}
+
+static int queue_open(const struct kho_options *options, bool hosted, struct kho_queue **ret_queue)
 {
     struct client_options resolved;
     int error = ret_queue != NULL ? options_resolve(options, &resolved) : -EINVAL;
@@ -747,6 +780,7 @@ int kho_queue_open(const struct kho_options *options, struct kho_queue **ret_que
         return -ENOMEM;
     *q = (struct kho_queue){.heap = resolved.heap,
                             .forks = os_forks(),
+                            .hosted = hosted,
                             .deadline_ms = resolved.deadline_ms,
                             .bytes_max = resolved.inflight_bytes_max,
                             .lock = PTHREAD_MUTEX_INITIALIZER,
@@ -761,10 +795,7 @@ int kho_queue_open(const struct kho_options *options, struct kho_queue **ret_que
 
     q->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     q->ready_fd = q->wake_fd >= 0 ? eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK) : -1;
-    if (q->ready_fd < 0)
-        error = -errno;
-    else
-        error = table_resize(q, BUCKET_BITS_MIN) ? queue_thread_start(q, &resolved) : -ENOMEM;
+    error = q->ready_fd >= 0 ? queue_start(q, options, &resolved) : -errno;
     if (error != 0) {
         queue_free(q);
         return error;
@@ -772,6 +803,16 @@ int kho_queue_open(const struct kho_options *options, struct kho_queue **ret_que
 
     *ret_queue = q;
     return 0;
+}
+
+int kho_queue_open(const struct kho_options *options, struct kho_queue **ret_queue)
+{
+    return queue_open(options, false, ret_queue);
+}
+
+int queue_open_hosted(const struct kho_options *options, struct kho_queue **ret_queue)
+{
+    return queue_open(options, true, ret_queue);
 }
 
 void kho_queue_shutdown(struct kho_queue *q)
@@ -789,6 +830,9 @@ void kho_queue_destroy(struct kho_queue *q)
     if (!usable(q))
         return;
     kho_queue_shutdown(q);
-    queue_thread_join(q);
+    if (q->relay != NULL)
+        queue_relay_join(q);
+    else
+        queue_thread_join(q);
     queue_free(q);
 }

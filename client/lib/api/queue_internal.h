@@ -46,6 +46,9 @@ struct kho_queue {
     int wake_fd;  /* an eventfd that wakes the client's thread */
     int ready_fd; /* the eventfd of kho_queue_fd */
 
+    bool hosted; /* see queue_open_hosted() */
+
+    struct queue_relay *relay; /* if this is set, the queue has no client, and `thread` is unused */
     struct queue_thread thread;
 
     /* The lock protects the remaining members. */
@@ -87,21 +90,33 @@ struct queue_work {
 
 /* Ends the tickets that have missed their deadline while waiting to be accepted, and moves the
  * pending work to `ret_work`. The thread must empty both of its lists before it calls
- * queue_publish(). */
+ * queue_publish(). After a wake-up, it must first read `wake_fd`, or the next one could be lost. */
 void queue_collect_work(struct kho_queue *q, struct queue_work *ret_work);
 /* Releases the bytes that the `ended` tickets reserved, and publishes their completions. Returns 0,
  * or the number of new requests that must now arrive before the client's thread is woken. If it is
  * not 0, the thread must soon call queue_end_burst() and queue_collect_work() on its own. */
 size_t queue_publish(struct kho_queue *q, struct queue *ended);
+/* Returns the ticket with this tag if it is in the state TICKET_ACCEPTED, and otherwise NULL. */
+struct ticket *queue_find_accepted(struct kho_queue *q, uint64_t tag);
 /* Ends the wait for a burst of requests, so that each request wakes the client's thread again. */
 void queue_end_burst(struct kho_queue *q);
 /* Reports that the client has closed. */
 void queue_publish_closed(struct kho_queue *q);
 
+/* Works like kho_queue_open for the host relay, which is the client's thread itself. The queue has
+ * no limit on the bytes in flight, and signals no descriptor. The caller runs `thread.loop`, calls
+ * queue_thread_work() after the queue's other functions, and takes the completions before each
+ * poll. After a shutdown, it runs the loop to its end, and then destroys the queue. */
+int queue_open_hosted(const struct kho_options *options, struct kho_queue **ret_queue);
+
 /* --- queue_thread.c --------------------------------------------------------------------------- */
 
 /* Opens the client and starts its thread. After an error, `q->thread` needs no cleanup. */
 int queue_thread_start(struct kho_queue *q, const struct client_options *options);
+/* In the client's thread: starts and cancels the tickets that are waiting for that. */
+void queue_thread_work(struct kho_queue *q);
+/* In the client's thread: closes the scans and feeds with the numbers `first` to `first + more`. */
+void queue_thread_close_scans(struct kho_queue *q, uint64_t first, uint64_t more);
 /* Waits for the thread, which ends once the queue has been shut down and the client has closed. */
 void queue_thread_join(struct kho_queue *q);
 

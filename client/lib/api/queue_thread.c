@@ -10,6 +10,7 @@
  * error. */
 #include <errno.h>
 #include <fcntl.h>
+#include <sys/eventfd.h>
 #include <unistd.h>
 
 #include <internal/api/event.h>
@@ -337,6 +338,15 @@ static void scan_close(struct kho_queue *q, struct open_scan *open)
     os_release(&q->heap, open);
 }
 
+void queue_thread_close_scans(struct kho_queue *q, uint64_t first, uint64_t more)
+{
+    QUEUE_FOREACH_SAFE (link, &q->thread.scans) {
+        struct open_scan *open = KHO_CONTAINER_OF(link, struct open_scan, link);
+        if (open->number - first <= more)
+            scan_close(q, open);
+    }
+}
+
 /* --- Collections and counters ----------------------------------------------------------------- */
 
 static bool collection_is_wanted(const struct ticket *ticket, const struct kho *client,
@@ -644,15 +654,14 @@ static void on_closed(struct kho *client, int status, void *arg)
     (void)client;
     (void)status;
     KHO_ASSERT(queue_empty(&q->thread.ended) && queue_empty(&q->thread.paused));
-    QUEUE_FOREACH_SAFE (link, &q->thread.scans)
-        scan_close(q, KHO_CONTAINER_OF(link, struct open_scan, link));
+    queue_thread_close_scans(q, 0, UINT64_MAX);
     thread_close_handles(&q->thread);
     queue_publish_closed(q);
 }
 
 static void on_timer(uv_timer_t *timer);
 
-static void thread_work(struct kho_queue *q)
+void queue_thread_work(struct kho_queue *q)
 {
     struct queue_thread *thread = &q->thread;
     struct queue_work work;
@@ -691,20 +700,23 @@ static void on_pause_timer(uv_timer_t *timer)
 
 static void on_timer(uv_timer_t *timer)
 {
-    thread_work(timer->data);
+    queue_thread_work(timer->data);
 }
 
 static void on_burst_timer(uv_timer_t *timer)
 {
     queue_end_burst(timer->data);
-    thread_work(timer->data);
+    queue_thread_work(timer->data);
 }
 
 static void on_wake(uv_poll_t *wake, int status, int events)
 {
+    struct kho_queue *q = wake->data;
+    eventfd_t count;
     (void)status;
     (void)events;
-    thread_work(wake->data);
+    eventfd_read(q->wake_fd, &count);
+    queue_thread_work(q);
 }
 
 static void thread_run(void *arg)
@@ -772,7 +784,7 @@ int queue_thread_start(struct kho_queue *q, const struct client_options *options
     if (error == 0) {
         thread->client->delivered = (struct callback){.done = on_delivered, .arg = q};
         kho_on_event(thread->client, on_event, q);
-        error = os_thread_create(&thread->id, thread_run, q);
+        error = q->hosted ? 0 : os_thread_create(&thread->id, thread_run, q);
     }
 
     /* libuv closes handles asynchronously, so the loop must run before it can be closed. */
@@ -787,6 +799,7 @@ int queue_thread_start(struct kho_queue *q, const struct client_options *options
 
 void queue_thread_join(struct kho_queue *q)
 {
-    uv_thread_join(&q->thread.id);
+    if (!q->hosted)
+        uv_thread_join(&q->thread.id);
     uv_loop_close(&q->thread.loop);
 }

@@ -60,6 +60,15 @@ const char *completion_copy_text(struct kho_completion *completion, const struct
     return copy != NULL ? memcpy(copy, text, size) : NULL;
 }
 
+bool completion_adopt(struct kho_completion *completion, const struct kho_heap *heap,
+                      void *allocation)
+{
+    if (completion_allocate(completion, heap, 0) == NULL)
+        return false;
+    ((struct block *)completion->memory)->adopted = allocation;
+    return true;
+}
+
 /* Frees the memory of the latest completion_allocate(). */
 static void completion_release_block(struct kho_completion *completion)
 {

@@ -59,6 +59,14 @@ struct ticket {
     kho_call_id call;
     uint64_t pause_ns;  /* the latest pause of KHO_REQUEST_RESOLVE, or 0 before the first one */
     uint64_t resume_ns; /* when that pause ends, or 0 if it has ended */
+    struct {            /* for queue_relay.c, which keeps the request's id in `call` */
+        struct relayed_scan *scan;
+        uint64_t due_ns;     /* when the worker gives the request up */
+        uint64_t flushed_id; /* the worker's, when it accepted the request */
+        uint32_t slot;       /* the first of a write's slots in the journal, while it is sent */
+        bool is_sent, is_cancelled;
+        bool is_resolving; /* a dead relay has left the write in doubt; the item has that token */
+    } relayed;
     struct kho_completion completion;
     /* `input` points here if the request fits. That saves an allocation, which would be slow to
      * free in another thread. */
@@ -100,5 +108,8 @@ void *completion_allocate(struct kho_completion *completion, const struct kho_he
                           size_t size);
 const char *completion_copy_text(struct kho_completion *completion, const struct kho_heap *heap,
                                  const char *text);
+/* Makes kho_completions_release free `allocation` too. Returns false if memory runs out. */
+bool completion_adopt(struct kho_completion *completion, const struct kho_heap *heap,
+                      void *allocation);
 
 #endif

@@ -36,6 +36,7 @@ struct client_options {
     uint32_t copy_into_live, refuse_objects; /* UINT32_MAX means "off" */
     struct kho_lane lane;
     const char *zone;
+    const char *relay;         /* for a completion queue */
     const struct certs *certs; /* for the driver; NULL if the client has no certificate */
     /* The client's keys, or NULL. They are borrowed until client_set_crypto() replaces them. */
     const struct crypto *crypto;

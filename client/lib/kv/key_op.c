@@ -352,6 +352,11 @@ static void advance_proposing(struct client *client, struct key_op *key_op, stru
 static void transition_to_proposing(struct client *client, struct key_op *key_op,
                                     struct kho_now now)
 {
+    if (client->may_propose != NULL && !doubt_announce_proposal(client, key_op)) {
+        key_op_abort(client, key_op, KHO_ECANCELED);
+        return;
+    }
+
     transition(client, key_op, KEY_OP_PROPOSING);
     if (ballot_of(key_op)->kind == BALLOT_WRITE) {
         doubt_note_proposal(client, key_op);

@@ -204,6 +204,7 @@ static void run_open(void)
     struct kho_options *options = kho_options_create();
     clients_close();
     kho_options_set(options, "cluster", read_word());
+    kho_options_set(options, "relay", getenv("KHO_RELAY"));
     while (unread != NULL) {
         char *value = read_word();
         const char *name = strsep(&value, "=");

@@ -41,7 +41,8 @@ func TestContextEndsCallInFlight(t *testing.T) {
 		return errorOf(client.Get(ctx, collection, key))
 	}), context.Canceled, kho.ErrCanceled)
 	expect(t, interrupt(func(ctx context.Context) error {
-		return errorOf(kho.Open(ctx, cluster, certs))
+		// With the usual options, it could share a host relay that is already connected.
+		return errorOf(kho.Open(ctx, cluster, certs, kho.WithOption("actor", "new")))
 	}), context.Canceled)
 
 	ctx, cancel := context.WithTimeout(background, 50*time.Millisecond)

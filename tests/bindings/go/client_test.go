@@ -178,7 +178,8 @@ func TestBackpressureDelaysCalls(t *testing.T) {
 // The log function blocks while the client opens and works, and then closes that client.
 func TestLogMayBlockAndUseTheClient(t *testing.T) {
 	clients, events := make(chan *kho.Client, 1), make(chan kho.Event, 1)
-	client, _ := setUp(t, kho.WithLog(func(event kho.Event) {
+	// With the usual options, it could share a host relay that has already reported its map.
+	client, _ := setUp(t, kho.WithOption("actor", "log"), kho.WithLog(func(event kho.Event) {
 		if client, first := <-clients; first {
 			client.Close()
 			events <- event

@@ -617,7 +617,8 @@ final class ClientTest {
     private static void events() {
         var records = new ConcurrentLinkedQueue<LogRecord>();
         LOGGER.setFilter(records::add);
-        try (Client own = open(Map.of())) {
+        // With the same options, it could share a host relay that has already reported this event.
+        try (Client own = open(Map.of("actor", "events"))) {
             own.put(COLLECTION, KEY, VALUE);
             Client hasty = own.withDeadline(Duration.ofMillis(100));
             withNodesStopped(() -> eventually("a write in doubt is logged as an error", () -> {

@@ -11,7 +11,7 @@ pytestmark = pytest.mark.threads
 
 
 @pytest.fixture
-def run_story(clusters):
+def run_story(clusters, client_mode):
     cluster = clusters.local()
     os.environ["KHO_CERTS"] = cluster.admin  # The program creates its collections.
     pids = [str(cluster.pid(name)) for name in cluster.names]
@@ -19,6 +19,7 @@ def run_story(clusters):
     return lambda story: say(run(program, cluster.seeds(), story, *pids, within=120).text)
 
 
+@pytest.mark.parametrize("client_mode", ["own", pytest.param("relayed", marks=pytest.mark.slow)], indirect=True)
 def test_scan_continues_after_failed_pages_and_returns_every_record_once(run_story):
     run_story("scan")
 
@@ -30,3 +31,8 @@ def test_flood_of_puts_succeeds_within_bounded_memory(run_story):
 
 def test_writes_that_other_threads_cancel_report_their_true_outcomes(run_story):
     run_story("cancel")
+
+
+@pytest.mark.parametrize("client_mode", ["relayed"], indirect=True)
+def test_writes_that_resolve_themselves_are_exact_while_the_host_relay_is_killed(run_story):
+    run_story("increment")

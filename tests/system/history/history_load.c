@@ -51,7 +51,7 @@ struct worker {
     uint64_t next_call_ns; /* with --rate, the earliest start of the next call */
 };
 
-static volatile sig_atomic_t stopped;
+static _Atomic int stopped;
 static void stop(int signal_number)
 {
     (void)signal_number;
@@ -285,6 +285,7 @@ int main(int argc, char **argv)
     kho_options_set(load.options, "cluster", cluster);
     kho_options_set(load.options, "certs", getenv("KHO_CERTS"));
     kho_options_set(load.options, "etcd", getenv("KHO_ETCD")); /* if set, the clients watch etcd */
+    kho_options_set(load.options, "relay", getenv("KHO_RELAY"));
     kho_options_set(load.options, "deadline_ms", deadline);
     load.next_op = 1;
     load.next_value = load.number << 40 | 1;

@@ -38,6 +38,7 @@ os.environ.pop("KHO_CLUSTER", None)
 os.environ.pop("KHO_ETCD", None)
 os.environ.pop("KHO_CERTS", None)
 os.environ.pop("KHO_ACTOR", None)
+os.environ.pop("KHO_RELAY", None)
 # Nor may it lead an HTTP client to a proxy, or an S3 client to a real account.
 for _name in list(os.environ):
     if _name.lower().endswith("_proxy") or _name.startswith("AWS_"):

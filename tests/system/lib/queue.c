@@ -1,6 +1,6 @@
 /* queue.c: the parts of queue_test.py that call libkho.
  *
- *   system_queue SEEDS scan|backpressure|cancel NODE-PID...
+ *   system_queue SEEDS scan|backpressure|cancel|increment NODE-PID...
  *
  * Each story creates a collection with its own name. A failed check ends the program with 1. */
 #include <malloc.h>
@@ -230,6 +230,72 @@ static void story_cancel(struct kho_blocking *client, struct kho_options *option
     CHECK(applied > 0 && applied < WRITES);
 }
 
+/* --- Increments stay exact while the host relay is killed ------------------------------------- */
+
+enum { KILLS = 12, INCREMENTS_PER_KILL = 30 };
+
+static struct {
+    struct kho_blocking *client;
+    atomic_uint_fast64_t last_key, total;
+    atomic_bool stop;
+} increments;
+
+/* Each put names the previous version, so a false verdict would make the next one fail. */
+static void *incrementer_main(void *arg)
+{
+    uint64_t key = ++increments.last_key, counter = 1;
+    struct kho_item item = {&key, KEY_SIZE, &counter, sizeof counter, .condition = KHO_IF_ABSENT};
+    const struct kho_request put = {.operation = KHO_OP_PUT,
+                                    .flags = KHO_REQUEST_RESOLVE,
+                                    .collection = collection,
+                                    .items = &item,
+                                    .count = 1};
+    struct kho_completion done;
+    (void)arg;
+    while (!increments.stop || counter == 1) {
+        int status = kho_blocking_call(increments.client, &put, &done);
+        CHECK(status == 0 || status == KHO_ENOTAPPLIED || status == KHO_EUNAVAILABLE);
+        if (status == 0) {
+            item.condition = KHO_IF_VERSION;
+            item.version = done.records->version;
+            counter++;
+            increments.total++;
+        }
+        kho_completions_release(&done, 1);
+    }
+
+    item = (struct kho_item){.key = &key, .key_len = KEY_SIZE};
+    CHECK(kho_blocking_get(increments.client, collection, &item, 0, &done) == 0);
+    CHECK(kho_load64(done.records->value) == counter - 1);
+    kho_completions_release(&done, 1);
+    return NULL;
+}
+
+static void story_increment(struct kho_blocking *client)
+{
+    pthread_t threads[WRITERS];
+    increments.client = client;
+    for (int i = 0; i < WRITERS; i++)
+        CHECK(pthread_create(&threads[i], NULL, incrementer_main, NULL) == 0);
+
+    for (int i = 0; i < KILLS; i++) {
+        struct kho_completion done;
+        for (uint64_t goal = increments.total + INCREMENTS_PER_KILL; increments.total < goal;)
+            usleep(1000);
+        CHECK(kho_blocking_call(client, &(struct kho_request){.operation = KHO_OP_COUNTERS},
+                                &done) == 0);
+        const struct kho_counter *pid = &done.counters[done.count - 2];
+        CHECK(strcmp(pid->name, "relay.pid") == 0);
+        kill((pid_t)pid->value, SIGKILL);
+        kho_completions_release(&done, 1);
+    }
+
+    increments.stop = true;
+    for (int i = 0; i < WRITERS; i++)
+        pthread_join(threads[i], NULL);
+    printf("%llu increments, %d kills\n", (unsigned long long)increments.total, KILLS);
+}
+
 /* Creates the story's collection with a quota that no story reaches, and checks that it is set. */
 static void create_collection(struct kho_blocking *client)
 {
@@ -253,7 +319,8 @@ int main(int argc, char **argv)
     struct kho_blocking *client;
     struct kho_random random;
     if (argc < 4) {
-        fprintf(stderr, "usage: system_queue SEEDS scan|backpressure|cancel NODE-PID...\n");
+        fprintf(stderr,
+                "usage: system_queue SEEDS scan|backpressure|cancel|increment NODE-PID...\n");
         return 2;
     }
     collection = argv[2];
@@ -264,6 +331,7 @@ int main(int argc, char **argv)
     struct kho_options *options = kho_options_create();
     kho_options_set(options, "cluster", argv[1]);
     kho_options_set(options, "certs", getenv("KHO_CERTS"));
+    kho_options_set(options, "relay", getenv("KHO_RELAY"));
     kho_options_set(options, "deadline_ms", "120000");
     kho_options_set(options, "unavailable_after_ms", "120000");
     CHECK(kho_blocking_open(options, &client) == 0);
@@ -272,6 +340,8 @@ int main(int argc, char **argv)
         story_scan(client);
     else if (strcmp(collection, "backpressure") == 0)
         story_backpressure(options);
+    else if (strcmp(collection, "increment") == 0)
+        story_increment(client);
     else
         story_cancel(client, options);
     kho_blocking_close(client);

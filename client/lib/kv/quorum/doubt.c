@@ -33,6 +33,32 @@ void doubt_note_proposal(struct client *client, struct key_op *key_op)
     client->has_written = true;
 }
 
+bool doubt_announce_proposal(const struct client *client, const struct key_op *key_op)
+{
+    const struct kv_call *call = key_op->call;
+    if (ballot_of(key_op)->kind != BALLOT_WRITE || call->internal_end != NULL)
+        return true;
+
+    /* This is the key op as it will be in the proposal. A read may have replaced its record. */
+    struct key_op proposed = *key_op;
+    if (writer_of(key_op)->own_saved) {
+        proposed.record.flags = writer_of(key_op)->own.flags;
+        proposed.record.hash = writer_of(key_op)->own.hash;
+    }
+    proposed.record.version = ballot_of(key_op)->version;
+    proposed.ballot_epoch = (uint32_t)client->map.epoch;
+    proposed.ballot_scope = doubt_scope(client, key_op);
+
+    struct key_condition condition = key_op_condition(key_op);
+    struct version origin =
+        condition.kind == KHO_IF_NEWER ? condition.version : proposed.record.version;
+    struct kho_result doubt = {.version = {origin.counter, origin.writer},
+                               .key = proposed.record.key,
+                               .key_len = proposed.record.key_len};
+    token_make(&proposed, &doubt.token);
+    return client->may_propose(call->call.done.context, key_op->index, &doubt);
+}
+
 /* Returns true if this refusal proves that the replica did not store the write. A disk failure does
  * not prove it, because the record may have reached the disk and reappear when the node restarts.
  * Neither does an error that is not listed here. */

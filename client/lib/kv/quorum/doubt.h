@@ -4,6 +4,9 @@
 
 #include "client/lib/kv/state/proposer.h"
 
+/* Passes the proposal that the key op is about to make to `client->may_propose`, if it is that of a
+ * caller's write. Returns false if it must not be made. */
+bool doubt_announce_proposal(const struct client *client, const struct key_op *key_op);
 /* Notes that the caller's record is about to be proposed. */
 void doubt_note_proposal(struct client *client, struct key_op *key_op);
 /* These note how a request with a proposal has ended. `status` is as in the key op's events. */

@@ -52,7 +52,8 @@ def connect(
 
     Args:
         cluster: The addresses of some nodes, as "HOST:PORT,HOST:PORT". The
-            default is KHO_CLUSTER, and that of the option certs is KHO_CERTS.
+            default is KHO_CLUSTER, and those of the options certs and relay
+            are KHO_CERTS and KHO_RELAY.
         timeout: The deadline for connecting, in seconds.
         options: The options of kho/options.h, such as deadline_ms=2000,
             inflight_bytes_max="16M" or zone="hanoi". A path may be an

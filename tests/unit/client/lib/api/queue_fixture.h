@@ -2,7 +2,9 @@
  *
  * The seed accepts connections and never responds. A request with a deadline of a day therefore
  * stays in flight until the test cancels it, so no test depends on timing. Each test must leave
- * nothing on the heap. tests/system/cli/queue_test.py covers what needs real nodes. */
+ * nothing on the heap. tests/system/cli/queue_test.py covers what needs real nodes.
+ *
+ * If KHO_TEST_RELAY names the program kho-relay, each queue uses a host relay. */
 #ifndef KHO_TESTS_UNIT_CLIENT_LIB_API_QUEUE_FIXTURE_H
 #define KHO_TESTS_UNIT_CLIENT_LIB_API_QUEUE_FIXTURE_H
 
@@ -16,6 +18,7 @@
 #include <errno.h>
 #include <poll.h>
 #include <pthread.h>
+#include <signal.h>
 #include <stdatomic.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
@@ -62,6 +65,18 @@ static inline void heap_release(void *memory, void *arg)
 
 /* --- Helpers ---------------------------------------------------------------------------------- */
 
+/* Makes the queue's host relay exit as soon as the queue has closed. */
+static inline void relay_dismiss(void)
+{
+    struct kho_completion done;
+    assert_int_equal(
+        kho_queue_call(queue, &(struct kho_request){.operation = KHO_OP_COUNTERS}, &done), 0);
+    const struct kho_counter *pid = &done.counters[done.count - 2];
+    assert_string_equal(pid->name, "relay.pid");
+    assert_int_equal(kill((pid_t)pid->value, SIGTERM), 0);
+    kho_completions_release(&done, 1);
+}
+
 /* If the test has an initial state, the seed refuses connections, so calls fail at once. */
 static inline int setup(void **state)
 {
@@ -78,9 +93,12 @@ static inline int setup(void **state)
     kho_options_set(options, "deadline_ms", "86400000");
     kho_options_set(options, "unavailable_after_ms", *state != NULL ? "1" : "86400000");
     kho_options_set(options, "inflight_bytes_max", "100000");
+    kho_options_set(options, "relay", getenv("KHO_TEST_RELAY"));
     kho_options_set_heap(options, &(struct kho_heap){heap_allocate, heap_release, NULL});
     int error = kho_queue_open(options, &queue);
     kho_options_destroy(options);
+    if (error == 0 && getenv("KHO_TEST_RELAY") != NULL)
+        relay_dismiss();
     return error;
 }
 

@@ -88,7 +88,8 @@ public final class Client implements AutoCloseable {
      * Connects to a cluster, and waits for its map until the default deadline.
      *
      * @param cluster the addresses of some nodes, as {@code "HOST:PORT,HOST:PORT"}. If it is empty,
-     *     {@code KHO_CLUSTER} applies. {@code KHO_CERTS} is the default of the option {@code certs}.
+     *     {@code KHO_CLUSTER} applies. {@code KHO_CERTS} and {@code KHO_RELAY} are the defaults of
+     *     the options {@code certs} and {@code relay}.
      * @param options the options in {@code kho/options.h}, such as {@code Map.of("zone", "north")}
      * @throws KhoException if an option is invalid ({@code EINVAL}), or if no node responds
      * @throws UnsatisfiedLinkError if libkho or JNA cannot be loaded

@@ -4,6 +4,13 @@ import com.sun.jna.Library;
 import com.sun.jna.Native;
 import com.sun.jna.NativeLibrary;
 import com.sun.jna.Platform;
+import java.io.IOException;
+import java.io.InputStream;
+import java.io.UncheckedIOException;
+import java.nio.file.Files;
+import java.nio.file.NoSuchFileException;
+import java.nio.file.Path;
+import java.nio.file.attribute.PosixFilePermissions;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
@@ -124,7 +131,11 @@ final class Libkho {
 
     private static final int RTLD_NOW = 2;
 
+    private static final String BUNDLED_DIRECTORY = "/kho/" + Platform.RESOURCE_PREFIX + "/";
+
     private static NativeLibrary library;
+    private static boolean isBundled;
+    private static Path bundledRelay;
 
     private Libkho() {}
 
@@ -145,8 +156,7 @@ final class Libkho {
         String chosen = System.getenv("KHO_LIBRARY");
         boolean isChosen = chosen != null && !chosen.isEmpty();
         String file = isChosen ? chosen : "libkho.so.1";
-        String directory = "/kho/" + Platform.RESOURCE_PREFIX + "/";
-        boolean isBundled = !isChosen && Libkho.class.getResource(directory + file) != null;
+        isBundled = !isChosen && Libkho.class.getResource(BUNDLED_DIRECTORY + file) != null;
 
         try {
             Native.getNativeSize(int.class); // JNA loads its own native library on its first use.
@@ -155,7 +165,7 @@ final class Libkho {
         }
 
         try {
-            NativeLibrary found = isBundled ? loadBundled(directory) : NativeLibrary.getInstance(file);
+            NativeLibrary found = isBundled ? loadBundled() : NativeLibrary.getInstance(file);
             Native.register(Libkho.class, found);
             library = found;
         } catch (UnsatisfiedLinkError cause) {
@@ -172,15 +182,55 @@ final class Libkho {
     }
 
     /** Loads the jar's libraries, and returns libkho. JNA copies each to a temporary file. */
-    private static NativeLibrary loadBundled(String directory) {
+    private static NativeLibrary loadBundled() {
         Map<String, ?> options = Map.of(Library.OPTION_OPEN_FLAGS, RTLD_NOW,
                 Library.OPTION_CLASSLOADER, Libkho.class.getClassLoader());
         // JNA unloads a library that is unreachable, so the list keeps them until libkho needs them.
         List<NativeLibrary> loaded = new ArrayList<>();
         for (String name : BUNDLED) {
-            loaded.add(NativeLibrary.getInstance(directory + name, options));
+            loaded.add(NativeLibrary.getInstance(BUNDLED_DIRECTORY + name, options));
         }
         return loaded.get(loaded.size() - 1);
+    }
+
+    /**
+     * Returns the value of the option relay that turns the host relay on. The jar's own relay must be
+     * a file, so this unpacks it with its libraries, which stay until the JVM exits.
+     */
+    static synchronized String relayOn() {
+        if (!isBundled) {
+            return "on";
+        }
+        if (bundledRelay != null && Files.exists(bundledRelay)) {
+            return bundledRelay.toString();
+        }
+
+        Path parent = Path.of(System.getProperty("jna.tmpdir", System.getProperty("java.io.tmpdir")));
+        try {
+            Path directory = Files.createTempDirectory(parent.toAbsolutePath(), "kho-");
+            directory.toFile().deleteOnExit();
+            Files.createDirectory(directory.resolve("kho")).toFile().deleteOnExit();
+            for (String name : BUNDLED.subList(0, BUNDLED.size() - 1)) {
+                unpack(name, directory);
+            }
+            bundledRelay = unpack("kho/kho-relay", directory);
+            return bundledRelay.toString();
+        } catch (IOException cause) {
+            throw new UncheckedIOException("cannot unpack the host relay into " + parent
+                    + "; set jna.tmpdir to a writable directory that allows programs", cause);
+        }
+    }
+
+    private static Path unpack(String name, Path directory) throws IOException {
+        Path file = directory.resolve(name);
+        file.toFile().deleteOnExit();
+        try (InputStream content = Libkho.class.getResourceAsStream(BUNDLED_DIRECTORY + name)) {
+            if (content == null) {
+                throw new NoSuchFileException(name, null, "the jar lacks it");
+            }
+            Files.copy(content, file);
+        }
+        return Files.setPosixFilePermissions(file, PosixFilePermissions.fromString("r-x------"));
     }
 
     static native String kho_strerror(int code);

@@ -65,6 +65,10 @@ final class NativeQueue {
             options.forEach((name, value) -> Libkho.kho_options_set(cOptions,
                     CMemory.encode(name, "an option's name"),
                     CMemory.encode(value, "the option " + name)));
+            if ("on".equals(options.getOrDefault("relay", System.getenv("KHO_RELAY")))) {
+                Libkho.kho_options_set(cOptions, CMemory.encode("relay", "an option's name"),
+                        CMemory.encode(Libkho.relayOn(), "the option relay"));
+            }
             Libkho.kho_options_use_environment(cOptions);
             int status = Libkho.kho_queue_open(cOptions, queue);
             if (status < 0) {

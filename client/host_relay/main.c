@@ -1,0 +1,131 @@
+/* main.c: kho-relay, the host relay. libkho starts it for the queues that have the option relay
+ * (<kho/options.h>), and nobody else needs to.
+ *
+ * It reads its order from the standard input (rendezvous.h), and reports there whether it could
+ * start. It must outlive the worker that has started it, so it first leaves that worker's process
+ * group, descriptors and working directory. It has no log, because its client's events go to the
+ * workers. */
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/resource.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "client/host_relay/server.h"
+
+/* An inherited descriptor could keep a service's port or pipe open after the service has exited. */
+static void descriptors_close(void)
+{
+    DIR *directory = opendir("/proc/self/fd");
+    for (struct dirent *entry; directory != NULL && (entry = readdir(directory)) != NULL;) {
+        int fd = (int)strtol(entry->d_name, NULL, 10);
+        if (fd > STDIN_FILENO && fd != dirfd(directory))
+            close(fd);
+    }
+    if (directory != NULL)
+        closedir(directory);
+    else
+        for (long fd = sysconf(_SC_OPEN_MAX) - 1; fd > STDIN_FILENO; fd--)
+            close((int)fd);
+}
+
+/* Returns 0 or -errno, and only in the detached process. */
+static int detach(void)
+{
+    pid_t child = fork();
+    if (child > 0)
+        _exit(0);
+
+    /* A process group keeps the terminal's signals away. A session would also get its own group in
+     * the scheduler, where the relay would preempt its workers, and so have smaller rounds. */
+    if (child < 0 || setpgid(0, 0) != 0 || chdir("/") != 0)
+        return -errno;
+
+    descriptors_close();
+    if (open("/dev/null", O_RDWR) != STDOUT_FILENO || dup(STDOUT_FILENO) != STDERR_FILENO)
+        return -errno;
+
+    /* A reload may send SIGHUP to all processes of a service. The starting thread has blocked all
+     * signals. */
+    sigset_t none;
+    signal(SIGHUP, SIG_IGN);
+    signal(SIGPIPE, SIG_IGN);
+    sigemptyset(&none);
+    sigprocmask(SIG_SETMASK, &none, NULL);
+
+    /* Each worker and each shard takes a descriptor. */
+    struct rlimit files;
+    if (getrlimit(RLIMIT_NOFILE, &files) == 0) {
+        files.rlim_cur = files.rlim_max;
+        setrlimit(RLIMIT_NOFILE, &files);
+    }
+    return 0;
+}
+
+static void options_import(struct kho_options *options, struct relay_settings *settings)
+{
+    const char *end = settings->pairs + settings->len % (sizeof settings->pairs - 1);
+    memset(settings->pairs + sizeof settings->pairs - 2, 0, 2);
+    for (const char *name = settings->pairs; name < end;) {
+        const char *value = name + strlen(name) + 1;
+        kho_options_set(options, name, value);
+        name = value + strlen(value) + 1;
+    }
+}
+
+/* Returns 0 and a server that listens, or an error and, if it has a special one, its detail. */
+static int start(struct relay_order *order, struct server **ret_server,
+                 char ret_detail[RELAY_DETAIL_SIZE])
+{
+    if (strncmp(order->release, KHO_VERSION, sizeof order->release) != 0) {
+        snprintf(ret_detail, RELAY_DETAIL_SIZE,
+                 "it is of release %s, but this program has loaded libkho %.31s; restart the "
+                 "program after an upgrade",
+                 KHO_VERSION, order->release);
+        return KHO_EVERSION;
+    }
+
+    /* The name comes first, so that a relay which is not needed exits at little cost. */
+    int error = detach();
+    int listener = error == 0 ? rendezvous_listen(&order->identity) : error;
+    if (listener < 0)
+        return listener;
+
+    struct kho_options *options = kho_options_create();
+    options_import(options, &order->settings);
+    error = server_create(options, &order->identity, listener, ret_server);
+    if (kho_options_error(options) != NULL)
+        snprintf(ret_detail, RELAY_DETAIL_SIZE, "%s", kho_options_error(options));
+    kho_options_destroy(options);
+    return error;
+}
+
+int main(void)
+{
+    static struct relay_order order;
+    if (recv(STDIN_FILENO, &order, sizeof order, MSG_DONTWAIT) < (ssize_t)sizeof order.release) {
+        fprintf(stderr, "kho-relay %s: libkho starts this program; set KHO_RELAY=on in a service\n",
+                KHO_VERSION);
+        return 2;
+    }
+
+    struct server *server = NULL;
+    struct relay_report report = {0};
+    report.error = start(&order, &server, report.detail);
+    if (report.detail[0] == '\0')
+        snprintf(report.detail, sizeof report.detail, "%s", kho_strerror(report.error));
+    send(STDIN_FILENO, &report, sizeof report, MSG_NOSIGNAL);
+    explicit_bzero(&order, sizeof order);
+
+    /* A service's first process may adopt the relay, and take another code for a failure. */
+    if (report.error != 0)
+        _exit(0);
+    dup2(STDOUT_FILENO, STDIN_FILENO);
+    server_run(server);
+    return 0;
+}

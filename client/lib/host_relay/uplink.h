@@ -1,0 +1,49 @@
+/* uplink.h: a worker's connection to its host relay, which it starts if there is none.
+ *
+ * Connecting is a state machine that never waits for the relay, so that a stopped relay cannot keep
+ * the worker from its deadlines. One thread drives it: it polls `fd`, and calls uplink_advance()
+ * when that is readable, or at `retry_ns` while `fd` is -1. */
+#ifndef KHO_CLIENT_LIB_HOST_RELAY_UPLINK_H
+#define KHO_CLIENT_LIB_HOST_RELAY_UPLINK_H
+
+#include <limits.h>
+
+#include "client/lib/host_relay/channel.h"
+#include "client/lib/host_relay/rendezvous.h"
+
+struct uplink {
+    /* The caller sets `order.settings` and `certs` after uplink_init(). */
+    struct relay_order order;
+    char certs[PATH_MAX]; /* the certificate directory, or empty */
+    char program[PATH_MAX];
+
+    enum { UPLINK_DOWN, UPLINK_STARTING, UPLINK_GREETING, UPLINK_PROVING, UPLINK_UP } state;
+    int fd; /* the socket, which is -1 in UPLINK_DOWN */
+    uint64_t retry_ns;
+    unsigned refusals; /* the attempts in a row in which the name's holder was of no use */
+    bool is_private;   /* the relay has a random name, because a stranger holds the proper one */
+    struct greeting greeting;
+    char detail[RELAY_DETAIL_SIZE]; /* explains the latest error of uplink_advance() */
+
+    /* These are valid in UPLINK_UP. */
+    struct channel channel;
+    const struct board *board;
+    int bell;
+    uint32_t rung; /* the relay's sleep for which the bell was last rung */
+};
+
+/* `relay` is the option of that name: "on", or the path of the relay's program. */
+void uplink_init(struct uplink *uplink, const char *relay);
+/* Closes the connection, if any, and returns to UPLINK_DOWN. */
+void uplink_close(struct uplink *uplink);
+
+/* Takes the next step towards UPLINK_UP. Returns 0, even if an attempt has failed that is worth
+ * repeating. Returns an error, and sets `detail`, if no relay can be started or used. */
+int uplink_advance(struct uplink *uplink, const struct kho_heap *heap);
+
+/* In UPLINK_UP: consumes the wake-ups on the socket. Returns false if the relay has gone. */
+bool uplink_is_alive(const struct uplink *uplink);
+/* In UPLINK_UP: wakes the relay if it sleeps and the channel has something new for it. */
+void uplink_wake_relay(struct uplink *uplink);
+
+#endif

@@ -1,0 +1,355 @@
+"""Workers share a host relay that needs no admin, admits no stranger, and hides its own failures.
+
+The workers are clients of the Python binding, mostly in the test's own process.
+"""
+
+import concurrent.futures
+import contextlib
+import ctypes
+import os
+import re
+import signal
+import socket
+import subprocess
+import sys
+import time
+from pathlib import Path
+from unittest import mock
+
+import pytest
+
+import raw_objects
+from harness import BIN, add_cleanup, path, pause, run, start_subprocess, wait_for
+
+pytestmark = [pytest.mark.unsanitized, pytest.mark.usefixtures("no_stalls")]
+
+kho = raw_objects.binding()
+GREETING_SIZE = 100
+
+
+@pytest.fixture(scope="module")
+def cluster(clusters):
+    return clusters.local()
+
+
+@pytest.fixture
+def connect(cluster, host_relays):
+    """Opens a worker. The environment lets other Python processes do so too."""
+    os.environ.update(KHO_LIBRARY=f"{BIN}/../lib/libkho.so.1", KHO_CLUSTER=cluster.seeds(), **cluster.as_service(),
+                      PYTHONPATH=os.path.dirname(kho.__path__[0]), PYTHONDONTWRITEBYTECODE="1")
+
+    def open_worker(**options):
+        client = kho.connect(**{"deadline_ms": 60000} | options)
+        add_cleanup(client.close, before_processes=True)
+        return client
+    return open_worker
+
+
+@pytest.fixture
+def collection(cluster, request):
+    """A new collection that the service may use."""
+    name = re.sub("[^a-z]", "", request.node.name)[:32]
+    with mock.patch.dict(os.environ, KHO_CERTS=cluster.admin):
+        cluster.kho("collection", "create", name)
+        cluster.admit(name)
+    return name
+
+
+def program(code):
+    return sys.executable, "-c", "import kho, os, signal\nclient = kho.connect(deadline_ms=60000)\n" + code
+
+
+def relay_of(client):
+    return client.counters()["relay.pid"]
+
+
+def error_of(call, *args, **options):
+    with pytest.raises(kho.Error) as raised:
+        call(*args, **options)
+    return raised.value
+
+
+def socket_name(pid):
+    """Returns the abstract address on which a relay listens."""
+    targets = {os.readlink(fd) for fd in Path(f"/proc/{pid}/fd").iterdir()}
+    rows = (line.split() for line in Path(f"/proc/{pid}/net/unix").read_text().splitlines())
+    name, = {row[7] for row in rows if f"socket:[{row[6]}]" in targets and row[7:]}
+    return "\0" + name[1:]
+
+
+@contextlib.contextmanager
+def as_nobody():
+    """Unlike the C library's, this system call changes the user of only the calling thread."""
+    def set_user(uid):
+        number = {"x86_64": 117, "aarch64": 147}[os.uname().machine]
+        assert ctypes.CDLL(None).syscall(number, -1, uid, -1) == 0
+
+    if os.geteuid() != 0:
+        pytest.skip("acting as another user needs root")
+    set_user(65534)
+    try:
+        yield
+    finally:
+        set_user(0)
+
+
+def new_socket():
+    result = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    add_cleanup(result.close)
+    result.settimeout(30)
+    return result
+
+
+# --- Starting and ending ---
+
+def test_relay_outlives_its_first_worker_and_keeps_none_of_its_files(connect):
+    """run() returns only once nobody holds the worker's pipes."""
+    first = int(run(*program("print(client.counters()['relay.pid'])")).text)
+    assert os.getpgid(first) == first and os.readlink(f"/proc/{first}/cwd") == "/"
+    assert relay_of(connect()) == first
+
+
+def test_workers_that_start_together_and_forked_children_share_one_relay(connect):
+    result = run(*program("""
+for number in range(6):
+    if os.fork() == 0:
+        with kho.connect(zone='forked') as own:
+            own.put('records', f'child {number}', 'value')
+            os.write(1, b'%d\\n' % own.counters()['relay.pid'])
+        os._exit(0)
+assert [os.wait()[1] for _ in range(6)] == [0] * 6"""))
+    assert len(result.out.split()) == 6 and len(set(result.out.split())) == 1
+
+
+def test_sigterm_lets_the_workers_finish(connect, host_relays):
+    client = connect()
+    pid = relay_of(client)
+    for number in signal.SIGHUP, signal.SIGTERM:
+        os.kill(pid, number)
+    client.put("records", "key", "value")
+    assert relay_of(client) == pid
+
+    client.close()
+    wait_for("the relay exits", lambda: not host_relays.pids())
+
+
+@pytest.mark.slow
+def test_idle_relay_exits(connect, host_relays):
+    connect().close()
+    assert len(host_relays.pids()) == 1
+    wait_for("the relay exits", lambda: not host_relays.pids(), 60)
+
+
+def test_call_fails_with_the_reason_why_no_relay_starts(connect):
+    absent = error_of(connect, relay=path("absent"))
+    assert absent.name == "ENOENT" and path("absent") in absent.detail and "the option relay" in absent.detail
+    assert "exits at once" in error_of(connect, relay="/bin/true").detail
+    assert "absolute path" in error_of(connect, relay="yes").detail
+    assert "relay.pid" not in connect(relay="off").counters(), "the option wins over the environment"
+
+
+# --- Isolation ---
+
+def test_each_identity_has_its_own_relay(connect, cluster):
+    variants = [{}, {"purpose": "test"}, {"certs": cluster.admin}, {"hedge_ms": 70}]
+    first, second = ([relay_of(connect(**options)) for options in variants] for _ in range(2))
+    assert first == second and len(set(first)) == len(variants)
+    assert error_of(connect(purpose="other").get, "records", "key").name == "EDENIED"
+
+
+def test_relay_gives_no_channel_to_a_process_without_the_key(connect):
+    client = connect()
+    stranger = new_socket()
+    stranger.connect(socket_name(relay_of(client)))
+    stranger.send(stranger.recv(GREETING_SIZE))
+    assert socket.recv_fds(stranger, GREETING_SIZE, 3)[:2] == (b"", [])
+    client.put("records", "key", "value")
+
+
+def test_relay_does_not_greet_another_user(connect):
+    name = socket_name(relay_of(connect()))
+    with as_nobody():
+        stranger = new_socket()
+        stranger.connect(name)
+    assert stranger.recv(GREETING_SIZE) == b""
+
+
+@pytest.mark.parametrize("user", [contextlib.nullcontext, as_nobody])
+def test_worker_sends_no_call_to_a_process_that_poses_as_its_relay(connect, host_relays, user):
+    client = connect()
+    name = socket_name(relay_of(client))
+    host_relays.kill()
+
+    def takes_name():
+        with contextlib.suppress(OSError):
+            impostor.bind(name)
+            return True
+
+    with user():
+        impostor = new_socket()
+        wait_for("the name is free", takes_name)
+        impostor.listen()
+
+    with concurrent.futures.ThreadPoolExecutor() as pool, open(path("channel"), "w+b") as channel:
+        put = pool.submit(client.put, "records", "key", "a secret")
+        connection = impostor.accept()[0]
+        with connection, contextlib.suppress(ConnectionError):
+            connection.send(bytes(GREETING_SIZE))
+            if proof := connection.recv(GREETING_SIZE):
+                assert user is not as_nobody, "another user gets no proof"
+                socket.send_fds(connection, [proof], [channel.fileno()] * 3)
+                assert connection.recv(GREETING_SIZE) == b""
+        put.result()
+    assert socket_name(relay_of(client)) != name
+
+
+def test_worker_maps_only_its_own_channel_and_no_value_stays_there(connect):
+    def shared():
+        return [line.split()[:2] for line in Path("/proc/self/maps").read_text().splitlines() if "memfd:kho-relay" in line]
+
+    run(*program("client.put('records', 'other', b'of another worker')"))
+    client, value = connect(), os.urandom(32)
+    client.put("records", "own", value)
+    assert client.get("records", "own") == value
+    assert sorted(rights for _, rights in shared()) == ["r--s", "rw-s"]
+
+    with open("/proc/self/mem", "rb") as memory:
+        for span, _ in shared():
+            start, end = (int(address, 16) for address in span.split("-"))
+            content = os.pread(memory.fileno(), min(end - start, 1 << 20), start)
+            assert value not in content and b"of another worker" not in content
+
+
+# --- Failures ---
+
+def test_stopped_relay_keeps_no_call_beyond_its_deadline_and_applies_none_later(connect, host_relays, collection):
+    client = connect()
+    pause(relay_of(client))
+    began = time.monotonic()
+    late = error_of(client.put, collection, "key", bytes(1 << 20), timeout=0.1)
+    assert late.name == "EDEADLINE" and "host relay" in late.detail
+    assert error_of(client.get, collection, "key", timeout=0.1).name == "EDEADLINE"
+    assert error_of(connect, timeout=0.1).name == "EDEADLINE"
+    assert time.monotonic() - began < 30, "the calls have not waited for the default deadline"
+
+    host_relays.signal(signal.SIGCONT)
+    client.flush()
+    assert client.get(collection, "key") is None
+
+
+def test_proposed_writes_survive_the_relay_exactly_once(connect, host_relays, cluster, collection):
+    """An append is proposed at once. The stopped nodes keep it in flight until the relay has died."""
+    client = connect()
+    pids, ports = ([node[name] for node in cluster.local_status().values()] for name in ("pid", "port"))
+    client.append_batch(collection, [b"first"] * 20)
+    client.flush()
+
+    def most_unread_bytes():
+        rows = (line.split() for line in Path("/proc/thread-self/net/tcp").read_text().splitlines()[1:])
+        return max(int(row[4].split(":")[1], 16) for row in rows if int(row[1].split(":")[1], 16) in ports)
+
+    values = [os.urandom(2000) for _ in range(3)]
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        pause(*pids)
+        try:
+            batch = pool.submit(client.append_batch, collection, values)
+            read = pool.submit(client.get, collection, "absent")
+            wait_for("all proposals have left", lambda: most_unread_bytes() >= 3 * 2000)
+            host_relays.kill()
+        finally:
+            for pid in pids:
+                os.kill(pid, signal.SIGCONT)
+        assert read.result() is None
+
+    stored = []
+    for doubt, value in zip(batch.exception().results, values):
+        assert isinstance(doubt, kho.InDoubtError)
+        try:
+            assert client.get(collection, client.resolve(doubt, timeout=60).key) == value
+            stored.append(value)
+        except kho.Error as error:
+            assert error.name == "ENOTAPPLIED"
+
+    found = [record.value for page in client.scan(collection) for record in page if record.value != b"first"]
+    assert sorted(found) == sorted(stored)
+
+
+def test_after_a_crash_a_flush_fails_once_and_a_feed_continues(connect, host_relays, collection):
+    client, idle = connect(), connect()
+    feed = client.feed(collection)
+    client.put(collection, "before", "value")
+    keys = set()
+    while b"before" not in keys:
+        keys.update(change.key for change in next(feed).records)
+    while not next(feed).caught_up:
+        pass
+
+    host_relays.kill()
+    idle.flush()
+    assert error_of(client.flush).name == "EUNAVAILABLE"
+    client.flush()
+
+    client.put(collection, "after", "value")
+    while not (changes := next(feed).records):
+        pass
+    assert b"after" in {change.key for change in changes}
+
+
+def test_scan_skips_nothing_in_a_stopped_relay_and_ends_with_a_dead_one(connect, host_relays, collection):
+    client = connect()
+    records = {b"%d" % number: os.urandom(1000) for number in range(12000)}
+    client.put_batch(collection, records)
+
+    def retrying(scan):
+        while True:
+            try:
+                return next(scan, None)
+            except kho.Error as error:
+                assert error.name == "EDEADLINE"
+
+    scan, keys = client.scan(collection, timeout=0.5), []
+    keys += [record.key for record in retrying(scan)]
+    pause(relay_of(client))
+    assert error_of(next, scan).name == "EDEADLINE"
+    host_relays.signal(signal.SIGCONT)
+    while page := retrying(scan):
+        keys += [record.key for record in page]
+    assert sorted(keys) == sorted(records)
+
+    scan = client.scan(collection)
+    next(scan)
+    host_relays.kill()
+    assert error_of(list, scan).name == "ESTALE"
+
+
+def test_flush_reports_a_lost_replica_to_each_worker_that_has_written(connect, clusters):
+    del os.environ["KHO_CERTS"], os.environ["KHO_CLUSTER"]
+    cluster = clusters.local()
+    first, second, idle = (connect(cluster=cluster.seeds(), certs=cluster.service) for _ in range(3))
+    cluster.kill("c")
+    for client in first, second:
+        client.put("records", "key", "value", timeout=3)
+    assert [error_of(client.flush).name for client in (first, second)] == ["EUNAVAILABLE"] * 2
+    idle.flush()
+    first.flush()
+
+
+def test_stopped_and_dead_workers_hold_up_nobody(connect, collection):
+    client = connect()
+    client.put(collection, "large", os.urandom(4 << 20))
+    greedy = start_subprocess(program(f"""
+import asyncio
+async def main():
+    async with await kho.connect_async(deadline_ms=60000) as own:
+        gets = [asyncio.ensure_future(own.get('{collection}', 'large')) for _ in range(8)]
+        await asyncio.sleep(0)
+        os.kill(os.getpid(), signal.SIGSTOP)
+asyncio.run(main())"""), stderr=subprocess.STDOUT)
+    assert os.WIFSTOPPED(os.waitpid(greedy.pid, os.WUNTRACED)[1])
+
+    wait_for("the relay has its responses", lambda: client.counters()["get.found"] >= 1)
+    client.put(collection, "key", "value")
+    assert client.counters()["relay.workers"] == 3
+    greedy.kill()
+    wait_for("the relay forgets the worker", lambda: client.counters()["relay.workers"] == 1)
+    assert client.get(collection, "key") == b"value"
