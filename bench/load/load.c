@@ -147,15 +147,10 @@ static void record_completion(struct load *load, const struct call *call, struct
         f->failed_max_ns = kho_max(f->failed_max_ns, latency_ns);
 }
 
-static void on_records(struct kho *client, const struct kho_result *results, size_t count,
-                       void *arg)
+static struct outcome check_records(struct load *load, struct call *call,
+                                    const struct kho_result *results, size_t count)
 {
-    struct call *call = arg;
-    struct load *load = call->slot.pipeline->owner;
     struct outcome outcome = {0};
-    uint64_t now_ns = uv_hrtime();
-    (void)client;
-
     for (size_t i = 0; i < count; i++) {
         struct work_record *record = &call->work.records[i];
         enum work_verdict verdict = workload_check(load->workload, &call->work, i, &results[i]);
@@ -174,6 +169,17 @@ static void on_records(struct kho *client, const struct kho_result *results, siz
         }
     }
     load->figures->sampled = load->workload->sample->count;
+    return outcome;
+}
+
+static void on_records(struct kho *client, const struct kho_result *results, size_t count,
+                       void *arg)
+{
+    struct call *call = arg;
+    struct load *load = call->slot.pipeline->owner;
+    uint64_t now_ns = uv_hrtime();
+    struct outcome outcome = check_records(load, call, results, count);
+    (void)client;
 
     if (workload_advance_to_write(load->workload, &call->work)) {
         pipeline_resubmit(&call->slot);
@@ -267,7 +273,6 @@ static int calls_init(struct load *load)
         call->work.records = calloc(plan->batch, sizeof *call->work.records);
         if (call->work.records == NULL)
             return -ENOMEM;
-        pipeline_add(&load->pipeline, &call->slot);
     }
     return 0;
 }
@@ -300,11 +305,45 @@ int load_run(struct kho *client, uv_loop_t *loop, struct workload *workload,
                           .seed = plan->seed,
                           .pacing = {plan->paced, workload->options->collection, plan->batch}};
     int error = calls_init(&load);
+    for (size_t i = 0; error == 0 && i < plan->inflight; i++)
+        pipeline_add(&load.pipeline, &load.calls[i].slot);
     if (error == 0)
         error = pipeline_run(&load.pipeline, loop);
     figures->delayed += load.pipeline.delayed;
     if (load.pipeline.call_error != 0)
         figures->call_error = load.pipeline.call_error;
+    calls_fini(&load);
+    return error;
+}
+
+int load_run_blocking(struct kho_blocking *client, struct workload *workload,
+                      const struct load_plan *plan, struct load_figures *figures)
+{
+    struct load load = {.workload = workload, .figures = figures, .plan = plan};
+    int error = calls_init(&load);
+    struct call *call = load.calls;
+
+    while (error == 0 && figures->call_error == 0 &&
+           uv_hrtime() < load_window_end_ns(plan->window) &&
+           workload_choose_call(workload, plan->batch, &call->work)) {
+        struct kho_completion done;
+        enum kho_operation operation = call->work.op == OP_APPEND ? KHO_OP_APPEND
+                                       : work_writes(&call->work) ? KHO_OP_PUT
+                                                                  : KHO_OP_GET;
+        call->slot.began_ns = uv_hrtime();
+        workload_build_items(workload, &call->work, load.items, load.bytes);
+        kho_blocking_batch(client, operation, workload->options->collection, load.items,
+                           call->work.count, DEADLINE_MS, &done);
+
+        uint64_t now_ns = uv_hrtime();
+        if (done.status < 0)
+            figures->call_error = done.status;
+        else
+            record_completion(&load, call, check_records(&load, call, done.records, done.count),
+                              now_ns);
+        kho_completions_release(&done, 1);
+    }
+
     calls_fini(&load);
     return error;
 }

@@ -6,6 +6,8 @@
 #include <stdint.h>
 #include <uv.h>
 
+#include <kho/blocking.h>
+
 #include "bench/load/workload.h"
 #include "bench/util/histogram.h"
 
@@ -74,5 +76,9 @@ struct load_plan {
  * Returns 0, or -errno if the run cannot start. */
 int load_run(struct kho *client, uv_loop_t *loop, struct workload *workload,
              const struct load_plan *plan, struct load_figures *figures);
+/* Works like load_run() for a closed loop with a window and one call in flight, which is a put, an
+ * append or a get. */
+int load_run_blocking(struct kho_blocking *client, struct workload *workload,
+                      const struct load_plan *plan, struct load_figures *figures);
 
 #endif

@@ -20,6 +20,7 @@
 
 #include <internal/base/base.h>
 
+#include "bench/cluster/blocking_client.h"
 #include "bench/driver/driver.h"
 #include "bench/driver/workers.h"
 #include "bench/load/load_report.h"
@@ -85,6 +86,7 @@ static struct shared *shared(const struct workers *workers)
 struct client {
     const struct load_options *options;
     struct connection *connection;
+    struct kho_blocking *blocking; /* makes the measured calls instead, unless it is NULL */
     struct workload workload;
     struct load_figures *figures;
 };
@@ -139,8 +141,10 @@ static int client_work(struct client *c, struct workers *workers)
                                            order->rate / (double)o->batch / (double)o->clients,
                                        .fixed_intervals = o->fixed_intervals,
                                        .seed = o->seed + c->workload.client};
-        error =
-            load_run(c->connection->client, &c->connection->loop, &c->workload, &plan, c->figures);
+        error = c->blocking != NULL
+                    ? load_run_blocking(c->blocking, &c->workload, &plan, c->figures)
+                    : load_run(c->connection->client, &c->connection->loop, &c->workload, &plan,
+                               c->figures);
     }
 
     if (error == 0)
@@ -178,8 +182,12 @@ static int client_main(struct workers *workers, size_t index, void *arg)
         error = workload_init(&c.workload, b->options, &b->values, index, b->options->clients);
         if (error == 0)
             error = client_prepare(&c, result);
+        if (error == 0 && b->options->interface != INTERFACE_LIBUV)
+            error = blocking_client_open(b->driver.seeds, b->driver.load_certs,
+                                         b->options->interface == INTERFACE_RELAY, &c.blocking);
         if (error == 0)
             error = client_work(&c, workers);
+        kho_blocking_close(c.blocking);
         workload_fini(&c.workload);
         c.connection->target.lingers = !b->options->kill; /* A killed node never catches up. */
         connection_close(c.connection);

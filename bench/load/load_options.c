@@ -60,6 +60,10 @@ static const struct option_spec common_options[] = {
     {"fixed", NULL,
      "In an open loop, start calls at equal intervals instead of random (Poisson) intervals."},
     {"clients", "N", "Client processes that share the work. Default: 1."},
+    {"interface", "NAME",
+     "How each client makes its measured calls: libuv (the default), blocking, or relay for a "
+     "blocking client that shares a host relay. The last two need --inflight 1, and the clients' "
+     "CPU time omits the relay's."},
     {"connect", "N",
      "Throughout the measurement, let bursts of N further clients connect at once, get one key and "
      "close. They use only idle CPU time, and their latency is not measured."},
@@ -234,6 +238,11 @@ static bool options_check(const struct args *args, const struct load_options *o)
     if ((o->rate > 0) + (o->percent > 0) + (o->target.name != NULL) > 1)
         return args_fail(
             args, "--rate, --percent and --find-rate each set the rate; use only one of them");
+    if (o->interface != INTERFACE_LIBUV &&
+        (o->inflight != 1 || is_open_loop(o) || o->command == LOAD_MIXED))
+        return args_fail(args,
+                         "a blocking client makes one call after the other, so this "
+                         "--interface needs put, append or get with --inflight 1, and no rate");
     if (o->fixed_intervals && !is_open_loop(o))
         return args_fail(args,
                          "--fixed needs --rate, --percent or --find-rate, because it sets how the "
@@ -287,12 +296,15 @@ static const char *text_or(const struct args *args, const char *name, const char
 static bool texts_read(const struct args *args, struct load_options *o)
 {
     static const char *const codecs[] = {"lz4", "zstd", NULL};
+    static const char *const interfaces[] = {"libuv", "blocking", "relay", NULL};
     const char *value = text_or(args, "value", "300"), *target = args_text(args, "find-rate");
-    uint64_t codec = 0, distribution = KEY_CHOICE_KINDS;
+    uint64_t codec = 0, interface = INTERFACE_LIBUV, distribution = KEY_CHOICE_KINDS;
     if (!args_choice(args, "compression", codecs, &codec) ||
+        !args_choice(args, "interface", interfaces, &interface) ||
         !args_choice(args, "distribution", key_choice_names, &distribution))
         return false;
     o->zstd = codec == 1;
+    o->interface = (enum load_interface)interface;
     o->distribution = (enum key_choice_kind)distribution;
     o->mix = ycsb_find(text_or(args, "workload", "a"));
     if (o->mix == NULL)

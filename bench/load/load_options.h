@@ -19,6 +19,9 @@ enum { LOAD_CONDITIONAL_RECORDS_MAX = 40000000 };
 
 enum load_command { LOAD_PUT, LOAD_APPEND, LOAD_GET, LOAD_MIXED, LOAD_COMMANDS };
 
+/* The interface through which the measured calls go. */
+enum load_interface { INTERFACE_LIBUV, INTERFACE_BLOCKING, INTERFACE_RELAY };
+
 struct load_options {
     enum load_command command;
     struct driver_options driver;
@@ -27,6 +30,7 @@ struct load_options {
     const char *collection;
     bool zstd;        /* the collection uses Zstandard instead of LZ4 */
     uint64_t clients; /* number of client processes */
+    enum load_interface interface;
     uint64_t connect; /* new clients that connect at once during the measurement, or 0 */
     /* Records per call, and calls in flight per client. */
     uint64_t batch, inflight;

@@ -7,6 +7,7 @@ code is 1."""
 
 import contextlib
 import json
+import shutil
 import statistics
 from dataclasses import dataclass, replace
 
@@ -26,6 +27,7 @@ POSTGRESQL = replace(SYSTEMS["postgresql"], label="PostgreSQL with TLS", cluster
 UNCACHED = replace(POSTGRESQL, name="uncached", cluster=UncachedPostgreSQL)
 BOOKKEEPER = replace(SYSTEMS["bookkeeper"], label="BookKeeper with TLS", cluster=SecuredBookKeeper)
 PACK, WORKERS, UNCACHED_RECORDS = 1024, 32, 1 << 20
+HAS_PGBOUNCER = shutil.which("pgbouncer") is not None
 PROBE_FRACTION = 0.4  # of a round
 
 
@@ -47,12 +49,19 @@ def _calls(inflight, batch, workers):
 def _puts(title, inflight, batch, keys=None, workers=1):
     calls = _calls(inflight, batch, workers)
     ours, theirs = (f"{calls} --records {keys}", f"{calls} --keys {keys}") if keys else (calls, calls)
-    return Case(title, POSTGRESQL, f"put {ours}", theirs, setups.postgresql_stages(inflight, batch, False, workers))
+    return Case(title, POSTGRESQL, f"put {ours}", theirs,
+                setups.postgresql_stages(inflight, batch, False, workers, HAS_PGBOUNCER))
 
 
 def _gets(title, inflight, batch, records=READ_RECORDS, workers=1):
     calls = f"{_calls(inflight, batch, workers)} --records {records}"
-    return Case(title, POSTGRESQL, f"get {calls}", f"{calls} --keep yes", setups.postgresql_stages(inflight, batch, True, workers))
+    return Case(title, POSTGRESQL, f"get {calls}", f"{calls} --keep yes",
+                setups.postgresql_stages(inflight, batch, True, workers, HAS_PGBOUNCER))
+
+
+def _through(interface, case):
+    """A worker process of a service uses the blocking client, which costs more than libuv."""
+    return replace(case, ours=f"{case.ours} --interface {interface}")
 
 
 def _uncached_gets(title, distribution):
@@ -69,8 +78,11 @@ def _appends(title, ours, theirs, words, records_per_value=1):
 
 
 CASES = {
-    "put.workers": _puts(f"Puts, {WORKERS} processes with 1 call each", 1, 1, workers=WORKERS),
-    "get.workers": _gets(f"Cached gets, {WORKERS} processes with 1 call each", 1, 1, workers=WORKERS),
+    "put.relay": _through("relay", _puts(f"Puts, {WORKERS} processes with a host relay", 1, 1, workers=WORKERS)),
+    "get.relay": _through("relay", _gets(f"Cached gets, {WORKERS} processes with a host relay", 1, 1, workers=WORKERS)),
+    "put.workers": _through("blocking", _puts(f"Puts, {WORKERS} processes with 1 call each", 1, 1, workers=WORKERS)),
+    "get.workers": _through("blocking", _gets(f"Cached gets, {WORKERS} processes with 1 call each", 1, 1, workers=WORKERS)),
+    "get.lone": _through("blocking", _gets("Cached gets, 1 process with 1 call", 1, 1)),
     "put.single": _puts("Puts, 64 asynchronous calls of 1, one client", 64, 1),
     "put": _puts("Puts, 1 call of 64", 1, 64),
     "overwrite": _puts("Overwrites, 1 call of 64", 1, 64, READ_RECORDS),

@@ -30,7 +30,7 @@ def _pools(inflight):
             yield pool.plus(Setup("--chain yes", "pipelined, chained"))
 
 
-def postgresql_stages(inflight, batch, reads, workers=1):
+def postgresql_stages(inflight, batch, reads, workers=1, has_pgbouncer=False):
     """Returns the stages for PostgreSQL, if each of the workers has `inflight` calls in flight. postgresql/main.c
     describes the options."""
     stages = [list(_pools(inflight)) if workers == 1 else [Setup(f"--connections {inflight}", f"{workers} threads")]]
@@ -44,6 +44,10 @@ def postgresql_stages(inflight, batch, reads, workers=1):
     # A connection waits for each commit, even in a pipeline. Only the commits of several connections share a sync.
     if not reads and workers * inflight > 1:
         stages.append([Setup(f"--commit_delay {delay_us}", "`commit_delay`") for delay_us in (200, 1000, 3000)])
+
+    # Fewer sessions switch less, but each call passes through another process.
+    if has_pgbouncer and workers > 1:
+        stages.append([Setup(f"--pgbouncer {size}", f"pgbouncer with {size} sessions") for size in (workers // 4, workers)])
     return stages
 
 

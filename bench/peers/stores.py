@@ -5,6 +5,7 @@ import contextlib
 import json
 import os
 import pwd
+import re
 import secrets
 import subprocess
 import threading
@@ -142,6 +143,41 @@ class SecuredPostgreSQL(PostgreSQL):
 
     SSL_MODE = "require"
     SETTINGS = {**PostgreSQL.SETTINGS, "ssl": "on"}
+
+    def measure(self, options, *arguments):
+        """With --pgbouncer N, the calls share N sessions. Like a host relay, the pooler has TLS only towards the server."""
+        named = dict(zip(options[::2], options[1::2]))
+        if "--pgbouncer" not in named:
+            return super().measure(options, *arguments)
+
+        port, = servers.free_ports(1)
+        pooler = self._start("pgbouncer", ["pgbouncer", self._configure_pooler(port, named)], cwd="/", **self.account)
+        try:
+            self._wait_for_ports([port])
+            return super().measure(["--at", f"{HOST}:{port}", *options], *arguments)  # The first --at counts.
+        finally:
+            self._stop([pooler])
+
+    def _configure_pooler(self, port, named):
+        """Returns the path of a new configuration. The pooler makes the settings of the sessions itself."""
+        settings = {"client_min_messages": "warning", **{name[2:]: value for name, value in named.items() if "_" in name}}
+        query = "; ".join(f"SET {name} = {value}" for name, value in settings.items())
+        version = tuple(map(int, re.findall(rb"\d+", run("pgbouncer", "--version"))[:2]))
+        path = self.data / "pgbouncer.ini"
+        path.write_text("\n".join([
+            "[databases]",
+            f"postgres = host={HOST} port={self.ports[self.replicas[0]]} user=bench password={os.environ['PGPASSWORD']} "
+            f"connect_query='{query}'",
+            "[pgbouncer]", f"listen_addr = {HOST}", f"listen_port = {port}", "unix_socket_dir =",
+            "auth_type = md5", f"auth_file = {self.data}/pgbouncer.users", "server_tls_sslmode = require",
+            "pool_mode = transaction", f"default_pool_size = {named['--pgbouncer']}", "ignore_startup_parameters = options",
+            "max_prepared_statements = 0" if version >= (1, 21) else "", ""]))  # The generator prepares each session.
+
+        users = self.data / "pgbouncer.users"
+        users.write_text(f'"bench" "{os.environ["PGPASSWORD"]}"\n')
+        for file in (path, users) if self.account else ():
+            os.chown(file, self.account["user"], self.account["group"])
+        return path
 
 
 class UncachedPostgreSQL(SecuredPostgreSQL):

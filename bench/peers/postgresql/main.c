@@ -10,6 +10,7 @@
  *   --chain yes        Pipelined calls end with COMMIT AND CHAIN; see pool.h.
  *   --arrays yes       A batch is sent as arrays; see statement.h.
  *   --keep yes         The table stays, in case the next run reads the same records.
+ *   --pgbouncer N      --at is a pgbouncer without TLS, which has N sessions with the server.
  *   --NAME_NAME VALUE  An option with an underscore is a setting of the sessions.
  *
  * libpq takes the user, the password and the use of TLS from the environment. A failed call, or a
@@ -83,10 +84,10 @@ static enum key_choice_kind option_distribution(const struct options *options)
 /* Writes the URI of whichever server is the primary. A line's options always fit into URI_SIZE. */
 static void write_uri(const struct options *options, char *uri)
 {
-    uri += sprintf(uri,
-                   "postgresql://%s?target_session_attrs=primary"
-                   "&options=--client_min_messages%%3Dwarning",
-                   option(options, "at"));
+    uri += sprintf(uri, "postgresql://%s?%s&options=--client_min_messages%%3Dwarning",
+                   option(options, "at"),
+                   option_number(options, "pgbouncer", 0) > 0 ? "sslmode=disable"
+                                                              : "target_session_attrs=primary");
     for (size_t i = 0; i < options->count; i++) {
         if (strchr(options->names[i], '_') != NULL)
             uri += sprintf(uri, "%%20--%s%%3D%s", options->names[i], options->values[i]);
@@ -110,6 +111,7 @@ static struct pool_options describe_pool(const struct options *options, const ch
         .distribution = option_distribution(options),
         .started_records = started_records,
         .chain = option_is_on(options, "chain"),
+        .is_pooled = option_number(options, "pgbouncer", 0) > 0,
         .retry = option_is_on(options, "retry"),
     };
     if (pool.records == 0) {
@@ -186,6 +188,7 @@ int main(void)
             table_create(uri, &values, read_records);
         kept_records = option_is_on(&options, "keep") ? read_records : 0;
 
+        pool_prepare_pooler(&load, option_number(&options, "pgbouncer", 0));
         measure(&options, &load);
 
         /* The next line says that the table's files have been measured. */

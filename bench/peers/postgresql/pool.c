@@ -70,13 +70,32 @@ static bool prepare(PGconn *session, const char *name, const char *text)
     return prepared;
 }
 
+/* An open transaction keeps its session, so each level of the recursion gets another one. */
+void pool_prepare_pooler(const struct pool_options *options, size_t sessions)
+{
+    if (sessions == 0)
+        return;
+    PGconn *session = PQconnectdb(options->uri);
+    char *text = statement_text(&options->statement);
+    PQclear(PQexec(session, BEGIN));
+    if (!prepare(session, CALL, text))
+        errx(1, "cannot prepare the call through pgbouncer: %s", PQerrorMessage(session));
+    free(text);
+
+    pool_prepare_pooler(options, sessions - 1);
+    PQclear(PQexec(session, COMMIT));
+    PQfinish(session);
+}
+
 static bool try_to_connect(struct pool *pool, struct connection *connection)
 {
     PGconn *session = connection->session = PQconnectdb(pool->options.uri);
     char *text = statement_text(&pool->options.statement);
-    bool ready = PQstatus(session) == CONNECTION_OK && prepare(session, CALL, text) &&
-                 prepare(session, BEGIN, BEGIN) && prepare(session, CHAIN, CHAIN) &&
-                 prepare(session, COMMIT, COMMIT) && PQenterPipelineMode(session) == 1;
+    bool ready = PQstatus(session) == CONNECTION_OK &&
+                 (pool->options.is_pooled ||
+                  (prepare(session, CALL, text) && prepare(session, BEGIN, BEGIN) &&
+                   prepare(session, CHAIN, CHAIN) && prepare(session, COMMIT, COMMIT))) &&
+                 PQenterPipelineMode(session) == 1;
     free(text);
     if (!ready)
         return false;

@@ -25,10 +25,14 @@ struct pool_options {
     /* Calls that are sent together end with COMMIT AND CHAIN instead of a Sync message each. The
      * server then sends their responses together too. */
     bool chain;
-    bool retry; /* A connection that fails is opened again, and repeats its calls. */
+    bool is_pooled; /* The URI leads to pgbouncer, whose sessions pool_prepare_pooler() prepares. */
+    bool retry;     /* A connection that fails is opened again, and repeats its calls. */
 };
 
 struct pool;
+
+/* Prepares the call in each of the `sessions` that pgbouncer keeps with the server. */
+void pool_prepare_pooler(const struct pool_options *options, size_t sessions);
 
 /* Opens the connections, and prepares the statements. The table must exist. */
 struct pool *pool_create(const struct pool_options *options);

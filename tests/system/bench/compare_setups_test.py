@@ -31,6 +31,12 @@ def test_workers_keep_their_connections_and_try_to_share_syncs():
     assert tried[0] == ("--connections 1 --commit_delay 200", "32 threads, `commit_delay`") and len(tried) == 4
 
 
+def test_workers_are_offered_pgbouncer_with_the_best_delay():
+    tried = search(setups.postgresql_stages(1, 1, reads=False, workers=32, has_pgbouncer=True), {
+        "--connections 1 --commit_delay 200": 2, "--connections 1 --commit_delay 200 --pgbouncer 8": 3})
+    assert tried[0].words == "32 threads, `commit_delay`, pgbouncer with 8 sessions" and len(tried) == 6
+
+
 def test_choice_that_is_slower_is_left_out():
     tried = search(setups.postgresql_stages(2, 32, reads=True), {
         "--connections 2": 5, "--connections 2 --arrays yes": 4, "--connections 2 --enable_bitmapscan off": 6})

@@ -90,8 +90,8 @@ def test_short_run_of_kho_and_postgresql_covers_all_cases():
 
 
 def test_matched_run_writes_after_workers_have_read_a_larger_table():
-    cases = compare("--cases", "get.workers,put", "--seconds", "0.1", "--json", matched=True).json()["cases"]
-    assert [row["setup"].startswith("32 threads") for row in cases.values()] == [True, False]
+    cases = compare("--cases", "get.workers,get.relay,put", "--seconds", "0.1", "--json", matched=True).json()["cases"]
+    assert [row["setup"].startswith("32 threads") for row in cases.values()] == [True, True, False]
 
 
 def test_matched_run_overwrites_and_reads_over_tls():

@@ -1,0 +1,50 @@
+/* blocking_client.c: see blocking_client.h. */
+#include "bench/cluster/blocking_client.h"
+
+#include <limits.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "bench/util/message.h"
+
+/* This program links libkho statically, so "on" finds only a relay that is installed. */
+static const char *relay_option(char buffer[PATH_MAX])
+{
+    char own[PATH_MAX];
+    if (realpath("/proc/self/exe", own) == NULL)
+        return "on";
+    *strrchr(own, '/') = '\0';
+    int len = snprintf(buffer, PATH_MAX, "%s/../lib/kho/kho-relay", own);
+    return len < PATH_MAX && access(buffer, X_OK) == 0 ? buffer : "on";
+}
+
+static void relay_dismiss(struct kho_blocking *client)
+{
+    struct kho_completion done;
+    kho_blocking_call(client, &(struct kho_request){.operation = KHO_OP_COUNTERS}, &done);
+    for (size_t i = 0; i < done.count; i++)
+        if (strcmp(done.counters[i].name, "relay.pid") == 0)
+            kill((pid_t)done.counters[i].value, SIGTERM);
+    kho_completions_release(&done, 1);
+}
+
+int blocking_client_open(const char *seeds, const char *certs, bool relayed,
+                         struct kho_blocking **ret_client)
+{
+    char program[PATH_MAX];
+    struct kho_options *options = kho_options_create();
+    kho_options_set(options, "cluster", seeds);
+    kho_options_set(options, "certs", certs);
+    kho_options_set(options, "relay", relayed ? relay_option(program) : NULL);
+
+    int error = kho_blocking_open(options, ret_client);
+    kho_options_destroy(options);
+    if (error != 0)
+        warnx("cannot open a blocking client: %s", kho_blocking_detail());
+    else if (relayed)
+        relay_dismiss(*ret_client);
+    return error;
+}
