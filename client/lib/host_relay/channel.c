@@ -206,15 +206,18 @@ void journal_follow(const struct channel *channel, uint32_t first, size_t count,
                     uint32_t *ret_slots)
 {
     for (size_t i = 0; i < count; i++) {
-        ret_slots[i] = first % JOURNAL_SLOTS;
-        first = channel->memory->journal[ret_slots[i]].next;
+        /* A revocation can end the chain early. No other slot may stand in for the missing ones,
+         * because it could belong to another record of the same call. */
+        ret_slots[i] = first < JOURNAL_SLOTS ? first : NO_SLOT;
+        if (first < JOURNAL_SLOTS)
+            first = channel->memory->journal[first].next;
     }
 }
 
 bool journal_write(struct channel *channel, uint32_t slot, uint64_t id,
                    const struct kho_result *doubt)
 {
-    if (channel->memory == NULL)
+    if (channel->memory == NULL || slot >= JOURNAL_SLOTS)
         return false;
     struct journal_slot *to = &channel->memory->journal[slot];
     uint64_t state = to->state;

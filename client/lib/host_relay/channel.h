@@ -116,7 +116,8 @@ uint32_t journal_reserve(struct channel *channel, uint64_t id, size_t count);
  * reservation, or NULL if the record has never been proposed. */
 const struct journal_note *journal_revoke(struct channel *channel, uint32_t *slot);
 
-/* For the relay: stores the `count` slots of the chain that begins at `first`. */
+/* For the relay: stores the `count` slots of the chain that begins at `first`. If the chain ends
+ * early, the remaining ones get a number that journal_write() refuses. */
 void journal_follow(const struct channel *channel, uint32_t first, size_t count,
                     uint32_t *ret_slots);
 /* For the relay: notes a proposal of the call `id`. Returns false if the worker has revoked the

@@ -110,8 +110,11 @@ static void wrong_positions_are_harmless(void **state)
 
     uint32_t slots[2];
     worker.memory->journal[JOURNAL_SLOTS - 1].next = UINT32_MAX - 1;
+    journal_follow(&relay, JOURNAL_SLOTS - 1, 2, slots);
+    assert_false(journal_write(&relay, slots[1], 0, &(struct kho_result){.key = ""}));
     journal_follow(&relay, UINT32_MAX, 2, slots);
-    assert_true(slots[0] < JOURNAL_SLOTS && slots[1] < JOURNAL_SLOTS);
+    for (size_t i = 0; i < 2; i++)
+        assert_false(journal_write(&relay, slots[i], 0, &(struct kho_result){.key = ""}));
 }
 
 /* A worker can neither write the board, which all workers share, nor resize any shared memory. */
@@ -150,6 +153,19 @@ static void revoked_write_is_not_proposed(void **state)
         assert_null(journal_revoke(&worker, &slot));
 }
 
+/* If the relay follows a chain in the middle of its revocation, no record gets another's slot. */
+static void partly_revoked_write_is_not_proposed(void **state)
+{
+    uint32_t slots[3];
+    (void)state;
+    uint32_t first = journal_reserve(&worker, 7, 3), slot = first;
+    assert_null(journal_revoke(&worker, &slot));
+
+    journal_follow(&relay, first, 3, slots);
+    for (size_t i = 0; i < 3; i++)
+        assert_false(journal_write(&relay, slots[i], 7, &(struct kho_result){.key = ""}));
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
@@ -157,7 +173,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(values_pass_and_do_not_linger), TEST(responses_have_no_stale_bytes),
         TEST(wrong_positions_are_harmless),  TEST(board_is_read_only),
-        TEST(revoked_write_is_not_proposed),
+        TEST(revoked_write_is_not_proposed), TEST(partly_revoked_write_is_not_proposed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
