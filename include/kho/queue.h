@@ -52,7 +52,8 @@
  * - If the relay dies, a write that it has proposed ends in doubt, with its token. Other requests
  *   are repeated in a new relay, except for these, which fail with KHO_EUNAVAILABLE: an erasure,
  *   the creation of a collection, a write that a later one has passed, and the first flush that
- *   covers earlier writes. A feed continues, but all further pages of a scan fail with -ESTALE. */
+ *   covers earlier writes. A feed continues, but all further pages of a scan fail with -ESTALE.
+ *   A request is repeated at most three times, because it may be the cause of the deaths. */
 #ifndef KHO_QUEUE_H
 #define KHO_QUEUE_H
 

@@ -29,6 +29,9 @@
 /* How long the relay may take to report a deadline or a cancellation, with its better detail. */
 #define GRACE_NS (100 * MS_NS)
 
+/* A request may itself be what kills the relay, as by exhausting its memory. */
+enum { REPEATS_MAX = 3 };
+
 static const char detail_late[] = "the host relay has not responded; it may be stopped or starved";
 static const char detail_lost[] = "the host relay has exited during the call";
 static const char detail_scan_lost[] = "the host relay has exited during the scan; begin a new one";
@@ -602,12 +605,13 @@ static void ticket_recover(struct queue_relay *relay, struct ticket *ticket)
 {
     const struct kho_request *request = &ticket->request;
     bool is_cancelled = ticket->relayed.is_cancelled;
+    bool must_end = is_cancelled || ++ticket->relayed.losses > REPEATS_MAX;
     int status = is_cancelled ? KHO_ECANCELED : KHO_EUNAVAILABLE;
 
     if (!request_is_write(request)) {
         /* A repetition would report that the collection exists, or that the keys do not. */
         ticket->relayed.is_sent = false;
-        if (is_cancelled || request_is_erasure(request) ||
+        if (must_end || request_is_erasure(request) ||
             request->operation == KHO_OP_COLLECTION_CREATE)
             ticket_give_up(relay, ticket, status, detail_lost);
         return;
@@ -617,7 +621,7 @@ static void ticket_recover(struct queue_relay *relay, struct ticket *ticket)
     write_revoke(relay, ticket, status, detail_lost);
     bool resolves = (request->flags & KHO_REQUEST_RESOLVE) != 0 && !relay->closing &&
                     ticket->completion.records->outcome == KHO_IN_DOUBT;
-    if (is_cancelled || (ticket->call <= relay->written_id && !resolves))
+    if (must_end || (ticket->call <= relay->written_id && !resolves))
         write_end(relay, ticket);
     else if (resolves)
         write_resolve(ticket);

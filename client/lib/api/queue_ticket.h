@@ -64,6 +64,7 @@ struct ticket {
         uint64_t due_ns;     /* when the worker gives the request up */
         uint64_t flushed_id; /* the worker's, when it accepted the request */
         uint32_t slot;       /* the first of a write's slots in the journal, while it is sent */
+        uint8_t losses;      /* the relays that have died while they had the request */
         bool is_sent, is_cancelled;
         bool is_resolving; /* a dead relay has left the write in doubt; the item has that token */
     } relayed;

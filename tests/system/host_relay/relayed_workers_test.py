@@ -3,6 +3,7 @@
 The workers are clients of the Python binding, mostly in the test's own process.
 """
 
+import asyncio
 import concurrent.futures
 import contextlib
 import ctypes
@@ -353,3 +354,25 @@ asyncio.run(main())"""), stderr=subprocess.STDOUT)
     greedy.kill()
     wait_for("the relay forgets the worker", lambda: client.counters()["relay.workers"] == 1)
     assert client.get(collection, "key") == b"value"
+
+
+def test_call_is_repeated_in_only_three_more_relays(connect, host_relays, cluster):
+    """The stopped nodes keep the get in flight. A call for counters follows it through the channel."""
+    async def story():
+        async with await kho.connect_async(deadline_ms=60000) as client:
+            pause(*pids)
+            try:
+                get = asyncio.ensure_future(client.get("records", "key"))
+                await asyncio.sleep(0)
+                for _ in range(4):
+                    await client.counters()
+                    assert not get.done()
+                    host_relays.kill()
+                with pytest.raises(kho.Error, match="relay has exited"):
+                    await get
+            finally:
+                for pid in pids:
+                    os.kill(pid, signal.SIGCONT)
+
+    pids = [node["pid"] for node in cluster.local_status().values()]
+    asyncio.run(story())
