@@ -7,7 +7,11 @@
  * The server never waits for a worker. It reads a bounded number of requests from each per round,
  * and none from one that leaves its responses unread or has too much in flight. A worker is
  * disconnected if it sends a malformed message, or if there is no memory to serve it. It then
- * recovers as from the relay's death. The calls of a worker that has gone are cancelled. */
+ * recovers as from the relay's death. The calls of a worker that has gone are cancelled.
+ *
+ * A small get can have a huge response. A worker's gets are therefore held back while it has unread
+ * responses, or while those in flight are expected to exceed a budget. One get may be of any size.
+ */
 #include "client/host_relay/server.h"
 
 #include <errno.h>
@@ -28,7 +32,9 @@ enum {
     TAKE_MAX = 64,
     /* A worker that keeps its own limit has only a few large requests beyond these bytes. */
     GREEDY_BYTES = 4 * WORKER_BYTES_MAX,
-    GREEDY_CALLS = 16
+    GREEDY_CALLS = 16,
+    GET_BYTES_MAX = 64 << 20,    /* the budget for the responses to a worker's gets in flight */
+    FIRST_RECORD_BYTES = 1 << 20 /* the size that is expected until a worker has read a record */
 };
 
 struct worker {
@@ -39,8 +45,11 @@ struct worker {
     uint32_t serial; /* the upper half of the numbers of its scans */
     struct greeting greeting;
     struct channel channel; /* open from the end of the greetings until the worker has gone */
-    struct queue calls;
-    uint64_t call_count, call_bytes;
+    struct queue calls;     /* those that the queue has */
+    struct queue held_gets; /* those that wait for the budget */
+    uint64_t call_count, call_bytes; /* of both lists */
+    uint64_t get_records;            /* in the gets among `calls` */
+    uint64_t record_bytes;           /* the expected size of each */
     /* The client reports an abandoned write to only one flush, so each worker has its own count. */
     uint64_t writes, flushed_writes, abandoned_reported;
 };
@@ -49,8 +58,10 @@ struct worker {
 struct relayed_call {
     struct queue link;
     struct worker *worker;
-    struct frame *frame; /* has the values, which the queue borrows */
+    struct frame *frame;            /* has the values, which the queue borrows */
+    struct worker_message *message; /* lies in the frame */
     uint64_t id, tag;
+    uint64_t get_records;                /* its part of the worker's */
     uint64_t writes, abandoned_reported; /* the worker's, when the call began */
     uint32_t slots[];                    /* for a write, the journal's slot of each record */
 };
@@ -86,6 +97,7 @@ static struct relayed_call *call_of(uint64_t tag)
 
 static void on_listener(uv_poll_t *poll, int status, int events);
 static void on_idle_timer(uv_timer_t *timer);
+static void call_refuse(struct relayed_call *call, int status);
 
 static void worker_free_if_done(struct worker *worker)
 {
@@ -110,6 +122,8 @@ static void worker_close(struct worker *worker)
     channel_fini(&worker->channel);
     uv_close((uv_handle_t *)&worker->poll, on_worker_closed);
 
+    QUEUE_FOREACH_SAFE (link, &worker->held_gets)
+        call_refuse(KHO_CONTAINER_OF(link, struct relayed_call, link), KHO_ECANCELED);
     QUEUE_FOREACH (link, &worker->calls)
         kho_queue_cancel(q, (uintptr_t)KHO_CONTAINER_OF(link, struct relayed_call, link));
 
@@ -165,6 +179,15 @@ static int flush_status(const struct relayed_call *call)
     return KHO_EUNAVAILABLE;
 }
 
+/* Learns from the response to a get. The expected size rises at once, and falls gradually. */
+static void record_bytes_update(struct worker *worker, const struct kho_completion *completion)
+{
+    uint64_t bytes = 0;
+    for (size_t i = 0; i < completion->count; i++)
+        bytes += completion->records[i].value_len;
+    worker->record_bytes = kho_max(bytes / completion->count, worker->record_bytes / 2);
+}
+
 static void call_respond(struct relayed_call *call, struct kho_completion *completion)
 {
     struct worker *worker = call->worker;
@@ -173,16 +196,29 @@ static void call_respond(struct relayed_call *call, struct kho_completion *compl
     if (completion->operation == KHO_OP_FLUSH &&
         (completion->status == 0 || completion->status == KHO_EUNAVAILABLE))
         completion->status = flush_status(call);
+    if (completion->operation == KHO_OP_GET && completion->count > 0)
+        record_bytes_update(worker, completion);
 
+    /* A failure to send closes the worker, which must not find this call any more. */
+    queue_remove(&call->link);
     completion->tag = call->tag;
     worker_send(worker, &(struct relay_message){.id = call->id, .completion = *completion});
 
-    queue_remove(&call->link);
+    worker->get_records -= call->get_records;
     worker->call_count--;
     worker->call_bytes -= call->frame->len;
     free(call->frame);
     free(call);
     worker_free_if_done(worker);
+}
+
+/* Ends a call that the queue does not have. */
+static void call_refuse(struct relayed_call *call, int status)
+{
+    int operation = call->message->request.operation;
+    call_respond(call,
+                 &(struct kho_completion){.operation = operation != KHO_OP_EVENT ? operation : 0,
+                                          .status = status});
 }
 
 /* Sends an event to each worker, except those that have fallen behind. */
@@ -249,6 +285,43 @@ static uint64_t scan_number(const struct worker *worker, uint64_t own_number)
     return (uint64_t)worker->serial << 32 | (uint32_t)own_number;
 }
 
+static void call_submit(struct relayed_call *call)
+{
+    struct worker *worker = call->worker;
+    struct worker_message *message = call->message;
+    struct kho_request *request = &message->request;
+    queue_push(&worker->calls, &call->link);
+
+    uint64_t left_ns = message->deadline_ns - kho_min(message->deadline_ns, os_now().mono_ns);
+    request->deadline_ms = (uint32_t)kho_min(left_ns / MS_NS + 1, KHO_DEADLINE_MAX_MS);
+    request->tag = (uintptr_t)call;
+    request->scan = scan_number(worker, request->scan);
+    request->flags &= ~(unsigned)(KHO_REQUEST_BLOCK | KHO_REQUEST_PRIVATE);
+    request->flags |= REQUEST_BORROW_VALUES;
+
+    /* The queue has no limit of its own, so no request waits for room. */
+    int status = left_ns > 0 ? kho_queue_submit(worker->server->queue, request) : KHO_EDEADLINE;
+    KHO_ASSERT(status <= 0);
+    if (status != 0)
+        call_refuse(call, status);
+}
+
+/* Submits the held gets that the budget allows. Returns true if there were any. */
+static bool gets_release(struct worker *worker)
+{
+    bool has_released = false;
+    while (!queue_empty(&worker->held_gets) && queue_empty(&worker->channel.outbox) &&
+           worker->get_records * worker->record_bytes < GET_BYTES_MAX) {
+        struct relayed_call *call =
+            KHO_CONTAINER_OF(queue_pop(&worker->held_gets), struct relayed_call, link);
+        call->get_records = kho_min(call->message->request.count, KHO_BATCH_MAX);
+        worker->get_records += call->get_records;
+        call_submit(call);
+        has_released = true;
+    }
+    return has_released;
+}
+
 /* Takes over the frame, unless it returns false because memory has run out. */
 static bool call_start(struct worker *worker, struct frame *frame, struct worker_message *message)
 {
@@ -265,29 +338,21 @@ static bool call_start(struct worker *worker, struct frame *frame, struct worker
     worker->writes += records > 0 || request_is_erasure(request);
     *call = (struct relayed_call){.worker = worker,
                                   .frame = frame,
+                                  .message = message,
                                   .id = message->id,
                                   .tag = request->tag,
                                   .writes = worker->writes,
                                   .abandoned_reported =
                                       is_flushed ? UINT64_MAX : worker->abandoned_reported};
     journal_follow(&worker->channel, message->slot, records, call->slots);
-    queue_push(&worker->calls, &call->link);
     worker->call_count++;
     worker->call_bytes += frame->len;
 
-    uint64_t left_ns = message->deadline_ns - kho_min(message->deadline_ns, os_now().mono_ns);
-    request->deadline_ms = (uint32_t)kho_min(left_ns / MS_NS + 1, KHO_DEADLINE_MAX_MS);
-    request->tag = (uintptr_t)call;
-    request->scan = scan_number(worker, request->scan);
-    request->flags &= ~(unsigned)(KHO_REQUEST_BLOCK | KHO_REQUEST_PRIVATE);
-    request->flags |= REQUEST_BORROW_VALUES;
-
-    /* The queue has no limit of its own, so no request waits for room. */
-    int status = left_ns > 0 ? kho_queue_submit(server->queue, request) : KHO_EDEADLINE;
-    KHO_ASSERT(status <= 0);
-    if (status != 0) {
-        int operation = request->operation != KHO_OP_EVENT ? request->operation : 0;
-        call_respond(call, &(struct kho_completion){.operation = operation, .status = status});
+    if (request->operation == KHO_OP_GET) {
+        queue_push(&worker->held_gets, &call->link);
+        gets_release(worker);
+    } else {
+        call_submit(call);
     }
     return true;
 }
@@ -299,6 +364,14 @@ static bool notice_handle(struct worker *worker, const struct worker_message *me
     if (message->kind == WORKER_SCAN_CLOSE) {
         kho_queue_scan_close(q, scan_number(worker, message->request.scan));
         return true;
+    }
+
+    QUEUE_FOREACH (link, &worker->held_gets) {
+        struct relayed_call *call = KHO_CONTAINER_OF(link, struct relayed_call, link);
+        if (message->kind == WORKER_CANCEL && call->id == message->id) {
+            call_refuse(call, KHO_ECANCELED);
+            return true;
+        }
     }
 
     QUEUE_FOREACH (link, &worker->calls) {
@@ -321,12 +394,13 @@ static bool worker_may_send(const struct worker *worker)
            (worker->call_count < GREEDY_CALLS || worker->call_bytes < GREEDY_BYTES);
 }
 
-/* Handles the worker's next messages. Returns true if it has read anything. */
+/* Handles the worker's next messages. Returns true if it has read or submitted anything. */
 static bool worker_read(struct worker *worker)
 {
     struct channel *channel = &worker->channel;
     uint32_t start = channel->read;
     channel_send(channel, NULL);
+    bool has_released = gets_release(worker);
 
     for (int i = 0; i < ROUND_MESSAGES_MAX && worker_may_send(worker); i++) {
         struct frame *frame = NULL;
@@ -342,7 +416,7 @@ static bool worker_read(struct worker *worker)
             worker_close(worker);
         free(frame);
     }
-    return channel->read != start;
+    return has_released || channel->read != start;
 }
 
 /* --- Rounds ----------------------------------------------------------------------------------- */
@@ -462,7 +536,9 @@ static void on_listener(uv_poll_t *poll, int status, int events)
     worker->server = server;
     worker->fd = fd;
     worker->serial = ++server->serial;
+    worker->record_bytes = FIRST_RECORD_BYTES;
     queue_init(&worker->calls);
+    queue_init(&worker->held_gets);
     while (server->workers[worker->index] != NULL)
         worker->index++;
     server->workers[worker->index] = worker;

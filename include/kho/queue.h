@@ -45,6 +45,8 @@
  * The host relay. With the option relay, the client runs in another process, and serves other
  * queues too. The guarantees stay the same, with these differences:
  * - inflight_bytes_max is at most 4 MiB, so that one queue cannot crowd out the others.
+ * - A get waits while the queue's earlier gets are expected to return 64 MiB or more. The relay
+ *   judges that by the values that the queue has read last, and at first expects 1 MiB each.
  * - The counters and the events are those of the shared client.
  * - A flush also waits for the other queues' earlier writes, and can fail because of them.
  * - Closing does not wait for lagging replicas, because the relay goes on sending to them.

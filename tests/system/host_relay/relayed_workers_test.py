@@ -376,3 +376,29 @@ def test_call_is_repeated_in_only_three_more_relays(connect, host_relays, cluste
 
     pids = [node["pid"] for node in cluster.local_status().values()]
     asyncio.run(story())
+
+
+def test_stopped_reader_gets_one_large_response_at_a_time(connect, collection):
+    client = connect()
+    relay = relay_of(client)
+    client.put_batch(collection, {b"%d" % number: os.urandom(1 << 20) for number in range(2)})
+    greedy = start_subprocess(program(f"""
+import asyncio
+async def main():
+    async with await kho.connect_async(deadline_ms=60000) as own:
+        os.kill({relay}, signal.SIGSTOP)
+        keys = [str(number) for number in range(100)]
+        gets = [asyncio.ensure_future(own.get_batch('{collection}', keys)) for _ in range(4)]
+        await asyncio.sleep(0)
+        os.kill(os.getpid(), signal.SIGSTOP)
+        await asyncio.gather(*gets)
+asyncio.run(main())"""), stderr=subprocess.STDOUT)
+    assert os.WIFSTOPPED(os.waitpid(greedy.pid, os.WUNTRACED)[1])
+    os.kill(relay, signal.SIGCONT)
+
+    wait_for("the relay has a response", lambda: client.counters()["get.found"] >= 2)
+    assert client.get(collection, "absent") is None
+    assert client.counters()["get.found"] == 2
+    greedy.send_signal(signal.SIGCONT)
+    assert greedy.wait() == 0
+    assert client.counters()["get.found"] == 8
