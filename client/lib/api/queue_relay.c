@@ -700,6 +700,8 @@ static uint64_t thread_step(struct queue_relay *relay)
         attendant_wake(relay);
     exchange(relay);
 
+    uint64_t reap_ns = uplink_reap(uplink);
+    next_ns = kho_min(next_ns, reap_ns);
     if (uplink->state == UPLINK_DOWN && !is_idle(relay))
         next_ns = kho_min(next_ns, uplink->retry_ns);
     return relay->broken ? 0 : kho_min(next_ns, relay->due_ns);
@@ -728,7 +730,7 @@ static void thread_run(void *arg)
     }
 
     attendant_wake(relay);
-    uplink_close(&relay->uplink);
+    uplink_fini(&relay->uplink);
     relay->connected = false;
     QUEUE_FOREACH_SAFE (link, &relay->scans)
         scan_close(relay, KHO_CONTAINER_OF(link, struct relayed_scan, link));

@@ -10,6 +10,7 @@
 
 #include <dlfcn.h>
 #include <errno.h>
+#include <signal.h>
 #include <spawn.h>
 #include <stdio.h>
 #include <sys/auxv.h>
@@ -22,7 +23,7 @@
 #include "client/lib/base/errno_text.h"
 #include "client/lib/io/os.h"
 
-enum { RETRY_NS = 20 * 1000 * 1000, REFUSALS_MAX = 25 };
+enum { RETRY_NS = 20 * 1000 * 1000, REAP_NS = 5 * 1000 * 1000, REFUSALS_MAX = 25 };
 
 static const char program_name[] = "kho/kho-relay";
 
@@ -93,8 +94,31 @@ static int fail(struct uplink *uplink, int error, const char *cause, const char 
 
 /* --- Starting a relay ------------------------------------------------------------------------- */
 
-/* Runs the program with `input` as its standard input. Returns 0 or -errno. */
-static int program_run(const char *program, int input)
+uint64_t uplink_reap(struct uplink *uplink)
+{
+    /* The call fails if the worker's own code has reaped the process. */
+    if (uplink->starter != 0 && waitpid(uplink->starter, NULL, WNOHANG) != 0)
+        uplink->starter = 0;
+    return uplink->starter != 0 ? os_now().mono_ns + REAP_NS : UINT64_MAX;
+}
+
+/* Ends a starter that is no longer needed. That does not affect a relay which it has forked. */
+static void starter_end(struct uplink *uplink)
+{
+    uplink_reap(uplink);
+    if (uplink->starter != 0 && kill(uplink->starter, SIGKILL) == 0)
+        waitpid(uplink->starter, NULL, 0);
+    uplink->starter = 0;
+}
+
+void uplink_fini(struct uplink *uplink)
+{
+    uplink_close(uplink);
+    starter_end(uplink);
+}
+
+/* Starts the program with `input` as its standard input. Returns 0 or -errno. */
+static int program_run(const char *program, int input, pid_t *ret_pid)
 {
     posix_spawn_file_actions_t actions;
     pid_t pid;
@@ -108,14 +132,15 @@ static int program_run(const char *program, int input)
             posix_spawn(&pid, program, &actions, NULL, (char *[]){(char *)program, NULL}, environ);
     posix_spawn_file_actions_destroy(&actions);
 
-    /* The program forks and exits at once, so that the relay is no child of the worker. */
     if (error == 0)
-        waitpid(pid, NULL, 0);
+        *ret_pid = pid;
     return -error;
 }
 
 static int relay_start(struct uplink *uplink)
 {
+    starter_end(uplink);
+
     int ends[2];
     if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0, ends) != 0)
         return fail(uplink, -errno, NULL, "");
@@ -123,7 +148,7 @@ static int relay_start(struct uplink *uplink)
     uplink->state = UPLINK_STARTING;
 
     bool sent = send(ends[0], &uplink->order, sizeof uplink->order, MSG_NOSIGNAL) >= 0;
-    int error = sent ? program_run(uplink->program, ends[1]) : -errno;
+    int error = sent ? program_run(uplink->program, ends[1], &uplink->starter) : -errno;
     close(ends[1]);
     if (error == 0)
         return 0;

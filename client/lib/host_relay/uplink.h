@@ -7,6 +7,7 @@
 #define KHO_CLIENT_LIB_HOST_RELAY_UPLINK_H
 
 #include <limits.h>
+#include <sys/types.h>
 
 #include "client/lib/host_relay/channel.h"
 #include "client/lib/host_relay/rendezvous.h"
@@ -20,6 +21,8 @@ struct uplink {
     enum { UPLINK_DOWN, UPLINK_STARTING, UPLINK_GREETING, UPLINK_PROVING, UPLINK_UP } state;
     int fd; /* the socket, which is -1 in UPLINK_DOWN */
     uint64_t retry_ns;
+    /* The child that forks the relay and exits, or 0 once it has been reaped. */
+    pid_t starter;
     unsigned refusals; /* the attempts in a row in which the name's holder was of no use */
     bool is_private;   /* the relay has a random name, because a stranger holds the proper one */
     struct greeting greeting;
@@ -34,12 +37,17 @@ struct uplink {
 
 /* `relay` is the option of that name: "on", or the path of the relay's program. */
 void uplink_init(struct uplink *uplink, const char *relay);
+/* Closes the connection, and kills and reaps the starter if that still runs. */
+void uplink_fini(struct uplink *uplink);
 /* Closes the connection, if any, and returns to UPLINK_DOWN. */
 void uplink_close(struct uplink *uplink);
 
 /* Takes the next step towards UPLINK_UP. Returns 0, even if an attempt has failed that is worth
  * repeating. Returns an error, and sets `detail`, if no relay can be started or used. */
 int uplink_advance(struct uplink *uplink, const struct kho_heap *heap);
+
+/* Reaps the starter if it has exited. Returns when to call this again, or UINT64_MAX. */
+uint64_t uplink_reap(struct uplink *uplink);
 
 /* In UPLINK_UP: consumes the wake-ups on the socket. Returns false if the relay has gone. */
 bool uplink_is_alive(const struct uplink *uplink);

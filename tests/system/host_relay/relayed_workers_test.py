@@ -402,3 +402,22 @@ asyncio.run(main())"""), stderr=subprocess.STDOUT)
     greedy.send_signal(signal.SIGCONT)
     assert greedy.wait() == 0
     assert client.counters()["get.found"] == 8
+
+
+def test_slow_start_keeps_no_call_beyond_its_deadline_and_leaves_no_child(connect):
+    script = Path(path("slow"))
+    script.write_text("#!/bin/sh\nexec sleep 100\n")
+    script.chmod(0o755)
+    began = time.monotonic()
+    run(*program(f"""
+try:
+    kho.connect(relay={str(script)!r}, timeout=0.1)
+    raise AssertionError('connected')
+except kho.Error as error:
+    assert error.name == 'EDEADLINE', error
+client.close()
+try:
+    raise AssertionError(os.waitpid(-1, os.WNOHANG))
+except ChildProcessError:
+    pass"""))
+    assert time.monotonic() - began < 50, "nothing has waited for the script"
