@@ -34,6 +34,19 @@ static void descriptors_close(void)
             close((int)fd);
 }
 
+/* The relay's memory has the values of all workers. The kernel ignores the limit if it pipes core
+ * dumps to a program, so the filter leaves the memory out of those. PR_SET_DUMPABLE would also hide
+ * the relay's sockets from its own user's `ss`. */
+static void core_dumps_disable(void)
+{
+    setrlimit(RLIMIT_CORE, &(struct rlimit){0, 0});
+    FILE *filter = fopen("/proc/self/coredump_filter", "we");
+    if (filter != NULL) {
+        fputs("0", filter);
+        fclose(filter);
+    }
+}
+
 /* Returns 0 or -errno, and only in the detached process. */
 static int detach(void)
 {
@@ -57,6 +70,8 @@ static int detach(void)
     signal(SIGPIPE, SIG_IGN);
     sigemptyset(&none);
     sigprocmask(SIG_SETMASK, &none, NULL);
+
+    core_dumps_disable();
 
     /* Each worker and each shard takes a descriptor. */
     struct rlimit files;

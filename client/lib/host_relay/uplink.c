@@ -117,9 +117,39 @@ void uplink_fini(struct uplink *uplink)
     starter_end(uplink);
 }
 
+/* The relay outlives its first worker and serves others, so it must not keep that worker's secrets.
+ * It gets only these variables. The client's own options are in the order. */
+static const char *const inherited_variables[] = {
+    /* A script that wraps the relay, the loader and the allocator */
+    "PATH", "LD_LIBRARY_PATH", "LD_PRELOAD", "GLIBC_TUNABLES", "MALLOC_ARENA_MAX",
+    /* OpenSSL */
+    "OPENSSL_CONF", "OPENSSL_CONF_INCLUDE", "OPENSSL_MODULES", "OPENSSL_ENGINES",
+    "OPENSSL_FORCE_FIPS_MODE", "OPENSSL_ia32cap", "OPENSSL_armcap", "SSL_CERT_FILE", "SSL_CERT_DIR",
+    /* The resolver and libuv */
+    "RES_OPTIONS", "LOCALDOMAIN", "HOSTALIASES", "RESOLV_HOST_CONF", "UV_USE_IO_URING",
+    /* Sanitizers, coverage and tests */
+    "ASAN_OPTIONS", "LSAN_OPTIONS", "TSAN_OPTIONS", "UBSAN_OPTIONS", "GCOV_PREFIX",
+    "GCOV_PREFIX_STRIP", "LLVM_PROFILE_FILE", "KHO_TEST_RELAYS_OF"};
+
+/* Returns the environment's entry "NAME=value", or NULL. */
+static char *environment_find(const char *name)
+{
+    size_t len = strlen(name);
+    for (char **entry = environ; entry != NULL && *entry != NULL; entry++)
+        if (strncmp(*entry, name, len) == 0 && (*entry)[len] == '=')
+            return *entry;
+    return NULL;
+}
+
 /* Starts the program with `input` as its standard input. Returns 0 or -errno. */
 static int program_run(const char *program, int input, pid_t *ret_pid)
 {
+    char *environment[KHO_COUNT_OF(inherited_variables) + 1] = {0};
+    for (size_t i = 0, count = 0; i < KHO_COUNT_OF(inherited_variables); i++) {
+        environment[count] = environment_find(inherited_variables[i]);
+        count += environment[count] != NULL;
+    }
+
     posix_spawn_file_actions_t actions;
     pid_t pid;
     int error = posix_spawn_file_actions_init(&actions);
@@ -128,8 +158,8 @@ static int program_run(const char *program, int input, pid_t *ret_pid)
 
     error = posix_spawn_file_actions_adddup2(&actions, input, STDIN_FILENO);
     if (error == 0)
-        error =
-            posix_spawn(&pid, program, &actions, NULL, (char *[]){(char *)program, NULL}, environ);
+        error = posix_spawn(&pid, program, &actions, NULL, (char *[]){(char *)program, NULL},
+                            environment);
     posix_spawn_file_actions_destroy(&actions);
 
     if (error == 0)

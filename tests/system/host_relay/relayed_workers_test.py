@@ -421,3 +421,12 @@ try:
 except ChildProcessError:
     pass"""))
     assert time.monotonic() - began < 50, "nothing has waited for the script"
+
+
+def test_relay_keeps_no_secret_of_its_first_worker_and_dumps_no_memory(connect):
+    with mock.patch.dict(os.environ, DATABASE_PASSWORD="a secret", KHO_PASSPHRASE="a secret", RES_OPTIONS="ndots:1"):
+        process = Path(f"/proc/{relay_of(connect())}")
+    environment = (process / "environ").read_bytes()
+    assert b"a secret" not in environment and b"RES_OPTIONS=ndots:1" in environment
+    assert re.search(r"core file size +0 +0 ", (process / "limits").read_text())
+    assert int((process / "coredump_filter").read_text(), 16) == 0

@@ -1,6 +1,6 @@
 """Finds and ends the host relays that a test's programs have started.
 
-A relay is nobody's child, but it inherits its first worker's environment, which names the sandbox.
+A relay is nobody's child, but it inherits a variable from its first worker, which names the sandbox.
 """
 
 import contextlib
