@@ -759,18 +759,24 @@ int queue_relay_start(struct kho_queue *q, const struct kho_options *options,
     for (size_t i = 0; i < KHO_COUNT_OF(lists); i++)
         queue_init(lists[i]);
 
-    uplink_init(&relay->uplink, resolved->relay);
+    int error = uplink_init(&relay->uplink, resolved->relay);
+    if (error != 0) {
+        relay_free(q);
+        return error;
+    }
     if (resolved->certs != NULL)
         strcpy(relay->uplink.certs, resolved->certs->directory);
     q->bytes_max = kho_min(q->bytes_max, WORKER_BYTES_MAX);
 
-    int error = options_export(options, &relay->uplink.order.settings);
+    error = options_export(options, &relay->uplink.order.settings);
     if (error == 0)
         error = os_forks_watch();
     if (error == 0)
         error = os_thread_create(&relay->thread, thread_run, relay);
-    if (error != 0)
+    if (error != 0) {
+        uplink_fini(&relay->uplink);
         relay_free(q);
+    }
     return error;
 }
 

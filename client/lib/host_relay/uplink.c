@@ -10,6 +10,7 @@
 
 #include <dlfcn.h>
 #include <errno.h>
+#include <pthread.h>
 #include <signal.h>
 #include <spawn.h>
 #include <stdio.h>
@@ -19,6 +20,8 @@
 #include <sys/socket.h>
 #include <sys/wait.h>
 #include <unistd.h>
+
+#include <internal/security/fork_guard.h>
 
 #include "client/lib/base/errno_text.h"
 #include "client/lib/io/os.h"
@@ -45,8 +48,48 @@ static void program_locate(char ret_path[PATH_MAX])
     snprintf(ret_path, PATH_MAX, "%.*s/%s", PATH_MAX - 32, directory, program_name);
 }
 
-void uplink_init(struct uplink *uplink, const char *relay)
+/* All uplinks of this process. The list and their descriptors change only within the fork guard, so
+ * a child finds them consistent, and the lock free. */
+static struct queue uplinks = {&uplinks, &uplinks};
+static pthread_mutex_t uplinks_lock = PTHREAD_MUTEX_INITIALIZER;
+static int fork_handler_error;
+
+/* A child that kept a socket would hide its parent's death from the relay. */
+static void after_fork_in_child(void)
 {
+    for (struct queue *link; (link = queue_pop(&uplinks)) != NULL;) {
+        const struct uplink *uplink = KHO_CONTAINER_OF(link, struct uplink, link);
+        if (uplink->fd >= 0)
+            close(uplink->fd);
+        if (uplink->state == UPLINK_UP)
+            close(uplink->bell);
+    }
+}
+
+static void fork_handler_register(void)
+{
+    fork_handler_error = -pthread_atfork(NULL, NULL, after_fork_in_child);
+}
+
+static void uplinks_change(struct uplink *uplink, bool adds)
+{
+    fork_guard_enter();
+    pthread_mutex_lock(&uplinks_lock);
+    if (adds)
+        queue_push(&uplinks, &uplink->link);
+    else
+        queue_remove(&uplink->link);
+    pthread_mutex_unlock(&uplinks_lock);
+    fork_guard_leave();
+}
+
+int uplink_init(struct uplink *uplink, const char *relay)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    pthread_once(&once, fork_handler_register);
+    if (fork_handler_error != 0)
+        return fork_handler_error;
+
     memset(uplink, 0, sizeof *uplink);
     uplink->fd = -1;
     strcpy(uplink->order.release, KHO_VERSION);
@@ -54,6 +97,8 @@ void uplink_init(struct uplink *uplink, const char *relay)
         snprintf(uplink->program, sizeof uplink->program, "%s", relay);
     else
         program_locate(uplink->program);
+    uplinks_change(uplink, true);
+    return 0;
 }
 
 void uplink_close(struct uplink *uplink)
@@ -61,16 +106,20 @@ void uplink_close(struct uplink *uplink)
     if (uplink->state == UPLINK_UP) {
         channel_fini(&uplink->channel);
         munmap((void *)uplink->board, sizeof *uplink->board);
-        close(uplink->bell);
     }
 
-    /* A forked child may still have the socket, so closing alone would not tell the relay. */
+    fork_guard_enter();
+    if (uplink->state == UPLINK_UP)
+        close(uplink->bell);
+
+    /* A child that has bypassed the fork handlers may still have the socket. */
     if (uplink->fd >= 0) {
         shutdown(uplink->fd, SHUT_RDWR);
         close(uplink->fd);
     }
     uplink->fd = -1;
     uplink->state = UPLINK_DOWN;
+    fork_guard_leave();
     uplink->retry_ns = os_now().mono_ns + RETRY_NS;
 }
 
@@ -115,6 +164,7 @@ void uplink_fini(struct uplink *uplink)
 {
     uplink_close(uplink);
     starter_end(uplink);
+    uplinks_change(uplink, false);
 }
 
 /* The relay outlives its first worker and serves others, so it must not keep that worker's secrets.
@@ -311,7 +361,7 @@ static int advance_proving(struct uplink *uplink, const struct kho_heap *heap)
     return error;
 }
 
-int uplink_advance(struct uplink *uplink, const struct kho_heap *heap)
+static int advance(struct uplink *uplink, const struct kho_heap *heap)
 {
     switch (uplink->state) {
     case UPLINK_DOWN:
@@ -326,6 +376,14 @@ int uplink_advance(struct uplink *uplink, const struct kho_heap *heap)
         break;
     }
     return 0;
+}
+
+int uplink_advance(struct uplink *uplink, const struct kho_heap *heap)
+{
+    fork_guard_enter();
+    int error = advance(uplink, heap);
+    fork_guard_leave();
+    return error;
 }
 
 /* --- While connected -------------------------------------------------------------------------- */

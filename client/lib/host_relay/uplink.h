@@ -13,6 +13,8 @@
 #include "client/lib/host_relay/rendezvous.h"
 
 struct uplink {
+    struct queue link; /* in the list of this process's uplinks */
+
     /* The caller sets `order.settings` and `certs` after uplink_init(). */
     struct relay_order order;
     char certs[PATH_MAX]; /* the certificate directory, or empty */
@@ -35,8 +37,10 @@ struct uplink {
     uint32_t rung; /* the relay's sleep for which the bell was last rung */
 };
 
-/* `relay` is the option of that name: "on", or the path of the relay's program. */
-void uplink_init(struct uplink *uplink, const char *relay);
+/* `relay` is the option of that name: "on", or the path of the relay's program. Returns 0 or
+ * -ENOMEM. Until uplink_fini(), a forked child closes the descriptors, and must not use the uplink.
+ */
+int uplink_init(struct uplink *uplink, const char *relay);
 /* Closes the connection, and kills and reaps the starter if that still runs. */
 void uplink_fini(struct uplink *uplink);
 /* Closes the connection, if any, and returns to UPLINK_DOWN. */

@@ -430,3 +430,15 @@ def test_relay_keeps_no_secret_of_its_first_worker_and_dumps_no_memory(connect):
     assert b"a secret" not in environment and b"RES_OPTIONS=ndots:1" in environment
     assert re.search(r"core file size +0 +0 ", (process / "limits").read_text())
     assert int((process / "coredump_filter").read_text(), 16) == 0
+
+
+def test_forked_child_does_not_hide_the_death_of_its_parent(connect):
+    """The child lives until its standard input ends."""
+    client = connect()
+    with subprocess.Popen(program("""
+if os.fork() == 0:
+    os.read(0, 1)
+    os._exit(0)
+os.kill(os.getpid(), signal.SIGKILL)"""), stdin=subprocess.PIPE) as parent:
+        assert parent.wait() == -signal.SIGKILL
+        wait_for("the relay forgets the worker", lambda: client.counters()["relay.workers"] == 1)
