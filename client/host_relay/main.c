@@ -82,15 +82,31 @@ static int detach(void)
     return 0;
 }
 
-static void options_import(struct kho_options *options, struct relay_settings *settings)
+/* Returns the certificate directory, which lies in `settings`, or NULL. */
+static const char *options_import(struct kho_options *options, struct relay_settings *settings)
 {
+    const char *certs = NULL;
     const char *end = settings->pairs + settings->len % (sizeof settings->pairs - 1);
     memset(settings->pairs + sizeof settings->pairs - 2, 0, 2);
     for (const char *name = settings->pairs; name < end;) {
         const char *value = name + strlen(name) + 1;
         kho_options_set(options, name, value);
+        if (strcmp(name, "certs") == 0)
+            certs = value;
         name = value + strlen(value) + 1;
     }
+    return certs;
+}
+
+/* Returns true if this process has the order's identity. The secrets tell, because they depend on
+ * all of it, whereas the order's name may be random. */
+static bool identity_is_current(const struct relay_order *order, const char *certs)
+{
+    struct identity own;
+    bool is_current = identity_derive(&order->settings, certs, &own) == 0 &&
+                      memcmp(own.secret, order->identity.secret, sizeof own.secret) == 0;
+    explicit_bzero(&own, sizeof own);
+    return is_current;
 }
 
 /* Returns 0 and a server that listens, or an error and, if it has a special one, its detail. */
@@ -112,8 +128,18 @@ static int start(struct relay_order *order, struct server **ret_server,
         return listener;
 
     struct kho_options *options = kho_options_create();
-    options_import(options, &order->settings);
-    error = server_create(options, &order->identity, listener, ret_server);
+    const char *certs = options_import(options, &order->settings);
+
+    /* The files may have been replaced since the worker has read them. */
+    if (certs != NULL && kho_options_error(options) == NULL && !identity_is_current(order, certs)) {
+        snprintf(ret_detail, RELAY_DETAIL_SIZE,
+                 "it finds other files in %.300s than this process; it must run with the same user "
+                 "and mounts",
+                 certs);
+        error = KHO_ECERTFILES;
+    } else {
+        error = server_create(options, &order->identity, listener, ret_server);
+    }
     if (kho_options_error(options) != NULL)
         snprintf(ret_detail, RELAY_DETAIL_SIZE, "%s", kho_options_error(options));
     kho_options_destroy(options);

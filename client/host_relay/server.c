@@ -70,7 +70,8 @@ struct server {
     struct kho_queue *queue;
     struct identity identity;
     struct board *board;
-    int listener, board_fd, bell;
+    int listener; /* -1 once the server admits no more workers */
+    int board_fd, bell;
     uv_poll_t listener_poll, bell_poll;
     uv_prepare_t before_poll;
     uv_check_t after_poll;
@@ -134,9 +135,24 @@ static void worker_close(struct worker *worker)
     server->workers[worker->index] = NULL;
     while (server->worker_end > 0 && server->workers[server->worker_end - 1] == NULL)
         server->worker_end--;
-    uv_poll_start(&server->listener_poll, UV_READABLE, on_listener);
+    if (server->listener >= 0)
+        uv_poll_start(&server->listener_poll, UV_READABLE, on_listener);
     if (--server->worker_count == 0)
         uv_timer_start(&server->idle_timer, on_idle_timer, server->idle_ms, 0);
+}
+
+/* Frees the identity's name, and admits nobody from now on. Repeating it is safe. */
+static void listener_close(struct server *server)
+{
+    if (server->listener < 0)
+        return;
+    uv_close((uv_handle_t *)&server->listener_poll, NULL);
+    close(server->listener);
+    server->listener = -1;
+
+    for (uint32_t i = 0; i < server->worker_end; i++)
+        if (server->workers[i] != NULL && server->workers[i]->channel.memory == NULL)
+            worker_close(server->workers[i]);
 }
 
 /* --- Responses -------------------------------------------------------------------------------- */
@@ -224,6 +240,10 @@ static void call_refuse(struct relayed_call *call, int status)
 /* Sends an event to each worker, except those that have fallen behind. */
 static void event_broadcast(struct server *server, const struct kho_completion *completion)
 {
+    /* The secret proves only the old key, which must not give access to the new certificate. */
+    if (strcmp(completion->event->code, "certificate_reloaded") == 0)
+        listener_close(server);
+
     for (uint32_t i = 0; i < server->worker_end; i++) {
         struct worker *worker = server->workers[i];
         if (worker != NULL && worker->channel.memory != NULL &&
@@ -557,14 +577,14 @@ static void on_listener(uv_poll_t *poll, int status, int events)
 static void on_idle_timer(uv_timer_t *timer)
 {
     struct server *server = timer->data;
-    void *handles[] = {&server->listener_poll, &server->bell_poll, &server->before_poll,
-                       &server->after_poll,    &server->busy,      &server->idle_timer,
-                       &server->signals[0],    &server->signals[1]};
+    void *handles[] = {&server->bell_poll, &server->before_poll, &server->after_poll,
+                       &server->busy,      &server->idle_timer,  &server->signals[0],
+                       &server->signals[1]};
     for (size_t i = 0; i < KHO_COUNT_OF(handles); i++)
         uv_close(handles[i], NULL);
 
     /* The name is freed first, so that a new worker need not wait for the client to close. */
-    close(server->listener);
+    listener_close(server);
     kho_queue_shutdown(server->queue);
     queue_thread_work(server->queue);
 }

@@ -9,8 +9,8 @@
 struct server;
 
 /* Creates a server with a client that has `options`. It takes over the socket `listener`, on which
- * it admits the workers of `identity`. Returns 0, or an error of kho_queue_open. After an error,
- * the process must exit. */
+ * it admits the workers of `identity` until the client reloads its certificate. Returns 0, or an
+ * error of kho_queue_open. After an error, the process must exit. */
 int server_create(const struct kho_options *options, const struct identity *identity, int listener,
                   struct server **ret_server);
 

@@ -568,6 +568,14 @@ void queue_relay_attend(struct kho_queue *q, uint64_t tag, const struct timespec
 
 /* --- A late or dead relay --------------------------------------------------------------------- */
 
+/* Ends a ticket with the reason why the worker has no relay. */
+static void ticket_fail_unconnected(struct queue_relay *relay, struct ticket *ticket, int error)
+{
+    ticket_give_up(
+        relay, ticket, error,
+        completion_copy_text(&ticket->completion, &relay->queue->heap, relay->uplink.detail));
+}
+
 static void tickets_expire(struct queue_relay *relay, uint64_t now_ns)
 {
     struct queue *lists[] = {&relay->sent, &relay->unsent};
@@ -576,7 +584,9 @@ static void tickets_expire(struct queue_relay *relay, uint64_t now_ns)
         QUEUE_FOREACH_SAFE (link, lists[i]) {
             struct ticket *ticket = ticket_of(link);
             int status = ticket->relayed.is_cancelled ? KHO_ECANCELED : KHO_EDEADLINE;
-            if (ticket->relayed.due_ns <= now_ns)
+            if (ticket->relayed.due_ns <= now_ns && relay->uplink.awaits_certs)
+                ticket_fail_unconnected(relay, ticket, KHO_ECERTFILES);
+            else if (ticket->relayed.due_ns <= now_ns)
                 ticket_give_up(relay, ticket, status, detail_late);
             else /* each search visits all tickets, so they must not be too frequent */
                 relay->due_ns =
@@ -670,11 +680,8 @@ static void connection_advance(struct queue_relay *relay)
                "this client has a host relay of its own, because the process that holds the shared "
                "one's socket is a stranger or has no room; 'ss -xlp' shows that process");
 
-    while (error != 0 && !queue_empty(&relay->unsent)) {
-        struct ticket *ticket = ticket_of(relay->unsent.next);
-        ticket_give_up(relay, ticket, error,
-                       completion_copy_text(&ticket->completion, heap, uplink->detail));
-    }
+    while (error != 0 && !queue_empty(&relay->unsent))
+        ticket_fail_unconnected(relay, ticket_of(relay->unsent.next), error);
 }
 
 /* Does all that is due. Returns the latest time for the next step. */

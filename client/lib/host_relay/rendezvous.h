@@ -2,7 +2,8 @@
  *
  * An *identity* consists of the user id, the mount and time namespaces, the release, the options
  * and the certificate. Its hash names an abstract Unix socket, so a relay needs no writable
- * directory and leaves no file. Whichever relay binds that name first serves the identity.
+ * directory and leaves no file. Whichever relay binds that name first serves the identity. It
+ * frees the name if it loads another certificate, and then serves only the workers that it has.
  *
  * Any process may bind or reach such a name. Each side therefore checks that the other has its own
  * user id, and knows the identity's *secret*, which also depends on the private key:

@@ -5,7 +5,9 @@
  *
  * A relay that exits during the greetings causes another attempt. If the name's holder is a
  * stranger, or keeps refusing, the worker starts a relay under a random name. A stranger can thus
- * prevent the sharing, but no call. Any other failure goes to the caller, with its cause. */
+ * prevent the sharing, but no call. Certificate files that are missing or do not match may be in
+ * the middle of a renewal, and cause another attempt too. Any other failure goes to the caller,
+ * with its cause. */
 #include "client/lib/host_relay/uplink.h"
 
 #include <dlfcn.h>
@@ -26,7 +28,12 @@
 #include "client/lib/base/errno_text.h"
 #include "client/lib/io/os.h"
 
-enum { RETRY_NS = 20 * 1000 * 1000, REAP_NS = 5 * 1000 * 1000, REFUSALS_MAX = 25 };
+enum {
+    RETRY_NS = 20 * 1000 * 1000,
+    RENEWAL_RETRY_NS = 100 * 1000 * 1000,
+    REAP_NS = 5 * 1000 * 1000,
+    REFUSALS_MAX = 25
+};
 
 static const char program_name[] = "kho/kho-relay";
 
@@ -131,6 +138,7 @@ static int retry(struct uplink *uplink, unsigned refusals)
     return 0;
 }
 
+/* Ends an attempt with an explanation. Returns `error`, or 0 if a renewal may have caused it. */
 static int fail(struct uplink *uplink, int error, const char *cause, const char *remedy)
 {
     uplink_close(uplink);
@@ -138,7 +146,12 @@ static int fail(struct uplink *uplink, int error, const char *cause, const char 
         cause = errno_description(error);
     snprintf(uplink->detail, sizeof uplink->detail, "cannot use the host relay %.300s: %.500s%s",
              uplink->program, cause != NULL ? cause : "unknown error", remedy);
-    return error;
+
+    uplink->awaits_certs = error == KHO_ECERTFILES;
+    if (!uplink->awaits_certs)
+        return error;
+    uplink->retry_ns = os_now().mono_ns + RENEWAL_RETRY_NS;
+    return 0;
 }
 
 /* --- Starting a relay ------------------------------------------------------------------------- */
@@ -246,6 +259,7 @@ static int relay_connect(struct uplink *uplink, bool may_start)
 
     uplink->fd = fd;
     uplink->state = UPLINK_GREETING;
+    uplink->awaits_certs = false;
     return rendezvous_is_own_user(fd) ? 0 : retry(uplink, REFUSALS_MAX);
 }
 

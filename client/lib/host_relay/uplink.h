@@ -27,6 +27,7 @@ struct uplink {
     pid_t starter;
     unsigned refusals; /* the attempts in a row in which the name's holder was of no use */
     bool is_private;   /* the relay has a random name, because a stranger holds the proper one */
+    bool awaits_certs; /* the latest attempt has failed with KHO_ECERTFILES, as `detail` explains */
     struct greeting greeting;
     char detail[RELAY_DETAIL_SIZE]; /* explains the latest error of uplink_advance() */
 

@@ -9,6 +9,7 @@ import contextlib
 import ctypes
 import os
 import re
+import shutil
 import signal
 import socket
 import subprocess
@@ -442,3 +443,48 @@ if os.fork() == 0:
 os.kill(os.getpid(), signal.SIGKILL)"""), stdin=subprocess.PIPE) as parent:
         assert parent.wait() == -signal.SIGKILL
         wait_for("the relay forgets the worker", lambda: client.counters()["relay.workers"] == 1)
+
+
+# --- Renewals ---
+
+@pytest.fixture
+def certs(cluster):
+    return Path(shutil.copytree(cluster.service, path("certs")))
+
+
+def test_relay_admits_nobody_after_it_has_reloaded_its_certificate(connect, certs):
+    client = connect(certs=str(certs))
+    relay = relay_of(client)
+    name = socket_name(relay)
+    with open(certs / "key.pem", "a") as key:
+        key.write("\n")
+
+    def is_closed():
+        client.put("records", "key", "value")
+        with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as probe:
+            return probe.connect_ex(name) != 0
+
+    wait_for("the relay frees its name", is_closed)
+    assert relay_of(connect(certs=str(certs))) != relay == relay_of(client)
+
+
+def test_key_that_changes_while_the_relay_starts_does_not_end_the_sharing(connect, certs):
+    script = Path(path("renew"))
+    script.write_text(f"""#!/bin/sh
+mkdir '{path("renewed")}' 2>/dev/null && echo >>'{certs}/key.pem'
+exec '{BIN}/../lib/kho/kho-relay'
+""")
+    script.chmod(0o755)
+    assert relay_of(connect(certs=str(certs), relay=str(script))) == relay_of(connect(certs=str(certs)))
+
+
+def test_calls_wait_for_a_missing_key_until_their_deadlines(connect, host_relays, certs):
+    client = connect(certs=str(certs))
+    (certs / "key.pem").rename(certs / "absent")
+    host_relays.kill()
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        patient = pool.submit(client.get, "records", "absent")
+        hasty = error_of(client.get, "records", "absent", timeout=0.3)
+        (certs / "absent").rename(certs / "key.pem")
+        assert patient.result() is None
+    assert hasty.name == "ECERTFILES" and "must stay readable" in hasty.detail
