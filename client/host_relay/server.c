@@ -305,7 +305,7 @@ static uint64_t scan_number(const struct worker *worker, uint64_t own_number)
     return (uint64_t)worker->serial << 32 | (uint32_t)own_number;
 }
 
-static void call_submit(struct relayed_call *call)
+static void call_launch(struct relayed_call *call)
 {
     struct worker *worker = call->worker;
     struct worker_message *message = call->message;
@@ -336,7 +336,7 @@ static bool gets_release(struct worker *worker)
             KHO_CONTAINER_OF(queue_pop(&worker->held_gets), struct relayed_call, link);
         call->get_records = kho_min(call->message->request.count, KHO_BATCH_MAX);
         worker->get_records += call->get_records;
-        call_submit(call);
+        call_launch(call);
         has_released = true;
     }
     return has_released;
@@ -372,7 +372,7 @@ static bool call_start(struct worker *worker, struct frame *frame, struct worker
         queue_push(&worker->held_gets, &call->link);
         gets_release(worker);
     } else {
-        call_submit(call);
+        call_launch(call);
     }
     return true;
 }
