@@ -104,7 +104,8 @@ static void test_length_of_the_window(void **state)
     (void)state;
     uint8_t header[512] = "khoC";
     kho_store64(header + 8, 1);
-    const struct op commit = {.kind = OP_WRITE, .data = header, .len = 512, .result = 512};
+    const struct op commit = {
+        .kind = OP_WRITE, .flags = OP_WRITE_DURABLE, .data = header, .len = 512, .result = 512};
     const struct op manifest = {.kind = OP_SYNC, .name = {.kind = FILE_MANIFEST}};
     struct ledger ledger = {0};
     ledger_serving(&ledger, 0);
