@@ -128,6 +128,15 @@ struct reader_view chosen_rewrite_target(struct key_op *key_op, const struct rea
     return target;
 }
 
+/* Returns why a read that may not write cannot end. If a value is lost, only a repair helps. */
+static int chosen_obstacle(const struct key_op *key_op)
+{
+    REPLICA_FOREACH (r, key_op)
+        if (r->value_error == KHO_EDAMAGED)
+            return KHO_EDAMAGED;
+    return KHO_EUNAVAILABLE;
+}
+
 enum reader_outcome chosen_fetch_target(struct client *client, struct key_op *key_op,
                                         const struct reader_view *target, struct kho_now now)
 {
@@ -149,7 +158,8 @@ enum reader_outcome chosen_fetch_target(struct client *client, struct key_op *ke
          * the rewrite unnecessary. */
         if (!kv_call_is_write(key_op->call) &&
             !client_has_right(client, collection, KHO_RIGHT_WRITE | KHO_RIGHT_ERASE, now))
-            return target->pending != 0 ? READER_WAITING : reader_fail(key_op, KHO_EUNAVAILABLE);
+            return target->pending != 0 ? READER_WAITING
+                                        : reader_fail(key_op, chosen_obstacle(key_op));
         key_op->attested = false;
     } else if (!key_op->attested && (ballot_of(key_op)->must_attest ||
                                      !client_has_right(client, collection, KHO_RIGHT_WRITE, now))) {
