@@ -9,6 +9,7 @@ from harness import STATUS, say, wait_for
 
 MIB = 1 << 20
 KEYS, ROUNDS = 12, 16
+FILES_MAX = 4  # the log's current and next segment, an open cold one, and a file that is kept for reuse
 
 
 def test_compaction_frees_space_and_survives_a_kill(clusters):
@@ -41,7 +42,7 @@ def test_compaction_frees_space_and_survives_a_kill(clusters):
             node.wait()
             node.start()
             check_all()
-    wait_for("only a few segment files remain", lambda: files() <= 3)
+    wait_for("only a few segment files remain", lambda: files() <= FILES_MAX)
     wait_for("the statistics count compacted segments", lambda: stats()["compacted_segments"] > 0)
     assert stats()["zeroed_bytes"] > 0 and stats()["commit_bytes"] > 0, \
         "the statistics count the written bytes"
@@ -53,4 +54,4 @@ def test_compaction_frees_space_and_survives_a_kill(clusters):
     node.start()
     check_all()
     assert stats()["damage_markers"] == 0, "no damage is reported"
-    assert files() <= 3, "there are still only a few segment files"
+    wait_for("there are still only a few segment files", lambda: files() <= FILES_MAX)
