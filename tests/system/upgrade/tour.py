@@ -383,8 +383,9 @@ class Tour:
             kho collection undrop notes
             kho collection rename earlier people --take-over --yes
             kho collection drop notes --permanent --yes
-            kho trash empty --yes
-            kho trash forget --until 2020-01-01 --yes""")
+            kho trash empty --yes""")
+        if self.tools_are_at_least("0.6.0"):
+            self.step("kho trash forget --until 2020-01-01 --yes")
 
     def membership(self):
         d, e = self.start_node("d"), self.start_node("e")
