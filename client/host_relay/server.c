@@ -1,13 +1,14 @@
 /* server.c: owns the host relay's workers and their calls (server.h).
  *
- * One thread runs the client's loop. Before and after each poll, it moves the workers' requests
- * into a completion queue, and that queue's completions into their channels. It wakes the workers
- * only at the end of such a round, so that one system call serves many.
+ * One thread runs the client's loop. Before and after each poll, it makes a *round*: it moves a
+ * completion queue's completions into the workers' channels, wakes all of those workers at once,
+ * and moves the workers' requests into that queue.
  *
- * The server never waits for a worker. It reads a bounded number of requests from each per round,
- * and none from one that leaves its responses unread or has too much in flight. A worker is
- * disconnected if it sends a malformed message, or if there is no memory to serve it. It then
- * recovers as from the relay's death. The calls of a worker that has gone are cancelled.
+ * The server waits for workers only for a few short pauses. It reads a bounded number of requests
+ * from each per round, and none from one that leaves its responses unread or has too much in
+ * flight. A worker is disconnected if it sends a malformed message, or if there is no memory to
+ * serve it. It then recovers as from the relay's death. The calls of a worker that has gone are
+ * cancelled.
  *
  * A small get can have a huge response. A worker's gets are therefore held back while it has unread
  * responses, or while those in flight are expected to exceed a budget. One get may be of any size.
@@ -18,7 +19,9 @@
 #include <signal.h>
 #include <sys/eventfd.h>
 #include <sys/mman.h>
+#include <sys/prctl.h>
 #include <sys/socket.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "client/lib/api/async.h"
@@ -30,6 +33,9 @@ enum {
     IDLE_MS = 10000, /* long enough for a service to replace all of its workers */
     ROUND_MESSAGES_MAX = 256,
     TAKE_MAX = 64,
+    GATHER_PAUSE_NS = 20000,
+    GATHER_PAUSES_MAX = 32,
+    TIMER_SLACK_NS = 1000, /* the kernel's default would more than triple a pause */
     /* A worker that keeps its own limit has only a few large requests beyond these bytes. */
     GREEDY_BYTES = 4 * WORKER_BYTES_MAX,
     GREEDY_CALLS = 16,
@@ -267,8 +273,10 @@ static void completions_forward(struct server *server)
     }
 }
 
-static void workers_wake(struct server *server)
+/* Wakes the workers whose channels have something new, and returns their number. */
+static uint32_t workers_wake(struct server *server)
 {
+    uint32_t woken = 0;
     for (uint32_t first = 0; first < server->worker_end; first += WORKERS_PER_FUTEX) {
         uint32_t bits = 0;
         for (uint32_t i = 0; i < WORKERS_PER_FUTEX; i++) {
@@ -276,6 +284,7 @@ static void workers_wake(struct server *server)
             if (worker == NULL || worker->channel.memory == NULL || !worker->channel.must_wake)
                 continue;
             worker->channel.must_wake = false;
+            woken++;
             if (worker->channel.memory->attended != 0)
                 bits |= 1u << i;
             else /* if the socket is full, the worker has wake-ups enough */
@@ -288,6 +297,7 @@ static void workers_wake(struct server *server)
             board_wake(futex, bits);
         }
     }
+    return woken;
 }
 
 /* --- Requests --------------------------------------------------------------------------------- */
@@ -441,14 +451,40 @@ static bool worker_read(struct worker *worker)
 
 /* --- Rounds ----------------------------------------------------------------------------------- */
 
+/* Returns the number of workers that have sent something. */
+static uint32_t workers_read(struct server *server)
+{
+    uint32_t senders = 0;
+    for (uint32_t i = 0; i < server->worker_end; i++)
+        if (server->workers[i] != NULL && server->workers[i]->channel.memory != NULL)
+            senders += worker_read(server->workers[i]);
+    return senders;
+}
+
+/* Reads the workers while those that were just woken keep sending, and returns like workers_read().
+ *
+ * A busy worker makes its next call at once. Without the pauses, those calls would leave in several
+ * small messages, and stay apart from then on, each group with its own syncs. sched_yield() is no
+ * substitute, because it gives a whole time slice to any unrelated process. */
+static uint32_t workers_gather(struct server *server, uint32_t woken)
+{
+    uint32_t senders = 0;
+    for (int pauses = 0; pauses < GATHER_PAUSES_MAX && senders < woken; pauses++) {
+        nanosleep(&(struct timespec){.tv_nsec = GATHER_PAUSE_NS}, NULL);
+        uint32_t new_senders = workers_read(server);
+        if (new_senders == 0)
+            break;
+        senders += new_senders;
+    }
+    return senders;
+}
+
 /* Returns true if a worker has sent something. */
 static bool round_run(struct server *server)
 {
-    bool has_read = false;
     completions_forward(server);
-    for (uint32_t i = 0; i < server->worker_end; i++)
-        if (server->workers[i] != NULL && server->workers[i]->channel.memory != NULL)
-            has_read |= worker_read(server->workers[i]);
+    uint32_t woken = workers_wake(server);
+    bool has_read = (woken > 1 ? workers_gather(server, woken) : workers_read(server)) > 0;
     if (has_read)
         queue_thread_work(server->queue);
     workers_wake(server);
@@ -660,6 +696,7 @@ int server_create(const struct kho_options *options, const struct identity *iden
 
 void server_run(struct server *server)
 {
+    prctl(PR_SET_TIMERSLACK, TIMER_SLACK_NS);
     uv_run(&server->queue->thread.loop, UV_RUN_DEFAULT);
     completions_forward(server);
     kho_queue_destroy(server->queue);
