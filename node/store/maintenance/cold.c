@@ -12,7 +12,8 @@ enum {
     BUFFER_BYTES = COLD_COMMIT_BYTES_MAX + (64 << 10),
     FOOTER_BUILDER_BYTES = FOOTER_ENTRIES_MAX * (sizeof(struct footer_entry) + 16),
     /* The next segment is created while the last such part of the current one is filled. */
-    AHEAD_DIVISOR = 4
+    AHEAD_DIVISOR = 4,
+    PREFETCH_DISTANCE = 4 /* in records, for the search in the cache */
 };
 
 /* --- Lifecycle -------------------------------------------------------------------------------- */
@@ -340,16 +341,24 @@ bool cold_flush(struct cold *cold, struct kho_now now)
 
 /* --- Completions ------------------------------------------------------------------------------ */
 
+static struct record_id original_of(const struct pending_record *copy)
+{
+    return record_id_of(copy->old_location, copy->fingerprint.high);
+}
+
 static void commit_apply(struct cold *cold, struct commit *commit)
 {
     for (uint32_t prefetched = 0; commit->applied < commit->entry_count; commit->applied++) {
         const struct pending_record *copy = &commit->entries[commit->applied];
         if (commit->applied == prefetched)
             prefetched = commit_prefetch(commit);
+        if (commit->applied + PREFETCH_DISTANCE < commit->entry_count)
+            record_cache_prefetch(cache_records(*cold->cache),
+                                  original_of(copy + PREFETCH_DISTANCE));
         if (copy->dead || !commit_apply_copy(commit, copy) || KHO_MUTATION(cached_record_stays))
             continue;
-        cache_move_record(*cold->cache, record_id_of(copy->old_location, copy->fingerprint.high),
-                          copy->version, location_block(commit_location(commit, copy)));
+        cache_move_record(*cold->cache, original_of(copy), copy->version,
+                          location_block(commit_location(commit, copy)));
     }
 
     cold->commits_written++;
