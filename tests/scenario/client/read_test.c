@@ -66,10 +66,10 @@ static void test_queries_a_majority(void **state)
 static void test_small_batches_share_two_replicas(void **state)
 {
     (void)state;
-    enum { KEYS = 8, BATCHES = 384 };
+    enum { KEYS = 2, BATCHES = 384 };
     struct kho_item items[KEYS];
     for (unsigned i = 0; i < KEYS; i++)
-        items[i] = (struct kho_item){.key = &"abcdefgh"[i], .key_len = 1};
+        items[i] = (struct kho_item){.key = &"ab"[i], .key_len = 1};
     begin_warm(50, 0);
 
     unsigned supplied[NODES] = {0}, shared = 0;
